@@ -14,7 +14,7 @@ use std::{
 use chat_state::ids::{MemberId, ShardId};
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
-use tokio::{sync::watch, time};
+use tokio::sync::watch;
 
 use crate::{
     messages::{Answer, LogEnd, Request, decode, encode},
@@ -134,7 +134,7 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
     lacking.iter().for_each(|shard| set_elections(shard, false));
     loop {
         node.record_acknowledged();
-        time::sleep(RECORD_INTERVAL).await;
+        node.timer.every(RECORD_INTERVAL).await;
         lacking.retain(|shard| {
             let still = node.lacks_acknowledged(*shard);
             if !still {

@@ -67,6 +67,7 @@ async fn stand_for_election(node: Arc<Node>, shard: ShardId, lost: MemberId, tur
     if group.raft.handle_transfer_leader(release).await.is_err() {
         return;
     }
+    node.expect_election(group);
     time::sleep(NOTICE_DELAY + ELECTION_TURN * turn).await;
     for _ in 0..MAX_ATTEMPTS {
         if !is_open() || group.raft.trigger().elect(true).await.is_err() {

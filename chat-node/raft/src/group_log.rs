@@ -52,6 +52,11 @@ impl InMemoryLog {
             || self.range(&(log_id.index..=log_id.index)).any(|entry| entry.log_id == log_id)
     }
 
+    /// Approximate memory of the entries from this index on.
+    pub(crate) fn bytes_from(&self, index: u64) -> usize {
+        self.range(&(index..)).map(|entry| size_of::<Entry>() + approximate_bytes(entry)).sum()
+    }
+
     /// Appends the next entry.
     pub fn push(&mut self, entry: Entry) {
         if let Some(last) = self.last() {

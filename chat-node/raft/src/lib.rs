@@ -14,7 +14,8 @@
 //!   without a leader, `unsafe_recovery_state` whether an unsafe recovery is possible or requested.
 //!   [`node`] holds all of that and the groups, [`request_handler`] answers the other nodes.
 //! - Leader client: `leader_client` sends requests to the leader of a group.
-//! - Tasks: [`voter_rebalancing`] changes the voters of a group to those of its placement.
+//! - Tasks: `timer` drives all groups, at the pace that `heartbeats` decides. `purge` shortens their logs.
+//!   [`voter_rebalancing`] changes the voters of a group to those of its placement.
 //!   [`fast_election`] replaces a leader whose process died, `leader_changes` records elections,
 //!   `room_clock` compares the clocks of the members,
 //!   `acknowledged` keeps a member that forgot entries from voting.
@@ -40,6 +41,7 @@ pub mod control;
 pub mod data_dir;
 pub mod fast_election;
 pub mod group_log;
+mod heartbeats;
 pub mod journal;
 mod leader_changes;
 mod leader_client;
@@ -51,6 +53,7 @@ pub mod node;
 pub mod open;
 pub mod peers;
 pub mod placement;
+mod purge;
 pub mod record;
 pub mod request_handler;
 mod room_clock;
@@ -59,6 +62,7 @@ pub mod snapshot_transfer;
 pub mod state_machine;
 pub mod store;
 pub mod threads;
+mod timer;
 pub mod types;
 pub mod unsafe_recovery;
 mod unsafe_recovery_state;

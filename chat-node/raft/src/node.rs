@@ -33,21 +33,21 @@ use crate::{
     messages::{Answer, Request, decode, encode},
     network::Network,
     peers::Peers,
+    purge::Purges,
     room_clock::RoomClock,
     snapshot_transfer::SnapshotReceiver,
     state_machine::{LastIncluded, StateMachine},
     threads::{self, Threads},
+    timer::{GroupTimer, Timer},
     types::{Membership, PeerNode, TypeConfig},
     unsafe_recovery_state::UnsafeRecovery,
 };
 
-/// Interval between the heartbeats of a leader.
-const HEARTBEAT_INTERVAL_MS: u64 = 100;
+/// Time for a member to answer a heartbeat or an append. openraft calls it the heartbeat interval.
+const APPEND_TIMEOUT_MS: u64 = 100;
 /// Range of the election timeout. A follower starts an election after twice this time without a
 /// heartbeat, since it first lets the leader's lease expire.
-const ELECTION_TIMEOUT_MS: (u64, u64) = (300, 500);
-/// The shortest that these timeouts allow.
-const QUORUM_LOSS_PROBE_INTERVAL_MS: u64 = 2 * ELECTION_TIMEOUT_MS.1;
+pub(crate) const ELECTION_TIMEOUT_MS: (u64, u64) = (300, 500);
 /// A leader that has heard from no majority for this long does not know whether it still leads.
 const LEADER_LEASE: Duration = Duration::from_millis(1_500);
 
@@ -71,6 +71,7 @@ pub struct Group {
     /// The log that Raft uses.
     pub(crate) log: GroupLog,
     pub(crate) leader_history: LeaderHistory,
+    pub(crate) timer: GroupTimer,
 }
 
 /// The description that a node announced of itself.
@@ -109,6 +110,8 @@ pub struct Node {
     pub(crate) unsafe_recovery: UnsafeRecovery,
     pub(crate) room_clock: RoomClock,
     pub(crate) acknowledged: Acknowledged,
+    pub(crate) timer: Timer,
+    pub(crate) purges: Purges,
     /// The node is shutting down and leads nothing any more.
     shutting_down: AtomicBool,
     /// The node accepts no leadership before this time, in monotonic milliseconds.
@@ -144,7 +147,13 @@ impl Node {
             let raft = start_group(group, me, log.clone(), &state_machine, network)
                 .await
                 .map_err(|error| format!("cannot start the Raft group of shard {group}: {error}"))?;
-            groups.push(Group { raft, state_machine, log, leader_history: LeaderHistory::default() });
+            groups.push(Group {
+                raft,
+                state_machine,
+                log,
+                leader_history: LeaderHistory::default(),
+                timer: GroupTimer::default(),
+            });
         }
         Ok(Arc::new(Self {
             me,
@@ -162,6 +171,8 @@ impl Node {
             unsafe_recovery,
             room_clock: RoomClock::default(),
             acknowledged: Acknowledged::default(),
+            timer: Timer::new(),
+            purges: Purges::default(),
             shutting_down: AtomicBool::new(false),
             declines_until: AtomicU64::new(0),
             _journal: journal,
@@ -457,13 +468,12 @@ fn config(group: u16) -> Config {
     let (election_timeout_min, election_timeout_max) = ELECTION_TIMEOUT_MS;
     let config = Config {
         cluster_name: format!("shard {group}"),
-        heartbeat_interval: HEARTBEAT_INTERVAL_MS,
+        heartbeat_interval: APPEND_TIMEOUT_MS,
         election_timeout_min,
         election_timeout_max,
         enable_pre_vote: Some(true),
-        // A leader that has lost the majority, and still reaches one of its members, would keep that one from
-        // electing another leader. So it is silent half of the time.
-        quorum_loss_probe_interval: Some(QUORUM_LOSS_PROBE_INTERVAL_MS),
+        // The node's timer sends them.
+        enable_heartbeat: false,
         // A leader replicates entries before its own disk has them. After a power failure it must
         // not continue in the same term: it would write other entries where the followers have
         // those that it lost.

@@ -41,6 +41,7 @@ use crate::{
     room_clock::compare_clocks,
     store::RaftStore,
     threads::{self, Threads},
+    timer::run_timer,
     types::PeerNode,
     unsafe_recovery::run_unsafe_recovery,
     voter_rebalancing::rebalance_voters,
@@ -380,6 +381,7 @@ impl Startup<'_> {
             }
         }
         let mut tasks = JoinSet::new();
+        tasks.spawn(run_timer(Arc::clone(node)));
         tasks.spawn(rebalance_voters(Arc::clone(node)));
         tasks.spawn(run_fast_elections(Arc::downgrade(node)));
         tasks.spawn(record_leader_changes(Arc::clone(node)));
@@ -509,7 +511,10 @@ impl Announcer {
         if node.directory().leads(node.me.0) {
             return Ok(());
         }
-        let welcome = request_join(&node.peers, &self.addresses(), &announcement).await?;
+        let welcome = match self.announce_to_leader(&announcement).await {
+            Some(welcome) => welcome,
+            None => request_join(&node.peers, &self.addresses(), &announcement).await?,
+        };
         if !node.directory().leads(node.me.0) {
             node.failure_detector().follow_leader(welcome.live_members);
         }
@@ -519,6 +524,16 @@ impl Announcer {
             }
         }
         Ok(())
+    }
+
+    /// Uses the connection to the directory's leader, which saves a lookup and a handshake each time.
+    async fn announce_to_leader(&self, announcement: &Announcement) -> Option<Welcome> {
+        let leader = self.node.directory().leader().filter(|leader| *leader != self.node.me.0)?;
+        let request = encode(&Request::Announce(announcement.clone()));
+        match decode(&self.node.peers.call(MemberId(leader), request, RETRY_INTERVAL).await.ok()?) {
+            Ok(Answer::Welcome(welcome)) => Some(welcome),
+            _ => None,
+        }
     }
 
     /// Addresses where a node of the room may be.
@@ -542,7 +557,7 @@ impl Announcer {
     /// Announces this node for as long as it serves. Returns why it has to stop.
     async fn run(self) -> String {
         loop {
-            time::sleep(ANNOUNCE_INTERVAL).await;
+            self.node.timer.every(ANNOUNCE_INTERVAL).await;
             if let Some(reason) = self.node.failed_group() {
                 return reason;
             }

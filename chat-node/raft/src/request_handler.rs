@@ -5,9 +5,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use bytes::Bytes;
 use chat_state::ids::{Index, MemberId, ShardId};
 use openraft::{
-    ChangeMembers, ReadPolicy,
+    ChangeMembers, Instant as _, ReadPolicy,
     errors::{ClientWriteError, RaftError},
-    raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest},
+    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest},
     type_config::alias::SnapshotOf,
 };
 use tokio::time;
@@ -19,6 +19,7 @@ use crate::{
         decode, encode,
     },
     node::{Announced, Group, Node},
+    runtime::Instant,
     state_machine::{LastIncluded, StoredSnapshot},
     types::{Batch, SnapshotMeta, TypeConfig, Vote},
 };
@@ -68,6 +69,7 @@ impl Node {
                         group.leader_history.record_transfer_request(self.now());
                     }
                     let taken = group.raft.handle_transfer_leader(rpc).await;
+                    self.expect_election(group);
                     or_failed(
                         taken.map(|taken| Answer::TransferLeader(taken.map_err(|error| error.to_string()))),
                     )
@@ -140,6 +142,8 @@ impl Node {
                 None => Answer::Failed("Raft returned no entry for the batch".to_owned()),
             },
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
+                // The lease may have lapsed, because the last heartbeat of a quiet group was not answered.
+                self.timer.wake();
                 Answer::NotLeader(forward.leader_id)
             }
             Ok(Err(error)) => Answer::Failed(error.to_string()),
@@ -317,11 +321,20 @@ fn snapshot(index: Index, place: LastIncluded) -> SnapshotOf<TypeConfig, StoredS
 }
 
 async fn append(group: &Group, rpc: AppendEntriesRequest<TypeConfig>) -> Answer {
-    or_failed(group.raft.append_entries(rpc).await.map(Answer::Append))
+    let arrived = Instant::now();
+    let response = group.raft.append_entries(rpc).await;
+    if !matches!(response, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
+        group.timer.record_leader(arrived);
+    }
+    or_failed(response.map(Answer::Append))
 }
 
 /// The index up to which the group has committed, confirmed by a majority.
 async fn committed(group: &Group) -> Answer {
+    // Raft would send a heartbeat to find out.
+    if group.timer.is_silent() {
+        return Answer::NotLeader(None);
+    }
     match time::timeout(COMMIT_TIMEOUT, group.raft.get_read_linearizer(ReadPolicy::ReadIndex)).await {
         Ok(Ok(linearizer)) => Answer::Committed(linearizer.read_log_id().index() + 1),
         Ok(Err(RaftError::APIError(_))) => Answer::NotLeader(group.leader()),

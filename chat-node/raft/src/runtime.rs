@@ -7,6 +7,9 @@ use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use rand::{SeedableRng, rngs::SmallRng};
 
+/// A time as Raft reports it.
+pub(crate) type Instant = TokioInstant;
+
 thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }

@@ -18,6 +18,7 @@ use crate::{
     messages::{self, Answer, Refusal, Request},
     node::Node,
     threads,
+    types::LogId,
 };
 
 /// Bytes to read from a shard at a time.
@@ -106,7 +107,7 @@ impl Store for RaftStore {
                 before
             };
             if let Some(upto) = upto {
-                self.purge(shard, last.index, upto.index).await;
+                self.purge(shard, last.index, upto).await;
             }
         }
         Ok(saved)
@@ -115,7 +116,8 @@ impl Store for RaftStore {
     async fn heartbeat(&self, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {
         let node = &self.node;
         let request = || Request::Heartbeat(messages::Heartbeat { incarnation });
-        self.purge_pinning_shard().await;
+        self.purge_pinning_shard();
+        node.purge().await;
         let answer = ask_leader(node, ShardId::DIRECTORY, request, APPEND_TIMEOUT).await;
         let (live_members, full) = match answer {
             Ok(Answer::Heartbeat(live_members)) => (live_members, false),
@@ -141,7 +143,7 @@ impl Store for RaftStore {
     fn compaction_blocked_by(&self) -> Option<ShardId> {
         let shard = ShardId(self.node.disk_health.compaction_blocked_by()?);
         let extent = self.node.group(shard)?.state_machine.extent();
-        (extent.snapshot < extent.last).then_some(shard)
+        (extent.snapshot < extent.last && !self.node.purges.is_waiting(shard)).then_some(shard)
     }
 
     fn bytes(&self) -> u64 {
@@ -165,7 +167,7 @@ impl Store for RaftStore {
 impl RaftStore {
     /// Purges a shard without new entries that prevents the deletion of an old file although its
     /// snapshot covers all of it.
-    async fn purge_pinning_shard(&self) {
+    fn purge_pinning_shard(&self) {
         let Some(shard) = self.node.disk_health.compaction_blocked_by().map(ShardId) else { return };
         let Some(group) = self.node.group(shard) else { return };
         let extent = group.state_machine.extent();
@@ -173,14 +175,13 @@ impl RaftStore {
             && let Some(snapshot) = group.metrics().snapshot
             && group.metrics().purged < Some(snapshot)
         {
-            // Fails only if the group has stopped, and then the node stops as well.
-            let _ = group.raft.trigger().purge_log(snapshot.index).await;
+            self.node.purges.request(shard, snapshot, self.node.now());
         }
     }
 
     /// Purges the log once Raft knows the snapshot, since Raft purges only what a known snapshot
     /// covers.
-    async fn purge(&self, shard: ShardId, snapshot: u64, upto: u64) {
+    async fn purge(&self, shard: ShardId, snapshot: u64, upto: LogId) {
         let Some(group) = self.node.group(shard) else { return };
         let mut metrics = group.raft.metrics();
         let known = async {
@@ -191,8 +192,8 @@ impl RaftStore {
             }
         };
         if time::timeout(APPEND_TIMEOUT, known).await.is_ok() {
-            // Fails only if the group has stopped.
-            let _ = group.raft.trigger().purge_log(upto).await;
+            self.node.purges.request(shard, upto, self.node.now());
+            self.node.purge().await;
         }
     }
 }

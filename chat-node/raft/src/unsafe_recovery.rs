@@ -19,7 +19,6 @@ use chat_state::ids::{MemberId, ShardId};
 use contract::status::{QuorumLoss, ShardLoss};
 use futures::future::join_all;
 use openraft::{EntryPayload, RaftMetrics};
-use tokio::time;
 
 use crate::{
     admin::{AdminError, AdminOutcome, hex},
@@ -141,7 +140,7 @@ pub(crate) async fn run_unsafe_recovery(node: Arc<Node>) {
                 node.unsafe_recovery.state().request = RecoveryRequest::None;
             }
         }
-        time::sleep(POLL_INTERVAL).await;
+        node.timer.every(POLL_INTERVAL).await;
     }
 }
 

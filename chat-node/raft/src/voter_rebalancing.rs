@@ -17,6 +17,7 @@ use openraft::ChangeMembers;
 use tokio::time;
 
 use crate::{
+    heartbeats::QUIET_BEAT,
     node::{Announced, Group, Node},
     placement,
     types::PeerNode,
@@ -64,7 +65,7 @@ pub struct GroupView {
     /// The members that should be in the group: those of the room, and for the directory also the
     /// nodes that wait to join.
     pub members: BTreeMap<u64, PeerNode>,
-    /// The members in the memberships of other groups.
+    /// The members in the memberships of other groups. Only known for the directory.
     pub in_other_groups: BTreeSet<u64>,
     /// The members that lag only a little.
     pub caught_up: BTreeSet<u64>,
@@ -175,7 +176,7 @@ pub async fn rebalance_voters(node: Arc<Node>) {
 /// Evaluates the failure detector while this node leads the directory.
 async fn run_failure_detector(node: &Node) {
     while !node.is_shutting_down() {
-        time::sleep(FAILURE_DETECTION_INTERVAL).await;
+        node.timer.every(FAILURE_DETECTION_INTERVAL).await;
         if node.directory().leads(node.me.0) {
             node.failure_detector().evaluate(node.now());
         } else {
@@ -190,7 +191,7 @@ async fn rebalance_group(node: &Node, shard: ShardId, group: &Group) {
     let mut led_since = None;
     let mut pending_change: Option<(Step, Duration)> = None;
     while !node.is_shutting_down() {
-        time::sleep(CHECK_INTERVAL).await;
+        node.timer.every(if node.timer.is_quiet() { QUIET_BEAT } else { CHECK_INTERVAL }).await;
         if !group.leads(node.me.0) || node.unsafe_recovery.is_requested() {
             (led_since, pending_change) = (None, None);
             continue;
@@ -259,13 +260,8 @@ fn view(node: &Node, shard: ShardId, group: &Group, has_led_long: bool) -> Group
     } else {
         node.members()
     };
-    let in_other_groups = node
-        .groups
-        .iter()
-        .enumerate()
-        .filter(|(other, _)| *other != usize::from(shard.0))
-        .flat_map(|(_, other)| other.members().into_keys())
-        .collect();
+    let other_groups = if shard.is_directory() { &node.groups[1..] } else { &[] };
+    let in_other_groups = other_groups.iter().flat_map(|other| other.members().into_keys()).collect();
     let live_members = node.failure_detector().live_members().clone();
     let mut alive = live_members.members;
     alive.insert(node.me.0);

@@ -41,6 +41,8 @@ use tokio::{net::TcpListener, runtime, time};
 
 mod clocks;
 mod disk_faults;
+mod lagging;
+mod quiet;
 mod stalling;
 mod unsafe_recovery;
 

@@ -1,0 +1,144 @@
+//! The one timer of all groups of a node. It sends the heartbeats of leaders, and runs Raft's own timers, which
+//! wake each group 50 times a second, only while an election may be due.
+//!
+//! It decides when Raft acts, never what Raft accepts: heartbeats are Raft's own, so nodes of every version
+//! understand them. All groups send theirs at the same moment, and thereby in one packet for each member.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use openraft::{AsyncRuntime, Instant as _, async_runtime::WatchReceiver};
+use tokio::sync::watch;
+
+use crate::{
+    heartbeats::{BEAT, Heartbeats, NextBeats, QUIET_BEAT},
+    node::{ELECTION_TIMEOUT_MS, Group, Node},
+    runtime::{Instant, Runtime},
+};
+
+/// Time after a leader's last message from which Raft's timer runs: two of its ticks before the earliest election.
+const TICK_AFTER: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.0 + ELECTION_TIMEOUT_MS.1 - 40);
+
+pub(crate) struct Timer {
+    origin: Instant,
+    /// No group needs more than the slow beat.
+    is_quiet: watch::Sender<bool>,
+}
+
+/// The part of the timer that belongs to one group.
+#[derive(Default)]
+pub(crate) struct GroupTimer(Mutex<GroupState>);
+
+#[derive(Default)]
+struct GroupState {
+    /// Arrival of the last message that Raft has accepted from a leader.
+    leader_heard_at: Option<Instant>,
+    /// While this node leads.
+    heartbeats: Option<Heartbeats>,
+}
+
+impl Timer {
+    pub(crate) fn new() -> Self {
+        Self { origin: Instant::now(), is_quiet: watch::Sender::new(false) }
+    }
+
+    pub(crate) fn is_quiet(&self) -> bool {
+        *self.is_quiet.borrow()
+    }
+
+    /// Ends the slow beat at once.
+    pub(crate) fn wake(&self) {
+        self.is_quiet.send_if_modified(std::mem::take);
+    }
+
+    /// Waits for the next multiple of `interval`. Periodic tasks that wait like this wake the thread together, and
+    /// waking it costs more than their work.
+    pub(crate) async fn every(&self, interval: Duration) {
+        Runtime::sleep_until(self.next(Instant::now(), interval)).await;
+    }
+
+    fn next(&self, now: Instant, interval: Duration) -> Instant {
+        now + interval - Duration::from_nanos_u128((now - self.origin).as_nanos() % interval.as_nanos())
+    }
+}
+
+impl GroupTimer {
+    fn state(&self) -> MutexGuard<'_, GroupState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn record_leader(&self, heard_at: Instant) {
+        let mut state = self.state();
+        state.leader_heard_at = state.leader_heard_at.max(Some(heard_at));
+    }
+
+    /// Whether this node leads, and sends no heartbeats so that the others can replace it.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.state().heartbeats.as_ref().is_some_and(Heartbeats::is_silent)
+    }
+}
+
+impl Node {
+    /// To be called when a group has dropped the lease of its leader, which brings an election forward.
+    pub(crate) fn expect_election(&self, group: &Group) {
+        group.timer.state().leader_heard_at = None;
+        self.timer.wake();
+    }
+}
+
+/// What a group needs from the timer.
+struct Needs {
+    heartbeat: bool,
+    ticks: bool,
+    /// When to look again at the latest; `None` for the next beat.
+    rests_until: Option<Instant>,
+}
+
+fn needs(group: &Group, now: Instant, next: NextBeats) -> Needs {
+    let metrics = group.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let mut state = group.timer.state();
+    // Only a leader replicates.
+    if metrics.replication.is_some() {
+        let heartbeats = state.heartbeats.get_or_insert_with(|| Heartbeats::new(now));
+        let heartbeat = heartbeats.beat((&*metrics).into(), now, next);
+        return Needs {
+            heartbeat,
+            ticks: false,
+            rests_until: heartbeats.is_quiet().then_some(next.quiet_beat),
+        };
+    }
+    state.heartbeats = None;
+    // A sole voter takes over at once, also from a leader that is alive.
+    if metrics.membership_config.voter_ids().eq([metrics.id]) {
+        state.leader_heard_at = None;
+    }
+    let rests_until = state.leader_heard_at.map(|at| at + TICK_AFTER).filter(|until| *until > now);
+    Needs { heartbeat: false, ticks: rests_until.is_none(), rests_until }
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn run_timer(node: Arc<Node>) {
+    let timer = &node.timer;
+    let mut woken = timer.is_quiet.subscribe();
+    loop {
+        let now = Instant::now();
+        let next = NextBeats { beat: timer.next(now, BEAT), quiet_beat: timer.next(now, QUIET_BEAT) };
+        let (mut wake_at, mut is_quiet) = (next.quiet_beat, true);
+        for group in &node.groups {
+            let Needs { heartbeat, ticks, rests_until } = needs(group, now, next);
+            group.raft.runtime_config().tick(ticks);
+            if heartbeat {
+                // Fails only if the group has stopped, and then the node stops as well.
+                let _ = group.raft.trigger().heartbeat().await;
+            }
+            is_quiet &= rests_until.is_some();
+            wake_at = wake_at.min(rests_until.unwrap_or(next.beat));
+        }
+        timer.is_quiet.send_replace(is_quiet);
+        woken.mark_unchanged();
+        let _ = Runtime::timeout_at(wake_at, woken.changed()).await;
+    }
+}

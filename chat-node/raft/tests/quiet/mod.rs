@@ -1,0 +1,40 @@
+//! Tests rooms in which nobody writes.
+
+use super::*;
+
+/// A timer of Raft for each of the three groups would wake a node 150 times a second.
+const WAKE_UPS_PER_SECOND: u64 = 50;
+
+/// Waits for three seconds in which no node does more than a quiet room needs, and no leader changes.
+async fn until_quiet(nodes: &[TestNode]) {
+    const SECONDS: u64 = 3;
+    let wake_ups = || nodes.iter().map(|node| node.running().runtime.metrics().worker_park_count(0));
+    let terms = || nodes[0].control().cluster().groups.into_iter().map(|group| group.term);
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let (before, terms_before): (Vec<_>, _) = (wake_ups().collect(), terms());
+        time::sleep(Duration::from_secs(SECONDS)).await;
+        let rates: Vec<_> = wake_ups().zip(before).map(|(now, before)| (now - before) / SECONDS).collect();
+        if rates.iter().all(|rate| *rate < WAKE_UPS_PER_SECOND) && terms().eq(terms_before) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "the nodes wake up {rates:?} times a second");
+    }
+}
+
+#[tokio::test]
+async fn a_quiet_room_rests_and_still_replaces_a_frozen_leader() {
+    let nodes = three_nodes().await;
+    append(&nodes[0], "before").await;
+    until_quiet(&nodes).await;
+    let frozen = until("there is a leader", || leader(&nodes)).await;
+    let (thaw, thawed) = std::sync::mpsc::channel::<()>();
+    // Blocks the node's only thread. Its connections stay open.
+    nodes[frozen].running().runtime.spawn(async move { thawed.recv() });
+    until("another leads, although nobody writes", || leader(&nodes).filter(|leader| *leader != frozen))
+        .await;
+    append(&nodes[(frozen + 1) % 3], "after").await;
+    drop(thaw);
+    assert_eq!(read_to(&nodes[frozen], "after").await, ["before", "after"]);
+    until_quiet(&nodes).await;
+}

@@ -217,9 +217,7 @@ fn start(options: &Options, log: LogPlace) -> Result<(Room, Option<Box<dyn Store
         LogPlace::Nodes => Ok((Room::start(program, options.nodes, SHARDS)?, None)),
         LogPlace::Store => {
             let store = StoreKind::Valkey.start();
-            let mut room = Room::over_store(program, StoreKind::Valkey, options.nodes, SHARDS)?;
-            (0..options.nodes).try_for_each(|n| room.write_url(n, &store.url_at(store.address())))?;
-            room.start_nodes()?;
+            let room = Room::start_over(program, StoreKind::Valkey, &*store, options.nodes, SHARDS)?;
             Ok((room, Some(store)))
         }
     }

@@ -9,6 +9,7 @@ mod crowd;
 mod etcd;
 mod failover;
 mod faults;
+mod idle;
 mod load;
 mod nats;
 mod process;
@@ -48,6 +49,8 @@ enum BenchCommand {
     Commit(commit::Options),
     /// Let thousands of clients lose a node, and measure how they return and what the others notice.
     Crowd(crowd::Options),
+    /// Measure the processor time and memory of nodes in rooms where nobody writes, and failovers there.
+    Idle(idle::Options),
     /// Many clients. `crowd` starts it itself.
     #[command(hide = true)]
     CrowdMembers(crowd::MembersOptions),
@@ -64,6 +67,7 @@ fn main() -> ExitCode {
         BenchCommand::StoreFaults(options) => faults::store::run(&options),
         BenchCommand::Commit(options) => commit::run(&options),
         BenchCommand::Crowd(options) => crowd::run(&options),
+        BenchCommand::Idle(options) => idle::run(&options),
         BenchCommand::CrowdMembers(options) => crowd::run_members(&options),
         BenchCommand::BareRelay(options) => bare::run(&options),
     };

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::{
     process::{Process, Signal, in_network},
-    store::{self, StoreKind},
+    store::{self, StoreKind, StoreServer},
 };
 
 /// Longest time to wait for anything that a node does.
@@ -68,6 +68,20 @@ impl Room {
         let all_addresses = (0..nodes).map(NodeAddresses::on_loopback).collect();
         let mut room = Self::at(program, all_addresses, shards)?;
         room.bootstrap()?;
+        Ok(room)
+    }
+
+    /// Starts a stateless room whose nodes connect to the store directly.
+    pub(crate) fn start_over(
+        program: &Path,
+        kind: StoreKind,
+        store: &dyn StoreServer,
+        nodes: usize,
+        shards: u16,
+    ) -> Result<Self> {
+        let mut room = Self::over_store(program, kind, nodes, shards)?;
+        (0..nodes).try_for_each(|n| room.write_url(n, &store.url_at(store.address())))?;
+        room.start_nodes()?;
         Ok(room)
     }
 

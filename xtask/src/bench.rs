@@ -52,6 +52,12 @@ pub(crate) enum Bench {
         #[arg(long, default_value_t = 1)]
         rounds: u32,
     },
+    /// Measure the processor time and memory of nodes in rooms where nobody writes, and failovers there.
+    Idle {
+        /// How often a leader is killed, and how often frozen.
+        #[arg(long, default_value_t = 5)]
+        rounds: u32,
+    },
     /// Measure acknowledged messages per second of rooms that keep their own log, with one node and
     /// more, compared with redis and, if they are in PATH, `nats-server` and `etcd`. All of them
     /// flush before they acknowledge.
@@ -94,6 +100,10 @@ pub(crate) fn run(bench: &Bench) -> Result<()> {
                 .args(log.iter().flat_map(|log| ["--log", log]))
                 .args(ordinary.then_some("--ordinary"))
                 .run_into("crowd.md")
+        }
+        Bench::Idle { rounds } => {
+            heading("rooms in which nobody writes");
+            step("idle", *rounds).run_into("idle.md")
         }
         Bench::Commit { rounds, only } => {
             heading("rooms that keep their own log, compared with stores");

@@ -1,0 +1,87 @@
+//! Rooms in which nobody writes: what a node costs, and how long the others take to replace it.
+
+use std::{
+    path::{Path, PathBuf},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use anyhow::Result;
+use clap::Args;
+
+use crate::{
+    failover::busiest_leader,
+    process::{Signal, cpu, memory},
+    room::Room,
+    store::StoreKind,
+};
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The `chat-node` program, built for release.
+    #[arg(long)]
+    chat_node: PathBuf,
+    /// How often a leader is killed, and how often frozen.
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    /// Seconds for which the use of each room is measured.
+    #[arg(long, default_value_t = 30)]
+    seconds: u64,
+}
+
+const SHARDS: u16 = 4;
+/// Nodes and channel shards of the stateful rooms.
+const STATEFUL: [(usize, u16); 4] = [(1, SHARDS), (3, SHARDS), (5, SHARDS), (3, 64)];
+
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let (program, time) = (&options.chat_node, Duration::from_secs(options.seconds));
+    println!(
+        "Rooms without clients, one after the other. Means of their nodes over {} s.\n",
+        options.seconds
+    );
+    println!("| log | nodes | channel shards | % of a core | MiB (PSS) |\n|---|---|---|---|---|");
+    {
+        let store = StoreKind::Valkey.start();
+        let room = Room::start_over(program, StoreKind::Valkey, &*store, 3, SHARDS)?;
+        println!("| Valkey | 3 | {SHARDS} | {} |", usage(&room, time)?);
+    }
+    for (nodes, shards) in STATEFUL {
+        let room = Room::start(program, nodes, shards)?;
+        room.wait_leaders_stable()?;
+        println!("| Raft | {nodes} | {shards} | {} |", usage(&room, time)?);
+    }
+    failovers(program, options.rounds)
+}
+
+/// The cells for the processor time and the memory of a node.
+fn usage(room: &Room, time: Duration) -> Result<String> {
+    let ids = (0..room.nodes()).map(|n| Ok(room.process(n)?.id())).collect::<Result<Vec<_>>>()?;
+    let used = || ids.iter().copied().map(cpu).sum::<Result<Duration>>();
+    let before = used()?;
+    sleep(time);
+    let percent = 100.0 * (used()? - before).div_duration_f64(time);
+    let mebibytes = ids.iter().copied().map(memory).sum::<Result<u64>>()? as f64 / f64::from(1 << 20);
+    let nodes = ids.len() as f64;
+    Ok(format!("{:.2} | {:.1}", percent / nodes, mebibytes / nodes))
+}
+
+fn failovers(program: &Path, rounds: usize) -> Result<()> {
+    let mut room = Room::start(program, 3, SHARDS)?;
+    println!("\n| the busiest leader of three idle nodes is | replaced after, in ms |\n|---|---|");
+    for (name, signal) in [("killed", Signal::KILL), ("frozen", Signal::STOP)] {
+        let mut times = Vec::new();
+        for _ in 0..rounds {
+            let victim = busiest_leader(&room.wait_leaders_stable()?, room.nodes());
+            let began = Instant::now();
+            room.signal(victim, signal)?;
+            room.wait_leaders_moved(victim)?;
+            times.push(began.elapsed().as_millis());
+            room.kill(victim);
+            room.start_node(victim)?;
+            room.wait_settled()?;
+        }
+        times.sort_unstable();
+        println!("| {name} | {} |", times.iter().map(u128::to_string).collect::<Vec<_>>().join(", "));
+    }
+    Ok(())
+}

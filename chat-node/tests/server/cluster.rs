@@ -327,3 +327,14 @@ fn incomplete_raft_configuration_is_rejected() {
     }
     assert!(Path::new(dir.path()).exists());
 }
+
+#[test]
+fn a_node_without_clients_needs_little_memory() {
+    let room = Room::new(1);
+    let nodes = room.run();
+    let status = fs::read_to_string(format!("/proc/{}/status", nodes[0].pid())).expect("it runs");
+    let own = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux reports it");
+    let kibibytes: u64 = own.trim().trim_end_matches(" kB").parse().expect("a number");
+    // An optimised program needs less.
+    assert!(kibibytes < 20 << 10, "the node has allocated {kibibytes} KiB");
+}

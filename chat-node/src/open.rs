@@ -245,6 +245,7 @@ where
     std::thread::Builder::new()
         .name("open".to_owned())
         .spawn(move || {
+            // One thread: on several, the pinned openraft can write two entries at one index (openraft#2245).
             let runtime = runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()

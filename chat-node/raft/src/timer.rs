@@ -44,7 +44,7 @@ impl Timer {
         Self { origin: Instant::now(), is_quiet: watch::Sender::new(false) }
     }
 
-    pub(crate) fn is_quiet(&self) -> bool {
+    fn is_quiet(&self) -> bool {
         *self.is_quiet.borrow()
     }
 
@@ -53,10 +53,12 @@ impl Timer {
         self.is_quiet.send_if_modified(std::mem::take);
     }
 
-    /// Waits for the next multiple of `interval`. Periodic tasks that wait like this wake the thread together, and
-    /// waking it costs more than their work.
+    /// Waits for the next multiple of `interval`, or on a quiet node for the beat that follows it. Periodic tasks that
+    /// wait like this wake the thread together, and waking it costs more than their work.
     pub(crate) async fn every(&self, interval: Duration) {
-        Runtime::sleep_until(self.next(Instant::now(), interval)).await;
+        let due = self.next(Instant::now(), interval);
+        let at = if self.is_quiet() { self.next(due - Duration::from_nanos(1), QUIET_BEAT) } else { due };
+        Runtime::sleep_until(at).await;
     }
 
     fn next(&self, now: Instant, interval: Duration) -> Instant {

@@ -17,7 +17,6 @@ use openraft::ChangeMembers;
 use tokio::time;
 
 use crate::{
-    heartbeats::QUIET_BEAT,
     node::{Announced, Group, Node},
     placement,
     types::PeerNode,
@@ -191,7 +190,7 @@ async fn rebalance_group(node: &Node, shard: ShardId, group: &Group) {
     let mut led_since = None;
     let mut pending_change: Option<(Step, Duration)> = None;
     while !node.is_shutting_down() {
-        node.timer.every(if node.timer.is_quiet() { QUIET_BEAT } else { CHECK_INTERVAL }).await;
+        node.timer.every(CHECK_INTERVAL).await;
         if !group.leads(node.me.0) || node.unsafe_recovery.is_requested() {
             (led_since, pending_change) = (None, None);
             continue;

@@ -71,9 +71,9 @@ pub(super) async fn drive<E: ConnectionHandler>(
     frame::put(&mut out, 0, Kind::Ping, &[]);
     let mut inbound = Inbound { received, ours, theirs, confirmed: false };
     let mut flushed = true;
-    let mut wrote = false;
+    let mut ping_at = Instant::now() + options.ping_interval;
     let mut last_received_at = Instant::now();
-    let tick = time::sleep(options.ping_interval);
+    let tick = time::sleep_until(ping_at);
     tokio::pin!(tick);
 
     let ended = loop {
@@ -88,6 +88,11 @@ pub(super) async fn drive<E: ConnectionHandler>(
         }
         let accepts_frames = handler.accepts_frames();
         inbound.reserve_buffer();
+        // A connection in use needs no tick. A timer that is only reset would still wake the thread.
+        let due_at = ping_at.min(last_received_at + options.silence_timeout);
+        if due_at > tick.deadline() + options.ping_interval / 4 {
+            tick.set(time::sleep_until(due_at));
+        }
         // Reading comes before the tick: if this thread was paused, the frames that arrived
         // meanwhile are read before the connection counts as silent.
         tokio::select! {
@@ -95,7 +100,7 @@ pub(super) async fn drive<E: ConnectionHandler>(
             result = write(&mut writer, &mut out), if out.has_remaining() || !flushed => match result {
                 Ok(WriteProgress::All) => flushed = true,
                 Ok(WriteProgress::Some) => {
-                    (flushed, wrote) = (false, true);
+                    (flushed, ping_at) = (false, Instant::now() + options.ping_interval);
                     if !accepts_frames {
                         last_received_at = Instant::now();
                     }
@@ -125,11 +130,13 @@ pub(super) async fn drive<E: ConnectionHandler>(
                 if now >= silent_at {
                     break Ended::Silent;
                 }
-                if !wrote && !out.has_remaining() {
-                    frame::put(&mut out, 0, Kind::Ping, &[]);
+                if now >= ping_at {
+                    if !out.has_remaining() {
+                        frame::put(&mut out, 0, Kind::Ping, &[]);
+                    }
+                    ping_at = now + options.ping_interval;
                 }
-                wrote = false;
-                tick.as_mut().reset(silent_at.min(now + options.ping_interval));
+                tick.as_mut().reset(silent_at.min(ping_at));
             }
         }
     };

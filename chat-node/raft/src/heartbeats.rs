@@ -14,7 +14,7 @@ use openraft::RaftMetrics;
 use crate::{runtime::Instant, types::TypeConfig};
 
 pub(crate) const BEAT: Duration = Duration::from_millis(100);
-/// With the time for the answer, which is one beat, as long as the lease.
+/// One beat less than the lease. A group whose answers take longer than a beat never becomes quiet.
 pub(crate) const QUIET_BEAT: Duration = Duration::from_millis(400);
 /// Time without a new entry or a missing answer after which a group is quiet.
 const QUIET_AFTER: Duration = Duration::from_secs(2);

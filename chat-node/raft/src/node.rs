@@ -43,8 +43,9 @@ use crate::{
     unsafe_recovery_state::UnsafeRecovery,
 };
 
-/// Time for a member to answer a heartbeat or an append. openraft calls it the heartbeat interval.
-const APPEND_TIMEOUT_MS: u64 = 100;
+/// Time for a member to answer a heartbeat or an append. It limits the distance between nodes. openraft calls it the
+/// heartbeat interval, and demands that it is shorter than the election timeout.
+const APPEND_TIMEOUT_MS: u64 = 250;
 /// Range of the election timeout. A follower starts an election after twice this time without a
 /// heartbeat, since it first lets the leader's lease expire.
 pub(crate) const ELECTION_TIMEOUT_MS: (u64, u64) = (300, 500);

@@ -1,5 +1,5 @@
 //! The one timer of all groups of a node. It sends the heartbeats of leaders, and runs Raft's own timers, which
-//! wake each group 50 times a second, only while an election may be due.
+//! wake each group 20 times a second, only while an election may be due.
 //!
 //! It decides when Raft acts, never what Raft accepts: heartbeats are Raft's own, so nodes of every version
 //! understand them. All groups send theirs at the same moment, and thereby in one packet for each member.
@@ -18,8 +18,8 @@ use crate::{
     runtime::{Instant, Runtime},
 };
 
-/// Time after a leader's last message from which Raft's timer runs: two of its ticks before the earliest election.
-const TICK_AFTER: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.0 + ELECTION_TIMEOUT_MS.1 - 40);
+/// Time after a leader's last message from which Raft's timer runs: one of its ticks before the earliest election.
+const TICK_AFTER: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.0 + ELECTION_TIMEOUT_MS.1 - 50);
 
 pub(crate) struct Timer {
     origin: Instant,

@@ -28,7 +28,7 @@ use chat_raft::{
     messages::{Announcement, Answer, Refusal, Request, decode, encode},
     node::Group,
     open::{Environment, Opened, Options, open},
-    peers::{PeerIdentity, PeerOptions, Peers, Tcp},
+    peers::{Net, PeerIdentity, PeerOptions, Peers, Tcp},
     placement,
     store::RaftStore,
     threads::SystemThreads,
@@ -41,6 +41,7 @@ use tokio::{net::TcpListener, runtime, time};
 
 mod clocks;
 mod disk_faults;
+mod distant;
 mod lagging;
 mod quiet;
 mod stalling;
@@ -65,6 +66,7 @@ struct TestNode {
     /// While set, the disk completes no write.
     stalled: Arc<AtomicBool>,
     clock: Arc<WrongClock>,
+    net: Arc<dyn Net>,
 }
 
 struct Running {
@@ -95,6 +97,7 @@ impl TestNode {
             running: None,
             stalled: Arc::default(),
             clock: Arc::default(),
+            net: Arc::new(Tcp),
         }
     }
 
@@ -131,7 +134,7 @@ impl TestNode {
             }),
             clock: Arc::clone(&self.clock) as Arc<dyn Clock>,
             threads: Arc::new(SystemThreads),
-            net: Arc::new(Tcp),
+            net: Arc::clone(&self.net),
             listener: {
                 let _inside = runtime.enter();
                 Arc::new(TcpListener::from_std(listener).expect("a socket"))
@@ -228,6 +231,7 @@ async fn three_nodes_from(mut first: TestNode) -> Vec<TestNode> {
     let mut nodes = vec![first];
     for name in ["lounge-1", "lounge-2"] {
         let mut node = TestNode::new(name, std::slice::from_ref(&address));
+        node.net = Arc::clone(&nodes[0].net);
         node.start();
         nodes.push(node);
     }

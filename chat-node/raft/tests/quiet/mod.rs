@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A timer of Raft for each of the three groups would wake a node 150 times a second.
+/// A timer of Raft for each of the three groups would wake a node 60 times a second.
 const WAKE_UPS_PER_SECOND: u64 = 50;
 
 /// Waits for three seconds in which no node does more than a quiet room needs, and no leader changes.

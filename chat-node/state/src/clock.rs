@@ -51,9 +51,9 @@ impl DoubtedJump {
         let step = stamped_ms - last_ms;
         // The first entry of a shard follows nothing.
         if step > DOUBTED_MS && last_ms > 0 {
-            *self = Self { ahead_ms: self.ahead_ms + step, proved_ms: 0 };
+            *self = Self { ahead_ms: self.ahead_ms.saturating_add(step), proved_ms: 0 };
         } else if self.is_doubted() {
-            self.proved_ms += step.min(PROVED_BY_ENTRY_MS);
+            self.proved_ms = self.proved_ms.saturating_add(step.min(PROVED_BY_ENTRY_MS));
             if self.proved_ms >= BELIEVED_AFTER_MS {
                 *self = Self::default();
             }

@@ -2,6 +2,7 @@
 
 mod credentials;
 mod modes;
+mod nested;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -383,7 +384,7 @@ pub enum ChannelCommand {
         message: Arc<Message>,
     },
     /// A command of a server operator, who may do in every channel what its operators may.
-    AsServerOperator(Box<Self>),
+    AsServerOperator(#[serde(deserialize_with = "nested::deserialize")] Box<ChannelCommand>),
     /// Gives a member a rank on behalf of the room. Its node found that the member has a right to
     /// it: the settings name its account, or it had the rank before its connection was lost.
     Grant {
@@ -441,6 +442,7 @@ pub enum ChannelCommand {
     /// A `Join` by somebody of whom more is known. Bans of that apply, too.
     JoinAs {
         identity: Identity,
+        #[serde(deserialize_with = "nested::deserialize")]
         join: Box<ChannelCommand>,
     },
 }

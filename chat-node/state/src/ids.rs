@@ -4,6 +4,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+/// Highest index or position that is accepted from a file, another node or a client. No log gets this far, and
+/// counting on from here cannot overflow.
+pub const MAX_COUNTER: u64 = 1 << 62;
+
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

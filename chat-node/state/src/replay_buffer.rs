@@ -188,6 +188,9 @@ impl ReplayBuffer {
         events: Vec<Arc<Event>>,
         newest: Position,
     ) -> Result<Self, RestoreError> {
+        if oldest == Position(0) {
+            return Err(RestoreError::Contradiction("the replay buffer begins before the first event"));
+        }
         let mut replay_buffer = Self::starting_at(oldest);
         for event in events {
             if event.position != replay_buffer.next() {

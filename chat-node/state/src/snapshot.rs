@@ -5,7 +5,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     common::CommonState,
-    ids::{FeatureLevel, Position, ShardId},
+    ids::{FeatureLevel, MAX_COUNTER, Position, ShardId},
 };
 
 const VERSION: u8 = 3;
@@ -80,6 +80,12 @@ pub(crate) fn decode_state<T: DeserializeOwned>(
         postcard::take_from_bytes(content(wanted, bytes)?).map_err(RestoreError::Unreadable)?;
     if common.level > FeatureLevel::SUPPORTED {
         return Err(RestoreError::Level { found: common.level.0 });
+    }
+    if common.lineages.is_empty() {
+        return Err(RestoreError::Contradiction("it has no lineage"));
+    }
+    if common.index.0.max(common.position.0) > MAX_COUNTER {
+        return Err(RestoreError::Contradiction("its index or position is out of range"));
     }
     postcard::take_from_bytes(content(wanted, bytes)?).map_err(RestoreError::Unreadable)
 }

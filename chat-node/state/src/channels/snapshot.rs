@@ -211,6 +211,9 @@ impl ChannelShard {
         #[cfg(feature = "mutations")]
         let state = state.without_ids();
         let shard = state.common.shard;
+        if !(1..=state.shards).contains(&shard.0) {
+            return Err(RestoreError::Contradiction("the room has no channel shard of its number"));
+        }
         let mut stored: HashMap<Position, StoredRecord> = HashMap::new();
         for chunk in chunks {
             let records: Vec<StoredRecord> = decode(Content::History, chunk)?;
@@ -218,12 +221,21 @@ impl ChannelShard {
         }
         let find = |at: Position| stored.get(&at).ok_or(RestoreError::MissingMessage { shard, position: at });
         let mut conversations = BTreeMap::new();
+        let mut in_history = HashSet::new();
         for entry in index {
             let mut last = 0_i64;
             let mut records = VecDeque::with_capacity(entry.positions.len());
             for step in entry.positions {
                 last = last.wrapping_add(step);
                 let record = find(Position(last.cast_unsigned()))?;
+                if !(1..=state.common.position.0).contains(&record.at.0) || !in_history.insert(record.at) {
+                    return Err(RestoreError::Contradiction(
+                        "history has a message twice, or at a position without an event",
+                    ));
+                }
+                if record.source == shard && record.event.position != record.at {
+                    return Err(RestoreError::Contradiction("a message has two positions"));
+                }
                 records.push_back(Record {
                     source: record.source,
                     at: record.at,

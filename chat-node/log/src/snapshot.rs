@@ -189,13 +189,11 @@ impl SnapshotStore {
         chunk: &ChunkRef,
         bytes: Vec<u8>,
     ) -> Result<(), SnapshotError> {
-        let new = NewChunk { first: chunk.first, last: chunk.last, bytes };
-        let written = self.write_chunk(shard, &new)?;
-        if written == *chunk {
-            return Ok(());
+        if bytes.len() as u64 != chunk.bytes || crc32c::crc32c(&bytes) != chunk.crc {
+            let file = format::chunk_name(shard, chunk);
+            return Err(SnapshotError::Damaged { file, what: "its checksum does not match" });
         }
-        let file = format::chunk_name(shard, chunk);
-        Err(SnapshotError::Damaged { file, what: "its checksum does not match" })
+        self.write_chunk(shard, &NewChunk { first: chunk.first, last: chunk.last, bytes }).map(drop)
     }
 
     /// Stores a snapshot received from another node; its chunks must have been received before.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use chat_log::snapshot::{ChunkRef, Snapshot, SnapshotError, SnapshotStore};
-use chat_state::ids::{Index, MemberId, ShardId};
+use chat_state::ids::{Index, MAX_COUNTER, MemberId, ShardId};
 
 use crate::{
     messages::{Answer, Request, SnapshotOffer, SnapshotPiece},
@@ -120,6 +120,12 @@ impl SnapshotReceiver {
     /// Starts to receive a snapshot, in place of an unfinished one. Returns the chunks that this
     /// node lacks.
     pub fn receive_offer(&mut self, from: MemberId, offer: SnapshotOffer) -> Result<Vec<ChunkRef>, String> {
+        if offer.meta.shard != self.shard {
+            return Err(format!(
+                "a snapshot of shard {} was offered to shard {}",
+                offer.meta.shard, self.shard
+            ));
+        }
         let mut parts = offer.chunks.iter().map(|chunk| chunk.bytes).chain([offer.state_bytes]);
         if let Some(bytes) = parts.find(|bytes| *bytes > MAX_SNAPSHOT_BYTES) {
             return Err(format!(
@@ -164,6 +170,9 @@ impl SnapshotReceiver {
         let SnapshotOffer { meta, place, chunks, .. } = offer;
         let snapshot = Snapshot { meta, state, chunks, place };
         let place = LastIncluded::of(&snapshot).map_err(|error| error.to_string())?;
+        if meta.index.0.max(place.last.index) >= MAX_COUNTER {
+            return Err("the snapshot's index is out of range".to_owned());
+        }
         match self.store.receive(snapshot) {
             Ok(()) => Ok((meta.index, place)),
             // An earlier transfer saved the snapshot, but its install request or the answer to that

@@ -1,6 +1,6 @@
 //! File names and encoding of snapshots and chunks.
 
-use chat_state::ids::{Index, ShardId};
+use chat_state::ids::{Index, MAX_COUNTER, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::{ChunkRef, MAX_STATE_BYTES, Snapshot, SnapshotMeta};
@@ -66,6 +66,9 @@ pub fn decode(bytes: &[u8]) -> Result<Snapshot, &'static str> {
     let state = &bytes[PREFIX + head_bytes..];
     if head.state_bytes > MAX_STATE_BYTES || state.len() as u64 != head.state_bytes {
         return Err("its length is wrong");
+    }
+    if head.meta.index.0 > MAX_COUNTER {
+        return Err("its index is out of range");
     }
     Ok(Snapshot { meta: head.meta, state: state.to_vec(), chunks: head.chunks, place })
 }

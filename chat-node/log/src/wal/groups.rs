@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chat_state::ids::MAX_COUNTER;
+
 use super::{Kind, Record};
 
 /// The state of a group: a shard's log, or a Raft group.
@@ -43,7 +45,10 @@ impl Groups {
     /// Applies a record. An error says which rule the record breaks; then nothing has changed.
     pub(super) fn apply(&mut self, record: &Record<'_>) -> Result<(), &'static str> {
         if record.kind == Kind::Mark {
-            return Ok(());
+            return if record.group == 0 { Ok(()) } else { Err("a mark names a group") };
+        }
+        if record.index > MAX_COUNTER {
+            return Err("the index of a record is out of range");
         }
         let group = self.0.entry(record.group).or_default();
         match record.kind {

@@ -164,6 +164,10 @@ impl Recovered {
             if following.is_some_and(|end| found.next as u64 > end) {
                 break;
             }
+            if found.next > bytes.len() {
+                let what = "the file ends within a record";
+                return Err(WalError::Damaged { file: file.to_owned(), offset: offset as u64, what });
+            }
             last_batch = found.batch_start;
             self.recover_record(&mut segment, file, offset, &found.record)?;
             offset = found.next;

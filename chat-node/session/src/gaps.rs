@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chat_protocol::{LineWriter, MsgId, Source};
 use chat_state::{
     command::{Command, CommonCommand},
-    ids::{ChannelId, Lineage, Position, PositionStatus, ShardId, UserId},
+    ids::{ChannelId, Lineage, MAX_COUNTER, Position, PositionStatus, ShardId, UserId},
     replay::{Gap, gaps},
 };
 
@@ -37,7 +37,7 @@ impl Worker {
         Some(ResumeCursor {
             shard,
             lineage: Lineage(msgid.stream.lineage),
-            position: Position(msgid.position),
+            position: Position(msgid.position.min(MAX_COUNTER)),
         })
     }
 

@@ -121,8 +121,14 @@ impl Worker {
     /// Sends the server's next message and waits for the client's.
     pub(crate) fn challenge(&mut self, id: ConnectionId, next: Step, message: &str) {
         self.connections.get_mut(id).sasl = Some(Exchange { next, received: String::new() });
-        let text = if message.is_empty() { "+".to_owned() } else { STANDARD.encode(message) };
-        self.reply(id, |_, out| LineWriter::begin(out).bare_command("AUTHENTICATE").param(&text).finish());
+        let text = STANDARD.encode(message);
+        // The last chunk is not full, so it may be empty.
+        for start in (0..=text.len()).step_by(CHUNK) {
+            let chunk = if start == text.len() { "+" } else { &text[start..text.len().min(start + CHUNK)] };
+            self.reply(id, |_, out| {
+                LineWriter::begin(out).bare_command("AUTHENTICATE").param(chunk).finish();
+            });
+        }
     }
 
     /// Handles a message of the client. `None` if it is invalid or wrong.

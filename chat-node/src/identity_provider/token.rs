@@ -54,6 +54,10 @@ pub(super) fn verify(
         match decode::<Map<String, Value>>(token, &key, &validation) {
             Ok(data) => {
                 let subject = data.claims.get("sub").and_then(Value::as_str).unwrap_or_default().to_owned();
+                if subject.is_empty() {
+                    // All people with such a token would share one account.
+                    return Err("The token names nobody: its claim sub is empty".to_owned());
+                }
                 return Ok(Claims { subject, all: data.claims });
             }
             Err(error) => match error.kind() {

@@ -50,11 +50,14 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
         return Err(invalid());
     }
     let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    // Behind a `?` in a password, the rest of it looks like parameters, which messages must not repeat then.
+    let may_be_password = query.contains('@');
     let mut passed_on = String::new();
     let mut ssl_mode = None;
     let mut is_pooled = None;
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         match &*name {
+            "sslmode" if value.contains('@') => return Err(invalid()),
             "sslmode" => ssl_mode = Some(value.into_owned()),
             "pgbouncer" => is_pooled = Some(value == "true"),
             name if PASSED_ON.contains(&name) => {
@@ -70,6 +73,7 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
                     files.url.display()
                 )));
             }
+            _ if may_be_password => return Err(invalid()),
             name => {
                 return Err(OpenError::Unusable(format!(
                     "the URL in {} has the parameter {name}, which is unknown here. Remove it; known are sslmode, \
@@ -82,7 +86,11 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
     }
     let mut config =
         Config::from_str(&format!("postgresql://{address}{passed_on}")).map_err(|_| invalid())?;
-    if config.get_hosts().iter().any(|host| !matches!(host, Host::Tcp(name) if !name.is_empty()))
+    // Behind an `@` in a password, the rest of it looks like a host.
+    if config
+        .get_hosts()
+        .iter()
+        .any(|host| !matches!(host, Host::Tcp(name) if !name.is_empty() && !name.contains('@')))
         || config.get_hosts().is_empty()
         || config.get_user().is_none()
     {
@@ -102,6 +110,17 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
     let address =
         addresses(&config).map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>().join(",");
     Ok(Endpoint { config, tls, address, is_pooled })
+}
+
+/// The address that messages show for a URL, and its password. For the fuzz targets.
+#[cfg(debug_assertions)]
+pub fn address_and_password(
+    credentials: &Credentials,
+    files: &CredentialFiles,
+) -> Result<(String, Option<String>), OpenError> {
+    let endpoint = parse(credentials, files)?;
+    let password = endpoint.config.get_password().map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    Ok((endpoint.address, password))
 }
 
 /// The hosts with their ports.

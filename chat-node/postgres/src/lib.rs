@@ -27,4 +27,6 @@ mod tls;
 pub mod test_server;
 
 pub use connections::{Connections, Options};
+#[cfg(debug_assertions)]
+pub use endpoint::address_and_password;
 pub use store::PostgresStore;

@@ -15,6 +15,8 @@ use contract::config;
 use self::provider::Provider;
 use crate::{password_hasher::ReplyTo, worker_pool::WorkerCommand};
 
+#[cfg(debug_assertions)]
+pub(crate) mod fuzz_target;
 mod provider;
 pub(crate) mod sign_in;
 mod signatures;

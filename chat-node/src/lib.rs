@@ -19,6 +19,9 @@ mod descriptors;
 mod drain;
 mod flushes;
 mod forwarded;
+// Not a Cargo feature that only tests enable: Cargo would then build the node twice.
+#[cfg(debug_assertions)]
+pub mod fuzz_targets;
 mod http;
 mod https;
 mod identity_provider;

@@ -52,7 +52,7 @@ fn has_signature(bytes: &[u8]) -> bool {
     bytes.starts_with(V1_SIGNATURE) || bytes.starts_with(V2_SIGNATURE)
 }
 
-fn client(header: &ProxyInfo) -> Option<Client> {
+pub(crate) fn client(header: &ProxyInfo) -> Option<Client> {
     let address = header.source_ip()?.to_canonical();
     let tls = header.tlvs.ssl.as_ref();
     Some(Client { address, secure: tls.is_some_and(|tls| tls.client_flags.contains(SslClientFlags::SSL)) })

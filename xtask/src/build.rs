@@ -166,6 +166,6 @@ mod tests {
 
     /// Features of our packages. Libraries may have features of similar names.
     const TEST_FEATURES: [&str; 2] = ["test-server", "mutations"];
-    const TEST_PACKAGES: [&str; 6] =
-        ["bench", "chat-simulation", "chat-transcripts", "devcluster", "e2e", "released"];
+    const TEST_PACKAGES: [&str; 7] =
+        ["bench", "chat-simulation", "chat-transcripts", "devcluster", "e2e", "fuzz", "released"];
 }

@@ -7,6 +7,7 @@ mod bench;
 mod build;
 mod check;
 mod faults;
+mod fuzz;
 mod images;
 mod install;
 mod load;
@@ -45,6 +46,8 @@ enum Verb {
     /// Kill, freeze, cut off and starve the nodes of a stateful room while clients talk in it, and
     /// check that no message is lost, duplicated or reordered.
     Faults(faults::Options),
+    /// Search for input that makes a parser panic, hang or take too much memory.
+    Fuzz(fuzz::Options),
     /// Write CRDs, RBAC, the plain install and the examples into `manifests/` and the charts.
     Generate {
         /// Change nothing. Fail if a file is out of date.
@@ -81,6 +84,7 @@ fn run(verb: Verb) -> Result<()> {
         Verb::Images(options) => images::run(&options),
         Verb::Test(options) => check::test(&options),
         Verb::Faults(options) => faults::run(&options),
+        Verb::Fuzz(options) => fuzz::run(&options),
         Verb::Bench { what } => bench::run(&what),
         Verb::Generate { check } => check::generate(check),
         Verb::Numbers => check::numbers(),

@@ -109,6 +109,18 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
     Ok(endpoint)
 }
 
+/// The address that messages show for a URL, and its password. For the fuzz targets.
+#[cfg(debug_assertions)]
+pub fn address_and_password(
+    credentials: &Credentials,
+    files: &CredentialFiles,
+) -> Result<(String, Option<String>), OpenError> {
+    let endpoint = parse(credentials, files)?;
+    let password =
+        endpoint.login.clone().map(|(Login::Password { password, .. } | Login::Token(password))| password);
+    Ok((endpoint.address(), password))
+}
+
 fn percent_decode(text: &str) -> Option<String> {
     let mut bytes = text.bytes();
     let mut decoded = Vec::with_capacity(text.len());

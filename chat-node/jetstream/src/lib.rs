@@ -32,4 +32,6 @@ mod stream;
 pub mod test_server;
 
 pub use connections::Options;
+#[cfg(debug_assertions)]
+pub use credentials::address_and_password;
 pub use store::JetStreamStore;

@@ -101,6 +101,17 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
     Ok(Endpoint { client, more_nodes, sentinels, copies, tls })
 }
 
+/// The address that messages show for a URL, and its password. For the fuzz targets.
+#[cfg(debug_assertions)]
+pub fn address_and_password(
+    credentials: &Credentials,
+    files: &CredentialFiles,
+) -> Result<(String, Option<String>), OpenError> {
+    let endpoint = parse(credentials, files)?;
+    let address = endpoint.client.get_connection_info().addr().to_string();
+    Ok((address, endpoint.login().password().map(str::to_owned)))
+}
+
 fn client_with_ca(info: ConnectionInfo, ca: &[u8], files: &CredentialFiles) -> Result<Client, OpenError> {
     let mut roots = RootCertStore::empty();
     // Invalid certificates are not added, so the store stays empty if there are no valid ones.

@@ -24,4 +24,6 @@ mod url;
 pub mod test_server;
 
 pub use connections::{Connections, Options};
+#[cfg(debug_assertions)]
+pub use credentials::address_and_password;
 pub use store::ValkeyStore;

@@ -1,0 +1,49 @@
+//! The files of a data directory, and the payloads of Raft's records.
+
+use chat_log::{
+    disk::{Disk, memory::MemoryDisk},
+    identity::Identity,
+    snapshot::{decode_snapshot, encode_snapshot},
+};
+use chat_raft::{record, state_machine::LastIncluded};
+
+/// The file `identity`: as it is, and with a line that has its checksum.
+pub(crate) fn identity(input: &[u8]) {
+    let checksum = format!("check {:08x}\n", crc32c::crc32c(input));
+    for bytes in [input, &[input, checksum.as_bytes()].concat()] {
+        let disk = MemoryDisk::new();
+        put(&disk, "identity", bytes);
+        let Ok(identity) = Identity::read(&disk) else { continue };
+        identity.expect("the file exists").write(&disk).expect("the disk works");
+        assert_eq!(disk.read("identity").expect("the file exists"), bytes);
+    }
+}
+
+pub(crate) fn put(disk: &MemoryDisk, name: &str, bytes: &[u8]) {
+    disk.create(name).expect("a new file");
+    disk.replace(name, bytes.to_vec());
+}
+
+/// The file of a snapshot: as it is, and with the right checksum.
+pub(crate) fn snapshot(input: &[u8]) {
+    let mut repaired = input.to_vec();
+    if let Some(rest) = input.get(20..) {
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(&input[..16]), rest);
+        repaired[16..20].copy_from_slice(&checksum.to_le_bytes());
+    }
+    assert!(repaired == input || decode_snapshot(input).is_err(), "a wrong checksum was accepted");
+    let Ok(snapshot) = decode_snapshot(&repaired) else { return };
+    assert!(snapshot.meta.index.0 < u64::MAX, "no entry can follow the snapshot");
+    let _ = LastIncluded::of(&snapshot);
+    let written = encode_snapshot(&snapshot.meta, &snapshot.chunks, &snapshot.place, &snapshot.state);
+    assert_eq!(decode_snapshot(&written), Ok(snapshot));
+}
+
+/// The payload of a vote or of an entry.
+pub(crate) fn raft_record(input: &[u8]) {
+    let _ = record::decode_vote(input);
+    let Ok(payload) = record::decode(input) else { return };
+    let mut written = Vec::new();
+    record::encode(&payload, &mut written);
+    assert_eq!(record::decode(&written).ok(), Some(payload));
+}

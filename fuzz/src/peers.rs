@@ -1,0 +1,152 @@
+//! Connections and messages between nodes.
+
+use std::{
+    future, io,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use chat_log::{
+    disk::{Disk, memory::MemoryDisk},
+    snapshot::{ChunkRef, SnapshotMeta, SnapshotStore},
+};
+use chat_raft::{
+    messages::{Answer, Request, SnapshotOffer, SnapshotPiece, decode, encode},
+    peers::{self, Listener, Net, PeerIdentity, PeerOptions, Peers, Stream},
+    snapshot_transfer::SnapshotReceiver,
+    types::Vote,
+};
+use chat_state::ids::{Index, Lineage, MemberId, Position, ShardId};
+use futures::{FutureExt, future::BoxFuture};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+
+use crate::{samples, to_its_end};
+
+const OTHER: MemberId = MemberId(1);
+const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 7000);
+const SHARD: ShardId = ShardId(1);
+
+/// The bytes of another node, on a connection that it has dialed and on one that it has accepted. Then it is silent.
+pub(crate) fn connection(input: &[u8]) {
+    to_its_end(async {
+        let (peers, wire, other) = connect(input).await;
+        let listener: Arc<dyn Listener> = wire;
+        tokio::spawn(peers::serve(listener, peers, |_, body| future::ready(body)));
+        read_frames(other).await;
+
+        let (peers, _, other) = connect(input).await;
+        peers.set_addresses(OTHER, vec![ADDRESS.to_string()]);
+        let call = || peers.call(OTHER, Bytes::from_static(b"request"), Duration::from_secs(5));
+        let _ = tokio::join!(call(), call(), read_frames(other));
+    });
+}
+
+/// A node, its network, and the other end of its one connection, which has sent the input.
+async fn connect(input: &[u8]) -> (Peers, Arc<Wire>, DuplexStream) {
+    let (own, mut other) = tokio::io::duplex(input.len() + 4096);
+    other.write_all(input).await.expect("the buffer holds the input");
+    let wire = Arc::new(Wire(Mutex::new(Some(Box::new(own)))));
+    let me = PeerIdentity {
+        room: "lounge".into(),
+        member: MemberId(2),
+        name: "lounge-2".into(),
+        advertise: "lounge-2.invalid:7000".into(),
+    };
+    let peers = Peers::with_net(wire.clone(), me, None, PeerOptions::default());
+    peers.set_cluster(Some(9));
+    (peers, wire, other)
+}
+
+/// Reads until the node closes the connection, which it does between two frames.
+async fn read_frames(mut stream: DuplexStream) {
+    while let Ok(length) = stream.read_u32().await {
+        stream.read_exact(&mut vec![0; length as usize]).await.expect("a whole frame");
+    }
+}
+
+/// A network of one connection in memory.
+struct Wire(Mutex<Option<Stream>>);
+
+impl Net for Wire {
+    fn resolve(&self, _: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+        future::ready(Ok(vec![ADDRESS])).boxed()
+    }
+
+    fn connect(&self, _: SocketAddr) -> BoxFuture<'static, io::Result<Stream>> {
+        match self.0.lock().expect("nothing panics while it is held").take() {
+            Some(stream) => future::ready(Ok(stream)).boxed(),
+            None => future::pending().boxed(),
+        }
+    }
+}
+
+impl Listener for Wire {
+    fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, SocketAddr)>> {
+        async { Ok((self.connect(ADDRESS).await?, ADDRESS)) }.boxed()
+    }
+}
+
+/// A request or an answer.
+pub(crate) fn message(input: &[u8]) {
+    fn round_trip<T: Serialize + DeserializeOwned>(input: &[u8]) {
+        let Ok(message) = decode::<T>(input) else { return };
+        let written = encode(&message);
+        assert_eq!(decode::<T>(&written).map(|message| encode(&message)), Ok(written));
+    }
+    round_trip::<Request>(input);
+    round_trip::<Answer>(input);
+}
+
+/// Requests to the receiver of a shard; the number of their group names the sender instead. A refused piece leaves
+/// no file, and an installed snapshot can be loaded whole.
+pub(crate) fn snapshot_transfer(mut input: &[u8]) {
+    let disk = MemoryDisk::new();
+    let store = SnapshotStore::new(Arc::new(disk.clone()));
+    let mut receiver = SnapshotReceiver::new(store.clone(), SHARD);
+    while let Ok((request, rest)) = postcard::take_from_bytes(input) {
+        input = rest;
+        match request {
+            Request::SnapshotOffer(from, offer) => drop(receiver.receive_offer(MemberId(from.into()), offer)),
+            Request::SnapshotPiece(from, piece) => {
+                let before = disk.list().ok();
+                let received = receiver.receive_piece(MemberId(from.into()), piece);
+                assert!(received.is_ok() || disk.list().ok() == before, "a refused piece was stored");
+            }
+            Request::InstallSnapshot(from, _) => {
+                let Ok((index, place)) = receiver.complete(MemberId(from.into())) else { continue };
+                let snapshot =
+                    store.load(SHARD).ok().flatten().expect("an installed snapshot is there").snapshot;
+                assert_eq!(snapshot.meta.index, index);
+                assert!(index.0.max(place.last.index) < u64::MAX, "no entry can follow the snapshot");
+                assert!(snapshot.chunks.iter().all(|chunk| store.read_chunk(SHARD, chunk).is_ok()));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// One transfer, and two in a row.
+pub(crate) fn transfers() -> Vec<Vec<u8>> {
+    let transfer = |index| {
+        let chunk =
+            ChunkRef { first: Position(1), last: Position(index), bytes: 4, crc: crc32c::crc32c(b"text") };
+        let meta =
+            SnapshotMeta { shard: SHARD, lineage: Lineage(0), index: Index(index), position: chunk.last };
+        let place = samples::encodings(&["snapshot-place"]).remove(0);
+        let piece = |chunk, offset, text: &'static str| {
+            Request::SnapshotPiece(1, SnapshotPiece { chunk, offset, bytes: text.into() })
+        };
+        let requests = [
+            Request::SnapshotOffer(1, SnapshotOffer { meta, place, chunks: vec![chunk], state_bytes: 5 }),
+            piece(Some(chunk), 0, "te"),
+            piece(Some(chunk), 2, "xt"),
+            piece(None, 0, "state"),
+            Request::InstallSnapshot(1, Vote::new(1, 1)),
+        ];
+        requests.iter().flat_map(encode).collect::<Vec<u8>>()
+    };
+    vec![transfer(5), [transfer(5), transfer(9)].concat()]
+}

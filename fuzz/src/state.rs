@@ -1,0 +1,144 @@
+//! Entries, states and history chunks, behind the checksums of their files.
+
+use std::{iter, sync::LazyLock};
+
+use chat_log::{
+    snapshot::decode_snapshot,
+    wal::format::{SEGMENT_HEADER, SegmentCrc, SegmentHeader, find},
+};
+use chat_state::{
+    channels::ChannelShard,
+    command::{Command, CommonCommand},
+    directory::Directory,
+    entry::{Entry, Proposal},
+    ids::{FeatureLevel, Index, Lineage, Position},
+    producers::Producers,
+};
+
+use crate::samples;
+
+/// Long enough for history and the replay buffer to expire.
+const YEAR_MS: u64 = 365 * 86_400_000;
+
+/// A room with users, accounts, channels and history.
+static ROOM: LazyLock<(Directory, Vec<ChannelShard>)> = LazyLock::new(|| {
+    let directory = Directory::restore(&directories().pop().expect("a snapshot")).expect("a valid state");
+    let shards = channel_shards().into_iter().map(|input| restore_channels(&input).expect("a valid state"));
+    (directory, shards.filter(|shard| shard.history_bytes() > 0).collect())
+});
+
+/// An entry, or a batch of proposals. Each proposal has an outcome, and leaves a state that can be restored.
+pub(crate) fn entries(input: &[u8]) {
+    if let Ok(entry) = Entry::decode(input) {
+        let mut written = Vec::new();
+        entry.encode(&mut written);
+        assert_eq!(Entry::decode(&written).as_ref(), Ok(&entry));
+        apply(&entry);
+    }
+    if let Ok(entry) = Entry::decode_proposals(Index(1), 0, input) {
+        let written = Entry::encode_proposals(&entry.proposals);
+        assert_eq!(Entry::decode_proposals(Index(1), 0, &written).as_ref(), Ok(&entry));
+        apply(&entry);
+    }
+}
+
+fn apply(entry: &Entry) {
+    // A node stops at a level that it does not know.
+    let stops = |proposal: &Proposal| matches!(proposal.command, Command::Common(CommonCommand::RaiseLevel(level)) if level > FeatureLevel::SUPPORTED);
+    if entry.proposals.iter().any(stops) {
+        return;
+    }
+    let (mut directory, shards) = ROOM.clone();
+    let before = directory.position();
+    directory.apply(&as_next(entry, directory.index(), directory.producers()), |_, _| {});
+    if directory.position() != before {
+        check_directory(&directory);
+    }
+    for mut shard in shards {
+        let before = shard.position();
+        shard.apply(&as_next(entry, shard.index(), shard.producers()), |_, _| {});
+        if shard.position() != before {
+            check_channels(&shard);
+        }
+    }
+}
+
+/// The entry with the next index and the next stamps of a node, without which its commands would not be looked at.
+fn as_next(entry: &Entry, last: Index, producers: &Producers) -> Entry {
+    let mut entry = Entry { index: Index(last.0 + 1), ..entry.clone() };
+    let (incarnation, producer) = producers.open().last().expect("the room has a node");
+    let stamps = entry.proposals.iter_mut().map(|proposal| &mut proposal.producer);
+    for (stamp, sequence) in stamps.filter(|stamp| stamp.sequence > 0).zip(producer.last_sequence + 1..) {
+        (stamp.incarnation, stamp.sequence) = (incarnation, sequence);
+    }
+    entry
+}
+
+/// The entries of the room's log.
+pub(crate) fn batches() -> Vec<Vec<u8>> {
+    let segment = samples::files("local", "wal-").remove(0);
+    let header = SegmentHeader::decode(&segment).expect("a valid segment");
+    let at = |offset| find(SegmentCrc::new(header.log_id, header.sequence), &segment, 0, offset);
+    let payloads = iter::successors(at(SEGMENT_HEADER), |found| at(found.next))
+        .map(|found| found.record.payload.to_vec());
+    payloads.filter(|payload| !payload.is_empty()).chain(samples::encodings(&["proposals"])).collect()
+}
+
+/// The state of the directory. If it is restored, it can be written and continued.
+pub(crate) fn directory(input: &[u8]) {
+    let Ok(mut directory) = Directory::restore(input) else { return };
+    check_directory(&directory);
+    directory.apply(&much_later(directory.index(), directory.time_ms()), |_, _| {});
+}
+
+/// The state of a channel shard and its history chunks, with [`SEPARATOR`] between them.
+pub(crate) fn channels(input: &[u8]) {
+    let Some(mut shard) = restore_channels(input) else { return };
+    check_channels(&shard);
+    shard.apply(&much_later(shard.index(), shard.time_ms()), |_, _| {});
+}
+
+/// Lengths instead would be wrong after most mutations.
+const SEPARATOR: &[u8] = b"<chunk>";
+
+fn restore_channels(mut input: &[u8]) -> Option<ChannelShard> {
+    let mut chunks = Vec::new();
+    while let Some(at) = input.windows(SEPARATOR.len()).rposition(|bytes| bytes == SEPARATOR) {
+        chunks.push(&input[at + SEPARATOR.len()..]);
+        input = &input[..at];
+    }
+    ChannelShard::restore(input, chunks.into_iter()).ok()
+}
+
+fn much_later(last: Index, time_ms: u64) -> Entry {
+    let proposals = vec![Proposal::begins_lineage(Lineage(u32::MAX))];
+    Entry { index: Index(last.0 + 1), time_ms: time_ms.saturating_add(YEAR_MS), proposals }
+}
+
+pub(crate) fn check_directory(directory: &Directory) {
+    let state = directory.encode_state();
+    assert!(Directory::restore(&state).expect("a written state is valid").encode_state() == state);
+}
+
+pub(crate) fn check_channels(shard: &ChannelShard) {
+    let (state, history) = (shard.encode_state(), shard.encode_history(Position(0)));
+    let restored = ChannelShard::restore(&state, iter::once(&history[..])).expect("a written state is valid");
+    assert!(restored.encode_state() == state && restored.encode_history(Position(0)) == history);
+}
+
+pub(crate) fn directories() -> Vec<Vec<u8>> {
+    states(0).collect()
+}
+
+pub(crate) fn channel_shards() -> Vec<Vec<u8>> {
+    let with_history = |shard| {
+        let chunks = samples::files("local", &format!("chunk-{shard:05}")).join(SEPARATOR);
+        states(shard).map(move |state| [&state[..], &chunks].join(SEPARATOR))
+    };
+    (1..=2).flat_map(with_history).collect()
+}
+
+fn states(shard: u16) -> impl Iterator<Item = Vec<u8>> {
+    let files = samples::files("local", &format!("snapshot-{shard:05}"));
+    files.into_iter().map(|file| decode_snapshot(&file).expect("a valid snapshot").state)
+}

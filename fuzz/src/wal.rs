@@ -1,0 +1,131 @@
+//! Write-ahead logs, opened as a node does at its start.
+
+use std::sync::Arc;
+
+use chat_log::{
+    disk::memory::MemoryDisk,
+    identity::Identity,
+    local::{LocalLog, LocalOptions},
+    wal::{
+        Batch, Expect, Kind, OwnedRecord, Space, Wal, WalOptions,
+        format::{ALIGNMENT, RECORD_HEADER, SEGMENT_HEADER, SegmentHeader, segment_name},
+    },
+};
+use chat_raft::data_dir::DataDir;
+use chat_state::ids::{Lineage, MemberId};
+
+use crate::{files::put, samples};
+
+const LOG_ID: u64 = 1;
+const SHARDS: u16 = 2;
+const SEGMENT_BYTES: u64 = 4096;
+const MAX_SEGMENTS: usize = 8;
+
+/// The file of a segment: as it is, and with a valid header and the right checksums.
+pub(crate) fn segment(input: &[u8]) {
+    open(&[input.to_vec()]);
+    if input.len() >= SEGMENT_HEADER {
+        open(&sealed(vec![input.to_vec()]));
+    }
+}
+
+/// The beginnings of real segments.
+pub(crate) fn segments() -> Vec<Vec<u8>> {
+    ["local", "raft/0", "raft/1"].map(|folder| samples::files(folder, "wal-")[0][..2048].to_vec()).into()
+}
+
+/// Valid records in any order: kind, group, term, index and payload, in postcard's encoding. Kind 0 begins the next
+/// segment.
+pub(crate) fn records(mut input: &[u8]) {
+    let mut segments = vec![vec![0; SEGMENT_HEADER]];
+    while let Ok((record, rest)) = postcard::take_from_bytes::<(u8, u8, u64, u64, &[u8])>(input) {
+        input = rest;
+        let (kind, group, term, index, payload) = record;
+        if kind == 0 && segments.len() < MAX_SEGMENTS {
+            segments.push(vec![0; SEGMENT_HEADER]);
+            continue;
+        }
+        let bytes = segments.last_mut().expect("there is a first segment");
+        let [length, batch] = [payload.len(), bytes.len()].map(|number| (number as u32).to_le_bytes());
+        bytes.extend([[0; 4], length, [kind, 0, group, 0], batch].concat());
+        bytes.extend([&term.to_le_bytes(), &index.to_le_bytes(), payload].concat());
+        bytes.resize(bytes.len().next_multiple_of(ALIGNMENT), 0);
+    }
+    open(&sealed(segments));
+}
+
+/// Writes the headers of segments and the checksums of their records.
+fn sealed(mut segments: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    let mut previous_end = SEGMENT_HEADER as u64;
+    for (sequence, bytes) in (1..).zip(&mut segments) {
+        let header = SegmentHeader { log_id: LOG_ID, sequence, capacity: bytes.len() as u64, previous_end };
+        bytes[..SEGMENT_HEADER].copy_from_slice(&header.encode());
+        previous_end = header.capacity;
+        let mut offset = SEGMENT_HEADER;
+        while let Some(length) = bytes.get(offset + 4..).and_then(<[u8]>::first_chunk) {
+            let end = offset + RECORD_HEADER + u32::from_le_bytes(*length) as usize;
+            let Some(record) = bytes.get_mut(offset..end) else { break };
+            let place = [LOG_ID, sequence, offset as u64].map(u64::to_le_bytes).concat();
+            let checksum = crc32c::crc32c_append(crc32c::crc32c(&place), &record[4..]);
+            record[..4].copy_from_slice(&checksum.to_le_bytes());
+            offset = end.next_multiple_of(ALIGNMENT);
+        }
+    }
+    segments
+}
+
+/// A log that is not refused can be read, continued, and opened again with the same records.
+fn open(segments: &[Vec<u8>]) {
+    let disk = MemoryDisk::new();
+    for (sequence, bytes) in (1..).zip(segments) {
+        put(&disk, &segment_name(sequence), bytes);
+    }
+    let open = || Wal::open(Arc::new(disk.clone()), options(), Expect::Log).map(|(wal, _)| wal);
+    let read = |wal: &Wal| -> Vec<OwnedRecord> {
+        wal.reader(wal.start()).map(|record| record.expect("recovered records can be read")).collect()
+    };
+    let Ok(mut wal) = open() else { return };
+    let recovered = read(&wal);
+    open_data_directory(&disk, &recovered);
+
+    let mut batch = Batch::default();
+    batch.push(0, Kind::Vote, 1, 0, |payload| payload.push(7));
+    wal.retain_from(Some(1)).expect("the disk works");
+    wal.append(&mut batch, Space::Ordinary).expect("the disk works");
+    let continued = read(&open().expect("a continued log opens"));
+    assert!(continued.starts_with(&recovered) && continued.last().is_some_and(|last| last.payload == [7]));
+}
+
+/// Opens copies of the disk as a single node and as a member.
+fn open_data_directory(disk: &MemoryDisk, records: &[OwnedRecord]) {
+    let identity = Identity {
+        member: MemberId(LOG_ID),
+        room: "lounge".into(),
+        shards: SHARDS,
+        lineage: Lineage(0),
+        cluster: None,
+        successor: None,
+    };
+    identity.write(disk).expect("the disk works");
+    let local = LocalOptions { segment_bytes: SEGMENT_BYTES, ..LocalOptions::new(identity.clone()) };
+    if let Ok((_log, recovered)) = LocalLog::open(Arc::new(disk.copy()), &local) {
+        recovered.entries.map_while(Result::ok).for_each(drop);
+    }
+    // `DataDir::open` asserts that no entry is missing behind a purge or a truncation.
+    if (0..=SHARDS).all(|group| has_all_entries(records, group)) {
+        let _ = DataDir::open(Arc::new(disk.copy()), &identity, &options());
+    }
+}
+
+fn has_all_entries(records: &[OwnedRecord], group: u16) -> bool {
+    let follow = |last: u64, record: &OwnedRecord| match record.kind {
+        Kind::Entry => (record.index == last + 1).then_some(record.index),
+        Kind::Truncate => Some(last.min(record.index)),
+        _ => Some(last),
+    };
+    records.iter().filter(|record| record.group == group).try_fold(0, follow).is_some()
+}
+
+fn options() -> WalOptions {
+    WalOptions { segment_bytes: SEGMENT_BYTES, ..WalOptions::new(LOG_ID) }
+}

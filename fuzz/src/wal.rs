@@ -86,7 +86,7 @@ fn open(segments: &[Vec<u8>]) {
     };
     let Ok(mut wal) = open() else { return };
     let recovered = read(&wal);
-    open_data_directory(&disk, &recovered);
+    open_data_directory(&disk);
 
     let mut batch = Batch::default();
     batch.push(0, Kind::Vote, 1, 0, |payload| payload.push(7));
@@ -97,7 +97,7 @@ fn open(segments: &[Vec<u8>]) {
 }
 
 /// Opens copies of the disk as a single node and as a member.
-fn open_data_directory(disk: &MemoryDisk, records: &[OwnedRecord]) {
+fn open_data_directory(disk: &MemoryDisk) {
     let identity = Identity {
         member: MemberId(LOG_ID),
         room: "lounge".into(),
@@ -111,19 +111,7 @@ fn open_data_directory(disk: &MemoryDisk, records: &[OwnedRecord]) {
     if let Ok((_log, recovered)) = LocalLog::open(Arc::new(disk.copy()), &local) {
         recovered.entries.map_while(Result::ok).for_each(drop);
     }
-    // `DataDir::open` asserts that no entry is missing behind a purge or a truncation.
-    if (0..=SHARDS).all(|group| has_all_entries(records, group)) {
-        let _ = DataDir::open(Arc::new(disk.copy()), &identity, &options());
-    }
-}
-
-fn has_all_entries(records: &[OwnedRecord], group: u16) -> bool {
-    let follow = |last: u64, record: &OwnedRecord| match record.kind {
-        Kind::Entry => (record.index == last + 1).then_some(record.index),
-        Kind::Truncate => Some(last.min(record.index)),
-        _ => Some(last),
-    };
-    records.iter().filter(|record| record.group == group).try_fold(0, follow).is_some()
+    let _ = DataDir::open(Arc::new(disk.copy()), &identity, &options());
 }
 
 fn options() -> WalOptions {

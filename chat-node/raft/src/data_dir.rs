@@ -75,6 +75,11 @@ pub enum DataDirError {
     )]
     Gap { shard: ShardId, purged: u64, snapshot: u64, damaged: Option<String> },
     #[error(
+        "the log of shard {shard} lacks entries before entry {before}: a file of the write-ahead log is missing. Restore \
+         the data directory, or remove it and let the node join as a new member"
+    )]
+    MissingEntries { shard: ShardId, before: u64 },
+    #[error(
         "{place} holds the data of the member {present:?} of this room, but this node is {name:?}. Two nodes cannot be \
          the same member: give this node its own data directory, or an empty one"
     )]
@@ -301,6 +306,9 @@ impl DataDir {
                     if log.entries.is_empty() && log.purged.is_none() && index > 0 {
                         // A standalone node compacts its log without writing a purge record.
                         log.purged = Some(log_id(0, index - 1));
+                    }
+                    if log.last().is_some_and(|last| index != last.index + 1) {
+                        return Err(DataDirError::MissingEntries { shard, before: record.index });
                     }
                     log.push(entry);
                 }

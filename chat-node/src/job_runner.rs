@@ -80,6 +80,7 @@ impl JobRunner {
         (self.publish)(StateSummary::of(worker, &self.background_jobs));
         if now.monotonic_ms >= self.next_tick_ms {
             self.next_tick_ms = now.monotonic_ms + TICK_MS;
+            self.log.set_feature_level(worker.directory().level());
             self.set_leadership();
             if let Some(accounts) = self.managed_accounts.try_iter().last() {
                 self.background_jobs.manage_accounts(accounts);

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use chat_state::{
     entry::Entry,
-    ids::{Incarnation, Index, ShardId},
+    ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
 pub use chat_state::{entry::Request, leadership::Leadership};
 pub use contract::status::Durability;
@@ -40,6 +40,9 @@ pub trait Log: Send + Sync {
     /// Requests appended earlier are refused as [`Reason::NotRegistered`], except the registration
     /// itself.
     fn set_incarnation(&self, incarnation: Incarnation);
+
+    /// Tells the feature level that the directory has reached, and that every node therefore supports.
+    fn set_feature_level(&self, _level: FeatureLevel) {}
 
     /// Stores a snapshot of a shard, then compacts the entries that it covers. The answer comes
     /// when the snapshot is durable. After an error the previous snapshot stays in use.

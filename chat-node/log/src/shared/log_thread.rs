@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::ids::{Incarnation, Index, ShardId};
+use chat_state::ids::{FeatureLevel, Incarnation, Index, ShardId};
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -205,6 +205,10 @@ impl<S: Store> Log for SharedLogHandle<S> {
     fn set_incarnation(&self, incarnation: Incarnation) {
         // If the log has stopped, no request will need the incarnation.
         self.inbox.push(Item::SetIncarnation(incarnation));
+    }
+
+    fn set_feature_level(&self, level: FeatureLevel) {
+        self.store.set_feature_level(level);
     }
 
     fn save_snapshot(&self, snapshot: NewSnapshot) -> oneshot::Receiver<Result<Snapshot, SnapshotError>> {

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use chat_state::ids::{Incarnation, Index, ShardId};
+use chat_state::ids::{FeatureLevel, Incarnation, Index, ShardId};
 
 use crate::{
     log::{Durability, Reason},
@@ -73,6 +73,9 @@ pub trait Store: Send + Sync + 'static {
     fn durability_caveat(&self) -> Option<String> {
         None
     }
+
+    /// Allows the stored formats that nodes of this feature level can read.
+    fn set_feature_level(&self, _level: FeatureLevel) {}
 
     /// The extent of each shard, the directory first.
     fn extents(&self) -> impl Future<Output = Result<Vec<Extent>, StoreError>> + Send;

@@ -41,6 +41,8 @@ struct RoomNode {
     node_addresses: NodeAddresses,
     /// Program that the node runs from its next start on.
     program: PathBuf,
+    /// Variables that its process gets from its next start on.
+    environment: Vec<(&'static str, String)>,
     process: Option<Process>,
 }
 
@@ -132,7 +134,12 @@ impl Room {
             );
             fs::write(place.with_extension("yaml"), yaml)?;
         }
-        let node = |node_addresses| RoomNode { node_addresses, program: program.to_owned(), process: None };
+        let node = |node_addresses| RoomNode {
+            node_addresses,
+            program: program.to_owned(),
+            environment: Vec::new(),
+            process: None,
+        };
         let nodes = all_addresses.into_iter().map(node).collect();
         Ok(Self { directory, program: program.to_owned(), nodes })
     }
@@ -169,6 +176,11 @@ impl Room {
         Ok(())
     }
 
+    /// Gives the node these variables from its next start on.
+    pub(crate) fn set_environment(&mut self, n: usize, environment: Vec<(&'static str, String)>) {
+        self.nodes[n].environment = environment;
+    }
+
     /// Starts the nodes of a stateless room. Returns when all of them serve.
     pub(crate) fn start_nodes(&mut self) -> Result<()> {
         (0..self.nodes()).try_for_each(|n| self.start_node(n))?;
@@ -194,11 +206,12 @@ impl Room {
     /// Starts the process of a node that has none.
     pub(crate) fn start_node(&mut self, n: usize) -> Result<()> {
         let place = self.data_dir(n);
-        let RoomNode { node_addresses, program, process } = &mut self.nodes[n];
+        let RoomNode { node_addresses, program, environment, process } = &mut self.nodes[n];
         let mut command = match node_addresses.network {
             Some(holder) => in_network(holder, program),
             None => Command::new(program),
         };
+        command.envs(environment.iter().cloned());
         command.arg("--config").arg(place.with_extension("yaml")).arg("--data").arg(&place);
         command.args([
             "--irc",

@@ -13,3 +13,4 @@ pub mod irc;
 pub mod member;
 pub mod random;
 pub mod record;
+pub mod server_time;

@@ -42,12 +42,20 @@ const WEECHAT_FIFO: &[&str] = &[
     "/usr/lib/weechat/plugins/fifo.so",
 ];
 
-/// A registry, for the slow tests.
-const FOR_FULL: [Program; 1] = [(&["docker-registry"], "docker-registry")];
+/// Shows a process another time.
+const FAKETIME: Program = (&["faketime"], "faketime");
+
+/// Programs for the slow tests, which push to a registry and inject all faults of stores.
+const FOR_FULL: [Program; 2] = [(&["docker-registry"], "docker-registry"), FAKETIME];
 
 /// Programs for injecting faults.
-const FOR_FAULTS: [Program; 4] =
-    [(&["ip"], "iproute2"), (&["nft"], "nftables"), (&["strace"], "strace"), (&["unshare"], "util-linux")];
+const FOR_FAULTS: [Program; 5] = [
+    (&["ip"], "iproute2"),
+    (&["nft"], "nftables"),
+    (&["strace"], "strace"),
+    (&["unshare"], "util-linux"),
+    FAKETIME,
+];
 
 /// The server of Valkey or Redis. `redis-tools` contains it as well, under the name of another
 /// program, which decides by the name it is called with.

@@ -63,6 +63,8 @@ pub(super) struct FaultEnv<'a, T> {
     pub(super) random: Random,
     /// Approximate time for which the fault lasts or is repeated.
     pub(super) duration: Duration,
+    /// Number of channel shards.
+    pub(super) shards: u16,
     pub(super) load: Load,
     pub(super) runtime: &'a Runtime,
     /// Nodes whose clients have to wait or to reconnect elsewhere.

@@ -4,7 +4,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -42,6 +45,7 @@ pub(super) struct Load {
     groups: Arc<Vec<ClientGroup>>,
     /// The tasks end when this value is dropped.
     background_tasks: JoinSet<()>,
+    readers_stay: Arc<AtomicBool>,
     pages: Pages,
     /// Node of each client when the fault began.
     pods_by_client: BTreeMap<String, String>,
@@ -68,7 +72,7 @@ impl Load {
         every: Duration,
         random: &mut Random,
     ) -> Result<Self> {
-        let channels: Vec<_> = (1..=shards).map(|shard| channel(shard, shards)).collect();
+        let channels = channel_in_each_shard("#talk", shards);
         let nodes: Vec<_> = nodes
             .iter()
             .map(|(name, address)| Endpoint { pod: Some(name.clone()), address: *address })
@@ -95,14 +99,24 @@ impl Load {
         let groups = Arc::new(groups);
         let pages = Pages::default();
         let mut background_tasks = JoinSet::new();
-        background_tasks.spawn(leave_and_resume(Arc::clone(&groups), fork_random(random)));
+        let readers_stay = Arc::default();
+        background_tasks.spawn(leave_and_resume(
+            Arc::clone(&groups),
+            Arc::clone(&readers_stay),
+            fork_random(random),
+        ));
         background_tasks.spawn(read_history(
             channels.clone(),
             nodes.clone(),
             fork_random(random),
             Arc::clone(&pages),
         ));
-        Ok(Self { channels, nodes, groups, background_tasks, pages, pods_by_client })
+        Ok(Self { channels, nodes, groups, background_tasks, readers_stay, pages, pods_by_client })
+    }
+
+    /// From now on readers do not leave and resume on purpose.
+    pub(super) fn keep_readers_connected(&self) {
+        self.readers_stay.store(true, Ordering::Relaxed);
     }
 
     /// Waits until every writer, or every writer on these nodes, got further acknowledgements.
@@ -133,7 +147,7 @@ impl Load {
     /// Waits until everything is acknowledged, and compares what every client saw with what every
     /// node has.
     pub(super) async fn verify(self, affected: BTreeSet<String>) -> Result<LoadSummary> {
-        let Self { channels, nodes, groups, mut background_tasks, pages, pods_by_client } = self;
+        let Self { channels, nodes, groups, mut background_tasks, pages, pods_by_client, .. } = self;
         background_tasks.shutdown().await;
         let mut groups = Arc::into_inner(groups).context("a background task still uses the clients")?;
         let pages = std::mem::take(&mut *pages.lock().unwrap_or_else(PoisonError::into_inner));
@@ -171,10 +185,13 @@ impl Load {
     }
 }
 
-/// The first of the channel names that falls into this shard.
-fn channel(shard: u16, shards: u16) -> String {
-    let mut names = (0_u32..).map(|n| format!("#talk{n}"));
-    names.find(|name| channel_shard(name, shards) == ShardId(shard)).expect("names fall into every shard")
+/// For each shard, the first of the channel names with this prefix that falls into it.
+pub(super) fn channel_in_each_shard(prefix: &str, shards: u16) -> Vec<String> {
+    let channel = |shard| {
+        let mut names = (0_u32..).map(|n| format!("{prefix}{n}"));
+        names.find(|name| channel_shard(name, shards) == ShardId(shard)).expect("names fall into every shard")
+    };
+    (1..=shards).map(channel).collect()
 }
 
 fn fork_random(random: &mut Random) -> Random {
@@ -182,9 +199,12 @@ fn fork_random(random: &mut Random) -> Random {
 }
 
 /// Makes one random reader after the other reconnect.
-async fn leave_and_resume(groups: Arc<Vec<ClientGroup>>, mut random: Random) {
+async fn leave_and_resume(groups: Arc<Vec<ClientGroup>>, readers_stay: Arc<AtomicBool>, mut random: Random) {
     loop {
         sleep(Duration::from_millis(100 + random.below(400) as u64)).await;
+        if readers_stay.load(Ordering::Relaxed) {
+            return;
+        }
         let group = random.below(groups.len());
         groups[group].reconnect(&format!("reader{group}-{}-", random.below(READERS)));
     }

@@ -4,6 +4,7 @@
 //! [`stateful`] rooms have faults of hosts, networks and disks. For stateless rooms, [`store`] injects
 //! the faults of their store.
 
+mod clocks;
 mod env;
 mod load;
 mod report;
@@ -128,6 +129,7 @@ impl<'a> Runner<'a> {
             infrastructure,
             random,
             duration: Duration::from_secs(*seconds),
+            shards: *shards,
             load,
             runtime: &self.runtime,
             affected: BTreeSet::new(),

@@ -1,7 +1,9 @@
 //! Faults of disks: they are full, fail, stall or are lost.
 
 use std::{
-    fs, thread,
+    fs,
+    process::Command,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -129,4 +131,43 @@ pub(super) fn disk_lost(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let after = member(env).context("the node does not report its member id")?;
     ensure!(before != after, "the node is still the same member, although its disk was lost");
     Ok(Proof::Seen(format!("member {} became {}", &before[..4], &after[..4])))
+}
+
+/// A voter comes back as the same member, but has forgotten entries and votes, as after the restore of its volume alone.
+pub(super) fn disk_old(env: &mut FaultEnv<'_>) -> Result<Proof> {
+    let victim = env.leader()?;
+    env.affected.insert(victim);
+    let (disk, copy) = (env.room.data_dir(victim), env.room.data_dir(victim).with_extension("copy"));
+    let entries = |env: &FaultEnv<'_>| -> Result<u64> {
+        let status = wait_until("the node reports its entries", || env.room.status(victim))?;
+        Ok(status.shards.iter().map(|shard| shard.index).sum())
+    };
+    env.room.kill(victim);
+    let copied = Command::new("cp").arg("--archive").arg(&disk).arg(&copy).status()?;
+    ensure!(copied.success(), "cannot copy {}", disk.display());
+    env.room.start_node(victim)?;
+    env.wait_settled()?;
+    let in_copy = entries(env)?;
+    thread::sleep(env.duration);
+    let forgotten = entries(env)?.saturating_sub(in_copy);
+    env.room.kill(victim);
+    fs::remove_dir_all(&disk)?;
+    fs::rename(&copy, &disk)?;
+    env.room.start_node(victim)?;
+    env.wait_progress_at(&env.others(&[victim]))?;
+    env.wait_settled()?;
+    // From here on no majority is without it, so it must be a full voter again.
+    let absent = &env.others(&[victim])[..(env.room.nodes() - 1) / 2];
+    env.affected.extend(absent);
+    absent.iter().for_each(|node| env.room.kill(*node));
+    env.wait_progress_at(&env.others(&[]))?;
+    absent.iter().try_for_each(|node| env.room.start_node(*node))?;
+    env.wait_settled()?;
+    // A node that catches up before the others have answered it has nothing to report.
+    let warned = env.room.log_text(victim)?.contains("lacks entries that it had acknowledged");
+    let warned = if warned { ", and warned of it" } else { "" };
+    Ok(match forgotten {
+        0 => Proof::NotSeen("the copy lacked no entry".to_owned()),
+        _ => Proof::Seen(format!("it had forgotten at least {forgotten} entries{warned}")),
+    })
 }

@@ -15,7 +15,7 @@ use contract::status::NodeStatus;
 
 use self::switch::Switch;
 use super::{
-    RunOptions, Runner,
+    RunOptions, Runner, clocks,
     env::{self, Proof},
     report::Row,
 };
@@ -90,7 +90,7 @@ const fn scenario(
     Scenario { name, what, inject_fault, small_disk: false, starts_with_earlier_version: false }
 }
 
-const SCENARIOS: [Scenario; 19] = [
+const SCENARIOS: [Scenario; 22] = [
     scenario(
         "kill-leader",
         "the node that leads the most shards is killed repeatedly",
@@ -123,6 +123,11 @@ const SCENARIOS: [Scenario; 19] = [
     scenario("flush-stalls", "a flush of the leader's disk stalls", disks::flush_stalls),
     scenario("flushes-slow", "every flush of every node takes 400 ms", disks::flushes_slow),
     scenario("disk-lost", "the leader loses its disk and restarts with an empty one", disks::disk_lost),
+    scenario("disk-old", "a voter restarts with an old copy of its disk", disks::disk_old),
+    scenario("clock-ahead", "the leader's clock is 30 days ahead, then corrected", |env| {
+        clocks::leader_ahead(env, busiest_leader(&env.room.wait_leaders_stable()?[1..], env.room.nodes()))
+    }),
+    scenario("clocks-ahead", "the clocks of all nodes are 30 days ahead, then corrected", clocks::all_ahead),
     Scenario {
         name: "upgrade",
         what: "the nodes are upgraded one after the other",

@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 
 use self::link::Link;
 use super::{
-    RunOptions, Runner,
+    RunOptions, Runner, clocks,
     env::{FaultEnv, Proof},
     report::Row,
     small_disk::SmallDisk,
@@ -49,7 +49,7 @@ enum Fault {
     Replicated(fn(&mut FaultEnv<'_, Box<dyn ReplicatedStore>>) -> Result<Proof>),
 }
 
-const SCENARIOS: [Scenario; 8] = [
+const SCENARIOS: [Scenario; 9] = [
     Scenario {
         name: "kill-store",
         what: "the store is killed repeatedly",
@@ -89,6 +89,11 @@ const SCENARIOS: [Scenario; 8] = [
         name: "kill-node",
         what: "chat nodes are killed while the store works",
         fault: Fault::Single(servers::kill_nodes),
+    },
+    Scenario {
+        name: "clocks-ahead",
+        what: "the clocks of the chat nodes are 30 days ahead, then corrected",
+        fault: Fault::Single(clocks::ahead_of_store),
     },
 ];
 

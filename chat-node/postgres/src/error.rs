@@ -6,6 +6,7 @@ use chat_log::{
     log::Reason,
     shared::{store::StoreError, tls_error},
 };
+use rustls::CertificateError;
 use tokio_postgres::error::{DbError, SqlState};
 
 /// Why a statement has no result.
@@ -20,6 +21,11 @@ impl Failure {
     /// Whether the server has answered.
     pub(crate) fn is_answer(&self) -> bool {
         matches!(self, Self::Postgres(error) if error.as_db_error().is_some())
+    }
+
+    /// Whether the server refused a row because another one has its key.
+    pub(crate) fn is_duplicate(&self) -> bool {
+        matches!(self, Self::Postgres(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION))
     }
 }
 
@@ -46,7 +52,15 @@ pub(crate) fn classify(failure: &Failure, address: &str) -> StoreError {
     }
     if let Some(error) = tls_error::find::<rustls::Error>(error) {
         let remedy = "Allow the nodes' user without clientcert in pg_hba.conf";
-        return unavailable(&tls_error::describe(error, remedy));
+        let mut what = tls_error::describe(error, remedy);
+        if let rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+            presented, ..
+        }) = error
+            && presented.is_empty()
+        {
+            what += ". Unlike psql, nodes ignore its common name (CN): give it a subjectAltName, or use sslmode=verify-ca";
+        }
+        return unavailable(&what);
     }
     match tls_error::find::<io::Error>(error) {
         Some(source) => unavailable(&format!("cannot be reached: {source}")),
@@ -80,7 +94,14 @@ fn refusal(error: &DbError, address: &str) -> StoreError {
         StoreError::Unavailable(format!(
             "the database at {address} has not completed an earlier commit: is its synchronous standby away?"
         ))
-    } else if *code == SqlState::UNDEFINED_TABLE || *code == SqlState::INVALID_SCHEMA_NAME {
+    } else if *code == SqlState::T_R_SERIALIZATION_FAILURE {
+        StoreError::Unavailable(format!(
+            "{message}. Through a pooler, nodes cannot choose their level of isolation: ALTER ROLE … SET \
+             default_transaction_isolation = 'read committed'"
+        ))
+    } else if [SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_FUNCTION, SqlState::INVALID_SCHEMA_NAME]
+        .contains(code)
+    {
         StoreError::Fatal(format!(
             "the database at {address} came back with another history: the tables of this room are gone. The node restarts \
              with the database's current data"

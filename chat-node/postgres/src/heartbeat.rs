@@ -19,6 +19,7 @@ use tokio_postgres::types::Type;
 use crate::{
     connections::Connections,
     error::Failure,
+    format::Format,
     promise::{SETTINGS, Settings},
     store::PostgresStore,
 };
@@ -28,7 +29,7 @@ pub(crate) async fn send(store: &PostgresStore, incarnation: Incarnation) -> Res
     connections.reload();
     let connection = connections.main().await?;
     let request = leader_election(store).heartbeat_request(incarnation, store.started.elapsed());
-    let beat = connections.schema.sql(&include_str!("sql/beat.sql").replace("SETTINGS", SETTINGS));
+    let beat = connections.schema.sql(&statement(connections.schema.format()));
     let me = incarnation.0.cast_signed();
     // No leader has this name, so that none is replaced.
     let replaced = request.take_over_from.as_deref().unwrap_or("-");
@@ -52,15 +53,25 @@ pub(crate) async fn send(store: &PostgresStore, incarnation: Incarnation) -> Res
         now,
     );
     connections.set_promise(&Settings::from_texts([4, 5, 6, 7].map(|column| row.get(column))));
+    connections.schema.observe_format(row.get(8));
     let heartbeat =
         leader_election(store).on_heartbeat_reply(incarnation, leader, &counts, store.started.elapsed());
     if heartbeat.leads {
         // The readers learn that notifications arrive.
         connections.announce();
+        store.upgrade.run_if_due(connections, &connection).await;
     }
     let is_full = store.is_full.load(Ordering::Relaxed) && !has_space(connections).await?;
     store.is_full.store(is_full, Ordering::Relaxed);
     Ok(Heartbeat { is_full, ..heartbeat })
+}
+
+fn statement(format: Format) -> String {
+    let counting = match format {
+        Format::First => include_str!("sql/count_1.sql"),
+        Format::Second => include_str!("sql/count_2.sql"),
+    };
+    include_str!("sql/beat.sql").replace("COUNTING", counting).replace("SETTINGS", SETTINGS)
 }
 
 /// The nodes whose heartbeats the database has, also right after it lost them all.

@@ -28,11 +28,11 @@ pub(crate) async fn open(connections: &Connections, connection: &Connection) -> 
         if is_current {
             continue;
         }
-        // A number that was never used before, even by a lineage that is lost: the time.
-        let next = u32::try_from(now.max(present + 1)).unwrap_or(u32::MAX);
-        let payload = Entry::encode_proposals(&[Proposal::begins_lineage(Lineage(next))]);
+        let next = Lineage(u32::try_from(present).unwrap_or(u32::MAX))
+            .next(now.cast_unsigned().saturating_mul(1000));
+        let payload = Entry::encode_proposals(&[Proposal::begins_lineage(next)]);
         let begin = schema.sql(include_str!("sql/begin_lineage.sql"));
-        let next = i64::from(next);
+        let next = i64::from(next.0);
         let values = [
             (&shard as _, Type::INT4),
             (&present as _, Type::INT8),

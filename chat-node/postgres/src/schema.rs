@@ -1,15 +1,18 @@
 //! The tables of a room.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use chat_log::{
     log::Reason,
     shared::{opening::OpenError, store::StoreError},
 };
 use tokio_postgres::types::Type;
 
-use crate::{connection::Connection, error::classify};
+use crate::{connection::Connection, error::classify, format::Format};
 
-/// Version of the format of the tables and entries. A program refuses another version.
-const FORMAT: i32 = 1;
+/// The last entry of the shard `s`, in every format.
+const LAST_INDEX: &str =
+    "greatest(s.last, (SELECT index FROM ROOM.entries WHERE shard = s.shard ORDER BY index DESC LIMIT 1))";
 
 /// Longest name that PostgreSQL does not cut.
 const MAX_NAME: usize = 63;
@@ -18,6 +21,7 @@ const MAX_NAME: usize = 63;
 pub(crate) struct Schema {
     name: String,
     room: String,
+    has_second_format: AtomicBool,
 }
 
 impl Schema {
@@ -31,7 +35,7 @@ impl Schema {
             name.truncate(MAX_NAME - 9);
             name = format!("{name}_{:08x}", crc32c::crc32c(room.as_bytes()));
         }
-        Self { name, room: room.to_owned() }
+        Self { name, room: room.to_owned(), has_second_format: AtomicBool::new(false) }
     }
 
     /// The name of the schema, which is also that of the notifications.
@@ -39,9 +43,23 @@ impl Schema {
         &self.name
     }
 
-    /// Fills the schema's name in where a statement says `ROOM`.
+    /// The format of the tables, as far as this node knows.
+    pub(crate) fn format(&self) -> Format {
+        if self.has_second_format.load(Ordering::Relaxed) { Format::Second } else { Format::First }
+    }
+
+    /// Records the number of the format that the database reported. It only rises, but answers may be late.
+    pub(crate) fn observe_format(&self, number: i32) {
+        self.has_second_format.fetch_or(number == Format::Second as i32, Ordering::Relaxed);
+    }
+
+    /// Fills the schema's name in where a statement says `ROOM`, and the ends of the shard `s` where it says
+    /// `FIRST_INDEX` and `LAST_INDEX`.
     pub(crate) fn sql(&self, statement: &str) -> String {
-        statement.replace("ROOM", &self.name)
+        statement
+            .replace("FIRST_INDEX", include_str!("sql/first_index.sql"))
+            .replace("LAST_INDEX", LAST_INDEX)
+            .replace("ROOM", &self.name)
     }
 
     /// Creates the tables if they do not exist, and checks that they belong to this room.
@@ -66,9 +84,10 @@ impl Schema {
             let fill =
                 self.sql("INSERT INTO ROOM.shards (shard) SELECT generate_series(0, shards) FROM ROOM.room");
             let tables = format!(
-                "{tables} INSERT INTO {}.room (name, format, shards) VALUES ('{room}', {FORMAT}, {shards}) ON CONFLICT \
+                "{tables} INSERT INTO {}.room (name, format, shards) VALUES ('{room}', {}, {shards}) ON CONFLICT \
                  DO NOTHING; {fill} ON CONFLICT DO NOTHING",
-                self.name
+                self.name,
+                Format::First as i32
             );
             connection.run(&tables).await.map_err(|failure| match classify(&failure, address) {
                 StoreError::Refused(Reason::StoreReadOnly, message) => OpenError::Unavailable(format!(
@@ -105,10 +124,11 @@ impl Schema {
                 self.room
             ));
         }
-        if format != FORMAT {
+        let newest = Format::Second as i32;
+        if !(Format::First as i32..=newest).contains(&format) {
             return unusable(format!(
-                "the database at {address} holds this room in format {format}, but this program uses format {FORMAT}. \
-                 Start the version of the program that wrote it"
+                "the database at {address} holds this room in format {format}, but this program knows formats up to \
+                 {newest}. Start the version of the program that wrote it"
             ));
         }
         if found != i32::from(shards) {
@@ -117,6 +137,7 @@ impl Schema {
                  number of shards is fixed: configure {found}, or name another room"
             ));
         }
+        self.observe_format(format);
         Ok(())
     }
 }

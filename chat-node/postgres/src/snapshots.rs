@@ -106,7 +106,10 @@ async fn activate(
     };
     // Not in the same step, which holds up appends. The previous snapshot stays readable for nodes that
     // lag by less than one, and the newest entry always exists for the comparison of histories.
-    let trim = connections.schema.sql("DELETE FROM ROOM.entries WHERE shard = $1 AND index < $2");
+    let trim = connections.schema.sql(
+        "DELETE FROM ROOM.entries WHERE shard = $1 AND index < $2 AND index >= (SELECT (FIRST_INDEX) FROM \
+         ROOM.shards s WHERE s.shard = $1)",
+    );
     connection.query(&trim, &[(&shard, Type::INT4), (&previous, Type::INT8)]).await?;
     Ok(())
 }
@@ -118,7 +121,7 @@ async fn why_not(
     new: &NewSnapshot,
 ) -> Result<NotActivated, Failure> {
     let (shard, given) = (new.meta.shard, new.meta.index);
-    let select = connections.schema.sql("SELECT snapshot, last FROM ROOM.shards WHERE shard = $1");
+    let select = connections.schema.sql("SELECT snapshot, LAST_INDEX FROM ROOM.shards s WHERE shard = $1");
     let rows = connection.query(&select, &[(&i32::from(shard.0), Type::INT4)]).await?;
     let (present, last) = rows.first().map_or((0, 0), |row| (row.get::<_, i64>(0), row.get::<_, i64>(1)));
     let (present, last) = (Index(present.cast_unsigned()), Index(last.cast_unsigned()));

@@ -17,11 +17,14 @@ use chat_log::{
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
-use chat_state::ids::{Incarnation, Index, ShardId};
+use chat_state::ids::{FeatureLevel, Incarnation, Index, ShardId};
 use tokio_postgres::{Row, types::Type};
 
 use crate::{
+    connection::{Connection, Parameter},
     connections::{Connections, Options},
+    error::Failure,
+    format::{Format, Upgrade},
     heartbeat::{self, RollCall},
     lineage,
     reader::{PostgresReader, Read},
@@ -32,6 +35,7 @@ pub struct PostgresStore {
     pub(crate) connections: Arc<Connections>,
     pub(crate) leader_election: Mutex<LeaderElection>,
     pub(crate) roll_call: Mutex<RollCall>,
+    pub(crate) upgrade: Upgrade,
     pub(crate) started: Instant,
     /// The database has refused an append for lack of space.
     pub(crate) is_full: AtomicBool,
@@ -51,6 +55,7 @@ impl PostgresStore {
             connections,
             leader_election: Mutex::default(),
             roll_call: Mutex::default(),
+            upgrade: Upgrade::default(),
             started: Instant::now(),
             is_full: AtomicBool::new(false),
             ends: Mutex::default(),
@@ -76,6 +81,27 @@ impl PostgresStore {
             "the snapshots in the database at {address} are replaced faster than they can be read"
         )))
     }
+
+    /// Runs the append of the tables' format. Another node may have changed that since the last heartbeat.
+    async fn insert_entry(
+        &self,
+        connection: &Connection,
+        values: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, Failure> {
+        let schema = &self.connections.schema;
+        if schema.format() == Format::First {
+            let inserted = connection.query(&schema.sql(include_str!("sql/append.sql")), values).await;
+            if !inserted.as_ref().is_err_and(Failure::is_duplicate) {
+                return inserted;
+            }
+            let rows = connection.query(&schema.sql("SELECT format FROM ROOM.room"), &[]).await?;
+            rows.iter().for_each(|row| schema.observe_format(row.get(0)));
+            if schema.format() == Format::First {
+                return inserted;
+            }
+        }
+        connection.query(&schema.sql("SELECT ROOM.append($1, $2, $3)"), values).await
+    }
 }
 
 impl Store for PostgresStore {
@@ -87,6 +113,10 @@ impl Store for PostgresStore {
 
     fn durability_caveat(&self) -> Option<String> {
         self.connections.promise().1
+    }
+
+    fn set_feature_level(&self, level: FeatureLevel) {
+        self.upgrade.set_feature_level(level);
     }
 
     async fn extents(&self) -> Result<Vec<Extent>, StoreError> {
@@ -121,11 +151,10 @@ impl Store for PostgresStore {
         };
         let lineage = self.connections.lineage(shard).ok_or_else(comparing)?;
         let connection = self.connections.appending(shard).await?;
-        let append = self.connections.schema.sql(include_str!("sql/append.sql"));
         let number = i32::from(shard.0);
         let payload = &payload[..];
         let values = [(&number as _, Type::INT4), (&lineage as _, Type::INT8), (&payload as _, Type::BYTEA)];
-        let rows = connection.query(&append, &values).await.map_err(|failure| {
+        let rows = self.insert_entry(&connection, &values).await.map_err(|failure| {
             let error = self.connections.handle(&failure);
             if matches!(error, StoreError::Refused(Reason::StoreFull, _)) {
                 self.is_full.store(true, Ordering::Relaxed);

@@ -4,9 +4,10 @@
 WITH locks AS MATERIALIZED (
     SELECT set_config('lock_timeout', '2s', true)
 ), head AS (
-    UPDATE ROOM.shards s SET snapshot = $3, snapshot_name = $5
+    -- The counter must not fall behind the entries that are kept: append.sql would find their indexes free.
+    UPDATE ROOM.shards s SET last = greatest(s.last, $3), snapshot = $3, snapshot_name = $5
     FROM locks, (SELECT snapshot FROM ROOM.shards WHERE shard = $1) previous
-    WHERE s.shard = $1 AND s.lineage = $2 AND s.snapshot < $3 AND s.last >= $3
+    WHERE s.shard = $1 AND s.lineage = $2 AND s.snapshot < $3 AND LAST_INDEX >= $3
         AND (SELECT count(DISTINCT name) FROM ROOM.files WHERE shard = $1 AND name = ANY ($4)) = cardinality($4)
     RETURNING previous.snapshot
 ), used AS (

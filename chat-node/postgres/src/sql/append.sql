@@ -1,5 +1,6 @@
 -- Appends an entry with the next index of its shard and the server's time. No row: another lineage, or
 -- the server may have lost the end of the log.
+-- For format 1. In format 2, it is either right or fails because an entry has that index.
 -- $1 shard, $2 lineage, $3 payload.
 WITH locks AS MATERIALIZED (
     -- A commit that waits for a standby keeps its rows locked, and its connection remains on the server

@@ -1,19 +1,15 @@
 -- Counts a heartbeat, removes nodes that are gone, and takes over from a leader that is gone. The leader is
 -- null if ROOM.run has no valid row.
 -- $1 this node, $2 the leader to replace, $3 nodes to remove.
-WITH beat AS (
-    INSERT INTO ROOM.nodes AS n (incarnation, beats) VALUES ($1, 1)
-    ON CONFLICT (incarnation) DO UPDATE SET beats = n.beats + 1
-    RETURNING incarnation, beats
-), gone AS (
+WITH COUNTING, gone AS (
     DELETE FROM ROOM.nodes WHERE incarnation = ANY ($3)
 ), lead AS (
     UPDATE ROOM.run SET leader = $1::text WHERE leader = $2 RETURNING leader
 ), nodes AS (
-    -- The table is read as it was before this statement.
+    -- The counters are read as they were before this statement.
     SELECT incarnation, beats FROM beat
     UNION ALL
-    SELECT incarnation, beats FROM ROOM.nodes WHERE incarnation <> $1 AND incarnation <> ALL ($3)
+    SELECT incarnation, beats FROM counters WHERE incarnation <> $1 AND incarnation <> ALL ($3)
 )
 SELECT
     coalesce(
@@ -23,4 +19,5 @@ SELECT
     array(SELECT incarnation FROM nodes ORDER BY incarnation),
     array(SELECT beats FROM nodes ORDER BY incarnation),
     coalesce((SELECT id FROM ROOM.run), 0),
-    SETTINGS
+    SETTINGS,
+    coalesce((SELECT format FROM ROOM.room), 0)

@@ -3,7 +3,7 @@
 WITH locks AS MATERIALIZED (
     SELECT set_config('lock_timeout', '2s', true)
 ), head AS (
-    UPDATE ROOM.shards SET last = last + 1, lineage = $3, run = $4
+    UPDATE ROOM.shards s SET last = LAST_INDEX + 1, lineage = $3, run = $4
     FROM locks
     WHERE shard = $1 AND lineage = $2 AND run <> $4
     RETURNING last

@@ -12,6 +12,7 @@ CREATE TABLE IF NOT EXISTS ROOM.shards (
     lineage int8 NOT NULL DEFAULT 0,
     -- The row in ROOM.run under which the lineage began.
     run int8 NOT NULL DEFAULT 0,
+    -- In format 2, later entries may exist.
     last int8 NOT NULL DEFAULT 0,
     -- Last entry that the newest snapshot covers, and the name of that snapshot in ROOM.files.
     snapshot int8 NOT NULL DEFAULT 0,

@@ -1,6 +1,7 @@
 //! Tests the log on a real server.
 
 mod faults;
+mod long_transaction;
 mod pooler;
 mod tls;
 

@@ -7,15 +7,19 @@ use std::{
     os::unix::process::CommandExt,
     path::Path,
     process::{Child, Command, Stdio},
+    sync::OnceLock,
 };
 
 use chat_log::{
     log::{Delivery, Log},
-    shared::store_tests::{Node, eventually},
+    shared::{
+        store::Store,
+        store_tests::{Node, SHARD, eventually},
+    },
 };
 use chat_postgres::{PostgresStore, test_server::TestServer};
 
-use crate::{faults, node};
+use crate::{faults, long_transaction, node};
 
 struct Pooler {
     process: Child,
@@ -84,7 +88,7 @@ fn nodes_work_through_a_pooler() {
     server.run();
     one.store_one();
     two.store_one();
-    let ends = [&one, &two].map(|node| node.log.status().shards[&chat_log::shared::store_tests::SHARD].last);
+    let ends = [&one, &two].map(|node| node.log.status().shards[&SHARD].last);
     assert!(ends[0] > chat_state::ids::Index(11), "{ends:?}");
 }
 
@@ -94,4 +98,37 @@ fn a_full_disk_is_survived_where_the_pooler_allows_no_transactions() {
     let pooler = Pooler::start(&server, "statement");
     server.write_url(&format!("postgresql://chat:sesame@{}/chat", pooler.address));
     faults::stays_read_only_without_space(&server);
+}
+
+#[test]
+fn the_format_changes_through_a_pooler() {
+    let server = TestServer::start();
+    let pooler = Pooler::start(&server, "statement");
+    server.write_url(&format!("postgresql://chat:sesame@{}/chat", pooler.address));
+    long_transaction::changes_the_format_while_nodes_write(&server);
+}
+
+#[test]
+fn a_strict_isolation_level_behind_a_pooler_is_named() {
+    let server = TestServer::start();
+    server.execute("ALTER ROLE chat SET default_transaction_isolation = 'serializable'");
+    let pooler = Pooler::start(&server, "transaction");
+    server.write_url(&format!("postgresql://chat:sesame@{}/chat", pooler.address));
+    let writers = [(); 2].map(|()| crate::open(server.options(1)).unwrap_or_else(|error| panic!("{error}")));
+    let refusal = OnceLock::new();
+    std::thread::scope(|scope| {
+        for (opened, runtime) in &writers {
+            scope.spawn(|| {
+                let append = || runtime.block_on(opened.store.append(SHARD, [0].into()));
+                eventually("two appends meet", || {
+                    if let Some(error) = (0..20).find_map(|_| append().err()) {
+                        refusal.get_or_init(|| error.to_string());
+                    }
+                    refusal.get().is_some()
+                });
+            });
+        }
+    });
+    let refusal = refusal.get().expect("the writers waited for it");
+    assert!(refusal.contains("default_transaction_isolation"), "{refusal}");
 }

@@ -128,3 +128,15 @@ fn a_self_signed_certificate_is_trusted_when_it_is_configured() {
     node.store_one();
     assert!(is_encrypted(&server));
 }
+
+#[test]
+fn a_certificate_with_only_a_common_name_is_explained() {
+    let server = TestServer::start();
+    let key = KeyPair::generate().expect("made");
+    let mut certificate = CertificateParams::default();
+    certificate.distinguished_name.push(rcgen::DnType::CommonName, server.address().ip().to_string());
+    let certificate = certificate.self_signed(&key).expect("signed").pem();
+    use_certificate(&server, &certificate, &key.serialize_pem());
+    is_refused(options(&server, "", Some(&certificate)), "give it a subjectAltName");
+    node(options(&server, "?sslmode=verify-ca", Some(&certificate)), 1).store_one();
+}

@@ -1,0 +1,194 @@
+//! Tests a room beside a transaction that stays open, so that the server keeps every old version of a row, and the
+//! format of the tables that is made for this.
+
+use chat_log::{
+    log::Log,
+    shared::{
+        opening::{OpenError, Opened},
+        store::Store,
+        store_tests::{self, SHARD, Server, eventually},
+    },
+    snapshot::{NewSnapshot, SnapshotMeta},
+};
+use chat_postgres::{PostgresStore, test_server::TestServer};
+use chat_state::ids::{FeatureLevel, Incarnation, Index, Lineage, Position};
+
+use crate::{node, open};
+
+const LEVEL: FeatureLevel = FeatureLevel(4);
+const ME: Incarnation = Incarnation(1);
+
+fn format(server: &TestServer) -> String {
+    server.execute("SELECT format FROM chatroom_lounge.room").remove(0)
+}
+
+/// Lets a store lead a room that has reached this feature level.
+async fn lead(store: &PostgresStore, level: FeatureLevel) {
+    store.set_feature_level(level);
+    assert!(store.heartbeat(ME).await.expect("a heartbeat").leads);
+}
+
+/// Appends so many entries with a heartbeat each, and saves a snapshot of them.
+async fn work(store: &PostgresStore, entries: u64) {
+    let mut index = Index(0);
+    for _ in 0..entries {
+        index = store.append(SHARD, [0; 500].into()).await.expect("an append");
+        store.heartbeat(ME).await.expect("a heartbeat");
+    }
+    let meta = SnapshotMeta { shard: SHARD, lineage: Lineage(0), index, position: Position(index.0) };
+    let snapshot =
+        NewSnapshot { meta, state: vec![1], kept_chunks: vec![], new_chunks: vec![], place: vec![] };
+    store.save(&snapshot).await.expect("a snapshot");
+    let extent = store.extents().await.expect("the extents")[1];
+    assert_eq!((extent.first, extent.last), (Index((index.0 - entries).max(1)), index));
+}
+
+/// Counts pages, since durations depend on the host.
+#[test]
+fn the_work_of_the_server_does_not_grow_beside_a_long_transaction() {
+    let server = TestServer::start_with(&[
+        "fsync=off",
+        "max_prepared_transactions=1",
+        "shared_preload_libraries=pg_stat_statements",
+    ]);
+    server.execute("CREATE EXTENSION pg_stat_statements");
+    let (Opened { store, .. }, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
+    server.execute("BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'forgotten'");
+    runtime.block_on(lead(&store, LEVEL));
+    // The pages that each statement reads in one call.
+    let pages_after = |entries| -> Vec<(u64, String)> {
+        runtime.block_on(work(&store, entries));
+        runtime.block_on(work(&store, 10));
+        server.execute("SELECT pg_stat_statements_reset()");
+        runtime.block_on(work(&store, 10));
+        let rows = server.execute(
+            "SELECT (shared_blks_hit + shared_blks_read) / calls || ' ' || query FROM pg_stat_statements WHERE query \
+             LIKE '%chatroom_lounge.%' ORDER BY query",
+        );
+        let rows = rows.iter().filter_map(|row| row.split_once(' '));
+        rows.map(|(pages, statement)| (pages.parse().expect("a number"), statement.to_owned())).collect()
+    };
+    let (early, late) = (pages_after(500), pages_after(4_000));
+    assert!(early.len() >= 5 && early.len() == late.len(), "{early:?}, then {late:?}");
+    let grown: Vec<_> = early.iter().zip(&late).filter(|(early, late)| late.0 > 2 * early.0 + 4).collect();
+    assert!(grown.is_empty(), "statements read more pages than before: {grown:#?}");
+}
+
+#[test]
+fn a_room_at_an_earlier_level_keeps_what_earlier_nodes_read() {
+    let server = TestServer::start();
+    let (Opened { store, .. }, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
+    runtime.block_on(async {
+        lead(&store, FeatureLevel(LEVEL.0 - 1)).await;
+        work(&store, 3).await;
+        store.append(SHARD, [0].into()).await.expect("an append");
+    });
+    assert_eq!(format(&server), "1");
+    assert_eq!(server.execute("SELECT last FROM chatroom_lounge.shards WHERE shard = 1"), ["4"]);
+    assert_eq!(server.execute("SELECT beats FROM chatroom_lounge.nodes"), ["4"]);
+}
+
+#[test]
+fn a_node_that_missed_the_change_of_the_format_appends_at_the_end() {
+    let server = TestServer::start();
+    let [(leader, of_leader), (late, of_late)] =
+        [(); 2].map(|()| open(server.options(1)).unwrap_or_else(|error| panic!("{error}")));
+    of_leader.block_on(async {
+        lead(&leader.store, LEVEL).await;
+        // The second snapshot removes entries, whose indexes must not be given again.
+        work(&leader.store, 5).await;
+        work(&leader.store, 5).await;
+        leader.store.append(SHARD, [0].into()).await.expect("an append");
+    });
+    assert_eq!(format(&server), "2");
+    assert_eq!(of_late.block_on(late.store.append(SHARD, [0].into())), Ok(Index(12)));
+}
+
+#[test]
+fn a_user_who_may_not_create_anything_continues_in_the_first_format() {
+    let server = TestServer::start();
+    drop(open(server.options(1)).unwrap_or_else(|error| panic!("{error}")));
+    server.execute(
+        "GRANT USAGE ON SCHEMA chatroom_lounge TO guest; GRANT ALL ON ALL TABLES IN SCHEMA chatroom_lounge TO guest",
+    );
+    server.write_url(&server.url().replace("chat:", "guest:"));
+    let (Opened { store, .. }, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
+    runtime.block_on(lead(&store, LEVEL));
+    runtime.block_on(work(&store, 3));
+    assert_eq!(format(&server), "1");
+}
+
+#[test]
+fn the_format_changes_while_nodes_write() {
+    changes_the_format_while_nodes_write(&TestServer::start());
+}
+
+pub(crate) fn changes_the_format_while_nodes_write(server: &TestServer) {
+    let mut nodes = [1, 2, 3].map(|incarnation| node(server.options(1), incarnation));
+    std::thread::scope(|scope| {
+        for node in &mut nodes {
+            scope.spawn(move || {
+                node.log.set_feature_level(LEVEL);
+                eventually("the format changes", || {
+                    (0..20).for_each(|_| node.store_one());
+                    format(server) == "2"
+                });
+                (0..20).for_each(|_| node.store_one());
+            });
+        }
+    });
+    assert_eq!(
+        server.execute("SELECT count(*) = max(index) FROM chatroom_lounge.entries WHERE shard = 1"),
+        ["t"]
+    );
+    let counted =
+        || server.execute("SELECT incarnation FROM chatroom_lounge.heartbeats WHERE beats > 1").len();
+    eventually("all nodes count their heartbeats", || counted() == nodes.len());
+    drop(nodes);
+    assert_eq!(counted(), 0);
+}
+
+/// A server whose room has reached the feature level.
+struct Upgraded(TestServer);
+
+impl Server for Upgraded {
+    type Store = PostgresStore;
+
+    fn start() -> Self {
+        Self(TestServer::start())
+    }
+
+    async fn open(&self, shards: u16) -> Result<Opened<PostgresStore>, OpenError> {
+        const PREDECESSOR: Incarnation = Incarnation(1_000);
+        let Opened { store, .. } = self.0.open(shards).await?;
+        store.set_feature_level(LEVEL);
+        store.heartbeat(PREDECESSOR).await?;
+        store.leave(PREDECESSOR).await?;
+        self.0.open(shards).await
+    }
+
+    fn kill(&mut self) {
+        self.0.kill();
+    }
+
+    fn run(&mut self) {
+        self.0.run();
+    }
+
+    fn fill(&mut self, bytes: u64) -> bool {
+        self.0.fill(bytes)
+    }
+
+    fn drain(&mut self) {
+        self.0.drain();
+    }
+
+    fn lose_data(&mut self) {
+        self.0.lose_data();
+    }
+}
+
+#[test]
+fn the_second_format_passes_the_tests_of_every_store() {
+    store_tests::run_all::<Upgraded>();
+}

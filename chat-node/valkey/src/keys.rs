@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use chat_log::snapshot::ChunkRef;
 use chat_state::ids::{Index, ShardId};
 
+const IN_PIECES: &str = ":pieces";
+
 #[derive(Debug)]
 pub(crate) struct Keys {
     room: String,
@@ -58,6 +60,20 @@ impl Keys {
 
     pub(crate) fn snapshot(&self, shard: ShardId, index: Index, crc: u32) -> String {
         self.of(shard, &format!("snapshot:{index}-{crc:08x}"))
+    }
+
+    /// The key of a snapshot that is stored in pieces. Its value is their number.
+    pub(crate) fn in_pieces(snapshot: &str) -> String {
+        format!("{snapshot}{IN_PIECES}")
+    }
+
+    pub(crate) fn is_in_pieces(snapshot: &str) -> bool {
+        snapshot.ends_with(IN_PIECES)
+    }
+
+    /// A piece of such a snapshot, counted from 0.
+    pub(crate) fn piece(snapshot: &str, number: usize) -> String {
+        format!("{snapshot}:{number}")
     }
 
     pub(crate) fn chunk(&self, shard: ShardId, chunk: &ChunkRef) -> String {

@@ -143,8 +143,8 @@ impl ValkeyReader {
             .query_async(connection)
             .await
             .map_err(|error| self.connections.classify(&error))?;
-        let seconds = time.first().and_then(|seconds| u32::try_from(*seconds).ok()).unwrap_or_default();
-        Ok(seconds.max(present + 1))
+        let now_ms = time.first().map_or(0, |seconds| seconds.saturating_mul(1000));
+        Ok(Lineage(present).next(now_ms).0)
     }
 
     fn emptied_error(&self) -> StoreError {

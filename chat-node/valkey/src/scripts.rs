@@ -5,8 +5,10 @@ use std::sync::LazyLock;
 
 use redis::{FromRedisValue, RedisError, ToRedisArgs, aio::MultiplexedConnection};
 
-/// Version of the format of keys and entries. A program refuses a store with another version.
+/// Version of the format of keys and entries. A program refuses a version that it does not know.
 pub(crate) const FORMAT: u64 = 1;
+/// The version of a shard whose active snapshot is in pieces.
+pub(crate) const FORMAT_WITH_PIECES: u64 = 2;
 
 macro_rules! script {
     ($name:ident, $file:literal) => {

@@ -1,16 +1,18 @@
 //! Snapshots in the store: uploaded next to the active one, then activated in one step.
 
+use std::borrow::Cow;
+
 use chat_log::{
     shared::store::StoreError,
     snapshot::{ChunkRef, NewSnapshot, Snapshot, SnapshotError, decode_snapshot, encode_snapshot},
 };
-use chat_state::ids::{Index, ShardId};
+use chat_state::ids::{FeatureLevel, Index, ShardId};
 use redis::RedisError;
 
 use crate::{
     connections::Connections,
     keys::Keys,
-    scripts::{EXTEND, SAVE, UPLOAD},
+    scripts::{EXTEND, FORMAT, FORMAT_WITH_PIECES, SAVE, UPLOAD},
 };
 
 /// Time after which an uploaded snapshot that was not activated expires.
@@ -19,10 +21,21 @@ const UPLOAD_SECONDS: u64 = 3_600;
 /// Number of times as long as for other commands that a snapshot may take: it can have tens of megabytes.
 const PATIENCE: u32 = 10;
 
+/// Size of a piece of a large snapshot. Hosted services limit requests, some to 10 MB. Part of the format: an upload
+/// takes an existing key for the same piece.
+const PIECE_BYTES: usize = 4 << 20;
+
+/// The level at which every node can read a snapshot in pieces.
+const PIECES_SINCE: FeatureLevel = FeatureLevel(4);
+
 /// Attempts to load a snapshot while other nodes replace it.
 const TRIES: usize = 5;
 
-pub(crate) async fn save(connections: &Connections, new: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
+pub(crate) async fn save(
+    connections: &Connections,
+    new: &NewSnapshot,
+    level: FeatureLevel,
+) -> Result<Snapshot, SnapshotError> {
     let shard = new.meta.shard;
     let failed = |error: &RedisError| snapshot_error(connections, new, error);
     let (mut connection, _) =
@@ -42,12 +55,22 @@ pub(crate) async fn save(connections: &Connections, new: &NewSnapshot) -> Result
     chunks.sort();
     let bytes = encode_snapshot(&new.meta, &chunks, &new.place, &new.state);
     let key = connections.keys.snapshot(shard, new.meta.index, crc32c::crc32c(&bytes));
-    is_full |=
-        upload(&mut connection, &connections.keys, shard, &key, &bytes).await.map_err(|e| failed(&e))?;
+    let (format, values) = if level >= PIECES_SINCE && bytes.len() > PIECE_BYTES {
+        (FORMAT_WITH_PIECES, in_pieces(&key, &bytes))
+    } else {
+        (FORMAT, vec![(key, Cow::from(&bytes))])
+    };
+    for (key, value) in &values {
+        is_full |=
+            upload(&mut connection, &connections.keys, shard, key, value).await.map_err(|e| failed(&e))?;
+    }
 
     let mut call = SAVE.key(connections.keys.head(shard));
     call.key(connections.keys.log(shard)).key(connections.keys.in_use(shard));
-    call.arg(connections.lineage(shard)).arg(new.meta.index.0).arg(&key);
+    call.arg(connections.lineage(shard)).arg(new.meta.index.0).arg(format);
+    for (key, _) in &values {
+        call.arg(key);
+    }
     for chunk in &chunks {
         call.arg(connections.keys.chunk(shard, chunk));
     }
@@ -65,6 +88,14 @@ pub(crate) async fn save(connections: &Connections, new: &NewSnapshot) -> Result
             .map_err(|e| failed(&e))?;
     }
     Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, place: new.place.clone() })
+}
+
+/// The keys and values of a snapshot in pieces. The first stands for the snapshot.
+fn in_pieces<'a>(key: &str, bytes: &'a [u8]) -> Vec<(String, Cow<'a, [u8]>)> {
+    let (key, pieces) = (Keys::in_pieces(key), bytes.chunks(PIECE_BYTES));
+    let mut values = vec![(key.clone(), pieces.len().to_string().into_bytes().into())];
+    values.extend(pieces.enumerate().map(|(number, piece)| (Keys::piece(&key, number), piece.into())));
+    values
 }
 
 /// Uploads a value. Its key contains its checksum, so an existing key has the same value, and only
@@ -147,25 +178,40 @@ async fn load_key(
     shard: ShardId,
     key: &str,
 ) -> Result<Result<Loaded, String>, StoreError> {
-    let get = |key: String| redis::cmd("GET").arg(key).to_owned();
-    let bytes: Option<Vec<u8>> =
-        get(key.to_owned()).query_async(connection).await.map_err(|error| connections.classify(&error))?;
-    let Some(bytes) = bytes else { return Ok(Err("it is missing".to_owned())) };
+    let Some(mut bytes) = get(connections, connection, key).await? else {
+        return Ok(Err("it is missing".to_owned()));
+    };
+    if Keys::is_in_pieces(key) {
+        let Ok(pieces) = String::from_utf8_lossy(&bytes).parse() else {
+            return Ok(Err("the number of its pieces cannot be decoded".to_owned()));
+        };
+        bytes.clear();
+        for number in 0..pieces {
+            match get(connections, connection, &Keys::piece(key, number)).await? {
+                Some(piece) => bytes.extend(piece),
+                None => return Ok(Err("a piece of it is missing".to_owned())),
+            }
+        }
+    }
     let snapshot = match decode_snapshot(&bytes) {
         Ok(snapshot) => snapshot,
         Err(what) => return Ok(Err(what.to_owned())),
     };
     let mut chunks = Vec::with_capacity(snapshot.chunks.len());
     for chunk in &snapshot.chunks {
-        let bytes: Option<Vec<u8>> = get(connections.keys.chunk(shard, chunk))
-            .query_async(connection)
-            .await
-            .map_err(|error| connections.classify(&error))?;
-        match bytes {
+        match get(connections, connection, &connections.keys.chunk(shard, chunk)).await? {
             Some(bytes) if crc32c::crc32c(&bytes) == chunk.crc => chunks.push(bytes),
             Some(_) => return Ok(Err("a chunk of its history has a wrong checksum".to_owned())),
             None => return Ok(Err("a chunk of its history is missing".to_owned())),
         }
     }
     Ok(Ok((snapshot, chunks)))
+}
+
+async fn get(
+    connections: &Connections,
+    connection: &mut redis::aio::MultiplexedConnection,
+    key: &str,
+) -> Result<Option<Vec<u8>>, StoreError> {
+    redis::cmd("GET").arg(key).query_async(connection).await.map_err(|error| connections.classify(&error))
 }

@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU16, Ordering},
+    },
     time::Instant,
 };
 
@@ -15,7 +18,7 @@ use chat_log::{
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
-use chat_state::ids::{Incarnation, Index, ShardId};
+use chat_state::ids::{FeatureLevel, Incarnation, Index, ShardId};
 use redis::{Value, aio::MultiplexedConnection};
 
 use crate::{
@@ -23,7 +26,7 @@ use crate::{
     error::foreign_keys,
     reader::{Fingerprint, ValkeyReader, entries, fingerprint, unexpected},
     replication,
-    scripts::{APPEND, CREATE, FORMAT, HEARTBEAT, LEAVE},
+    scripts::{APPEND, CREATE, FORMAT, FORMAT_WITH_PIECES, HEARTBEAT, LEAVE},
     snapshots,
 };
 
@@ -31,6 +34,7 @@ pub struct ValkeyStore {
     connections: Arc<Connections>,
     leader_election: Mutex<LeaderElection>,
     started: Instant,
+    feature_level: AtomicU16,
     /// The last entry of each shard when the extents were read. A reader that starts there verifies
     /// that the store still has it.
     ends: Mutex<Vec<(Index, Option<Fingerprint>)>>,
@@ -47,6 +51,7 @@ impl ValkeyStore {
             connections,
             leader_election: Mutex::default(),
             started: Instant::now(),
+            feature_level: AtomicU16::new(FeatureLevel::FIRST.0),
             ends: Mutex::default(),
         };
         for _ in 0..TRIES {
@@ -95,10 +100,10 @@ impl ValkeyStore {
             if field(0).is_empty() {
                 return Err(foreign_keys(&address).into());
             }
-            if field(0) != FORMAT.to_string() {
+            if !matches!(field(0).parse(), Ok(FORMAT | FORMAT_WITH_PIECES)) {
                 return Err(OpenError::Unusable(format!(
-                    "the store at {address} holds this room in format {}, but this program uses format {FORMAT}. Start \
-                     the version of the program that wrote it",
+                    "the store at {address} holds this room in format {}, but this program knows formats up to \
+                     {FORMAT_WITH_PIECES}. Start the version of the program that wrote it",
                     field(0)
                 )));
             }
@@ -150,6 +155,10 @@ impl Store for ValkeyStore {
 
     fn durability_caveat(&self) -> Option<String> {
         self.connections.durability_caveat()
+    }
+
+    fn set_feature_level(&self, level: FeatureLevel) {
+        self.feature_level.store(level.0, Ordering::Relaxed);
     }
 
     async fn extents(&self) -> Result<Vec<Extent>, StoreError> {
@@ -243,7 +252,8 @@ impl Store for ValkeyStore {
     }
 
     async fn save(&self, snapshot: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
-        snapshots::save(&self.connections, snapshot).await
+        let level = FeatureLevel(self.feature_level.load(Ordering::Relaxed));
+        snapshots::save(&self.connections, snapshot, level).await
     }
 
     async fn heartbeat(&self, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {

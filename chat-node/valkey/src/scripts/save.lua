@@ -1,6 +1,6 @@
 -- Activates an uploaded snapshot and deletes what it makes obsolete; or changes nothing.
--- KEYS: head, log, set of the keys in use.  ARGV: lineage, index, key of the snapshot, keys of its
--- chunks.
+-- KEYS: head, log, set of the keys in use.  ARGV: lineage, index, format, key of the snapshot, keys of
+-- its pieces and chunks.
 local head = redis.call('HMGET', KEYS[1], 'lineage', 'last', 'snapshot')
 if head[1] ~= ARGV[1] then
   return redis.error_reply('LINEAGE ' .. tostring(head[1]))
@@ -12,17 +12,17 @@ if tonumber(head[2]) < tonumber(ARGV[2]) then
   return redis.error_reply('NOTYET ' .. head[2])
 end
 local wanted = {}
-for i = 3, #ARGV do
+for i = 4, #ARGV do
   if redis.call('EXISTS', ARGV[i]) == 0 then
     return redis.error_reply('MISSING ' .. ARGV[i])
   end
   wanted[ARGV[i]] = true
 end
-for i = 3, #ARGV do
+for i = 4, #ARGV do
   redis.call('PERSIST', ARGV[i])
   redis.call('SADD', KEYS[3], ARGV[i])
 end
-redis.call('HSET', KEYS[1], 'snapshot', ARGV[2], 'snapshotKey', ARGV[3])
+redis.call('HSET', KEYS[1], 'snapshot', ARGV[2], 'snapshotKey', ARGV[4], 'format', ARGV[3])
 -- Trims up to the previous snapshot only: a node that lags by less than one snapshot still finds
 -- its entries, and the newest entry always exists for the verification of the history.
 redis.call('XTRIM', KEYS[2], 'MINID', head[3] .. '-0')

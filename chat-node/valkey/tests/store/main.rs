@@ -4,6 +4,7 @@ mod cluster;
 mod faults;
 mod full;
 mod hosted;
+mod large_states;
 mod promotion;
 mod proxy;
 mod replicas;

@@ -12,7 +12,12 @@ use std::{
 /// Redis Cloud and Redis Software have one before a sharded store: its clients see a single server, where EXISTS works
 /// with keys of several slots, and XREAD does not.
 pub(crate) fn start(node: SocketAddr) -> SocketAddr {
-    before(node, |client, node| pass_on(BufReader::new(client), node))
+    before(node, |client, node| pass_on(BufReader::new(client), node, usize::MAX))
+}
+
+/// Starts a proxy that closes the connection of a client whose request has more than this many bytes.
+pub(crate) fn start_limited(server: SocketAddr, request_bytes: usize) -> SocketAddr {
+    before(server, move |client, server| pass_on(BufReader::new(client), server, request_bytes))
 }
 
 /// Starts a proxy that passes on this many bytes a second from each client.
@@ -60,7 +65,7 @@ fn before(
 }
 
 /// Passes on a client's commands, each an array of strings.
-fn pass_on(mut client: impl BufRead, mut node: &TcpStream) -> io::Result<()> {
+fn pass_on(mut client: impl BufRead, mut node: &TcpStream, request_bytes: usize) -> io::Result<()> {
     loop {
         let mut arguments = vec![Vec::new(); length(&mut client, '*')?];
         for argument in &mut arguments {
@@ -75,6 +80,9 @@ fn pass_on(mut client: impl BufRead, mut node: &TcpStream) -> io::Result<()> {
         for argument in arguments {
             command.extend(format!("${}\r\n", argument.len() - "\r\n".len()).into_bytes());
             command.extend(argument);
+        }
+        if command.len() > request_bytes {
+            return Err(io::ErrorKind::InvalidData.into());
         }
         node.write_all(&command)?;
     }

@@ -115,6 +115,16 @@ impl TestServer {
         server
     }
 
+    /// Waits until all servers have caught up with the room's stream, so that it survives the loss of any one.
+    pub fn wait_until_replicated(&self) {
+        let followers = self.members.len() - 1;
+        self.admin(|context| async move {
+            let stream = context.get_stream(Names::new(ROOM).stream).await.ok()?;
+            let replicas = &stream.cached_info().cluster.as_ref()?.replicas;
+            (replicas.iter().filter(|replica| replica.current).count() == followers).then_some(())
+        });
+    }
+
     /// The URL without a user.
     pub fn url(&self) -> String {
         let addresses: Vec<_> = self.members.iter().map(|member| member.address.to_string()).collect();

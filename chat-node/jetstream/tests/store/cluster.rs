@@ -1,6 +1,9 @@
 //! Tests a stream that three servers replicate.
 
-use std::{sync::mpsc, time::Duration};
+use std::{
+    sync::mpsc,
+    time::{Duration, Instant},
+};
 
 use chat_jetstream::{JetStreamStore, Options, test_server::TestServer};
 use chat_log::{
@@ -35,7 +38,16 @@ impl Server for Cluster {
     }
 
     async fn open(&self, shards: u16) -> Result<Opened<JetStreamStore>, OpenError> {
-        JetStreamStore::open(options(&self.servers, shards)).await
+        // A node tries again too: servers with slow disks need longer to create the stream than a request waits.
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match JetStreamStore::open(options(&self.servers, shards)).await {
+                Err(OpenError::Unavailable(_)) if Instant::now() < deadline => {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+                opened => return opened,
+            }
+        }
     }
 
     fn kill(&mut self) {
@@ -63,6 +75,7 @@ impl Server for Cluster {
 #[test]
 fn requests_have_one_outcome_when_the_leader_is_killed() {
     store_tests::requests_have_one_outcome_on_all_nodes(Cluster::start(), 4, |cluster, _, _| {
+        cluster.servers.wait_until_replicated();
         // Returns once another server leads, while the nodes write.
         cluster.servers.kill_leader();
         cluster.servers.run();

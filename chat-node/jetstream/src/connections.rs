@@ -269,6 +269,11 @@ impl Connections {
         let _ = self.overdue.subscribe().wait_for(|overdue| *overdue >= next).await;
     }
 
+    /// Makes the reader replace its consumer, unless that has delivered this message.
+    pub(crate) fn set_overdue(&self, sequence: u64) {
+        self.overdue.send_replace(sequence);
+    }
+
     /// Gives a new consumer its time.
     pub(crate) fn consumer_was_replaced(&self) {
         self.overdue.send_replace(0);
@@ -294,7 +299,7 @@ impl Connections {
         let waited = connection.or_failed("", waiting).await;
         if waited.map_err(|error| error.at(&connection.address))?.is_err() {
             if self.counted() == before {
-                self.overdue.send_replace(sequence);
+                self.set_overdue(sequence);
             }
             return Err(StoreError::Unavailable(format!(
                 "the NATS servers at {} have stored an entry, but not delivered it within {limit:?}: one of them is \

@@ -16,6 +16,7 @@ mod api;
 mod connection;
 mod connections;
 mod consumer;
+mod consumer_watchdog;
 mod credentials;
 mod error;
 mod heartbeats;

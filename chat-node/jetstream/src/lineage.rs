@@ -4,7 +4,10 @@
 //! began. The first node that finds another term begins the next one. The other nodes find it done.
 
 use async_nats::jetstream::message::StreamMessage;
-use chat_log::shared::{opening::OpenError, store::StoreError};
+use chat_log::{
+    clock::{Clock, SystemClock},
+    shared::{opening::OpenError, store::StoreError},
+};
 use chat_state::{
     entry::{Entry, Proposal},
     ids::{Lineage, ShardId},
@@ -67,7 +70,8 @@ pub(crate) async fn continue_or_begin(
         let lineage = if room.term == term && may_continue {
             room.lineage
         } else {
-            let next = Room { lineage: next(room.lineage), term: term.to_owned(), ..room };
+            let lineage = room.lineage.next(SystemClock::new().now_ms());
+            let next = Room { lineage, term: term.to_owned(), ..room };
             match write(connections, connection, &next, revision).await {
                 Ok(_) => next.lineage,
                 Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => {
@@ -91,12 +95,6 @@ pub(crate) async fn continue_or_begin(
         "the lineage of the stream at {} changes all the time",
         connection.address
     )))
-}
-
-/// A lineage that was never used before, even by one that the stream has lost: the time in seconds.
-fn next(present: Lineage) -> Lineage {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    Lineage(u32::try_from(now.as_secs()).unwrap_or_default().max(present.0 + 1))
 }
 
 /// Adds the entry that begins a lineage to a shard, unless the shard has it.

@@ -132,6 +132,7 @@ impl JetStreamReader {
         let consumer = Consumer::open(&verified.connection, &names.stream, &names.log(), self.next, false)
             .await
             .map_err(|error| self.connections.failed(&verified.connection, error))?;
+        self.connections.consumer_was_replaced();
         Ok((verified, consumer))
     }
 
@@ -192,7 +193,6 @@ impl JetStreamReader {
                 }
                 () = self.connections.consumer_is_stuck(self.next) => {
                     // The servers choose a place for the next one at random.
-                    self.connections.consumer_was_replaced();
                     return Ok(Vec::new());
                 }
             },

@@ -18,6 +18,7 @@ use serde_json::json;
 use crate::{
     connection::Connection,
     connections::{Connections, Creation, Options, Verified},
+    consumer_watchdog::ConsumerWatchdog,
     error::ApiError,
     heartbeats::Heartbeats,
     index::ShardIndex,
@@ -30,6 +31,7 @@ use crate::{
 pub struct JetStreamStore {
     connections: Arc<Connections>,
     heartbeats: Heartbeats,
+    consumer_watchdog: ConsumerWatchdog,
     swept: Swept,
 }
 
@@ -47,7 +49,12 @@ impl JetStreamStore {
         lineage::check_room(&connections, &connection, &stream.term).await?;
         for _ in 0..TRIES {
             if let Some((snapshots, extents)) = load(&connections, &connection).await? {
-                let store = Self { connections, heartbeats: Heartbeats::new(), swept: Swept::default() };
+                let store = Self {
+                    connections,
+                    heartbeats: Heartbeats::new(),
+                    consumer_watchdog: ConsumerWatchdog::default(),
+                    swept: Swept::default(),
+                };
                 return Ok(Opened { store, extents, snapshots });
             }
         }
@@ -205,6 +212,8 @@ impl Store for JetStreamStore {
         let Connections { names, space, .. } = &*self.connections;
         let is_full = space.is_full(names, connection, &info).await.map_err(failed)?;
         let heartbeat = self.heartbeats.send(&self.connections, &verified, incarnation).await?;
+        let end = info.state.last_sequence;
+        self.consumer_watchdog.check(&self.connections, connection, end).await.map_err(failed)?;
         if is_full && heartbeat.leads {
             snapshots::remove_covered(&self.connections, connection).await.map_err(failed)?;
         }

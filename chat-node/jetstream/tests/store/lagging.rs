@@ -37,3 +37,18 @@ fn a_node_whose_consumer_is_stuck_opens_another() {
     relay.stop_consumers();
     node.store_one();
 }
+
+#[test]
+fn a_node_that_only_reads_notices_a_stuck_consumer() {
+    let server = TestServer::start();
+    let relay = Relay::start(&server);
+    let mut writer = node(server.options(1), 1);
+    let reader = node(Options { answer_within: Duration::from_secs(1), ..relay.options(&server, 1) }, 2);
+    for _ in 0..3 {
+        writer.store_one();
+        eventually("both nodes have the same entries", || {
+            reader.log.status().shards[&SHARD].last == writer.log.status().shards[&SHARD].last
+        });
+        relay.stop_consumers();
+    }
+}

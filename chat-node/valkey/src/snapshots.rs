@@ -23,7 +23,9 @@ const PATIENCE: u32 = 10;
 
 /// Size of a piece of a large snapshot. Hosted services limit requests, some to 10 MB. Part of the format: an upload
 /// takes an existing key for the same piece.
-const PIECE_BYTES: usize = 4 << 20;
+///
+/// The server adds a header to a value, and its allocator rounds anything above 4 MiB up to 5 MiB.
+const PIECE_BYTES: usize = (4 << 20) - 1024;
 
 /// The level at which every node can read a snapshot in pieces.
 const PIECES_SINCE: FeatureLevel = FeatureLevel(4);

@@ -419,6 +419,7 @@ fn a_resume_continues_after_a_store_restart<S: Store>() {
     let before = tag(&ann.wait(":before"), "msgid").expect("a msgid").to_owned();
     room.server.kill();
     room.server.run();
+    eventually("the node serves again", || (status(&one).state == NodeState::Serving).then_some(()));
     let mut bob = Client::registered(&one, "bob");
     bob.join("#lounge");
     eventually("a message is stored again", || {

@@ -58,7 +58,8 @@ pub(crate) fn classify(failure: &Failure, address: &str) -> StoreError {
         }) = error
             && presented.is_empty()
         {
-            what += ". Unlike psql, nodes ignore its common name (CN): give it a subjectAltName, or use sslmode=verify-ca";
+            what += ". Unlike psql, nodes ignore its common name (CN): give it a subjectAltName, or use \
+                     sslmode=verify-ca";
         }
         return unavailable(&what);
     }

@@ -133,7 +133,7 @@ pub(super) fn disk_lost(env: &mut FaultEnv<'_>) -> Result<Proof> {
     Ok(Proof::Seen(format!("member {} became {}", &before[..4], &after[..4])))
 }
 
-/// A voter comes back as the same member, but has forgotten entries and votes, as after the restore of its volume alone.
+/// A voter comes back as the same member, but has forgotten entries and votes, as after a restore of its volume.
 pub(super) fn disk_old(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let victim = env.leader()?;
     env.affected.insert(victim);

@@ -108,6 +108,8 @@ struct Client {
     lines: Vec<String>,
     /// The WebSocket close code if the server has closed the connection, or 0.
     end: Option<u16>,
+    /// The client has asked to resume, and the PING that ends a resume has yet to come.
+    is_resuming: bool,
 }
 
 enum Wire {
@@ -155,6 +157,14 @@ impl Client {
             },
         }
         before != (self.lines.len(), self.end)
+    }
+
+    /// Takes the lines that were read. A server also sends PING to a client whose command waits, which on a busy host
+    /// can be any command. No transcript can foresee those.
+    fn take_lines(&mut self) -> Vec<String> {
+        let mut lines = std::mem::take(&mut self.lines);
+        lines.retain(|line| !line.starts_with("PING ") || std::mem::take(&mut self.is_resuming));
+        lines
     }
 
     /// Waits until the server has answered everything that the client has sent: its lines wait for each
@@ -254,7 +264,7 @@ impl<C: Connections> Server for Network<C> {
             stream.set_nonblocking(true).map_err(|error| error.to_string())?;
             Wire::Tcp(stream, Vec::new())
         };
-        self.clients.push(Client { wire, lines: Vec::new(), end: None });
+        self.clients.push(Client { wire, lines: Vec::new(), end: None, is_resuming: false });
         self.is_active = true;
         Ok(self.clients.len() - 1)
     }
@@ -262,6 +272,7 @@ impl<C: Connections> Server for Network<C> {
     fn send(&mut self, client: usize, line: &[u8]) {
         // Whatever others have asked for comes first.
         self.settle();
+        self.clients[client].is_resuming |= line.starts_with(b"RESUME ");
         match std::str::from_utf8(line) {
             Ok(text) => self.clients[client].write(self.addresses.numbered(text).as_bytes()),
             Err(_) => self.clients[client].write(line),
@@ -272,7 +283,7 @@ impl<C: Connections> Server for Network<C> {
     fn receive(&mut self, client: usize) -> Vec<String> {
         self.settle();
         let version = concat!("chat-node-", env!("CARGO_PKG_VERSION"));
-        let lines = std::mem::take(&mut self.clients[client].lines);
+        let lines = self.clients[client].take_lines();
         lines
             .iter()
             .map(|line| without_seen(&self.addresses.named(line)).replace(version, "chat-node-0.0.0"))

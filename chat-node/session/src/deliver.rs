@@ -66,6 +66,10 @@ impl Worker {
     }
 
     fn handle_outcome(&mut self, shard: ShardId, proposal: &Proposal, outcome: Outcome) {
+        // The request may still be pending: a NICK that waits for the release of its nick is.
+        if matches!(outcome, Outcome::Repeated) {
+            return;
+        }
         let mut requester = self.requester(shard, proposal);
         let ours = self.incarnation == Some(proposal.producer.incarnation);
         if ours && matches!(outcome, Outcome::Refused(Refusal::UnknownNode)) {
@@ -73,7 +77,7 @@ impl Worker {
         }
         let waits = self.park_nick_request(proposal, &outcome, &mut requester, ours);
         match outcome {
-            Outcome::Repeated => return,
+            Outcome::Repeated => {}
             Outcome::Refused(_) if waits => return,
             Outcome::Applied(event) => {
                 self.handle_event(shard, proposal, &event, requester.as_ref(), ours);

@@ -29,6 +29,7 @@
 //! | `@hold directory` `@hold channels` | pauses these logs |
 //! | `@release directory` `@release channels` | resumes these logs |
 //! | `@lineage <number>` | continues the log of every shard under that lineage |
+//! | `@repeat` | commits every entry twice from now on |
 //! | `@refuse <reason>` | refuses the requests that wait in paused logs |
 //! | `@read-only <reason>` `@read-write` | sets whether the log accepts requests |
 //! | `@account <name> [<password>]` | creates an account as administrators do, or deletes it |

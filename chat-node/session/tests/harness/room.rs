@@ -33,6 +33,8 @@ pub(crate) struct Room {
     pub(crate) now: Now,
     /// How far the clock that dates the directory's entries is ahead of the others.
     pub(crate) directory_ahead_ms: u64,
+    /// Whether every entry is committed twice, as after an append whose result was unknown.
+    pub(crate) repeats_entries: bool,
     logs: BTreeMap<ShardId, Log>,
     /// Shards whose logs are paused.
     paused_logs: BTreeSet<ShardId>,
@@ -110,6 +112,7 @@ impl Room {
             nonce: 1,
             now,
             directory_ahead_ms: 0,
+            repeats_entries: false,
             logs: (0..=shards).map(|shard| (ShardId(shard), Log::default())).collect(),
             paused_logs: BTreeSet::new(),
             closed: BTreeMap::new(),
@@ -303,6 +306,12 @@ impl Room {
             entry.encode(&mut bytes);
             assert_eq!(Entry::decode(&bytes).as_ref(), Ok(&*entry), "entries survive their bytes");
             self.worker.committed(*shard, &entry, self.now);
+            if self.repeats_entries {
+                log.last.0 += 1;
+                let again =
+                    Entry { index: log.last, time_ms: entry.time_ms, proposals: entry.proposals.clone() };
+                self.worker.committed(*shard, &Arc::new(again), self.now);
+            }
         }
     }
 }

@@ -197,6 +197,7 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
             "hold" => room.pause_logs(rest == "directory", true),
             "release" => room.pause_logs(rest == "directory", false),
             "lineage" => room.begin_lineage(Lineage(number()?)),
+            "repeat" => room.repeats_entries = true,
             "refuse" => room.refuse(rest),
             "read-only" => room.worker.set_read_only(Some(rest.to_owned())),
             "read-write" => room.worker.set_read_only(None),

@@ -7,7 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError},
 };
 
 use chat_state::ids::{Index, Lineage, Position, ShardId};
@@ -143,14 +143,23 @@ impl SnapshotStore {
     }
 
     fn expected(&self, shard: ShardId) -> Arc<Mutex<Expected>> {
+        #[cfg(feature = "mutations")]
+        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::SnapshotsOverlap) {
+            return Arc::default();
+        }
         let mut shards = self.shards.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(shards.entry(shard).or_default())
+    }
+
+    fn lock<'a>(&self, expected: &'a Mutex<Expected>) -> MutexGuard<'a, Expected> {
+        while matches!(expected.try_lock(), Err(TryLockError::WouldBlock)) && self.disk.yield_turn() {}
+        expected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Stores a snapshot durably, then removes files that are no longer needed.
     pub fn save(&self, new: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
         let expected = self.expected(new.meta.shard);
-        let expected = expected.lock().unwrap_or_else(PoisonError::into_inner);
+        let expected = self.lock(&expected);
         self.save_next_to(new, &expected)
     }
 
@@ -177,7 +186,7 @@ impl SnapshotStore {
     /// stay until the snapshot is received, or another one is expected.
     pub fn expect(&self, shard: ShardId, chunks: &[ChunkRef]) -> Vec<ChunkRef> {
         let expected = self.expected(shard);
-        let mut expected = expected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut expected = self.lock(&expected);
         *expected = chunks.iter().map(|chunk| format::chunk_name(shard, chunk)).collect();
         chunks.iter().copied().filter(|chunk| self.read_chunk(shard, chunk).is_err()).collect()
     }
@@ -193,6 +202,9 @@ impl SnapshotStore {
             let file = format::chunk_name(shard, chunk);
             return Err(SnapshotError::Damaged { file, what: "its checksum does not match" });
         }
+        // A snapshot of this node may have the same chunk, and would write it to the same temporary file.
+        let expected = self.expected(shard);
+        let _saving = self.lock(&expected);
         self.write_chunk(shard, &NewChunk { first: chunk.first, last: chunk.last, bytes }).map(drop)
     }
 
@@ -206,7 +218,7 @@ impl SnapshotStore {
             place: snapshot.place,
         };
         let expected = self.expected(new.meta.shard);
-        let mut expected = expected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut expected = self.lock(&expected);
         expected.clear();
         self.save_next_to(&new, &expected).map(drop)
     }

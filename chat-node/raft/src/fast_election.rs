@@ -60,7 +60,7 @@ async fn stand_for_election(node: Arc<Node>, shard: ShardId, lost: MemberId, tur
     let is_open = || {
         let metrics = group.raft.metrics();
         let open = metrics.borrow_watched().vote == vote;
-        open && !node.is_shutting_down() && !node.lacks_acknowledged(shard)
+        open && !node.is_shutting_down() && node.knows_acknowledged() && !node.lacks_acknowledged(shard)
     };
     // Has the effect of the leader resigning: this node is free to vote for another one.
     let release = TransferLeaderRequest::new(vote, lost.0, None);

@@ -168,7 +168,8 @@ impl RaftLogReader<TypeConfig> for GroupLog {
         Ok(self.log().vote)
     }
 
-    /// As many entries as fit into one message, but at least one.
+    /// As many entries as fit into one message, but at least one. None if the first is purged: the pinned openraft may
+    /// ask for it, and would send the later ones in its place.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mut bytes = 0;
         let some = |entry: &&Entry| {
@@ -176,7 +177,11 @@ impl RaftLogReader<TypeConfig> for GroupLog {
             bytes += approximate_bytes(entry);
             first || bytes <= SEND_BYTES
         };
-        Ok(self.log().range(&(start..end)).take_while(some).cloned().collect())
+        let log = self.log();
+        if start < log.first_index() {
+            return Ok(Vec::new());
+        }
+        Ok(log.range(&(start..end)).take_while(some).cloned().collect())
     }
 }
 

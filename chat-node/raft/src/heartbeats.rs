@@ -85,6 +85,10 @@ impl Heartbeats {
     }
 
     pub(crate) fn is_silent(&self) -> bool {
+        #[cfg(feature = "mutations")]
+        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::LeaderBlocksElection) {
+            return false;
+        }
         let beyond = self.unconfirmed.checked_sub(UNCONFIRMED_LIMIT);
         beyond.is_some_and(|beats| (beats / SILENT_BEATS).is_multiple_of(2))
     }

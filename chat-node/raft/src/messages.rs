@@ -84,6 +84,13 @@ pub enum Answer {
     HeartbeatDiskFull(LiveMembers),
     /// In Unix milliseconds.
     Clock(u64),
+    /// For each shard: what the asking member has acknowledged to this node, what this node knows to be committed, and
+    /// its term.
+    Acknowledged {
+        by_member: Vec<LogEnd>,
+        committed: Vec<LogEnd>,
+        terms: Vec<u64>,
+    },
 }
 
 /// The end of a log. Of two logs of a shard, the one with the greater end may hold acknowledged

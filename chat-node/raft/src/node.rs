@@ -105,7 +105,7 @@ pub struct Node {
     /// wait to be added to the membership.
     announced: Mutex<BTreeMap<u64, Announced>>,
     /// One per shard: a large one does not keep the others waiting.
-    snapshot_receivers: Vec<Arc<Mutex<SnapshotReceiver>>>,
+    snapshot_receivers: Vec<Arc<tokio::sync::Mutex<SnapshotReceiver>>>,
     failure_detector: Mutex<MemberFailureDetector>,
     tolerated_failures: Mutex<Option<u16>>,
     pub(crate) unsafe_recovery: UnsafeRecovery,
@@ -137,7 +137,7 @@ impl Node {
             .map_err(|error| format!("cannot start the storage thread: {error}"))?;
         let journal = Arc::new(journal);
         let applied_notify = Arc::new(Notify::new());
-        let receiver = |shard| Arc::new(Mutex::new(SnapshotReceiver::new(store.clone(), shard)));
+        let receiver = |shard| Arc::new(tokio::sync::Mutex::new(SnapshotReceiver::new(store.clone(), shard)));
         let snapshot_receivers = (0..).map(ShardId).map(receiver).take(found.len()).collect();
         let mut groups = Vec::with_capacity(found.len());
         for (group, RecoveredGroup { log, snapshot }) in (0..).zip(found) {
@@ -160,6 +160,7 @@ impl Node {
             me,
             cluster,
             settings,
+            acknowledged: Acknowledged::new(&groups[0]),
             groups,
             peers,
             snapshot_receivers,
@@ -171,7 +172,6 @@ impl Node {
             tolerated_failures: Mutex::default(),
             unsafe_recovery,
             room_clock: RoomClock::default(),
-            acknowledged: Acknowledged::default(),
             timer: Timer::new(),
             purges: Purges::default(),
             shutting_down: AtomicBool::new(false),
@@ -218,7 +218,8 @@ impl Node {
     ) -> Result<T, String> {
         let receiver = self.snapshot_receivers.get(usize::from(shard.0)).map(Arc::clone);
         let receiver = receiver.ok_or_else(|| format!("this node has no shard {shard}"))?;
-        let work = move || work(&mut receiver.lock().expect("no thread panics while it holds the receiver"));
+        let mut receiver = receiver.lock_owned().await;
+        let work = move || work(&mut receiver);
         let done = threads::run(&*self.settings.threads, work).await;
         done.unwrap_or_else(|| Err("writing the snapshot panicked".to_owned()))
     }

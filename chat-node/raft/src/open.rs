@@ -49,6 +49,9 @@ use crate::{
 
 /// Delay between attempts to join, and between checks whether this node has caught up.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Longest time for which a starting node waits for the room to record its new address.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+const RECORD_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which a member announces its address to the room.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for a node to answer a request to join.
@@ -414,6 +417,7 @@ impl Startup<'_> {
                 }
                 Some(_) => match leader_client::catch_up(node).await {
                     Ok(()) => {
+                        announcer.wait_until_recorded().await;
                         // Together with members that are back, this one may form a majority of an
                         // abandoned cluster. A member of the new cluster would say so.
                         announcer.contact_all_peers().await;
@@ -534,6 +538,26 @@ impl Announcer {
             Ok(Answer::Welcome(welcome)) => Some(welcome),
             _ => None,
         }
+    }
+
+    /// Waits until the room has this node's address. The next node of a rollout stops when this one serves; if both
+    /// had moved unrecorded, only the leader would know where they are.
+    async fn wait_until_recorded(&self) {
+        let is_recorded = || {
+            let metrics = self.node.directory().metrics();
+            let stored = &metrics.membership_config;
+            let own = stored.get_node(&self.node.me.0);
+            own.is_none_or(|own| own.address == self.node.settings.node.address)
+        };
+        let announcing = async {
+            while !is_recorded() {
+                // The room may have had no leader at the first announcement. A refusal is handled by the next one.
+                let _ = self.announce().await;
+                time::sleep(RECORD_INTERVAL).await;
+            }
+        };
+        // A room whose disks are full records nothing, and its history is still to be read.
+        let _ = time::timeout(RECORD_TIMEOUT, announcing).await;
     }
 
     /// Addresses where a node of the room may be.

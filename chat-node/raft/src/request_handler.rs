@@ -6,6 +6,7 @@ use bytes::Bytes;
 use chat_state::ids::{Index, MemberId, ShardId};
 use openraft::{
     ChangeMembers, Instant as _, ReadPolicy,
+    async_runtime::WatchReceiver,
     errors::{ClientWriteError, RaftError},
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest},
     type_config::alias::SnapshotOf,
@@ -42,6 +43,9 @@ impl Node {
 
     /// Also called directly, for this node's requests to itself.
     pub(crate) async fn handle_request(&self, from: MemberId, request: Request) -> Answer {
+        if matches!(request, Request::Append(..) | Request::InstallSnapshot(..)) {
+            self.acknowledged.wait_for_terms().await;
+        }
         match request {
             Request::Append(group, rpc) => match self.find_group(group) {
                 Ok(group) => {
@@ -104,7 +108,7 @@ impl Node {
                 Ok(_) => self.reason_to_decline().map_or(Answer::Done, |why| Answer::Failed(why.to_owned())),
                 Err(failed) => failed,
             },
-            Request::Acknowledged => Answer::LogEnds(self.acknowledged_by(from)),
+            Request::Acknowledged => self.acknowledged_by(from),
             Request::Clock => Answer::Clock(self.settings.clock.now_ms()),
             Request::LogEnds => Answer::LogEnds(self.log_ends()),
             Request::MakeSoleVoter(group) => match self.find_group(group) {
@@ -115,7 +119,11 @@ impl Node {
     }
 
     fn find_group(&self, group: u16) -> Result<&Group, Answer> {
-        self.group(ShardId(group)).ok_or_else(|| Answer::Failed(format!("this node has no shard {group}")))
+        let found = self.group(ShardId(group));
+        let found = found.ok_or_else(|| Answer::Failed(format!("this node has no shard {group}")))?;
+        // The pinned openraft panics at a call of a group that has stopped, if an earlier such call was cancelled.
+        let state = found.raft.metrics().borrow_watched().running_state.clone();
+        state.map(|()| found).map_err(|fatal| Answer::Failed(format!("shard {group} has stopped: {fatal}")))
     }
 
     /// The group in which a candidate asks for this member's vote.
@@ -274,7 +282,12 @@ impl Node {
 
     /// Makes the sender the only voter of a group that this node leads.
     async fn make_sole_voter(&self, from: MemberId, group: &Group) -> Answer {
-        if !group.leads(self.me.0) {
+        // A leader must commit an entry of its term first, or an earlier leader's change of voters could still take
+        // effect beside this one. The pinned openraft does not wait for that.
+        let metrics = group.metrics();
+        let has_committed =
+            metrics.last_applied.as_ref().map(crate::record::term) == Some(metrics.current_term);
+        if !group.leads(self.me.0) || !has_committed {
             return Answer::NotLeader(group.leader());
         }
         let voters = ChangeMembers::ReplaceAllVoters(BTreeSet::from([from.0]));

@@ -76,6 +76,10 @@ impl GroupTimer {
         state.leader_heard_at = state.leader_heard_at.max(Some(heard_at));
     }
 
+    pub(crate) fn has_heard_leader(&self, within: Duration) -> bool {
+        self.state().leader_heard_at.is_some_and(|at| at + within > Instant::now())
+    }
+
     /// Whether this node leads, and sends no heartbeats so that the others can replace it.
     pub(crate) fn is_silent(&self) -> bool {
         self.state().heartbeats.as_ref().is_some_and(Heartbeats::is_silent)

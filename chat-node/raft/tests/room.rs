@@ -337,6 +337,11 @@ async fn the_cluster_survives_the_restart_of_any_node() {
         expected.push(text);
         nodes[victim].start();
         nodes[victim].opened().await;
+        let members = nodes[victim].control().node().expect("it runs").members();
+        assert!(
+            members.values().any(|member| member.address == nodes[victim].address),
+            "two nodes that have moved would not find each other: {members:?}"
+        );
         assert_eq!(read_to(&nodes[victim], &format!("without {victim}")).await, expected);
     }
     for node in &nodes {

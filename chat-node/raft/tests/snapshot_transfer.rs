@@ -184,3 +184,30 @@ async fn a_received_snapshot_stays_whole_while_the_node_saves_its_own() {
     let loaded = follower.load(SHARD).expect("readable").expect("received");
     assert_eq!(loaded.snapshot.meta.index, Index(20), "skipped: {:?}", loaded.skipped_snapshots);
 }
+
+/// Nodes that take snapshots at the same entries have the same chunks, and write them under the same temporary name.
+#[test]
+fn a_chunk_is_received_while_the_node_saves_the_same_one() {
+    static TO_SAVE: Mutex<Option<SnapshotStore>> = Mutex::new(None);
+    let save_own = |_: &str| {
+        let Some(follower) = TO_SAVE.lock().expect("whole").take() else { return };
+        let (saved, wait) = mpsc::channel();
+        thread::spawn(move || {
+            save(&follower, 20);
+            let _ = saved.send(());
+        });
+        // Times out if saving waits for the chunk that is received, as it should.
+        let _ = wait.recv_timeout(Duration::from_millis(300));
+    };
+    let disk = stalling::StallingDisk {
+        disk: Arc::new(MemoryDisk::new()),
+        stalled: Arc::default(),
+        before_rename: save_own,
+    };
+    let (leader, follower) = (store(), SnapshotStore::new(Arc::new(disk)));
+    *TO_SAVE.lock().expect("whole") = Some(follower.clone());
+    save(&leader, 20);
+    let chunk = leader.load(SHARD).expect("readable").expect("saved").snapshot.chunks[0];
+    let bytes = leader.read_chunk(SHARD, &chunk).expect("readable");
+    follower.receive_chunk(SHARD, &chunk, bytes).expect("nobody took its temporary file");
+}

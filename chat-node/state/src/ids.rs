@@ -92,6 +92,10 @@ impl Lineage {
 
     /// The lineage that begins at this time after `self`. The clock may be behind.
     pub fn next(self, now_ms: u64) -> Self {
+        #[cfg(feature = "mutations")]
+        if crate::known_bugs::is_active(crate::known_bugs::Mutation::LineageFromClock) {
+            return Self::beginning_at(now_ms);
+        }
         Self(self.0.saturating_add(1)).max(Self::beginning_at(now_ms))
     }
 }

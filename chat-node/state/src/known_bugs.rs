@@ -52,6 +52,16 @@ pub enum Mutation {
     MemberReused,
     /// A node that receives a snapshot continues counting from the wrong entry.
     SnapshotMiscounted,
+    /// A leader without a majority keeps the voters that it reaches from electing another one.
+    LeaderBlocksElection,
+    /// Saving a snapshot neither waits for one that is being received, nor keeps its chunks.
+    SnapshotsOverlap,
+    /// A member votes without asking what it had acknowledged before it started.
+    OldDiskVotes,
+    /// A member stays in the term of its disk, although the others have a later one.
+    OldDiskForgetsTerm,
+    /// A lineage is the time of its beginning, even if the one before is later.
+    LineageFromClock,
     /// Shards raise their feature level before every node supports it.
     LevelTooEarly,
     /// Connected clients are moved to other nodes while a crowd connects.
@@ -73,6 +83,11 @@ thread_local! {
 pub fn activate(mutation: Option<Mutation>) {
     ACTIVE.set(mutation);
     READ.set(0);
+}
+
+/// The mutation of the current thread.
+pub fn active() -> Option<Mutation> {
+    ACTIVE.get()
 }
 
 pub fn is_active(mutation: Mutation) -> bool {

@@ -97,6 +97,11 @@ fn answers() -> Vec<Answer> {
         Answer::AlreadyDone,
         Answer::HeartbeatDiskFull(live_members()),
         Answer::Clock(1),
+        Answer::Acknowledged {
+            by_member: vec![LogEnd { term: 1, length: 2 }],
+            committed: vec![LogEnd { term: 3, length: 4 }],
+            terms: vec![5],
+        },
     ]
 }
 

@@ -43,6 +43,12 @@ pub trait Disk: Send + Sync {
     fn sync_dir(&self) -> io::Result<()>;
 
     fn free_bytes(&self) -> io::Result<u64>;
+
+    /// Lets other users of the disk run, if they take turns as in the simulation, where one that blocks on a lock would
+    /// stop all. Returns false if they run by themselves.
+    fn yield_turn(&self) -> bool {
+        false
+    }
 }
 
 /// A file opened for writing.

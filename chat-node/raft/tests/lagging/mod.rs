@@ -42,7 +42,8 @@ async fn until_purged(node: &TestNode) {
         let metrics = of_shard(node, Group::metrics);
         metrics.snapshot.next_index() - metrics.purged.next_index()
     };
-    while covered() > 5 {
+    // The entries since the snapshot before the last stay. A busy host repeats some appends; the tests write twelve.
+    while covered() > 10 {
         assert!(Instant::now() < deadline, "the log still has {} entries that a snapshot covers", covered());
         // The directory may be without a leader for a moment.
         let _ = node.store().heartbeat(Incarnation(1)).await;

@@ -14,7 +14,7 @@ pub struct Counts {
     pub drained: u64,
     /// Restarts of the store.
     pub restarts: u64,
-    /// Restarts in which the store lost entries.
+    /// Restarts of a store, and restored backups, in which the log lost entries.
     pub losses: u64,
     pub connections: u64,
     pub cuts: u64,
@@ -22,6 +22,11 @@ pub struct Counts {
     pub disk_full: u64,
     /// Nodes that lost their whole disk.
     pub disks_lost: u64,
+    /// Disks that were replaced by an earlier copy.
+    pub disks_put_back: u64,
+    /// Shards that a majority wrote to while the other nodes stayed broken.
+    pub majority_writes: u64,
+    pub quiet_periods: u64,
     pub corruption_refused: u64,
     /// Changes of the number of node failures to tolerate.
     pub tolerance_changes: u64,
@@ -46,6 +51,9 @@ impl AddAssign for Counts {
             snapshots,
             disk_full,
             disks_lost,
+            disks_put_back,
+            majority_writes,
+            quiet_periods,
             corruption_refused,
             tolerance_changes,
             entries,
@@ -64,6 +72,9 @@ impl AddAssign for Counts {
         self.snapshots += snapshots;
         self.disk_full += disk_full;
         self.disks_lost += disks_lost;
+        self.disks_put_back += disks_put_back;
+        self.majority_writes += majority_writes;
+        self.quiet_periods += quiet_periods;
         self.corruption_refused += corruption_refused;
         self.tolerance_changes += tolerance_changes;
         self.entries += entries;

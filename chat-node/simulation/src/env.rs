@@ -42,6 +42,10 @@ impl Env {
         self.wall_offset_ms = self.wall_offset_ms.saturating_add_signed(ms);
     }
 
+    pub(crate) fn correct_wall_clock(&mut self) {
+        self.wall_offset_ms = EPOCH_MS;
+    }
+
     pub(crate) fn note(&mut self, what: fmt::Arguments<'_>) {
         self.trace.note(self.monotonic_ms, what);
     }

@@ -4,7 +4,7 @@ use chat_state::ids::{FeatureLevel, ShardId};
 
 use crate::{
     faulty_disk::loss,
-    node::LogBackend,
+    node::{LogBackend, NodeLog},
     rng::Rng,
     violation::Violation,
     world::{Action, World},
@@ -34,6 +34,9 @@ pub(crate) enum Fault {
     LoseDisk,
     CorruptDisk,
     ChangeTolerance,
+    Backup,
+    StuckReader,
+    AbandonWorker,
 }
 
 /// Minutes or, where the room doubts such jumps, weeks.
@@ -51,10 +54,19 @@ impl World {
         for (weight, _) in &mut *possible {
             *weight *= 1_000;
         }
+        possible.extend(
+            self.fault_rates().into_iter().map(|(rate, fault)| (rate * others, Action::Fault(fault))),
+        );
+        if let LogBackend::Disk(_) = self.backend {
+            possible.push((others * 8, Action::Snapshot));
+        }
+    }
+
+    pub(crate) fn fault_rates(&self) -> Vec<(u64, Fault)> {
         let rates = self.plan.faults;
         // The disk of a single node is corrupted when the node starts.
         let replicated = matches!(self.backend, LogBackend::Nodes(_));
-        for (rate, fault) in [
+        vec![
             (rates.crash, Fault::Crash),
             (rates.power, Fault::Power),
             (rates.sync_error, Fault::SyncError),
@@ -62,6 +74,7 @@ impl World {
             (rates.cut, Fault::Cut),
             (rates.clock, Fault::Clock),
             (rates.stall, Fault::Stall),
+            (rates.stall / 2, Fault::AbandonWorker),
             (rates.block, Fault::Block),
             (rates.pause, Fault::Pause),
             (rates.drain, Fault::Drain),
@@ -77,12 +90,9 @@ impl World {
             (rates.lose_disk, Fault::LoseDisk),
             (rates.change_tolerance, Fault::ChangeTolerance),
             (if replicated { rates.corrupt_disk } else { 0 }, Fault::CorruptDisk),
-        ] {
-            possible.push((rate * others, Action::Fault(fault)));
-        }
-        if let LogBackend::Disk(_) = self.backend {
-            possible.push((others * 8, Action::Snapshot));
-        }
+            (rates.backup, Fault::Backup),
+            (rates.stuck_reader, Fault::StuckReader),
+        ]
     }
 
     pub(crate) fn fault(&mut self, fault: Fault) -> Result<(), Violation> {
@@ -107,6 +117,15 @@ impl World {
                 let (free, all) = (self.env.rng.below(16 << 10), self.env.rng.one_in(2));
                 host.faulty_disk.fill(free, all);
             }
+            (Fault::Backup, _) => return self.back_up_or_restore(),
+            (Fault::Clock, backend) if self.env.rng.one_in(4) => {
+                self.env.correct_wall_clock();
+                match backend {
+                    LogBackend::Disk(_) => {}
+                    LogBackend::Store(store) => store.set_clock(0),
+                    LogBackend::Nodes(cluster) => cluster.correct_clocks(),
+                }
+            }
             (Fault::Clock, LogBackend::Store(store)) if self.env.rng.one_in(2) => {
                 let error_ms = clock_error_ms(&mut self.env.rng, doubts_jumps);
                 store.set_clock(error_ms);
@@ -115,8 +134,12 @@ impl World {
                 let error_ms = clock_error_ms(&mut self.env.rng, doubts_jumps);
                 cluster.set_clock(slot, error_ms);
             }
-            (Fault::Clock, _) => {
+            (Fault::Clock, backend) => {
                 let error_ms = clock_error_ms(&mut self.env.rng, doubts_jumps);
+                // The room corrects a single wrong clock, but not all of them.
+                if let LogBackend::Nodes(cluster) = backend {
+                    (0..self.plan.nodes).for_each(|slot| cluster.set_clock(slot, error_ms));
+                }
                 self.env.jump_wall_clock(error_ms);
             }
             (Fault::Restart, LogBackend::Store(_)) => return self.restart_store(),
@@ -173,7 +196,8 @@ impl World {
                 }
             }
             (Fault::LoseDisk, LogBackend::Nodes(cluster)) => {
-                if cluster.lose_disk(slot) {
+                if cluster.expendable_member(slot).is_some() {
+                    cluster.lose_disk(slot);
                     self.counts.disks_lost += 1;
                     self.mark_stopped(slot);
                 }
@@ -191,6 +215,13 @@ impl World {
                 let most = *self.env.rng.pick(&[500, 4_000, 12_000]);
                 node_slot.paused_until_ms = now + self.env.rng.below(most);
             }
+            Fault::StuckReader => {
+                if let Some(NodeLog::Store(store_log)) = node_slot.node.as_mut().map(|node| &mut node.log) {
+                    let most = *self.env.rng.pick(&[500, 4_000, 12_000]);
+                    store_log.reader_stuck_until_ms = now + self.env.rng.below(most);
+                }
+            }
+            Fault::AbandonWorker => self.abandon_worker(slot),
             Fault::Drain => self.drain(slot),
             Fault::Cut => self.cut_one(),
             Fault::Block => {
@@ -225,6 +256,21 @@ impl World {
             }
             // A fault of another kind of room.
             _ => {}
+        }
+    }
+
+    /// A worker stalls, and its clients give up on it. It reads their last command later, when their users may be gone.
+    fn abandon_worker(&mut self, slot: usize) {
+        let Some(node) = &mut self.node_slots[slot].node else { return };
+        let worker = node.sim_workers.len() - 1;
+        node.sim_workers[worker].stalled_until_ms = self.env.now_ms() + self.env.rng.below(4_000);
+        let links = self.links.values_mut();
+        for link in links.filter(|link| (link.slot, link.worker) == (slot, worker) && !link.dead) {
+            link.send(format!("JOIN {}\r\n", self.env.rng.pick(crate::client::CHANNELS)).as_bytes());
+            link.dead = true;
+            self.counts.cuts += 1;
+            self.clients[link.client].disconnected(&mut self.env);
+            self.clients[link.client].quits_next = self.env.rng.one_in(2);
         }
     }
 

@@ -77,6 +77,14 @@ impl FaultyDisk {
         Self { disk: self.disk.copy(), ..Self::default() }
     }
 
+    /// A copy with only what was flushed, and with free space.
+    pub(crate) fn flushed_copy(&self) -> Self {
+        let mut copy = self.copy_without_faults();
+        copy.crash(Loss::All);
+        copy.make_space();
+        copy
+    }
+
     /// Flips a bit within the first bytes of a file.
     pub(crate) fn flip_bit(&mut self, file: &str, bytes: u64, rng: &mut Rng) {
         self.disk.flip_bit(file, rng.below(bytes * 8));

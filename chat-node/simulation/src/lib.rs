@@ -11,9 +11,29 @@
 //! eight nodes that replicate the log with Raft. The other four run one to four nodes over a
 //! modelled store; in one of them the store may lose its last commands when it restarts.
 //!
+//! A run has random faults, then heals and must settle. A replicated room may first meet one of the
+//! `incidents`, and before it heals a majority must make `progress` while the rest stays broken. Any
+//! room may have a `quiet` period.
+//!
+//! # Faults that it does not find
+//!
+//! - A log that ends in a later term than a received snapshot, but at an earlier index. That takes
+//!   three leaders in a certain order, a snapshot before the third has written, and a crash just after
+//!   its arrival. `raft/tests/data_dir_recovery.rs` builds such a disk.
+//! - A snapshot that is too large for its timeouts: states have kilobytes here, and the time of a disk
+//!   operation does not depend on its size. `raft/tests/snapshot_transfer.rs` has one of 100 MB.
+//! - A room that is merely slow, or changes its leaders often: only ten seconds without a write count.
+//! - Wrong dates of messages. History must survive any clock, but nothing says which one is right.
+//! - Faults in the crates of the stores. The model replaces them, so a stuck reader tests only the
+//!   shared log and the sessions.
+//!
+//! Two faults are left out because the room does not survive them: an old disk whose node reaches
+//! nobody who knows what it forgot, and a backup from before the last start with a clock that is behind.
+//!
 //! `cargo run -p chat-simulation -- --seeds 10000` runs that many seeds. Without arguments, the
 //! program lists its options, among them the replay of one seed and the mutation tests.
 
+mod backup;
 mod client;
 mod client_link;
 mod cluster;
@@ -23,12 +43,16 @@ mod env;
 mod expected;
 mod faults;
 mod faulty_disk;
+mod incidents;
 mod lifecycle;
 mod local;
 #[cfg(feature = "mutations")]
 pub mod mutations;
 mod node;
+mod panics;
 mod plan;
+mod progress;
+mod quiet;
 mod recovery;
 mod reference;
 mod rng;
@@ -62,17 +86,9 @@ pub struct Report {
 pub fn run(seed: u64, print: bool) -> Report {
     let room = RoomKind::of(seed);
     let mut world = World::new(seed, room, print);
+    panics::record();
     let result = catch_unwind(AssertUnwindSafe(|| world.run()));
-    let violation = match result {
-        Ok(result) => result.err(),
-        Err(panic) => {
-            let text = panic
-                .downcast_ref::<String>()
-                .cloned()
-                .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-            let message = text.unwrap_or_else(|| "a panic without a message".to_owned());
-            Some(Violation { checker: Checker::Panic, message })
-        }
-    };
+    // Other violations may be consequences of a panic.
+    let violation = panics::check().err().or_else(|| result.ok()?.err());
     Report { seed, room, trace: world.env.trace.digest(), counts: world.counts, violation }
 }

@@ -9,7 +9,7 @@ use crate::{
     recovery::try_corruption,
     versions::Program,
     violation::Violation,
-    world::World,
+    world::{Activity, World},
 };
 
 /// A draining node ends after this time at the latest.
@@ -18,11 +18,13 @@ const DRAIN_MS: u64 = 5_000;
 impl World {
     pub(crate) fn boot(&mut self, slot: usize) -> Result<(), Violation> {
         if let LogBackend::Disk(host) = &mut self.backend {
-            if self.env.rng.below(4) < self.plan.faults.corrupt_disk {
+            // On a full disk the node starts again and again with the same data.
+            let rarity = if host.faulty_disk.is_full() { 200 } else { 4 };
+            if self.env.rng.below(rarity) < self.plan.faults.corrupt_disk {
                 let refused = try_corruption(&self.plan, &mut self.env, &host.faulty_disk, &self.reference)?;
                 self.counts.corruption_refused += u64::from(refused);
             }
-            if !self.healing && self.env.rng.below(20) < self.plan.faults.power {
+            if self.activity == Activity::Faults && self.env.rng.below(20) < self.plan.faults.power {
                 // The power may fail again while the node starts.
                 let operations = self.env.rng.below(30);
                 host.faulty_disk.cut_power_after(operations);
@@ -32,8 +34,7 @@ impl World {
         if let LogBackend::Nodes(cluster) = &mut self.backend
             && !cluster.runs(slot)
         {
-            cluster.start(slot, &self.plan, &mut self.env);
-            return Ok(());
+            return cluster.start(slot, &self.plan, &mut self.env);
         }
         let program = self.node_slots[slot].program.maybe_upgraded(&mut self.env.rng);
         self.node_slots[slot].program = program;
@@ -124,7 +125,9 @@ impl World {
             Some(NodeLog::Local(_)) | None => {}
         }
         match &mut self.backend {
-            LogBackend::Disk(_) => {}
+            LogBackend::Disk(_) if self.activity == Activity::Faults => {}
+            // No fault frees a full disk now, so the next start would fail like this one.
+            LogBackend::Disk(_) => node_slot.boots_at_ms = self.env.now_ms() + 1_000,
             LogBackend::Store(store) => {
                 node_slot.boots_at_ms = self.env.now_ms() + self.env.rng.below(8_000);
                 store.abandon(slot, &mut self.env.rng);

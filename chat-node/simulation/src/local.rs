@@ -19,6 +19,7 @@ use chat_state::{
 };
 
 use crate::{
+    backup::Backup,
     env::Env,
     faulty_disk::FaultyDisk,
     node::Stop,
@@ -37,6 +38,7 @@ pub(crate) const LINEAGE: Lineage = Lineage(1);
 #[derive(Default)]
 pub(crate) struct LocalHost {
     pub(crate) faulty_disk: FaultyDisk,
+    pub(crate) backup: Option<Backup>,
     in_flight: Vec<PendingRequest>,
 }
 
@@ -205,6 +207,7 @@ impl LocalHost {
     /// Notes that the log was opened: what was being committed has been recovered or is lost.
     pub(crate) fn started(&mut self) {
         self.in_flight.clear();
+        self.backup = None;
     }
 }
 

@@ -53,6 +53,19 @@ pub const ALL: &[KnownMutation] = &[
         Mutation::LevelTooEarly,
         &[RoomKind::Replicated, RoomKind::Shared],
     ),
+    known(
+        "a leader without a majority blocks the election",
+        Mutation::LeaderBlocksElection,
+        &[RoomKind::Replicated],
+    ),
+    known("a received snapshot and an own one overlap", Mutation::SnapshotsOverlap, &[RoomKind::Replicated]),
+    known("a member with an old disk votes", Mutation::OldDiskVotes, &[RoomKind::Replicated]),
+    known(
+        "a member with an old disk follows a replaced leader",
+        Mutation::OldDiskForgetsTerm,
+        &[RoomKind::Replicated],
+    ),
+    known("a lineage follows a clock that is behind", Mutation::LineageFromClock, &[RoomKind::SingleNode]),
     known("append without lineage", Mutation::AppendWithoutLineage, &[RoomKind::Lossy]),
     known("a restarted store continues with the same lineage", Mutation::LineageReused, &[RoomKind::Lossy]),
 ];

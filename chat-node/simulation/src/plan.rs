@@ -3,7 +3,7 @@
 
 use contract::{config::ConnectionLimits, duration::Span};
 
-use crate::rng::Rng;
+use crate::{incidents::Incident, rng::Rng};
 
 /// Kind of room that a run simulates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +59,12 @@ pub(crate) struct Plan {
     pub(crate) clients: usize,
     /// All nodes are up before anything else happens.
     pub(crate) starts_healthy: bool,
+    /// Some nodes begin with an earlier version of the program.
+    pub(crate) mixes_versions: bool,
+    /// Strikes before the random faults begin.
+    pub(crate) incident: Option<Incident>,
+    /// Step before which a quiet period begins.
+    pub(crate) quiet_at: Option<u64>,
     /// Steps before the faults stop.
     pub(crate) steps: u64,
     /// Longest time that passes with a step.
@@ -75,6 +81,8 @@ pub(crate) struct Plan {
     pub(crate) tolerate: u16,
     /// Longest time that a disk write takes.
     pub(crate) sync_ms: u64,
+    /// Longest time between two steps of background work on a disk; `None` if such work is done at once.
+    pub(crate) background_step_ms: Option<u64>,
     /// Longest time that a packet between nodes is in transit.
     pub(crate) latency_ms: u64,
     /// How long a process runs before it receives anything from the others.
@@ -92,6 +100,8 @@ pub(crate) struct Faults {
     pub(crate) sync_error: u64,
     pub(crate) full_disk: u64,
     pub(crate) corrupt_disk: u64,
+    /// The disk of a single node is backed up, or restored.
+    pub(crate) backup: u64,
     pub(crate) cut: u64,
     pub(crate) clock: u64,
     pub(crate) stall: u64,
@@ -107,6 +117,8 @@ pub(crate) struct Faults {
     pub(crate) restart: u64,
     pub(crate) full_store: u64,
     pub(crate) slow_store: u64,
+    /// A node reads nothing new for a while, as from a replica that lags, but its writes succeed.
+    pub(crate) stuck_reader: u64,
     /// The network between the nodes is partitioned.
     pub(crate) partition: u64,
     /// One node cannot send to another.
@@ -129,6 +141,8 @@ impl Faults {
             sync_error: rate(1),
             full_disk: rate(2),
             corrupt_disk: rate(3),
+            // In few rooms, since less can be checked after a loss.
+            backup: 4 * (rate(3) / 3),
             cut: 1 + rate(8),
             clock: rate(2),
             stall: rate(4),
@@ -175,6 +189,7 @@ impl Faults {
             restart: rate(3),
             full_store: rate(2),
             slow_store: rate(3),
+            stuck_reader: rate(2),
             ..Self::default()
         }
     }
@@ -208,12 +223,19 @@ impl Plan {
             RoomKind::Replicated => 2 * usize::from(tolerate) + 1 + rng.index(2),
             RoomKind::Shared | RoomKind::Lossy => 1 + rng.index(4),
         };
-        Self {
+        let starts_healthy = room == RoomKind::Replicated && !rng.one_in(4);
+        let incidents =
+            [Incident::Outage, Incident::Bridge, Incident::LostDisks, Incident::OldDisk, Incident::Lag];
+        let incident = (starts_healthy && !rng.one_in(3)).then(|| *rng.pick(&incidents));
+        let mut plan = Self {
             nodes,
             shards: *rng.pick(&[1, 4]),
             workers: *rng.pick(&[1, 2]),
             clients: 2 + rng.index(5),
-            starts_healthy: room == RoomKind::Replicated && !rng.one_in(4),
+            starts_healthy,
+            mixes_versions: !rng.one_in(3),
+            incident,
+            quiet_at: None,
             steps: match room {
                 RoomKind::SingleNode => 600 + rng.below(2_400),
                 RoomKind::Replicated => 1_000 + rng.below(3_000),
@@ -234,10 +256,23 @@ impl Plan {
             snapshot_bytes: *rng.pick(&[1 << 10, 8 << 10, 64 << 10]),
             tolerate,
             sync_ms: *rng.pick(&[0, 2, 20, 150]),
+            background_step_ms: *rng.pick(&[None, None, Some(10), Some(100)]),
             latency_ms: *rng.pick(&[0, 3, 30, 60]),
             turn_ms: *rng.pick(&[2, 5, 10]),
             limits,
             faults,
+        };
+        if incident.is_some() {
+            plan.steps /= 2;
+        } else if rng.one_in(if room == RoomKind::Replicated { 2 } else { 8 }) {
+            // At first the room is still healthy.
+            plan.quiet_at = Some(if starts_healthy { 0 } else { rng.below(plan.steps) });
         }
+        if incident == Some(Incident::Lag) {
+            // The log must be compacted within seconds.
+            (plan.shards, plan.snapshot_bytes, plan.background_step_ms) = (1, 1 << 10, Some(10));
+            (plan.clients, plan.sync_ms, plan.latency_ms) = (6, 2, 3);
+        }
+        plan
     }
 }

@@ -40,6 +40,23 @@ impl Rng {
         &from[self.index(from.len())]
     }
 
+    /// One of the choices, each as likely as its weight; `None` if none has any.
+    pub(crate) fn weighted<T: Copy>(&mut self, choices: &[(u64, T)]) -> Option<T> {
+        let mut drawn = self.below(choices.iter().map(|(weight, _)| weight).sum());
+        choices.iter().find_map(|(weight, choice)| {
+            let found = drawn < *weight;
+            drawn = drawn.saturating_sub(*weight);
+            found.then_some(*choice)
+        })
+    }
+
+    pub(crate) fn shuffled<T>(&mut self, mut items: Vec<T>) -> Vec<T> {
+        for last in (1..items.len()).rev() {
+            items.swap(last, self.index(last + 1));
+        }
+        items
+    }
+
     /// A new stream of numbers for another user.
     pub(crate) fn fork(&mut self) -> Self {
         Self(self.next())

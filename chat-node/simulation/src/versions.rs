@@ -1,6 +1,6 @@
 //! Nodes that run an earlier version of the program. As long as the room counts on such a node, its
-//! log may hold nothing that the program cannot read. About half of the nodes begin with such a
-//! version, and any restart may upgrade them.
+//! log may hold nothing that the program cannot read. In most rooms about half of the nodes begin
+//! with such a version, and any restart may upgrade them.
 
 use chat_session::Worker;
 use chat_state::{

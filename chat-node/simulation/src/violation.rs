@@ -19,8 +19,10 @@ pub enum Checker {
     Identity,
     /// Everything is answered once the faults have stopped.
     Liveness,
+    /// A connected majority writes while the other nodes stay broken.
+    Progress,
     /// A term has one leader, which has all committed entries. No other entry is ever applied in
-    /// place of a committed one.
+    /// place of a committed one, and a majority has it on their disks. Votes never go back.
     Raft,
     /// The log holds nothing that a program of one of the room's nodes cannot read.
     Versions,
@@ -40,6 +42,7 @@ impl Checker {
             Self::Deduplication => "C5 deduplication",
             Self::Identity => "C6 identity",
             Self::Liveness => "C7 liveness",
+            Self::Progress => "progress",
             Self::Raft => "C9 Raft",
             Self::Versions => "versions",
             Self::Recovery => "recovery",

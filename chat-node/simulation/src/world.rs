@@ -35,8 +35,19 @@ pub(crate) struct World {
     pub(crate) clients: Vec<Client>,
     pub(crate) links: BTreeMap<u64, Link>,
     next_link: u64,
-    pub(crate) healing: bool,
+    pub(crate) activity: Activity,
     pub(crate) counts: Counts,
+}
+
+/// The new work that steps may begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Activity {
+    /// Clients only connect, and repeat what was not answered.
+    Nothing,
+    /// Clients send commands.
+    Clients,
+    /// Clients send commands, and random faults are injected.
+    Faults,
 }
 
 /// Slot for a node. It runs one process after the other.
@@ -92,7 +103,7 @@ impl World {
             }
         };
         let node_slot = |slot: usize| NodeSlot {
-            program: Program::first(&mut env.rng),
+            program: if plan.mixes_versions { Program::first(&mut env.rng) } else { Program::CURRENT },
             node: None,
             // Some nodes start later.
             boots_at_ms: if slot > 0 { env.rng.below(plan.steps * plan.step_ms / 4) } else { 0 },
@@ -109,32 +120,31 @@ impl World {
             clients,
             links: BTreeMap::new(),
             next_link: 0,
-            healing: false,
+            activity: Activity::Nothing,
             counts: Counts::default(),
         }
     }
 
     pub(crate) fn run(&mut self) -> Result<(), Violation> {
         if self.plan.starts_healthy {
-            self.healing = true;
-            let mut left = HEALING_STEPS;
-            while !self.is_up() {
-                ensure!(left > 0, Liveness, "{}", self.unsettled());
-                left -= 1;
-                self.step()?;
-            }
-            self.healing = false;
+            self.run_until(|world| world.is_up())?;
         }
-        for _ in 0..self.plan.steps {
+        if let Some(incident) = self.plan.incident {
+            self.incident(incident)?;
+        }
+        for step in 0..self.plan.steps {
+            if self.plan.quiet_at == Some(step) {
+                self.quiet_period()?;
+            }
+            self.activity = Activity::Faults;
             self.step()?;
+        }
+        self.activity = Activity::Nothing;
+        if let LogBackend::Nodes(_) = self.backend {
+            self.outage_of_minority()?;
         }
         self.heal();
-        let mut left = HEALING_STEPS;
-        while !self.is_settled() {
-            ensure!(left > 0, Liveness, "{}", self.unsettled());
-            left -= 1;
-            self.step()?;
-        }
+        self.run_until(|world| world.is_settled())?;
         self.check()?;
         // Every node crashes once more and loses all that was not synced. The rest must be
         // recovered.
@@ -144,17 +154,50 @@ impl World {
         if let LogBackend::Store(_) = &self.backend {
             self.restart_store()?;
         }
-        while !self.is_up() {
+        self.run_until(|world| world.is_up())?;
+        self.check_replicas()
+    }
+
+    /// Takes steps until the room is in a state that it must reach by itself.
+    pub(crate) fn run_until(&mut self, is_reached: impl Fn(&mut Self) -> bool) -> Result<(), Violation> {
+        let mut left = HEALING_STEPS;
+        while !is_reached(self) {
             ensure!(left > 0, Liveness, "{}", self.unsettled());
             left -= 1;
             self.step()?;
         }
-        self.check_replicas()
+        Ok(())
+    }
+
+    pub(crate) fn run_for(&mut self, ms: u64) -> Result<(), Violation> {
+        self.run_at_most(ms, |_| false).map(drop)
+    }
+
+    /// Takes steps until the room is in a state, and returns whether it got there in time.
+    pub(crate) fn run_at_most(
+        &mut self,
+        ms: u64,
+        is_reached: impl Fn(&mut Self) -> bool,
+    ) -> Result<bool, Violation> {
+        let end_ms = self.env.now_ms() + ms;
+        self.run_until(|world| world.env.now_ms() >= end_ms || is_reached(world))?;
+        Ok(is_reached(self))
+    }
+
+    /// Takes steps for a random time.
+    pub(crate) fn run_between(&mut self, least_ms: u64, most_ms: u64) -> Result<(), Violation> {
+        let ms = self.env.rng.between(least_ms, most_ms);
+        self.run_for(ms)
+    }
+
+    /// The hosts of a replicated room.
+    pub(crate) fn cluster(&mut self) -> &mut Cluster {
+        let LogBackend::Nodes(cluster) = &mut self.backend else { unreachable!("the room is replicated") };
+        cluster
     }
 
     fn heal(&mut self) {
         self.env.note(format_args!("the faults stop"));
-        self.healing = true;
         match &mut self.backend {
             LogBackend::Disk(host) => host.faulty_disk.make_space(),
             LogBackend::Store(store) => store.heal(),
@@ -172,26 +215,20 @@ impl World {
         self.counts.steps += 1;
         // Everything takes a number of steps, however long these are. While the room settles, steps
         // must be short enough for its timeouts.
-        let most_ms = if self.healing { self.plan.step_ms.min(HEALING_STEP_MS) } else { self.plan.step_ms };
+        let most_ms = match self.activity {
+            Activity::Faults => self.plan.step_ms,
+            Activity::Nothing | Activity::Clients => self.plan.step_ms.min(HEALING_STEP_MS),
+        };
         let time = self.env.rng.below(most_ms + 1);
         self.env.advance(time);
         self.run_nodes()?;
+        crate::panics::check()?;
         let possible = self.possible();
-        let total: u64 = possible.iter().map(|(weight, _)| weight).sum();
-        if total == 0 {
-            self.wait();
-            return Ok(());
+        match self.env.rng.weighted(&possible) {
+            Some(action) => self.perform(action)?,
+            None => self.wait(),
         }
-        let mut drawn = self.env.rng.below(total);
-        let action = possible.into_iter().find(|(weight, _)| {
-            let found = drawn < *weight;
-            drawn = drawn.saturating_sub(*weight);
-            found
-        });
-        match action {
-            Some((_, action)) => self.perform(action),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// Advances the time to when something can happen: nothing can now.
@@ -248,13 +285,13 @@ impl World {
                     possible.push((10, Action::Connect(number)));
                 }
                 Phase::Ready if client.retry_is_due(now) => possible.push((20, Action::Retry(number))),
-                Phase::Ready if !self.healing && client.stalled_until_ms <= now => {
+                Phase::Ready if self.activity != Activity::Nothing && client.stalled_until_ms <= now => {
                     possible.push((8, Action::Act(number)));
                 }
                 _ => {}
             }
         }
-        if !self.healing && !possible.is_empty() {
+        if self.activity == Activity::Faults && !possible.is_empty() {
             self.faults(&mut possible);
         }
         possible
@@ -365,13 +402,13 @@ impl World {
         let away = *self.env.rng.pick(&[10, 1_000, 8_000]);
         let starts_at_ms = self.env.now_ms() + self.env.rng.below(away);
         match store.restart(starts_at_ms, &mut self.env, &mut self.reference)? {
-            Some(kept) => self.handle_store_loss(kept),
+            Some(kept) => self.handle_log_loss(kept),
             None => Ok(()),
         }
     }
 
-    /// Handles a store that came back with only its first `kept` entries.
-    fn handle_store_loss(&mut self, kept: usize) -> Result<(), Violation> {
+    /// Handles a log that came back with only its first `kept` entries.
+    pub(crate) fn handle_log_loss(&mut self, kept: usize) -> Result<(), Violation> {
         self.counts.losses += 1;
         // Everything that clients saw before the loss must have been right.
         for session in self.clients.iter().flat_map(|client| &client.sessions) {

@@ -25,16 +25,26 @@ fn no_seed_violates_an_invariant() {
         }
         all += report.counts;
     }
-    let Counts { crashes, acknowledged, restarts, losses, drained, tolerance_changes, .. } = all;
+    let counts = [
+        all.crashes,
+        all.acknowledged,
+        all.restarts,
+        all.losses,
+        all.drained,
+        all.tolerance_changes,
+        all.disks_put_back,
+        all.majority_writes,
+        all.quiet_periods,
+    ];
     assert!(
-        [crashes, acknowledged, restarts, losses, drained, tolerance_changes].iter().all(|count| *count > 0),
+        counts.iter().all(|count| *count > 0),
         "the runs prove nothing, because some of these never happened: {all:?}"
     );
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    for seed in [1, 2, 3, 6, 7, 10, 1000] {
+    for seed in [1, 2, 3, 6, 7, 10, 38, 1000] {
         let (one, other) = (run(seed, false), run(seed, false));
         assert_eq!(one, other, "seed {seed}");
     }

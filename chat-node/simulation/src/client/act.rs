@@ -3,7 +3,7 @@
 use super::{Client, PendingMessage, Phase, RETRY_MS};
 use crate::env::Env;
 
-const CHANNELS: &[&str] = &["#a", "#Bee", "#c", "#lounge"];
+pub(crate) const CHANNELS: &[&str] = &["#a", "#Bee", "#c", "#lounge"];
 /// Maximum number of a client's messages that are not answered yet.
 const MAX_PENDING: usize = 24;
 /// Maximum length of a line in bytes, without tags and line ending.
@@ -12,6 +12,9 @@ const LINE_BYTES: usize = 510;
 impl Client {
     /// Sends a random command, as a person might.
     pub(crate) fn act(&mut self, others: &[String], accounts: &[String], env: &mut Env) {
+        if std::mem::take(&mut self.quits_next) {
+            return self.quit();
+        }
         let channel = self.some_channel(env);
         let known = channel.clone().filter(|channel| self.view.channels[channel].members.is_some());
         match (env.rng.below(100), channel) {
@@ -52,10 +55,7 @@ impl Client {
                 let name = self.new_text();
                 self.send_line(&format!("SETNAME :{name}"));
             }
-            (90, _) if env.rng.one_in(3) => {
-                self.send_line("QUIT :enough");
-                self.session().over = true;
-            }
+            (90, _) if env.rng.one_in(3) => self.quit(),
             (91..=93, Some(channel)) if self.kind.reads_history() => {
                 // The label tells which messages were sent before.
                 let label =
@@ -166,6 +166,11 @@ impl Client {
 
     pub(crate) fn retry_at_ms(&self) -> Option<u64> {
         self.pending_messages.values().map(|pending| pending.sent_at_ms + RETRY_MS).min()
+    }
+
+    fn quit(&mut self) {
+        self.send_line("QUIT :enough");
+        self.session().over = true;
     }
 
     pub(crate) fn retry(&mut self, env: &mut Env) {

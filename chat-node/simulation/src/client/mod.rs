@@ -10,6 +10,7 @@ mod resume;
 mod session;
 mod view;
 
+pub(crate) use act::CHANNELS;
 use std::collections::BTreeMap;
 
 pub(crate) use self::{
@@ -68,6 +69,8 @@ pub(crate) struct Client {
     pub(crate) connect_at_ms: u64,
     /// The client does not read or write until then.
     pub(crate) stalled_until_ms: u64,
+    /// Its next command is QUIT.
+    pub(crate) quits_next: bool,
     output: Vec<u8>,
     input: Vec<u8>,
 }
@@ -139,6 +142,7 @@ impl Client {
             nicks_tried: 0,
             connect_at_ms: 0,
             stalled_until_ms: 0,
+            quits_next: false,
             output: Vec::new(),
             input: Vec::new(),
         }

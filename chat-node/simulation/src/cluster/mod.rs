@@ -1,10 +1,14 @@
 //! Rooms whose nodes replicate the log: hosts, the network between them, and their processes.
 
+mod disk_checker;
+mod majority;
 mod network;
 mod operator;
 mod process;
 mod raft_checker;
 mod raft_log;
+mod stepping_disk;
+mod threads;
 
 use std::{
     collections::BTreeSet,
@@ -23,10 +27,12 @@ use chat_state::{
 
 pub(crate) use self::raft_log::RaftNodeLog;
 use self::{
+    disk_checker::DiskChecker,
     network::SimNetwork,
     operator::{RemovalReason, SimOperator},
     process::{Process, StartOptions},
     raft_checker::RaftChecker,
+    threads::Stall,
 };
 use crate::{
     env::{EPOCH_MS, Env},
@@ -37,10 +43,14 @@ use crate::{
     violation::Violation,
 };
 
+/// The disks are checked for one in so many commits.
+const CHECK_DISKS_ONE_IN: u64 = 40;
+
 pub(crate) struct Cluster {
     hosts: Vec<SimHost>,
     network: SimNetwork,
     raft_checker: RaftChecker,
+    disk_checker: DiskChecker,
     now_ms: u64,
     /// Time for which the processes run before the network delivers again.
     turn_ms: u64,
@@ -60,6 +70,7 @@ pub(crate) struct ConfiguredTolerance {
 /// A host, and the node's process on it.
 struct SimHost {
     faulty_disk: FaultyDisk,
+    stall: Arc<Stall>,
     process: Option<Process>,
     /// Unix time when its monotonic clock shows 0.
     wall_clock: Arc<AtomicI64>,
@@ -83,6 +94,7 @@ impl Cluster {
     pub(crate) fn new(plan: &Plan, rng: &mut Rng) -> Self {
         let host = |_| SimHost {
             faulty_disk: FaultyDisk::default(),
+            stall: Arc::default(),
             process: None,
             corrupted_member: None,
             wall_clock: Arc::new(AtomicI64::new(i64::try_from(EPOCH_MS).expect("the epoch fits"))),
@@ -92,6 +104,7 @@ impl Cluster {
             hosts: (0..plan.nodes).map(host).collect(),
             network: SimNetwork::new(plan.nodes, plan.latency_ms, rng.fork()),
             raft_checker: RaftChecker::new(plan),
+            disk_checker: DiskChecker::default(),
             now_ms: 0,
             turn_ms: plan.turn_ms,
             rng: rng.fork(),
@@ -100,7 +113,8 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn start(&mut self, slot: usize, plan: &Plan, env: &mut Env) {
+    pub(crate) fn start(&mut self, slot: usize, plan: &Plan, env: &mut Env) -> Result<(), Violation> {
+        self.disk_checker.check_disk(slot, &self.hosts[slot])?;
         env.note(format_args!("node {slot} starts"));
         self.network.power(slot, true);
         let host = &mut self.hosts[slot];
@@ -110,11 +124,13 @@ impl Cluster {
             disk: host.faulty_disk.disk(),
             network: (self.network.at(slot), self.network.at(slot)),
             wall_clock: Arc::clone(&host.wall_clock),
+            stall: Arc::clone(&host.stall),
             rng: self.rng.fork(),
             now_ms: self.now_ms,
         });
         host.process = Some(process);
         self.raft_checker.forget(slot);
+        Ok(())
     }
 
     /// Lets time pass for all processes that are not paused.
@@ -147,10 +163,27 @@ impl Cluster {
                     self.network.power(slot, false);
                     self.network.undo_turn(slot);
                 }
-                self.raft_checker.check_node(slot, process, env, reference)?;
+                self.check_node(slot, env, reference)?;
             }
         }
         self.operator.reconcile(&self.hosts, self.now_ms, env);
+        Ok(())
+    }
+
+    /// Checks what a node has done in its turn.
+    fn check_node(
+        &mut self,
+        slot: usize,
+        env: &mut Env,
+        reference: &mut ReferenceReplica,
+    ) -> Result<(), Violation> {
+        let Some(node) = self.node(slot) else { return Ok(()) };
+        self.disk_checker.check_votes(slot, &node)?;
+        for shard in self.raft_checker.check_node(slot, &node, env, reference)? {
+            if self.rng.one_in(CHECK_DISKS_ONE_IN) {
+                self.disk_checker.check_committed(&node, shard, &self.hosts)?;
+            }
+        }
         Ok(())
     }
 
@@ -196,8 +229,18 @@ impl Cluster {
         &mut self.hosts[slot].faulty_disk
     }
 
+    pub(crate) fn stall(&self, slot: usize) -> &Stall {
+        &self.hosts[slot].stall
+    }
+
     pub(crate) fn set_clock(&self, slot: usize, ms: i64) {
         self.hosts[slot].wall_clock.fetch_add(ms, Ordering::Relaxed);
+    }
+
+    pub(crate) fn correct_clocks(&self) {
+        for host in &self.hosts {
+            host.wall_clock.store(EPOCH_MS.cast_signed(), Ordering::Relaxed);
+        }
     }
 
     /// Ends all faults.
@@ -229,6 +272,30 @@ impl Cluster {
         self.network.cut(self.rng.index(nodes), self.rng.index(nodes), until_ms);
     }
 
+    /// Cuts these nodes off from all others, until they are connected again.
+    pub(crate) fn isolate(&self, slots: &[usize]) {
+        for other in (0..self.hosts.len()).filter(|other| !slots.contains(other)) {
+            for slot in slots {
+                self.network.cut(*slot, other, u64::MAX);
+                self.network.cut(other, *slot, u64::MAX);
+            }
+        }
+    }
+
+    /// Blocks random directions from and to a node, until it is connected again.
+    pub(crate) fn cut_some_links(&mut self, slot: usize) {
+        for (from, to) in (0..self.hosts.len()).flat_map(|other| [(slot, other), (other, slot)]) {
+            if self.rng.one_in(3) {
+                self.network.cut(from, to, u64::MAX);
+            }
+        }
+    }
+
+    /// Lets these nodes reach each other.
+    pub(crate) fn connect(&self, slots: &[usize]) {
+        self.network.connect(slots);
+    }
+
     pub(crate) fn reset_connection(&self) {
         self.network.reset_one();
     }
@@ -257,19 +324,27 @@ impl Cluster {
         process.is_some_and(|process| process.inspect(chat_raft::control::Control::is_drained))
     }
 
-    /// Loses the node's disk with everything on it. Returns false, and does nothing, if the room
-    /// needs it.
-    pub(crate) fn lose_disk(&mut self, slot: usize) -> bool {
-        let Some(member) = self.expendable_member(slot) else { return false };
+    /// Loses the disk of a running node with everything on it.
+    pub(crate) fn lose_disk(&mut self, slot: usize) {
+        let member = self.node(slot).expect("the node runs").me;
+        self.disk_checker.excuse(member);
         self.crash(slot, Loss::All);
         self.replace_disk(slot, member);
-        true
+    }
+
+    /// Kills a running node, and replaces its disk by an earlier copy.
+    pub(crate) fn put_disk_back(&mut self, slot: usize, loss: Loss, copy: FaultyDisk) {
+        let member = self.node(slot).expect("the node runs").me;
+        self.disk_checker.excuse(member);
+        self.crash(slot, loss);
+        self.hosts[slot].faulty_disk = copy;
     }
 
     /// Kills the process and flips a bit of what it has written. Returns false, and does nothing,
     /// if the room needs it.
     pub(crate) fn corrupt_disk(&mut self, slot: usize) -> bool {
         let Some(member) = self.expendable_member(slot) else { return false };
+        self.disk_checker.excuse(member);
         self.crash(slot, Loss::Nothing);
         let SimHost { faulty_disk, corrupted_member, .. } = &mut self.hosts[slot];
         let files: Vec<_> = faulty_disk.disk().list().unwrap_or_default();
@@ -295,22 +370,24 @@ impl Cluster {
     }
 
     /// Member on this host, if the room can do without its data.
-    fn expendable_member(&self, slot: usize) -> Option<MemberId> {
+    pub(crate) fn expendable_member(&self, slot: usize) -> Option<MemberId> {
         let member = self.hosts[slot].process.as_ref()?.control.member()?;
         (self.is_fully_replicated(3) && self.hosts.iter().all(|host| host.corrupted_member.is_none()))
             .then_some(member)
     }
 
     /// Whether every shard has all its voters, at least `least`, and each of them has all entries.
-    fn is_fully_replicated(&self, least: usize) -> bool {
+    pub(crate) fn is_fully_replicated(&self, least: usize) -> bool {
         let nodes: Option<Vec<_>> =
             self.hosts.iter().map(|host| host.process.as_ref()?.control.node()).collect();
         let Some(nodes) = nodes else { return false };
         let here: BTreeSet<u64> = nodes.iter().map(|node| node.me.0).collect();
         let groups = nodes[0].groups.len();
         let whole = |group: usize| {
-            let leader = nodes.iter().find(|node| node.groups[group].leads(node.me.0));
-            leader.is_some_and(|leader| {
+            let is_whole_at = |leader: &chat_raft::node::Node| {
+                if !leader.groups[group].leads(leader.me.0) {
+                    return false;
+                }
                 let metrics = leader.groups[group].metrics();
                 let membership = metrics.membership_config.membership();
                 let voters: BTreeSet<u64> = membership.voter_ids().collect();
@@ -322,7 +399,10 @@ impl Cluster {
                     && Some(voters.len()) == wanted
                     && voters.len() >= least
                     && voters.iter().all(|id| here.contains(id) && caught_up.contains(id))
-            })
+            };
+            // Leases are measured by the clock of their process.
+            let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
+            processes.zip(&nodes).any(|(process, node)| process.inspect(|_| is_whole_at(node)))
         };
         self.operator.is_idle() && (0..groups).all(whole)
     }

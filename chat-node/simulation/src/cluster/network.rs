@@ -187,6 +187,11 @@ impl SimNetwork {
         }
     }
 
+    /// Ends the cuts between these hosts.
+    pub(crate) fn connect(&self, hosts: &[usize]) {
+        self.state().cuts.retain(|(from, to), _| !hosts.contains(from) || !hosts.contains(to));
+    }
+
     pub(crate) fn heal(&self) {
         self.state().cuts.clear();
     }

@@ -50,7 +50,7 @@ impl SimOperator {
                 let Some(node) = process.control.node().filter(|node| node.me.0 != *member) else { continue };
                 match node.members().get(member) {
                     // A node that lags may not know yet.
-                    None if node.directory().leads(node.me.0) => return false,
+                    None if process.inspect(|_| node.directory().leads(node.me.0)) => return false,
                     None => {}
                     Some(of) => known = known.or(Some((process, of.leaving))),
                 }

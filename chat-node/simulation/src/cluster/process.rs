@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    io,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicI64, Ordering},
@@ -22,18 +21,20 @@ use chat_raft::{
     control::Control,
     open::{Environment, Opened, Options, RaftLog, log_without_thread, open, report_fatal},
     peers::PeerOptions,
-    threads::Threads,
     types::{PeerNode, TypeConfig},
 };
 use chat_state::ids::{Index, MemberId, ShardId};
-use futures::future::BoxFuture;
 use openraft::RaftMetrics;
 use tokio::{
     runtime::Runtime,
     time::{self, Instant},
 };
 
-use super::network::HostNetwork;
+use super::{
+    network::HostNetwork,
+    stepping_disk::SteppingDisk,
+    threads::{SimThreads, Stall},
+};
 use crate::{plan::Plan, rng::Rng};
 
 pub(crate) struct Process {
@@ -72,13 +73,15 @@ pub(crate) struct StartOptions<'a> {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) network: (HostNetwork, HostNetwork),
     pub(crate) wall_clock: Arc<AtomicI64>,
+    pub(crate) stall: Arc<Stall>,
     pub(crate) rng: Rng,
     pub(crate) now_ms: u64,
 }
 
 impl Process {
     pub(crate) fn start(start: StartOptions<'_>) -> Self {
-        let StartOptions { host, plan, disk, network: (net, listener), wall_clock, mut rng, now_ms } = start;
+        let StartOptions { host, plan, disk, network: (net, listener), wall_clock, stall, mut rng, now_ms } =
+            start;
         let runtime = runtime(&mut rng);
         let node = |host: usize| format!("node-{host}:7000");
         let options = Options {
@@ -99,9 +102,9 @@ impl Process {
         let numbers = Mutex::new(rng.fork());
         let inside = runtime.enter();
         let environment = Environment {
-            disk,
+            disk: Arc::new(SteppingDisk(disk)),
             clock: Arc::new(VirtualClock { started: Instant::now(), started_ms: now_ms, wall_clock }),
-            threads: Arc::new(SimThreads { rng: Mutex::new(rng), slowest_ms: plan.sync_ms }),
+            threads: Arc::new(SimThreads::new(plan, rng, stall)),
             net: Arc::new(net),
             listener: Arc::new(listener),
             tls: None,
@@ -253,46 +256,5 @@ impl Clock for VirtualClock {
 
     fn monotonic(&self) -> Duration {
         Duration::from_millis(self.started_ms) + self.started.elapsed()
-    }
-}
-
-/// Runs work that waits for the disk in the process's own turn, after a while.
-struct SimThreads {
-    rng: Mutex<Rng>,
-    slowest_ms: u64,
-}
-
-impl Threads for SimThreads {
-    fn run_writer(&self, writer: BoxFuture<'static, ()>) -> io::Result<Box<dyn Send + Sync>> {
-        let rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner).fork();
-        tokio::spawn(SlowWriter { writer, rng, slowest_ms: self.slowest_ms, pause: None });
-        Ok(Box::new(()))
-    }
-
-    fn run(&self, work: Box<dyn FnOnce() + Send>) {
-        work();
-    }
-}
-
-/// A writer that is delayed before every turn. What it receives meanwhile is in memory only.
-struct SlowWriter {
-    writer: BoxFuture<'static, ()>,
-    rng: Rng,
-    slowest_ms: u64,
-    pause: Option<std::pin::Pin<Box<time::Sleep>>>,
-}
-
-impl Future for SlowWriter {
-    type Output = ();
-
-    fn poll(mut self: std::pin::Pin<&mut Self>, context: &mut std::task::Context<'_>) -> std::task::Poll<()> {
-        let this = &mut *self;
-        let pause = this.pause.get_or_insert_with(|| {
-            let ms = this.rng.below(this.slowest_ms + 1);
-            Box::pin(time::sleep(Duration::from_millis(ms)))
-        });
-        std::task::ready!(pause.as_mut().poll(context));
-        this.pause = None;
-        this.writer.as_mut().poll(context)
     }
 }

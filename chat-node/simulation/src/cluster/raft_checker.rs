@@ -3,14 +3,16 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_raft::{node::Group, state_machine::Compacted};
+use chat_raft::{
+    node::{Group, Node},
+    state_machine::Compacted,
+};
 use chat_state::{
     entry::Entry,
     ids::{Index, ShardId},
 };
 use openraft::{ServerState, async_runtime::WatchReceiver};
 
-use super::process::Process;
 use crate::{
     env::Env,
     plan::Plan,
@@ -46,20 +48,24 @@ impl RaftChecker {
         self.seen[slot].iter().zip(reference.shards()).all(|(seen, shard)| *seen == reference.last(shard))
     }
 
-    /// Checks what a node has done in its turn.
+    /// Checks what a node has done in its turn. Returns the shards of which it was the first to apply an entry.
     pub(crate) fn check_node(
         &mut self,
         slot: usize,
-        process: &Process,
+        node: &Node,
         env: &mut Env,
         reference: &mut ReferenceReplica,
-    ) -> Result<(), Violation> {
-        let Some(node) = process.control.node() else { return Ok(()) };
+    ) -> Result<Vec<ShardId>, Violation> {
+        let mut committed = Vec::new();
         for (shard, group) in node.shards().zip(&node.groups) {
+            let before = reference.last(shard);
             self.check_entries(slot, shard, group, env, reference)?;
             self.check_leader(slot, shard, group, env)?;
+            if reference.last(shard) > before {
+                committed.push(shard);
+            }
         }
-        Ok(())
+        Ok(committed)
     }
 
     fn check_entries(

@@ -58,6 +58,8 @@ pub(crate) struct StoreNodeLog {
     /// Commands without a reply, by connection.
     calls: BTreeMap<u64, VecDeque<Call>>,
     reader: ReaderState,
+    /// The reader receives no entries until then, and no error.
+    pub(crate) reader_stuck_until_ms: u64,
     /// The last entry of each shard that was read, and its contents once they are known.
     after: Vec<(Index, Option<Arc<StoredEntry>>)>,
     /// Reads for lagging workers, each with the earliest time for it.
@@ -144,6 +146,7 @@ impl StoreNodeLog {
             epoch: 0,
             calls: BTreeMap::new(),
             reader: ReaderState::None { retry_ms: now },
+            reader_stuck_until_ms: 0,
             wanted: Vec::new(),
             next_heartbeat_ms: now,
             newest: latest.newest(),
@@ -244,7 +247,8 @@ impl StoreNodeLog {
             ReaderState::New { .. } => true,
             ReaderState::Ready { run, epoch } => {
                 let behind = |(shard, (after, _)): (u16, &(Index, _))| *after != store.last(ShardId(shard));
-                *run != store.run() || *epoch != self.epoch || (0..).zip(&self.after).any(behind)
+                let has_entries = self.reader_stuck_until_ms <= now_ms && (0..).zip(&self.after).any(behind);
+                *run != store.run() || *epoch != self.epoch || has_entries
             }
         };
         if reads {
@@ -268,7 +272,11 @@ impl StoreNodeLog {
             _ => None,
         };
         let wanted = self.wanted.iter().map(|(at, _)| *at);
-        let all = calls.chain(tries).chain(retry).chain(wanted).chain([self.next_heartbeat_ms]);
+        let all = calls
+            .chain(tries)
+            .chain(retry)
+            .chain(wanted)
+            .chain([self.next_heartbeat_ms, self.reader_stuck_until_ms]);
         all.filter(|at| *at > now_ms).min()
     }
 

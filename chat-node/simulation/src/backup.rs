@@ -1,0 +1,45 @@
+//! A single node whose disk is restored from a backup, perhaps on a host whose clock is behind.
+
+use chat_log::disk::memory::Loss;
+use chat_state::ids::FeatureLevel;
+
+use crate::{
+    faulty_disk::FaultyDisk,
+    node::{LogBackend, Node},
+    violation::Violation,
+    world::World,
+};
+
+/// A copy of the disk, made since the node's last start. An older one does not have the lineage that began with that
+/// start, and a clock that is behind could give its number out again.
+pub(crate) struct Backup {
+    disk: FaultyDisk,
+    /// Number of entries on it, of all shards.
+    entries: u64,
+    level: FeatureLevel,
+}
+
+impl World {
+    /// Restores the backup, or makes one if there is none.
+    pub(crate) fn back_up_or_restore(&mut self) -> Result<(), Violation> {
+        let LogBackend::Disk(host) = &mut self.backend else { return Ok(()) };
+        if !self.node_slots[0].node.as_ref().is_some_and(Node::accepts_clients) {
+            return Ok(());
+        }
+        let level = self.reference.lowest_level();
+        // Clocks jump further at later levels.
+        let Some(backup) = host.backup.take().filter(|backup| backup.level == level) else {
+            let entries = self.reference.shards().map(|shard| self.reference.last(shard).0).sum();
+            host.backup = Some(Backup { disk: host.faulty_disk.flushed_copy(), entries, level });
+            return Ok(());
+        };
+        host.faulty_disk = backup.disk;
+        self.counts.disks_put_back += 1;
+        self.crash(0, Loss::All);
+        let behind_minutes = *self.env.rng.pick(&[0, 60, 30 * 24 * 60]);
+        self.env
+            .note(format_args!("the backup is restored, and the clock goes back {behind_minutes} minutes"));
+        self.env.jump_wall_clock(-behind_minutes * 60_000);
+        self.handle_log_loss(usize::try_from(backup.entries).expect("the entries are in memory"))
+    }
+}

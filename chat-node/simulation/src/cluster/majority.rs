@@ -1,0 +1,75 @@
+//! The voters of a shard: how far each has got, which are a majority, and whether they can write.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, mpsc},
+};
+
+use chat_log::shared::store::Store;
+use chat_raft::{node::Node, record::term, store::RaftStore, types::Membership};
+use chat_state::{entry::Entry, ids::ShardId};
+
+use super::Cluster;
+
+pub(super) fn is_majority(members: &BTreeSet<u64>, of: &Membership) -> bool {
+    of.get_joint_config().iter().all(|voters| voters.intersection(members).count() * 2 > voters.len())
+}
+
+impl Cluster {
+    pub(crate) fn node(&self, slot: usize) -> Option<Arc<Node>> {
+        self.hosts[slot].process.as_ref()?.control.node()
+    }
+
+    /// The slots of a shard's leader and of its other voters, if it has a leader.
+    pub(crate) fn voters(&self, shard: ShardId) -> Option<(usize, Vec<usize>)> {
+        let nodes: Vec<_> = (0..self.hosts.len()).filter_map(|slot| Some((slot, self.node(slot)?))).collect();
+        let led = nodes.iter().filter_map(|(slot, node)| {
+            let group = node.group(shard)?;
+            (group.leader() == Some(node.me.0)).then(|| (*slot, group.metrics()))
+        });
+        let (leader, metrics) = led.max_by_key(|(_, metrics)| metrics.current_term)?;
+        let votes = |node: &Node| metrics.membership_config.voter_ids().any(|id| id == node.me.0);
+        let others = nodes.iter().filter(|(slot, node)| *slot != leader && votes(node));
+        Some((leader, others.map(|(slot, _)| *slot).collect()))
+    }
+
+    /// Whether these nodes are a majority of a shard in every membership that one of them knows.
+    pub(crate) fn is_majority(&self, slots: &[usize], shard: ShardId) -> bool {
+        let nodes: Vec<_> = slots.iter().filter_map(|slot| self.node(*slot)).collect();
+        let members = nodes.iter().map(|node| node.me.0).collect();
+        let known: Vec<_> = nodes
+            .iter()
+            .filter_map(|node| Some(node.group(shard)?.membership()))
+            .filter(|membership| membership.voter_ids().next().is_some())
+            .collect();
+        !known.is_empty() && known.iter().all(|membership| is_majority(&members, membership))
+    }
+
+    /// Whether a node has applied all that another one has, and an entry of its term, in every shard.
+    pub(crate) fn knows_as_much(&self, slot: usize, other: usize) -> bool {
+        let (Some(node), Some(other)) = (self.node(slot), self.node(other)) else { return false };
+        node.groups.iter().zip(&other.groups).all(|(group, other)| {
+            let (applied, other) = (group.metrics().last_applied, other.metrics());
+            applied >= other.last_applied && applied.as_ref().map(term) >= Some(other.current_term)
+        })
+    }
+
+    /// Whether the leader has purged entries that a node lacks.
+    pub(crate) fn needs_snapshot(&self, slot: usize, leader: usize, shard: ShardId) -> bool {
+        let metrics = |slot| Some(self.node(slot)?.group(shard)?.metrics());
+        let both = metrics(slot).zip(metrics(leader));
+        both.is_some_and(|(own, leader)| own.last_log_index < leader.purged.map(|purged| purged.index))
+    }
+
+    /// Makes a node append an entry without proposals. The shard is sent to `acknowledged` if that succeeds.
+    pub(crate) fn append_empty(&self, slot: usize, shard: ShardId, acknowledged: mpsc::Sender<ShardId>) {
+        let Some(process) = &self.hosts[slot].process else { return };
+        process.spawn_command(move |control| async move {
+            let Some(node) = control.node() else { return };
+            if RaftStore::new(node).append(shard, Entry::encode_proposals(&[]).into()).await.is_ok() {
+                // Another node may have been faster.
+                let _ = acknowledged.send(shard);
+            }
+        });
+    }
+}

@@ -1,0 +1,68 @@
+//! A disk that divides background work into steps, between which other work runs and the power may fail.
+
+use std::{io, sync::Arc};
+
+use chat_log::disk::{DirectoryLock, Disk, DiskFile, FileInfo};
+
+use super::threads::{Wait, end_turn};
+
+pub(super) struct SteppingDisk(pub(super) Arc<dyn Disk>);
+
+impl Disk for SteppingDisk {
+    fn location(&self) -> String {
+        self.0.location()
+    }
+
+    fn lock(&self) -> io::Result<Box<dyn DirectoryLock>> {
+        self.0.lock()
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        let file = self.0.create(name)?;
+        end_turn(Wait::Other);
+        Ok(file)
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        self.0.open(name)
+    }
+
+    fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+        self.0.read(name)
+    }
+
+    fn read_range(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        self.0.read_range(name, offset, length)
+    }
+
+    fn list(&self) -> io::Result<Vec<FileInfo>> {
+        self.0.list()
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        // The file was flushed just before.
+        end_turn(match to.strip_prefix("snapshot-") {
+            Some(shard) if shard.starts_with("00000") => Wait::Directory,
+            Some(_) => Wait::Snapshot,
+            None => Wait::Other,
+        });
+        self.0.rename(from, to)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.0.remove(name)
+    }
+
+    fn sync_dir(&self) -> io::Result<()> {
+        end_turn(Wait::Other);
+        self.0.sync_dir()
+    }
+
+    fn free_bytes(&self) -> io::Result<u64> {
+        self.0.free_bytes()
+    }
+
+    fn yield_turn(&self) -> bool {
+        end_turn(Wait::Lock)
+    }
+}

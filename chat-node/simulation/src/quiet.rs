@@ -1,0 +1,33 @@
+//! Quiet periods: no client sends commands, so the nodes must notice a fault without a write that fails.
+
+use crate::{
+    node::LogBackend,
+    violation::Violation,
+    world::{Activity, World},
+};
+
+impl World {
+    /// Stops the clients and the faults until the room has been idle for some seconds.
+    pub(crate) fn begin_quiet_period(&mut self) -> Result<(), Violation> {
+        self.env.note(format_args!("the clients are quiet"));
+        self.counts.quiet_periods += 1;
+        self.activity = Activity::Nothing;
+        self.run_between(5_000, 7_000)
+    }
+
+    /// Runs a quiet period of 5 to 20 seconds, in which up to three faults begin.
+    pub(crate) fn quiet_period(&mut self) -> Result<(), Violation> {
+        self.begin_quiet_period()?;
+        for _ in 0..self.env.rng.between(1, 3) {
+            if let Some(fault) = self.env.rng.weighted(&self.fault_rates()) {
+                self.fault(fault)?;
+                self.collect_closing();
+            }
+            self.run_between(0, 4_300)?;
+        }
+        match self.backend {
+            LogBackend::Nodes(_) => self.outage_of_minority(),
+            LogBackend::Disk(_) | LogBackend::Store(_) => Ok(()),
+        }
+    }
+}

@@ -1,5 +1,5 @@
-//! Incidents: faults that strike a healthy replicated room together, or in an order that random faults hardly ever have.
-//! The seed chooses the nodes and the times.
+//! Incidents: faults that strike a healthy replicated room together, or in an order that random faults hardly ever
+//! have. The seed chooses the nodes and the times.
 
 use chat_log::disk::memory::Loss;
 use chat_state::ids::ShardId;

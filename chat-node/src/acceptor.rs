@@ -9,7 +9,7 @@ use std::{
     thread::JoinHandle,
 };
 
-use bytes::Bytes;
+use contract::config::NodeConfig;
 use hyper::{
     Request, Response, StatusCode, body::Incoming as RequestBody, header::HeaderMap, upgrade::OnUpgrade,
 };
@@ -19,6 +19,7 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     sync::oneshot,
+    sync::watch,
 };
 use tokio_rustls::server::TlsStream;
 
@@ -49,7 +50,7 @@ impl Acceptor {
         listeners: ClientListeners,
         admission: &Arc<Admission>,
         worker_pool: &Arc<WorkerPool>,
-        room_info: &Bytes,
+        config: &watch::Receiver<Arc<NodeConfig>>,
         identity_provider: Option<&Arc<IdentityProvider>>,
     ) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -73,7 +74,7 @@ impl Acceptor {
                 let context = WebContext {
                     certificate,
                     allowed_origins,
-                    room_info: room_info.clone(),
+                    config: config.clone(),
                     identity_provider: identity_provider.cloned(),
                     trusted_proxies: Arc::clone(&listeners.trusted_proxies),
                     worker_pool: Arc::clone(worker_pool),
@@ -95,7 +96,7 @@ impl Acceptor {
 struct WebContext {
     certificate: Option<Arc<Certificate>>,
     allowed_origins: Vec<String>,
-    room_info: Bytes,
+    config: watch::Receiver<Arc<NodeConfig>>,
     identity_provider: Option<Arc<IdentityProvider>>,
     trusted_proxies: Arc<TrustedProxies>,
     worker_pool: Arc<WorkerPool>,
@@ -204,7 +205,9 @@ async fn respond<C: Connection>(
         web::protect(&mut response);
         return response;
     }
-    let (response, framing) = match web::answer(&request, &web.allowed_origins, &web.room_info) {
+    let provider = web.identity_provider.as_ref().map(|provider| provider.host());
+    let room_info = || web::room_info(&web.config.borrow(), provider);
+    let (response, framing) = match web::answer(&request, &web.allowed_origins, room_info) {
         Answer::Respond(response) => return response,
         Answer::Upgrade(response, framing) => (response, framing),
     };

@@ -34,14 +34,14 @@ pub(crate) fn places_for_returning(max: u32) -> u32 {
 /// Counts the open connections of all listeners.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    max: u32,
-    max_per_address: u32,
     open: Mutex<Open>,
     refused: [AtomicU64; Refusal::ALL.len()],
 }
 
 #[derive(Debug, Default)]
 struct Open {
+    max: u32,
+    max_per_address: u32,
     total: u32,
     /// Connections per [`network_of`], except for loopback addresses.
     by_address: HashMap<IpAddr, u32>,
@@ -115,7 +115,14 @@ impl Refusal {
 
 impl Admission {
     pub(crate) fn new(max: u32, max_per_address: u32) -> Arc<Self> {
-        Arc::new(Self { max, max_per_address, open: Mutex::default(), refused: Default::default() })
+        let open = Mutex::new(Open { max, max_per_address, ..Open::default() });
+        Arc::new(Self { open, refused: Default::default() })
+    }
+
+    /// Sets the limits for new connections. Open ones stay.
+    pub(crate) fn set_limits(&self, max: u32, max_per_address: u32) {
+        let mut open = self.open();
+        (open.max, open.max_per_address) = (max, max_per_address);
     }
 
     /// Requests a permit for a connection whose client is not known yet, and would wait for so long.
@@ -129,11 +136,11 @@ impl Admission {
             let spread = self.refused(Refusal::Busy { seconds: 0 }) % wait.as_secs();
             return Err(self.refuse(Refusal::Busy { seconds: wait.as_secs() + spread }));
         }
-        let must_resume = open.total >= self.max;
+        let must_resume = open.total >= open.max;
         if must_resume {
             open.last_full = Some(Instant::now());
         }
-        if open.total >= self.max.saturating_add(places_for_returning(self.max)) {
+        if open.total >= open.max.saturating_add(places_for_returning(open.max)) {
             return Err(self.refuse(Refusal::NodeFull));
         }
         open.total += 1;
@@ -174,8 +181,9 @@ impl Permit {
             return Ok(());
         }
         let mut open = self.admission.open();
+        let max = open.max_per_address;
         let count = open.by_address.entry(address).or_default();
-        if *count >= self.admission.max_per_address {
+        if *count >= max {
             return Err(self.admission.refuse(Refusal::AddressFull));
         }
         *count += 1;

@@ -1,7 +1,7 @@
-//! The command line: flags, exit codes and logging.
+//! The command line: flags and exit codes.
 
 use std::{
-    io::{self, IsTerminal},
+    io,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     process::ExitCode,
@@ -10,17 +10,14 @@ use std::{
 
 use clap::{Args, Parser, Subcommand};
 use contract::{
-    config::{LogFormat, LogLevel, Telemetry},
     process::{self, BAD_CONFIGURATION},
     status::UnsafeRecoveryRequest,
 };
-use tracing::level_filters::LevelFilter;
-use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, util::SubscriberInitExt};
 
 use crate::{
     check::{self, Check, Tls},
-    config::{self, ListenerFlag, Overrides, RaftNodeFlags},
-    node, password_text, unsafe_recovery,
+    config::{self, FileWatch, ListenerFlag, Overrides, RaftNodeFlags},
+    logging, node, password_text, unsafe_recovery,
 };
 
 /// Exit code for a failure at run time. The reason is on stderr.
@@ -203,15 +200,16 @@ fn run_node(serve: Serve) -> ExitCode {
     let RaftNodeArguments { name, advertise, host, zone } = raft_node;
     let raft_node = RaftNodeFlags { name, advertise, host, zone };
     let overrides = Overrides { data, irc, web, admin, any_address, workers, network, raft_node };
+    let file_watch = FileWatch::new(config.clone(), overrides.clone());
     let config = match config::load(config.as_ref(), overrides) {
         Ok(config) => config,
         Err(error) => return fail(BAD_CONFIGURATION, &error),
     };
-    init_logging(&config.telemetry);
+    logging::init(&config.telemetry);
     // Applies to all TLS in this process. Nothing before this line uses TLS, so no provider is
     // installed yet.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    match node::run(&config) {
+    match node::run(&config, file_watch) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(if error.is_configuration_error() { BAD_CONFIGURATION } else { FAILED }, &error),
     }
@@ -220,26 +218,6 @@ fn run_node(serve: Serve) -> ExitCode {
 fn fail(code: u8, error: &dyn std::error::Error) -> ExitCode {
     eprintln!("chat-node: {error}");
     ExitCode::from(code)
-}
-
-fn init_logging(telemetry: &Telemetry) {
-    let level = match telemetry.level {
-        LogLevel::Error => LevelFilter::ERROR,
-        LogLevel::Warn => LevelFilter::WARN,
-        LogLevel::Info => LevelFilter::INFO,
-        LogLevel::Debug => LevelFilter::DEBUG,
-        LogLevel::Trace => LevelFilter::TRACE,
-    };
-    // Raft logs every message that could not be delivered. The node logs the problem once, in plain
-    // words.
-    let of_raft = if level >= LevelFilter::DEBUG { level } else { LevelFilter::OFF };
-    let shown = Targets::new().with_default(level).with_target("openraft", of_raft);
-    let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr);
-    let lines = match telemetry.format {
-        LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).boxed(),
-        LogFormat::Json => lines.json().flatten_event(true).boxed(),
-    };
-    tracing_subscriber::registry().with(lines.with_filter(shown)).init();
 }
 
 #[cfg(test)]

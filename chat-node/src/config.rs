@@ -12,6 +12,7 @@ use contract::{
     text,
 };
 
+pub(crate) use self::file_watch::FileWatch;
 use self::{
     rules::{AND, check},
     yaml_error::{KeyError, explain},
@@ -19,6 +20,7 @@ use self::{
 
 #[cfg(test)]
 mod compatibility_tests;
+mod file_watch;
 mod rules;
 mod yaml_error;
 
@@ -69,19 +71,17 @@ pub(crate) enum ConfigError {
 
 /// Reads the file, if there is one, applies the flags and validates the result.
 pub(crate) fn load(file: Option<&PathBuf>, overrides: Overrides) -> Result<NodeConfig, ConfigError> {
-    let (source, text) = match file {
-        Some(path) => {
-            let source = path.display().to_string();
-            let text =
-                read(path).map_err(|reason| ConfigError::Unreadable { file: source.clone(), reason })?;
-            (source, text)
-        }
-        None => ("command line".to_owned(), String::new()),
-    };
-    let mut config = parse(&source, &text)?;
+    let Some(path) = file else { return from_text(None, "", overrides) };
+    let file = path.display().to_string();
+    let text = read(path).map_err(|reason| ConfigError::Unreadable { file: file.clone(), reason })?;
+    from_text(Some(&file), &text, overrides)
+}
+
+fn from_text(file: Option<&str>, text: &str, overrides: Overrides) -> Result<NodeConfig, ConfigError> {
+    let mut config = parse(file.unwrap_or("command line"), text)?;
     let flags = overrides.flags();
     apply(&mut config, overrides);
-    check(&config).map_err(|(keys, reason)| locate_error(file.map(|_| source), &flags, &keys, reason))?;
+    check(&config).map_err(|(keys, reason)| locate_error(file.map(str::to_owned), &flags, &keys, reason))?;
     Ok(config)
 }
 

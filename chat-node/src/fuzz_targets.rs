@@ -102,7 +102,7 @@ pub async fn http_requests(input: &[u8]) {
     let serve = http::serve(server, |request| {
         let headers = request.headers();
         check_forwarded(headers);
-        future::ready(match web::answer(&request, &[], &Bytes::from_static(b"{}")) {
+        future::ready(match web::answer(&request, &[], || Bytes::from_static(b"{}")) {
             Answer::Respond(response) => response,
             Answer::Upgrade(response, _) => {
                 assert_eq!(response.status(), StatusCode::SWITCHING_PROTOCOLS);

@@ -3,7 +3,11 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, PoisonError, mpsc},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+        mpsc,
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -61,7 +65,7 @@ impl TokenVerifier {
 
 pub(crate) struct IdentityProvider {
     config: config::IdentityProvider,
-    nick_length: usize,
+    nick_length: AtomicUsize,
     fetched: Mutex<Fetched>,
 }
 
@@ -77,8 +81,12 @@ impl IdentityProvider {
     pub(crate) fn new(config: &config::NodeConfig) -> Option<Arc<Self>> {
         signatures::install();
         let provider = config.accounts.oidc.clone()?;
-        let nick_length = usize::from(config.chat.limits.nick_length);
+        let nick_length = usize::from(config.chat.limits.nick_length).into();
         Some(Arc::new(Self { config: provider, nick_length, fetched: Mutex::default() }))
+    }
+
+    pub(crate) fn set_nick_length(&self, nick_length: usize) {
+        self.nick_length.store(nick_length, Ordering::Relaxed);
     }
 
     /// The person for whom the provider has issued the token. An error is for the person who sent it.
@@ -89,7 +97,7 @@ impl IdentityProvider {
         let claim = &self.config.username_claim;
         let username =
             claims.text(claim).ok_or_else(|| format!("The token does not have the claim {claim}"))?;
-        let account = account_name(username, self.nick_length)
+        let account = account_name(username, self.nick_length.load(Ordering::Relaxed))
             .ok_or_else(|| format!("{username} cannot be the name of an account"))?;
         Ok(Person { identity: claims.identity(&self.config.issuer), account })
     }

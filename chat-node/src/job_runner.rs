@@ -9,8 +9,9 @@ use chat_state::{
     command::{Command, DirectoryCommand},
     ids::{Incarnation, ShardId},
 };
+use contract::config::NodeConfig;
 
-use crate::{managed_accounts::ManagedAccounts, state_summary::StateSummary};
+use crate::{managed_accounts::ManagedAccounts, settings, state_summary::StateSummary};
 
 const TICK_MS: u64 = 1_000;
 
@@ -49,6 +50,11 @@ impl JobRunner {
             next_tick_ms: 0,
             reported_jump: false,
         }
+    }
+
+    pub(crate) fn reconfigure(&mut self, config: &NodeConfig) {
+        self.background_jobs.set_settings(settings::settings(config), settings::revision(config));
+        self.next_tick_ms = 0;
     }
 
     /// Called after entries were applied.

@@ -29,6 +29,7 @@ mod job_runner;
 mod latency;
 mod listen;
 mod listeners;
+mod logging;
 mod managed_accounts;
 mod metrics;
 mod node;

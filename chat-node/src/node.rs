@@ -12,7 +12,7 @@ use chat_log::{
     subscriber::Subscriber,
 };
 use chat_raft::control::Control;
-use chat_session::{BackgroundJobs, Random, SessionConfig, SettingsRevision, StrictTransport, Worker};
+use chat_session::{BackgroundJobs, Random, SessionConfig, StrictTransport, Worker};
 use chat_state::{
     directory::{Accounts, Tolerance},
     ids::FeatureLevel,
@@ -30,6 +30,7 @@ use crate::{
     admission::Admission,
     certificate::CertificateError,
     certificates::Certificates,
+    config::FileWatch,
     descriptors, drain,
     flushes::Flushes,
     identity_provider::{IdentityProvider, TokenVerifier},
@@ -44,7 +45,6 @@ use crate::{
     shared_state::{Phase, Published, SharedState},
     snapshots::{self, SnapshotQueue},
     startup_admin::StartupAdmin,
-    web,
     worker::{WorkerContext, WorkerInbox, WorkerThread},
     worker_pool::{WorkerCommand, WorkerPool},
 };
@@ -137,7 +137,7 @@ pub(crate) fn random_number() -> u64 {
 }
 
 /// Runs a node until it receives a signal to stop. Returns `Ok` after a drain.
-pub(crate) fn run(config: &NodeConfig) -> Result<(), NodeError> {
+pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), NodeError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -160,7 +160,7 @@ pub(crate) fn run(config: &NodeConfig) -> Result<(), NodeError> {
         let node = Node::start(config, strict_transport, opened, certificates, &clock, flushes, &notices)?;
         drop(notices);
         let bound_listeners = BoundListeners { listeners, admin_listeners, addresses };
-        node.supervise(config, bound_listeners, &mut stop_signals, &mut notice_receiver).await?;
+        node.supervise(config, file_watch, bound_listeners, &mut stop_signals, &mut notice_receiver).await?;
         Ok(Some(node))
     });
     // After a failure there is nothing to clean up: acknowledged messages are already durable.
@@ -258,6 +258,7 @@ impl Node {
             cluster,
             flushes,
             published: Published::new(),
+            config: tokio::sync::watch::Sender::new(Arc::new(config.clone())),
         });
 
         let identity_provider = IdentityProvider::new(config);
@@ -303,6 +304,7 @@ impl Node {
     async fn supervise(
         &self,
         config: &NodeConfig,
+        mut file_watch: FileWatch,
         bound_listeners: BoundListeners,
         stop_signals: &mut StopSignals,
         notice_receiver: &mut mpsc::UnboundedReceiver<Notice>,
@@ -313,7 +315,14 @@ impl Node {
         let mut listeners = Some(listeners);
         let mut acceptor = None;
         let stop_result = loop {
+            let current = Arc::clone(&self.shared_state.config.borrow());
             tokio::select! {
+                changed = file_watch.changed(&current) => {
+                    if let Some(provider) = &self.identity_provider {
+                        provider.set_nick_length(changed.chat.limits.nick_length.into());
+                    }
+                    self.shared_state.reconfigure(changed);
+                }
                 () = stop_signals.next() => break Ok(()),
                 () = wait_for_removal(self.shared_state.cluster.as_ref()) => {
                     tracing::info!("the room is removing this member: its clients move to the other nodes");
@@ -330,8 +339,8 @@ impl Node {
             {
                 let SharedState { admission, worker_pool, .. } = &*self.shared_state;
                 let provider = self.identity_provider.as_ref();
-                let room_info = web::room_info(config, provider.map(|provider| provider.host()));
-                let opened = Acceptor::open(listeners, admission, worker_pool, &room_info, provider);
+                let configs = self.shared_state.config.subscribe();
+                let opened = Acceptor::open(listeners, admission, worker_pool, &configs, provider);
                 acceptor = Some(opened.map_err(system_error("the acceptor thread"))?);
                 self.shared_state.set_phase(Phase::Serving);
                 let ListenerAddresses { irc, ircs, web, webs, admin, control, peer } = addresses;
@@ -465,12 +474,14 @@ fn job_runner(
     notices: &Notices,
     managed_accounts: std::sync::mpsc::Receiver<ManagedAccounts>,
 ) -> JobRunner {
-    let revision =
-        if config.revision.is_some() { SettingsRevision::Explicit } else { SettingsRevision::Automatic };
     let level = config.feature_level.map_or(FeatureLevel::SUPPORTED, FeatureLevel);
-    let mut background_jobs =
-        BackgroundJobs::new(shared_state.member, nonce, settings::settings(config), revision)
-            .with_max_level(level);
+    let mut background_jobs = BackgroundJobs::new(
+        shared_state.member,
+        nonce,
+        settings::settings(config),
+        settings::revision(config),
+    )
+    .with_max_level(level);
     if let LogConfig::Raft(raft) = &config.log {
         background_jobs = background_jobs.with_tolerance(config.revision.unwrap_or(0), raft.tolerate);
     }

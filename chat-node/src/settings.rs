@@ -1,7 +1,12 @@
 //! Converts the configuration into the types of the lower layers.
 
+use chat_session::SettingsRevision;
 use chat_state::settings::{Bounds, DeclaredChannel, Limits, Settings};
 use contract::config::{ChatSettings, HistorySettings, NodeConfig};
+
+pub(crate) fn revision(config: &NodeConfig) -> SettingsRevision {
+    if config.revision.is_some() { SettingsRevision::Explicit } else { SettingsRevision::Automatic }
+}
 
 /// The settings that are stored in the log. Revision 0 stands for the next one.
 pub(crate) fn settings(config: &NodeConfig) -> Settings {

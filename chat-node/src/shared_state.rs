@@ -8,12 +8,21 @@ use chat_log::{
 };
 use chat_raft::control::Control;
 use chat_state::ids::{Index, MemberId, ShardId};
-use contract::status::{NodeState, NodeStatus, ShardStatus};
+use contract::{
+    config::NodeConfig,
+    status::{NodeState, NodeStatus, ShardStatus},
+};
 use tokio::sync::watch;
 
 use crate::{
-    admission::Admission, certificates::Certificates, flushes::Flushes, state_summary::StateSummary,
-    stats::DurationHistogram, worker_pool::WorkerPool,
+    admission::Admission,
+    certificates::Certificates,
+    descriptors,
+    flushes::Flushes,
+    logging,
+    state_summary::StateSummary,
+    stats::DurationHistogram,
+    worker_pool::{WorkerCommand, WorkerPool},
 };
 
 /// A worker whose loop has not run for this time is stuck.
@@ -40,6 +49,8 @@ pub(crate) struct SharedState {
     pub(crate) cluster: Option<Control>,
     pub(crate) flushes: Arc<Flushes>,
     pub(crate) published: Published,
+    /// The configuration that the node runs with.
+    pub(crate) config: watch::Sender<Arc<NodeConfig>>,
 }
 
 /// State that changes while the node runs.
@@ -71,6 +82,18 @@ impl SharedState {
 
     pub(crate) fn phase(&self) -> Phase {
         self.published.lock().0
+    }
+
+    /// Takes over a configuration with the same fixed part.
+    pub(crate) fn reconfigure(&self, config: NodeConfig) {
+        let config = Arc::new(config);
+        logging::set_level(config.telemetry.level);
+        descriptors::raise_limit(config.limits.max_connections);
+        self.admission.set_limits(config.limits.max_connections, config.limits.max_connections_per_address);
+        self.worker_pool.broadcast(|| WorkerCommand::Reconfigure(Arc::clone(&config)));
+        tracing::info!(revision = config.revision, "took over the changed configuration file");
+        self.config.send_replace(config);
+        self.changed();
     }
 
     pub(crate) fn publish(&self, state_summary: StateSummary) {
@@ -121,6 +144,7 @@ impl SharedState {
             users: state_summary.users,
             channels: state_summary.channels,
             settings_revision: state_summary.settings_revision,
+            config_revision: Some(self.config.borrow().revision.unwrap_or(0)),
             feature_level: state_summary.feature_level,
             durability: self.log.durability(),
             durability_caveat: self.log.durability_caveat(),

@@ -132,6 +132,7 @@ impl StartupAdmin {
             durability_caveat: None,
             shards: Vec::new(),
             draining_remaining: 0,
+            config_revision: Some(0),
             cluster: self.cluster.as_ref().map(Control::cluster),
         }
     }

@@ -56,8 +56,12 @@ pub(crate) enum Answer {
 }
 
 /// Answers one request. `allowed_origins` are allowed in addition to the page's own origin;
-/// `room_info` is that of [`room_info`].
-pub(crate) fn answer<B>(request: &Request<B>, allowed_origins: &[String], room_info: &Bytes) -> Answer {
+/// `room_info` returns that of [`room_info`].
+pub(crate) fn answer<B>(
+    request: &Request<B>,
+    allowed_origins: &[String],
+    room_info: impl FnOnce() -> Bytes,
+) -> Answer {
     // People also write `ws://HOST:8080/` into their clients.
     if request.uri().path() == WEBSOCKET_PATH || has_token(request.headers(), UPGRADE, "websocket") {
         return match handshake(request, allowed_origins) {
@@ -68,10 +72,10 @@ pub(crate) fn answer<B>(request: &Request<B>, allowed_origins: &[String], room_i
     Answer::Respond(page(request, room_info))
 }
 
-fn page<B>(request: &Request<B>, room_info: &Bytes) -> Response<Body> {
+fn page<B>(request: &Request<B>, room_info: impl FnOnce() -> Bytes) -> Response<Body> {
     let mut response = match ASSETS.iter().find(|asset| asset.path == request.uri().path()) {
         None if request.uri().path() == ROOM_PATH => {
-            let mut response = Response::new(http::full(room_info.clone()));
+            let mut response = Response::new(http::full(room_info()));
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
             response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
             response
@@ -237,7 +241,7 @@ mod tests {
             .filter(|(name, _)| changes.iter().all(|(changed, _)| changed != name))
             .collect();
         headers.extend(changes.iter().filter(|(_, value)| !value.is_empty()));
-        match answer(&request("GET", "/irc", &headers), &["https://app.example".to_owned()], &Bytes::new()) {
+        match answer(&request("GET", "/irc", &headers), &["https://app.example".to_owned()], Bytes::new) {
             Answer::Respond(response) => (response, None),
             Answer::Upgrade(response, framing) => (response, Some(framing)),
         }
@@ -249,7 +253,7 @@ mod tests {
     }
 
     fn get(path: &str, headers: &[(&str, &str)]) -> Response<Body> {
-        match answer(&request("GET", path, headers), &[], &room_info(&config(), None)) {
+        match answer(&request("GET", path, headers), &[], || room_info(&config(), None)) {
             Answer::Respond(response) => response,
             Answer::Upgrade(..) => panic!("{path} is not a WebSocket"),
         }
@@ -319,7 +323,7 @@ mod tests {
 
     #[test]
     fn any_path_accepts_a_websocket() {
-        assert!(matches!(answer(&request("GET", "/", &OPENING), &[], &Bytes::new()), Answer::Upgrade(..)));
+        assert!(matches!(answer(&request("GET", "/", &OPENING), &[], Bytes::new), Answer::Upgrade(..)));
     }
 
     #[tokio::test]
@@ -338,7 +342,7 @@ mod tests {
             assert_eq!(response.status(), StatusCode::NOT_FOUND, "{path}");
             assert!(response.headers().contains_key(CONTENT_SECURITY_POLICY));
         }
-        let Answer::Respond(response) = answer(&request("POST", "/", &[]), &[], &Bytes::new()) else {
+        let Answer::Respond(response) = answer(&request("POST", "/", &[]), &[], Bytes::new) else {
             panic!("not a WebSocket")
         };
         assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED);

@@ -306,6 +306,13 @@ impl WorkerThread {
         Ok(Turn::Continue)
     }
 
+    fn reconfigure(&mut self, config: &contract::config::NodeConfig) {
+        self.core.reconfigure(crate::session_config::session_config(config, 0, &self.clock));
+        if let Some(job_runner) = &mut self.job_runner {
+            job_runner.reconfigure(config);
+        }
+    }
+
     fn take_commands(&mut self, now: Now) -> Turn {
         while let Ok(command) = self.commands.try_recv() {
             match command {
@@ -316,6 +323,7 @@ impl WorkerThread {
                 }
                 WorkerCommand::TokenVerified(verified) => self.core.token_verified(verified, now),
                 WorkerCommand::PasswordHashed(hashed) => self.core.password_hashed(hashed, now),
+                WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
                 WorkerCommand::Stop => {
                     self.stop(now);
                     return Turn::Stop;

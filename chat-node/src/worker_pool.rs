@@ -47,6 +47,8 @@ pub(crate) enum WorkerCommand {
     TokenVerified(VerifiedToken),
     /// A password of one of the worker's clients was hashed.
     PasswordHashed(HashedPassword),
+    /// The configuration file has changed.
+    Reconfigure(Arc<contract::config::NodeConfig>),
     /// Write pending output, close all connections and end.
     Stop,
 }

@@ -72,3 +72,19 @@
 - sample: configuration/team.yaml
   finding: "limits.pingAfter: \"1m\" changed to \"45s\""
   reason: proxies close a connection that was silent for a minute
+- sample: crd.yaml
+  finding: >-
+    v1alpha1 spec.chat.channels[].name: new validation rule: self.matches('^#[^[:space:][:cntrl:],:]+$') (a channel's
+    name begins with '#' and cannot contain white space, ',', ':' or a control character: write "#lounge")
+  reason: the earlier rule, but it allows a further '#'
+- sample: crd.yaml
+  finding: >-
+    v1alpha1 spec.service: new validation rule: !has(self.nodePorts) || self.type != 'ClusterIP' (nodePorts needs the
+    type NodePort or LoadBalancer: set type, or remove it)
+  reason: it concerns only a new field
+- sample: crd.yaml
+  finding: 'v1alpha1 spec.node.resources.requests: default {"cpu":"50m","memory":"64Mi"} was removed'
+  reason: stored rooms keep it, and the operator still uses it for a resource without a limit
+- sample: experiment-crd.yaml
+  finding: 'v1alpha1 spec.load.resources.requests: default {"cpu":"50m","memory":"64Mi"} was removed'
+  reason: as for rooms

@@ -56,6 +56,26 @@ pub struct NodeConfig {
     pub telemetry: Telemetry,
 }
 
+impl NodeConfig {
+    /// The configuration without the keys that a running node takes over from its file. A change of the others needs a
+    /// restart.
+    pub fn fixed_part(&self) -> Self {
+        let default = Self::default();
+        let Accounts { directory, oidc, .. } = self.accounts.clone();
+        Self {
+            revision: default.revision,
+            limits: default.limits,
+            accounts: Accounts { directory, oidc, ..default.accounts },
+            contact: default.contact,
+            hide_addresses: default.hide_addresses,
+            chat: default.chat,
+            resume_window: default.resume_window,
+            telemetry: Telemetry { level: default.telemetry.level, format: self.telemetry.format },
+            ..self.clone()
+        }
+    }
+}
+
 /// Where the log is stored; exactly one of these keys.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

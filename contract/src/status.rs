@@ -111,6 +111,10 @@ pub struct NodeStatus {
     pub channels: u32,
     /// The newest revision of the chat settings that all shards have applied.
     pub settings_revision: u64,
+    /// The `revision` of the configuration file that the node runs with, or 0. Missing for versions that read the file
+    /// only when they start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config_revision: Option<u64>,
     /// Feature level of the log: programs that do not support it cannot read the log. 0 at the
     /// beginning.
     #[serde(default)]

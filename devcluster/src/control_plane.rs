@@ -123,7 +123,8 @@ fn api_server(kubernetes: Version, options: Options) -> Vec<String> {
         ("authorization-mode", "Node,RBAC".to_owned()),
         ("kubelet-client-certificate", file(crt("admin"))),
         ("kubelet-client-key", file(key("admin"))),
-        ("enable-admission-plugins", "NodeRestriction".to_owned()),
+        // The second is on in OpenShift.
+        ("enable-admission-plugins", "NodeRestriction,OwnerReferencesPermissionEnforcement".to_owned()),
         ("allow-privileged", "true".to_owned()),
         ("kubelet-preferred-address-types", "InternalIP".to_owned()),
         ("requestheader-client-ca-file", file(crt("front-proxy-ca"))),

@@ -222,6 +222,35 @@ impl Room<'_> {
             .await
     }
 
+    /// Runs kubectl in the room's namespace, with time to wait for something.
+    pub async fn kubectl(&self, args: &[&str]) -> Result<String> {
+        self.cluster
+            .run("kubectl", &[args, &["--namespace", self.namespace]].concat(), Duration::from_secs(120))
+            .await
+    }
+
+    /// Merges fields into the spec.
+    pub async fn patch(&self, spec: Value) -> Result<()> {
+        let patch = json!({"spec": spec}).to_string();
+        self.kubectl(&["patch", "chatroom", self.name, "--type=merge", "--patch", &patch]).await.map(drop)
+    }
+
+    /// Waits as the documentation tells pipelines to.
+    pub async fn wait_rolled_out(&self) -> Result<()> {
+        let room = format!("chatroom/{}", self.name);
+        self.kubectl(&["wait", &room, "--for=condition=RolledOut", "--timeout=110s"]).await.map(drop)
+    }
+
+    /// Waits until the value at a JSON pointer of the room is this one.
+    pub async fn wait_value(&self, pointer: &str, value: Value, within: Duration) -> Result<()> {
+        self.cluster
+            .until(&format!("{pointer} of the room is {value}"), within, || async {
+                let found = self.get().await?.pointer(pointer).cloned().unwrap_or_default();
+                Ok(if found == value { Ok(()) } else { Err(found.to_string()) })
+            })
+            .await
+    }
+
     /// The pods of the room's chat nodes.
     pub async fn pods(&self) -> Result<Vec<Value>> {
         self.pods_of("chat-node").await

@@ -408,8 +408,8 @@ spec:
                           maxLength: 200
                           type: string
                           x-kubernetes-validations:
-                          - message: "a channel's name begins with '#' and cannot contain white space, ',', ':', another '#' or a control character: write \"#lounge\""
-                            rule: self.matches('^#[^[:space:][:cntrl:],:#]+$')
+                          - message: "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character: write \"#lounge\""
+                            rule: self.matches('^#[^[:space:][:cntrl:],:]+$')
                         operators:
                           description: |-
                             Accounts in `accounts.secretName`, or of the identity provider, whose owners become operators of the
@@ -1583,8 +1583,7 @@ spec:
                     default: 500
                     description: |-
                       How many clients each node may send to other nodes per second when these have fewer, as after
-                      the start of a new node; 0 turns this off. Only clients that lose nothing by it are moved. A
-                      change needs no rollout.
+                      the start of a new node; 0 turns this off. Only clients that lose nothing by it are moved.
                     maximum: 10000.0
                     minimum: 0.0
                     type: integer
@@ -1615,15 +1614,24 @@ spec:
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
-                        default:
-                          cpu: 50m
-                          memory: 64Mi
-                        description: "Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`."
+                        description: |-
+                          Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
+                          and where there is none, 50m of CPU and 64Mi of memory.
                         type: object
                     type: object
                   resumeWindow:
                     default: 5m
                     description: How long a session is kept after its connection is lost, such as 5m.
+                    maxLength: 10
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
+                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                  stopDelay:
+                    description: |-
+                      How long a node whose pod is deleted keeps accepting clients before it moves them, so that load
+                      balancers can take it out first; at most 10m. If omitted: 30s for a Service of type LoadBalancer,
+                      15s for a NodePort with externalTrafficPolicy Local, otherwise 0s.
                     maxLength: 10
                     type: string
                     x-kubernetes-validations:
@@ -1740,6 +1748,32 @@ spec:
                       type: string
                     maxItems: 256
                     type: array
+                  nodePorts:
+                    description: |-
+                      Fixed ports on the Kubernetes nodes, by listener, such as `irc: 30667`. Kubernetes chooses the
+                      others. Only for the types NodePort and LoadBalancer.
+                    properties:
+                      irc:
+                        description: Port for IRC over TCP.
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: integer
+                      ircs:
+                        description: Port for IRC over TLS.
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: integer
+                      web:
+                        description: Port for the web page.
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: integer
+                      webs:
+                        description: Port for the web page over TLS.
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: integer
+                    type: object
                   sessionAffinity:
                     default: None
                     description: |-
@@ -1765,6 +1799,8 @@ spec:
                   rule: >-
                     self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) &&
                     !has(self.loadBalancerSourceRanges))
+                - message: "nodePorts needs the type NodePort or LoadBalancer: set type, or remove it"
+                  rule: "!has(self.nodePorts) || self.type != 'ClusterIP'"
             required:
             - mode
             type: object

@@ -30,7 +30,10 @@ use crate::{
     names,
     nodes::NodeRequest,
     observe::Caches,
-    plan::{Certificates, ClaimOwners, DeletionCost, Plan, Relocation, Step, Target, difference, object_key},
+    plan::{
+        Certificates, ClaimAnnotations, ClaimOwners, DeletionCost, Plan, Relocation, Step, Target,
+        difference, object_key,
+    },
     validate::Room,
 };
 
@@ -42,6 +45,10 @@ pub struct Outcome {
     /// Whether the chat nodes' StatefulSet or Deployment was written. Its observed status then
     /// describes the older version.
     pub workload_written: bool,
+    /// Whether the nodes' ConfigMap was written. The observed nodes then have the older one.
+    pub config_written: bool,
+    /// Whether the managed store's StatefulSet was written.
+    pub store_written: bool,
     /// The step of the plan, if it was carried out.
     pub step_taken: Option<Step>,
     /// Whether the step was a request that the node had already accepted before.
@@ -82,6 +89,8 @@ pub async fn apply(
         delete_network_policies,
         default_replicas,
         step,
+        protect_claims,
+        refreshes,
         relocations,
     } = plan;
     let Objects {
@@ -105,7 +114,7 @@ pub async fn apply(
         return Ok(writer.outcome);
     }
     writer.write(service_account, found.service_account.as_deref()).await?;
-    writer.write(config_map, found.config_map.as_deref()).await?;
+    writer.outcome.config_written = writer.write(config_map, found.config_map.as_deref()).await?;
     for target in &delete_network_policies {
         writer.delete::<NetworkPolicy>("NetworkPolicy", target, DeleteParams::default()).await?;
     }
@@ -118,7 +127,8 @@ pub async fn apply(
         writer.adopt_secret(&store.secret, &room.owner).await?;
     }
     writer.write(store_service, found.store_service.as_deref()).await?;
-    writer.write(store_stateful_set, found.store_stateful_set.as_deref()).await?;
+    writer.outcome.store_written =
+        writer.write(store_stateful_set, found.store_stateful_set.as_deref()).await?;
     writer.write(peer_service, found.peer_service.as_deref()).await?;
     writer.write(client_service, found.client_service.as_deref()).await?;
     writer.write(disruption_budget, found.disruption_budget.as_deref()).await?;
@@ -130,6 +140,14 @@ pub async fn apply(
     }
     if let Some(step) = step {
         writer.step(step).await?;
+    }
+    // After the step, which may depend on the resource version of a claim.
+    for ClaimAnnotations { claim, missing } in &protect_claims {
+        writer.annotate_claim(claim, serde_json::json!(missing)).await?;
+    }
+    for refresh in &refreshes {
+        let mark = serde_json::json!({"annotations": {names::REFRESHED_ANNOTATION: refresh.at.to_string()}});
+        writer.mark::<Pod>("Pod", &refresh.pod, mark).await?;
     }
     writer.move_clients(&relocations).await;
     Ok(writer.outcome)
@@ -312,13 +330,14 @@ impl Writer<'_> {
                 self.delete::<StatefulSet>("StatefulSet", target, DeleteParams::orphan()).await?
             }
             Step::ExpandVolume { target, size } => self.expand_volume(target, size).await?,
+            Step::WithdrawExpansion { target, size } => self.withdraw_expansion(target, size).await?,
             Step::MarkAdditional { target } => {
                 let mark = serde_json::json!({"labels": {names::ADDITIONAL_LABEL: "true"}});
                 self.mark::<Pod>("Pod", target, mark).await?
             }
             Step::MarkRestored { target } => {
-                let mark = serde_json::json!({"annotations": {names::USED_CLAIM_ANNOTATION: target.uid}});
-                self.mark::<PersistentVolumeClaim>("PersistentVolumeClaim", target, mark).await?
+                self.annotate_claim(target, serde_json::json!({names::USED_CLAIM_ANNOTATION: target.uid}))
+                    .await?
             }
             Step::SetClaimOwners { claims, .. } => self.set_claim_owners(claims).await?,
             Step::SetDeletionCosts { deletion_costs } => self.set_deletion_costs(deletion_costs).await?,
@@ -433,9 +452,29 @@ impl Writer<'_> {
         }
     }
 
+    async fn annotate_claim(&self, claim: &Target, annotations: serde_json::Value) -> Result<bool, Error> {
+        let metadata = serde_json::json!({"annotations": annotations});
+        self.mark::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, metadata).await
+    }
+
+    /// Lowers the request of a claim. Kubernetes before 1.32 refuses that: then the request stays, and is not tried
+    /// again.
+    async fn withdraw_expansion(&mut self, target: &Target, size: &str) -> Result<bool, Error> {
+        let is_withdrawn = self.expand_volume(target, size).await?;
+        if let Some(Rejection { object, message }) = self.outcome.volume_expansion_rejected.take() {
+            tracing::warn!(object, message, "the request for a larger volume cannot be withdrawn");
+            self.annotate_claim(target, serde_json::json!({names::REQUESTED_SIZE_ANNOTATION: null})).await?;
+        }
+        Ok(is_withdrawn)
+    }
+
     async fn expand_volume(&mut self, target: &Target, size: &str) -> Result<bool, Error> {
         let patch = serde_json::json!({
-            "metadata": {"uid": target.uid, "resourceVersion": target.resource_version},
+            "metadata": {
+                "uid": target.uid,
+                "resourceVersion": target.resource_version,
+                "annotations": {names::REQUESTED_SIZE_ANNOTATION: size},
+            },
             "spec": {"resources": {"requests": {"storage": size}}},
         });
         let params = PatchParams { field_manager: Some(names::OPERATOR.into()), ..PatchParams::default() };

@@ -185,13 +185,17 @@ pub fn scheduled(mut policy: Policy, spec: &ChatRoomSpec, now: Timestamp) -> Pol
     policy
 }
 
-/// Whether clients can use the room, and the operator has nothing to do for it.
-fn is_well(room: &ChatRoom) -> bool {
+/// Whether clients can use the room, and the operator has nothing to do for it. A pod that is lost, or waits for its
+/// Kubernetes node, may stay for weeks while another one stands in for it.
+pub(crate) fn is_well(room: &ChatRoom) -> bool {
     let Some(status) = &room.status else { return false };
-    let is_true = |type_| {
-        condition_types::find(&status.conditions, type_).is_some_and(|condition| condition.status == "True")
+    let if_true = |type_| {
+        condition_types::find(&status.conditions, type_).filter(|condition| condition.status == "True")
     };
-    is_true(condition_types::READY) && !is_true(condition_types::RECONCILING)
+    if_true(condition_types::READY).is_some()
+        && if_true(condition_types::RECONCILING).is_none_or(|work| {
+            [condition_types::NODE_LOST, crate::pods::UNSCHEDULABLE].contains(&&*work.reason)
+        })
 }
 
 #[cfg(test)]
@@ -271,5 +275,7 @@ mod tests {
             serde_json::from_value(json!({"conditions": [condition("Ready"), condition("Reconciling")]}))
                 .unwrap();
         assert!(!is_well(&room));
+        room.status.as_mut().unwrap().conditions[1].reason = condition_types::NODE_LOST.into();
+        assert!(is_well(&room));
     }
 }

@@ -25,8 +25,8 @@ use crate::{
     metrics::Metrics,
     names::{self, room_key},
     nodes::NodeView,
-    observe::{Caches, Observed, StoredRoom, managed_by_another, observe},
-    plan::{StatefulView, plan, upgrade},
+    observe::{Caches, Observed, OtherOperator, StoredRoom, managed_by_another, observe},
+    plan::{StatefulView, plan, settings, upgrade},
     reason::ReasonAndMessage,
     report::{
         condition_types::{self, ConditionStatus, RoomCondition},
@@ -95,7 +95,7 @@ pub async fn reconcile(stored: Arc<StoredRoom>, context: Arc<Context>) -> Result
     let managed_elsewhere =
         managed_by_another(&context.caches, &stored.namespace().unwrap_or_default()).await;
     let result = match (&stored.0, managed_elsewhere) {
-        (_, Some(why)) => Ok(skip_room(&stored, &why, &context).await),
+        (_, Some(other)) => Ok(skip_room(&stored, &other, &context).await),
         (Ok(room), None) if room.metadata.deletion_timestamp.is_some() => Ok(Action::await_change()),
         (Ok(room), None) => reconcile_room(room, &context).await,
         (Err(invalid), None) => report_malformed(invalid, &context).await,
@@ -113,14 +113,15 @@ pub async fn reconcile(stored: Arc<StoredRoom>, context: Arc<Context>) -> Result
 }
 
 /// Leaves a room to the operator that manages it, and reports that once.
-async fn skip_room(room: &StoredRoom, why: &str, context: &Context) -> Action {
+async fn skip_room(room: &StoredRoom, other: &OtherOperator, context: &Context) -> Action {
+    let OtherOperator { why, abandoned_in } = other;
     let key = room_key(room);
     if context.skipped_rooms.insert(&key) {
         tracing::warn!(room = key, why, "skipped a room that another operator manages");
         let event = events::event(EventType::Normal, "LeftToOtherOperator", "Leave", why);
         events::publish(&context.client, room, vec![event]).await;
     }
-    Action::requeue(backoff::with_jitter(RESYNC))
+    Action::requeue(*abandoned_in)
 }
 
 async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Action, Error> {
@@ -161,11 +162,13 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     let refused_pods = (!observed.refused_pods.is_empty()).then_some(REQUEUE_REFUSED_PODS);
     let again = (!was_accepted).then_some(REQUEUE_REJECTED_REQUEST);
     let rebalancing = is_rebalancing.then_some(REQUEUE_REBALANCING);
+    let refresh = settings::behind(&observed).next().map(|_| settings::REFRESH_INTERVAL);
     let turn = wait.map(|wait| backoff::with_jitter(wait.requeue));
-    let soon = [requeue_after, foreign_objects, kubernetes_nodes, refused_pods, turn, again, rebalancing]
-        .into_iter()
-        .flatten()
-        .min();
+    let soon =
+        [requeue_after, foreign_objects, kubernetes_nodes, refused_pods, turn, again, rebalancing, refresh]
+            .into_iter()
+            .flatten()
+            .min();
     Ok(Action::requeue(requeue_delay(soon, status_change, now)))
 }
 
@@ -209,11 +212,17 @@ async fn report_malformed(invalid: &InvalidObject, context: &Context) -> Result<
     };
     let stalled =
         RoomCondition { type_: condition_types::STALLED, status: ConditionStatus::True, ..not_ready.clone() };
+    let not_rolled_out = RoomCondition { type_: condition_types::ROLLED_OUT, ..not_ready.clone() };
     let generation = metadata.generation.unwrap_or_default();
     // The old status cannot be parsed either, so the previous transition time is unknown. A
     // constant time keeps the status the same; otherwise every write would trigger the next.
     let transition_time = metadata.creation_timestamp.clone().unwrap_or(Time(Timestamp::UNIX_EPOCH));
-    let conditions = condition_types::with_times(vec![not_ready, stalled], &[], generation, &transition_time);
+    let conditions = condition_types::with_times(
+        vec![not_ready, stalled, not_rolled_out],
+        &[],
+        generation,
+        &transition_time,
+    );
     let patch = json!({
         "apiVersion": ChatRoom::api_version(&()),
         "kind": ChatRoom::kind(&()),

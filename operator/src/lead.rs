@@ -58,6 +58,7 @@ pub async fn lead(
             cluster_assigns_users,
             cluster_prefers_ipv6: cluster_prefers_ipv6(),
             operator_namespace: Some(options.namespace.clone()),
+            installation: options.installation.clone(),
             master_key,
         },
         metrics: metrics.clone(),

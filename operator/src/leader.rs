@@ -1,9 +1,15 @@
 //! Leader election with a Lease: only its holder watches and writes objects.
 
-use std::{fmt, time::Duration};
+use std::{
+    fmt,
+    time::{Duration, Instant},
+};
 
 use k8s_openapi::api::coordination::v1::Lease;
-use kube::{Api, Client, Config};
+use kube::{
+    Api, Client, Config, ResourceExt,
+    api::{ObjectMeta, Patch, PatchParams},
+};
 use kube_lease_manager::{LeaseManager, LeaseManagerBuilder, LeaseManagerError};
 use tokio::time::timeout;
 
@@ -73,6 +79,20 @@ impl fmt::Display for Identity {
     }
 }
 
+/// The last change of the Lease that a candidate has seen, and when. The times in a Lease are those of its holder's
+/// clock, which may be seconds behind.
+#[derive(Default)]
+struct LastChange(Option<(Option<String>, Instant)>);
+
+impl LastChange {
+    /// Whether the Lease has had this resource version for its whole duration.
+    fn has_expired(&mut self, version: Option<String>, now: Instant) -> bool {
+        let unchanged = self.0.take().filter(|(seen, _)| *seen == version);
+        let (_, since) = self.0.insert(unchanged.unwrap_or((version, now)));
+        now - *since >= Duration::from_secs(LEASE_SECONDS)
+    }
+}
+
 /// The held Lease. Leadership lasts until [`Leadership::lost`] returns.
 pub struct Leadership(LeaseManager);
 
@@ -107,9 +127,9 @@ impl Candidate {
     /// already manages.
     pub async fn campaign(&self, health: &Health) -> Leadership {
         tracing::info!(lease = %self.lease, identity = %self.identity, "waiting for leadership");
-        let mut failures = 0;
+        let (mut failures, mut last_change) = (0, LastChange::default());
         loop {
-            match self.try_campaign().await {
+            match self.try_campaign(&mut last_change).await {
                 Ok(CampaignResult::Leading(leadership)) => {
                     health.ready(&self.scope);
                     return *leadership;
@@ -128,6 +148,15 @@ impl Candidate {
                     health.not_ready(
                         &self.scope,
                         match &error {
+                            LeaseManagerError::KubeError(kube::Error::Api(status))
+                                if status.code == 403 && self.scope == WatchScope::AllNamespaces =>
+                            {
+                                format!(
+                                    "{what}: install the chart or the manifests of this version, whose ClusterRole allows \
+                                     that. {}",
+                                    status.message
+                                )
+                            }
                             LeaseManagerError::KubeError(error) => self.scope.describe_failure(&what, error),
                             error => format!("{what}: {error}"),
                         },
@@ -138,10 +167,31 @@ impl Candidate {
                 }
             }
             failures = 0;
+            tokio::time::sleep(LEASE_POLL_INTERVAL).await;
         }
     }
 
-    async fn try_campaign(&self) -> Result<CampaignResult, LeaseManagerError> {
+    /// Returns the Lease, and creates it if it is missing. Applying it takes only the permission for this one name.
+    async fn read_lease(&self) -> Result<Lease, kube::Error> {
+        let leases = Api::<Lease>::namespaced(self.client.clone(), &self.lease.namespace);
+        if let Some(lease) = leases.get_opt(self.lease.name).await? {
+            return Ok(lease);
+        }
+        let metadata = ObjectMeta { name: Some(self.lease.name.into()), ..ObjectMeta::default() };
+        let empty = Patch::Apply(Lease { metadata, spec: None });
+        leases.patch(self.lease.name, &PatchParams::apply(names::OPERATOR), &empty).await
+    }
+
+    async fn try_campaign(&self, last_change: &mut LastChange) -> Result<CampaignResult, LeaseManagerError> {
+        let lease = self.read_lease().await?;
+        let has_expired = last_change.has_expired(lease.resource_version(), Instant::now());
+        let holder = lease.spec.and_then(|spec| spec.holder_identity);
+        if let Some(holder) = holder.filter(|holder| !has_expired && *holder != self.identity.to_string()) {
+            return Ok(match self.identity.is_replica(&holder) {
+                true => CampaignResult::Standby,
+                false => CampaignResult::OtherInstallation { holder },
+            });
+        }
         // Each attempt needs a new manager, for three reasons. A manager that has led before does
         // not report leadership again. A waiting manager does not read the Lease before it expires,
         // even if the holder has released it. And each manager has a random field manager, which
@@ -155,20 +205,11 @@ impl Candidate {
             .await?;
         // If the timeout interrupts a successful acquisition, the next attempt finds this
         // operator's identity in the Lease.
-        if let Ok(leads) = timeout(LEASE_POLL_INTERVAL, manager.changed()).await {
-            return Ok(if leads? {
-                CampaignResult::Leading(Box::new(Leadership(manager)))
-            } else {
-                CampaignResult::Standby
-            });
-        }
-        let leases = Api::<Lease>::namespaced(self.client.clone(), &self.lease.namespace);
-        let holder = leases.get_opt(self.lease.name).await?.and_then(|lease| lease.spec?.holder_identity);
-        Ok(match holder {
-            Some(holder) if !self.identity.is_replica(&holder) => {
-                CampaignResult::OtherInstallation { holder }
-            }
-            _ => CampaignResult::Standby,
+        let leads = timeout(LEASE_POLL_INTERVAL, manager.changed()).await.unwrap_or(Ok(false))?;
+        Ok(if leads {
+            CampaignResult::Leading(Box::new(Leadership(manager)))
+        } else {
+            CampaignResult::Standby
         })
     }
 }
@@ -216,6 +257,17 @@ mod tests {
         assert!(identity.is_replica("chatroom-system/chatroom-operator/b"));
         for other in ["elsewhere/chatroom-operator/b", "chatroom-system/second/b", "b"] {
             assert!(!identity.is_replica(other), "{other}");
+        }
+    }
+
+    #[test]
+    fn lease_expires_only_after_it_was_seen_unchanged_for_its_duration() {
+        let (start, mut last_change) = (Instant::now(), LastChange::default());
+        for (second, version, expected) in
+            [(0, "1", false), (14, "1", false), (16, "2", false), (30, "2", false), (31, "2", true)]
+        {
+            let now = start + Duration::from_secs(second);
+            assert_eq!(last_change.has_expired(Some(version.into()), now), expected, "at {second} s");
         }
     }
 

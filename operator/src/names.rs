@@ -9,9 +9,9 @@ pub const OPERATOR: &str = "chatroom-operator";
 /// Role of the pods of experiments, unless the operator is told another one.
 pub const EXPERIMENT_ROLE: &str = "chatroom-operator-experiments";
 
-/// Lease of an operator that watches only this Lease's namespace. While the Lease exists, the
-/// operator of all namespaces does not manage the rooms there, even if the other operator is down
-/// for a moment.
+/// Lease of an operator that watches only this Lease's namespace. Until the Lease is deleted or
+/// abandoned, the operator of all namespaces does not manage the rooms there, even if the other
+/// operator is down for a moment.
 pub const NAMESPACE_LEASE: &str = "chatroom-operator";
 
 /// Lease of the operator of all namespaces. Every such operator uses the same Lease, so that a
@@ -48,9 +48,19 @@ pub const TEMPLATE_ANNOTATION: &str = "chatroom.dev/template";
 /// has changed it and not the room's spec.
 pub const UPGRADE_ANNOTATION: &str = "chatroom.dev/upgrade";
 
-/// Annotation on pods: hash of the configuration that they were started with. If the hash differs,
-/// the pods are rolled.
+/// Annotation on pods: hash of the configuration at the last change that needed a restart. If the
+/// hash differs, the pods are rolled.
 pub const CONFIG_ANNOTATION: &str = "chatroom.dev/config";
+
+/// Annotation on the chat nodes' StatefulSet or Deployment: hash of the part of the configuration that
+/// nodes read only when they start.
+pub const FIXED_CONFIG_ANNOTATION: &str = "chatroom.dev/fixed-config";
+
+/// Annotation on a managed store's StatefulSet: a quota has demanded a CPU limit.
+pub const CPU_LIMITED_ANNOTATION: &str = "chatroom.dev/cpu-limited";
+
+/// Annotation on pods: when the operator last had the kubelet refresh their files, in seconds since 1970.
+pub const REFRESHED_ANNOTATION: &str = "chatroom.dev/refreshed-at";
 
 /// Annotation on the ConfigMap of a room: hash of the certificate Secrets that were last applied
 /// for its nodes.
@@ -74,6 +84,16 @@ pub const VELERO_RESTORE_LABEL: &str = "velero.io/restore-name";
 /// Annotation on claims with a restored volume: the claim's own uid, once the node that uses it is a
 /// member of the room.
 pub const USED_CLAIM_ANNOTATION: &str = "chatroom.dev/used";
+
+/// Annotation on claims: the size that the operator has requested. It withdraws no request of somebody else.
+pub const REQUESTED_SIZE_ANNOTATION: &str = "chatroom.dev/requested-size";
+
+/// Annotations on claims, which keep Argo CD from deleting them. It takes an object without an owner for its own if the
+/// label `app.kubernetes.io/instance` names an application, and prunes it because Git does not have it.
+pub const KEEP_CLAIM_ANNOTATIONS: [(&str, &str); 2] = [
+    ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
+    ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
+];
 
 /// Annotation on pods, read by the ReplicaSet controller when it scales down: pods with a lower
 /// cost are stopped first.
@@ -110,6 +130,9 @@ pub const SELECTED_NODE_ANNOTATION: &str = "volume.kubernetes.io/selected-node";
 /// Taint on a Kubernetes node that is shut down and stays so. People set it, or the tools that
 /// manage the hosts.
 pub const OUT_OF_SERVICE_TAINT: &str = "node.kubernetes.io/out-of-service";
+
+/// Taint on a Kubernetes node that is cordoned, as by `kubectl drain`.
+pub const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
 
 /// Label with the revision of a pod's template. The StatefulSet controller sets it on pods.
 pub const REVISION_LABEL: &str = "controller-revision-hash";

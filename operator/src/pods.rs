@@ -6,7 +6,10 @@ use k8s_openapi::{
 };
 use kube::ResourceExt;
 
-use crate::{names, reason::ReasonAndMessage};
+use crate::{
+    names,
+    reason::{ReasonAndMessage, kubectl},
+};
 
 /// Time after the end of a pod's grace period by which a working kubelet has long removed the pod.
 const AFTER_GRACE: SignedDuration = SignedDuration::from_secs(20);
@@ -15,7 +18,7 @@ const AFTER_GRACE: SignedDuration = SignedDuration::from_secs(20);
 /// again.
 const CRASHED: &str = "Crashed";
 
-const UNSCHEDULABLE: &str = "Unschedulable";
+pub const UNSCHEDULABLE: &str = "Unschedulable";
 
 /// A problem that keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +38,12 @@ impl Problem {
 
 pub fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|condition| condition.status == "True")
+}
+
+/// Whether the pod will never run again, as after an eviction. A Deployment replaces such a pod, and leaves the object
+/// until somebody deletes it.
+pub fn has_ended(pod: &Pod) -> bool {
+    matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Failed" | "Succeeded"))
 }
 
 /// Returns since when the pod has been ready.
@@ -76,6 +85,10 @@ pub fn exit_code(pod: &Pod) -> Option<i32> {
 /// of its grace period.
 pub fn lost_at(pod: &Pod) -> Option<Timestamp> {
     pod.metadata.deletion_timestamp.as_ref().map(|end| end.0 + AFTER_GRACE)
+}
+
+pub fn is_lost(pod: &Pod, now: Timestamp) -> bool {
+    lost_at(pod).is_some_and(|at| at <= now)
 }
 
 /// Returns when a node whose member is dead is to be replaced: some time after Kubernetes decided
@@ -133,7 +146,7 @@ pub fn stuck(pod: &Pod) -> Option<Problem> {
                     true,
                 ),
                 "CrashLoopBackOff" => {
-                    return Some(Problem::temporary(CRASHED, crash_message(&name, status)));
+                    return Some(Problem::temporary(CRASHED, crash_message(pod, status)));
                 }
                 "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
                     (format!("pod {name} cannot start its container ({reason}: {detail})"), false)
@@ -143,7 +156,7 @@ pub fn stuck(pod: &Pod) -> Option<Problem> {
             return Some(Problem { detail: ReasonAndMessage::new(reason, message), is_permanent });
         }
         let ended = state.terminated.as_ref()?;
-        (ended.exit_code != 0).then(|| Problem::temporary(CRASHED, crash_message(&name, status)))
+        (ended.exit_code != 0).then(|| Problem::temporary(CRASHED, crash_message(pod, status)))
     })
 }
 
@@ -186,10 +199,9 @@ fn image_remedy(status: &ContainerStatus, detail: &str) -> &'static str {
 
 /// Returns how the previous run of a restarted container ended, if it failed.
 pub fn previous_exit(pod: &Pod) -> Option<Problem> {
-    let name = pod.name_any();
     containers(pod).find_map(|status| {
         let ended = status.last_state.as_ref()?.terminated.as_ref()?;
-        (ended.exit_code != 0).then(|| Problem::temporary(CRASHED, crash_message(&name, status)))
+        (ended.exit_code != 0).then(|| Problem::temporary(CRASHED, crash_message(pod, status)))
     })
 }
 
@@ -208,21 +220,22 @@ pub fn problem(pod: &Pod) -> Option<Problem> {
 }
 
 /// Describes how a container that keeps crashing exited last.
-fn crash_message(pod: &str, status: &ContainerStatus) -> String {
+fn crash_message(pod: &Pod, status: &ContainerStatus) -> String {
+    let (pod, namespace) = (pod.name_any(), pod.namespace().unwrap_or_default());
     let is_own = [names::NODE_CONTAINER, names::STORE_CONTAINER].contains(&status.name.as_str());
     let (who, logs) = if is_own {
-        (format!("pod {pod}"), format!("kubectl logs {pod} --previous"))
+        (format!("pod {pod}"), kubectl(&namespace, &format!("logs {pod} --previous")))
     } else {
         let container = &status.name;
         (
             format!("container {container} of pod {pod}"),
-            format!("kubectl logs {pod} --container {container} --previous"),
+            kubectl(&namespace, &format!("logs {pod} --container {container} --previous")),
         )
     };
     let last = status.state.as_ref().and_then(|state| state.terminated.as_ref());
     let ended = last.or_else(|| status.last_state.as_ref().and_then(|state| state.terminated.as_ref()));
     let Some(ended) = ended else {
-        return format!("{who} keeps crashing: see `{logs}`");
+        return format!("{who} keeps crashing: see {logs}");
     };
     let why = ended.reason.as_deref().unwrap_or("Error");
     let text = ended.message.as_deref().map(last_line).unwrap_or_default();
@@ -231,7 +244,7 @@ fn crash_message(pod: &str, status: &ContainerStatus) -> String {
         "OOMKilled" if status.name == names::NODE_CONTAINER => {
             "raise spec.node.resources.limits.memory".to_owned()
         }
-        _ => format!("see `{logs}`"),
+        _ => format!("see {logs}"),
     };
     format!("{who} exited with code {} ({why}){text}; {remedy}", ended.exit_code)
 }
@@ -265,7 +278,7 @@ mod tests {
     fn problem_of_a_foreign_sidecar_names_the_container() {
         let pod = |state: serde_json::Value| -> Pod {
             serde_json::from_value(json!({
-                "metadata": {"name": "lounge-0"},
+                "metadata": {"name": "lounge-0", "namespace": "default"},
                 "spec": {"containers": [], "initContainers": [{"name": "proxy", "image": "mesh/proxy:1"}]},
                 "status": {
                     "phase": "Pending",
@@ -279,7 +292,10 @@ mod tests {
         let crashed = pod(json!({"terminated": {"exitCode": 127, "reason": "Error"}}));
         let message = stuck(&crashed).unwrap().detail.message;
         assert!(message.starts_with("container proxy of pod lounge-0 exited with code 127"), "{message}");
-        assert!(message.contains("`kubectl logs lounge-0 --container proxy --previous`"), "{message}");
+        assert!(
+            message.contains("`kubectl logs lounge-0 --container proxy --previous --namespace default`"),
+            "{message}"
+        );
         assert!(!waits_for_volumes(&crashed));
 
         let message = stuck(&pod(json!({"waiting": {"reason": "ErrImagePull"}}))).unwrap().detail.message;

@@ -60,6 +60,18 @@ fn scale(suffix: &str) -> Option<(i128, i128)> {
     })
 }
 
+/// Lowers requests that exceed their limits, which Kubernetes would refuse. For requests that no user has written.
+pub fn lower_requests_to_limits(resources: &mut k8s_openapi::api::core::v1::ResourceRequirements) {
+    for (name, request) in resources.requests.iter_mut().flatten() {
+        let limit = resources.limits.as_ref().and_then(|limits| limits.get(name));
+        if let Some(limit) =
+            limit.filter(|limit| milli(&limit.0).is_some_and(|limit| Some(limit) < milli(&request.0)))
+        {
+            request.clone_from(limit);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

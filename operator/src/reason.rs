@@ -14,3 +14,8 @@ impl ReasonAndMessage {
         Self { reason: reason.into(), message: message.into() }
     }
 }
+
+/// A command about objects of a namespace, for a message. The reader's context may have another namespace.
+pub fn kubectl(namespace: &str, arguments: &str) -> String {
+    format!("`kubectl {arguments} --namespace {namespace}`")
+}

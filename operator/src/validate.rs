@@ -5,6 +5,7 @@ mod chat;
 mod listeners;
 mod other_versions;
 mod pod_template;
+mod restarts;
 
 use contract::{
     config::{self, JetStreamLog, LogConfig, NodeConfig, RaftLog, StoreLog},
@@ -18,7 +19,6 @@ use k8s_openapi::{
     apimachinery::pkg::{
         api::resource::Quantity,
         apis::meta::v1::{OwnerReference, Time},
-        util::intstr::IntOrString,
     },
 };
 use kube::{Resource, ResourceExt};
@@ -54,6 +54,8 @@ pub struct Defaults {
     pub cluster_prefers_ipv6: bool,
     /// Namespace of the operator's own pods, from which NetworkPolicies allow connections.
     pub operator_namespace: Option<String>,
+    /// Name of the operator's installation, and of its ServiceAccount.
+    pub installation: String,
     /// Key from which the certificate authorities of all rooms are derived.
     pub master_key: MasterKey,
 }
@@ -89,6 +91,10 @@ pub struct Room {
     pub uses_ipv6: bool,
     /// The nodes' configuration file, still without the revision of the settings.
     pub config: NodeConfig,
+    /// Stands for the configuration in the pod template. It changes when the nodes have to restart.
+    pub config_hash: String,
+    /// Time for which a node serves on after its pod is deleted.
+    pub stop_delay_seconds: i64,
     pub shape: Shape,
     /// Ports of the client Service.
     pub ports: ClientPorts,
@@ -270,7 +276,7 @@ impl std::fmt::Display for UserError {
     }
 }
 
-/// Longest `drainDeadline`: Kubernetes waits that long for a pod, and so does the drain of a
+/// Longest `drainDeadline` and `stopDelay`: Kubernetes waits that long for a pod, and so does the drain of a
 /// Kubernetes node.
 const MAX_DRAIN: Span = Span::from_secs(600);
 
@@ -356,7 +362,13 @@ pub fn validate(
     if let api::Mode::Stateful(stateful) = mode {
         errors.span("spec.mode.stateful.replaceAfter", &stateful.replace_after);
     }
+    let stop_delay_seconds = listeners::stop_delay_seconds(node, service, &mut errors);
     let pod_template = pod_template(template.as_ref(), &defaults.image_pull_secrets, &mut errors);
+    if let Some(template) =
+        template.as_ref().filter(|_| defaults.operator_namespace.as_ref() == Some(&namespace))
+    {
+        pod_template::refuse_rights_of_operator(template, &defaults.installation, &mut errors);
+    }
     if !errors.0.is_empty() {
         return Err(errors.0);
     }
@@ -381,15 +393,13 @@ pub fn validate(
         keeps_newer_image,
         image_pull_policy: node.image_pull_policy.map(pull_policy),
         rebalance_rate: node.rebalance_rate,
-        resources: ResourceRequirements {
-            claims: None,
-            requests: quantities(&node.resources.requests),
-            limits: quantities(&node.resources.limits),
-        },
+        resources: node.resources.requirements(),
         pod_template,
         cluster_assigns_users: defaults.cluster_assigns_users,
         uses_ipv6: defaults.cluster_prefers_ipv6 || service.uses_ipv6(),
+        config_hash: restarts::config_hash(&config, observed),
         config,
+        stop_delay_seconds,
         shape,
         ports: ClientPorts {
             irc: listeners.irc.enabled.then_some(listeners.irc.port),
@@ -551,16 +561,6 @@ impl Errors {
         }
         span
     }
-}
-
-fn quantities(
-    map: &std::collections::BTreeMap<String, IntOrString>,
-) -> Option<std::collections::BTreeMap<String, Quantity>> {
-    let text = |value: &IntOrString| match value {
-        IntOrString::Int(number) => number.to_string(),
-        IntOrString::String(text) => text.clone(),
-    };
-    (!map.is_empty()).then(|| map.iter().map(|(key, value)| (key.clone(), Quantity(text(value)))).collect())
 }
 
 fn pull_policy(policy: api::ImagePullPolicy) -> &'static str {

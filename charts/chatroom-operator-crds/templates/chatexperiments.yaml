@@ -176,10 +176,9 @@ spec:
                           pattern: >-
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
-                        default:
-                          cpu: 50m
-                          memory: 64Mi
-                        description: "Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`."
+                        description: |-
+                          Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
+                          and where there is none, 50m of CPU and 64Mi of memory.
                         type: object
                     type: object
                   speed:

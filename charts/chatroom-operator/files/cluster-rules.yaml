@@ -2,6 +2,16 @@
 - apiGroups:
   - coordination.k8s.io
   resourceNames:
+  - chatroom-operator-cluster
+  resources:
+  - leases
+  verbs:
+  - get
+  - patch
+  - create
+- apiGroups:
+  - coordination.k8s.io
+  resourceNames:
   - chatroom-operator
   resources:
   - leases

@@ -13,6 +13,12 @@
   verbs:
   - patch
 - apiGroups:
+  - chatroom.dev
+  resources:
+  - chatrooms
+  verbs:
+  - delete
+- apiGroups:
   - batch
   resources:
   - jobs

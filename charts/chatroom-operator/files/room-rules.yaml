@@ -30,6 +30,7 @@
   - watch
   - create
   - patch
+  - delete
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -62,6 +63,7 @@
   - watch
   - create
   - patch
+  - delete
 - apiGroups:
   - policy
   resources:
@@ -72,6 +74,7 @@
   - watch
   - create
   - patch
+  - delete
 - apiGroups:
   - ""
   resources:
@@ -79,6 +82,7 @@
   verbs:
   - create
   - patch
+  - delete
 - apiGroups:
   - ""
   resources:

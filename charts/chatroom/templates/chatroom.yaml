@@ -2,6 +2,7 @@ apiVersion: chatroom.dev/v1alpha1
 kind: ChatRoom
 metadata:
   name: {{ .Release.Name }}
+  namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "chatroom.labels" . | nindent 4 }}
 spec:

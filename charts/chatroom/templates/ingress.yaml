@@ -8,6 +8,7 @@ apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
   name: {{ $.Release.Name }}
+  namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "chatroom.labels" $ | nindent 4 }}
   {{- with .annotations }}

@@ -4,6 +4,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ $.Release.Name }}-metrics
+  namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "chatroom.labels" $ | nindent 4 }}
 spec:

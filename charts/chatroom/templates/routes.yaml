@@ -13,6 +13,7 @@ apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata:
   name: {{ $.Release.Name }}
+  namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "chatroom.labels" $ | nindent 4 }}
   {{- with .annotations }}
@@ -43,6 +44,7 @@ apiVersion: {{ $version }}
 kind: TCPRoute
 metadata:
   name: {{ $.Release.Name }}
+  namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "chatroom.labels" $ | nindent 4 }}
   {{- with .annotations }}

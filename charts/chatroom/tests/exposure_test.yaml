@@ -6,6 +6,13 @@ tests:
     asserts:
       - hasDocuments: {count: 0}
 
+  - it: names the namespace, for those who apply what `helm template` prints
+    template: ingress.yaml
+    set:
+      ingress: {enabled: true, hosts: [chat.example.org]}
+    asserts:
+      - equal: {path: metadata.namespace, value: chat}
+
   - it: leads an Ingress to the web page
     template: ingress.yaml
     set:

@@ -143,6 +143,12 @@ impl BackgroundJobs {
         self
     }
 
+    /// Replaces the settings that this node proposes. The tolerance stays, and gets their revision.
+    pub fn set_settings(&mut self, settings: Settings, revision: SettingsRevision) {
+        self.tolerance = self.tolerance.map(|(_, node_failures)| (settings.revision, node_failures));
+        (self.settings, self.revision) = (settings, revision);
+    }
+
     /// Sets the accounts that administrators manage, by name. They replace those in the log once:
     /// another node may have read newer ones since.
     pub fn manage_accounts(&mut self, accounts: BTreeMap<String, Credentials>) {

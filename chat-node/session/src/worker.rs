@@ -156,6 +156,13 @@ impl Worker {
         self.strict_transport = strict_transport;
     }
 
+    /// Continues with another configuration for the same shards. The worker's number, its time of creation and its
+    /// connections stay.
+    pub fn reconfigure(&mut self, config: SessionConfig) {
+        let created = std::mem::take(&mut self.config.created);
+        self.config = SessionConfig { worker: self.config.worker, created, ..config };
+    }
+
     /// Adds a connection whose socket was accepted.
     pub fn connect(&mut self, client_info: ClientInfo, now: Now) -> ConnectionId {
         self.now = now;

@@ -169,6 +169,7 @@ fn status(id: &str) -> NodeStatus {
         durability_caveat: Some("set appendfsync always".into()),
         shards: vec![ShardStatus { shard: 0, index: 1, position: 2, snapshot_index: 3 }],
         draining_remaining: 7,
+        config_revision: None,
         cluster: Some(cluster),
     }
 }

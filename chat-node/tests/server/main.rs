@@ -21,6 +21,7 @@ mod programs;
 mod proxies;
 mod released_data;
 mod released_interfaces;
+mod reload;
 mod room;
 mod startup;
 mod store;

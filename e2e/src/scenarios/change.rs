@@ -25,7 +25,9 @@ pub(super) fn changed_spec(world: &World) -> RoomSpec {
 pub(super) async fn settings_change(world: &mut World) -> Result<String> {
     let before = group(world)?.reconnects();
     world.cluster.apply(&changed_spec(world).manifest()).await?;
-    let found = wait_recovered(world, before).await?;
+    world.lounge().wait_rolled_out().await?;
+    ensure!(group(world)?.reconnects() == before, "the change has disconnected clients");
+    let found = group(world)?.check(WITHIN).await?;
     let address = world.lounge().irc_addresses(&[]).await?[0];
     let mut connection = Connection::open(address, WITHIN).await?;
     connection.send("NICK curious").await?;

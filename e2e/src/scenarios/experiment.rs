@@ -63,13 +63,22 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
         ensure!(waiting.is_some_and(|waiting| waiting < 50.0), "clients did not get in: {summary}");
         ensure!(values.last() == Some(&"0"), "messages were lost: {summary}");
     }
-    cluster
-        .until("the rooms of the experiment are gone", WITHIN, || async {
-            let left =
-                kubectl(&["get", "chatrooms,horizontalpodautoscalers,pvc", "--output", "name"]).await?;
-            Ok(if left.trim().is_empty() { Ok(()) } else { Err(left) })
-        })
-        .await?;
+    let objects =
+        async || kubectl(&["get", "chatrooms,horizontalpodautoscalers,pvc", "--output", "name"]).await;
+    let are_gone =
+        || async { objects().await.map(|left| if left.trim().is_empty() { Ok(()) } else { Err(left) }) };
+    cluster.until("the rooms of the experiment are gone", WITHIN, are_gone).await?;
+
+    // As when it runs out of memory.
+    apply("maxConnections: 98, rebalanceRate").await?;
+    let has_room =
+        || async { objects().await.map(|all| if all.contains("chatroom") { Ok(()) } else { Err(all) }) };
+    cluster.until("the experiment has a room", 2 * WITHIN, has_room).await?;
+    let pod = ["wait", "pods", "--selector=batch.kubernetes.io/job-name=compared-4", "--for=condition=Ready"];
+    let uid = kubectl(&[&pod[..], &["--output", "jsonpath={.metadata.uid}"]].concat()).await?;
+    super::fault::kill(uid.trim(), "chatctl")?;
+    wait("Stalled", "60").await?;
+    cluster.until("the room of the killed experiment is gone", 2 * WITHIN, are_gone).await?;
     cluster.delete_namespaces(&[NAMESPACE]).await?;
     Ok(String::new())
 }

@@ -17,9 +17,11 @@ mod newcomer;
 mod other_autoscalers;
 mod platform;
 mod scope;
+mod team;
 mod tls;
 mod tracks;
 mod validation;
+mod volume_mistakes;
 
 use std::path::PathBuf;
 
@@ -122,7 +124,7 @@ scenarios! {
     fault::process_is_killed [] "kill -9 of the chat node: clients resume, no message is lost or duplicated",
     fault::pod_is_deleted [] "the pod is deleted: it drains, and its clients reconnect",
     fault::kubernetes_node_is_powered_off [Alone] "the Kubernetes node loses power and comes back",
-    change::settings_change [] "an edited topic takes effect in the channel",
+    change::settings_change [] "an edited topic takes effect in the channel, and no client reconnects",
     change::image_is_rolled_out [] "a new image is rolled out under load",
     change::operator_dies_during_rollout [] "the operator is killed during a rollout",
     change::bad_image_is_undone [] "a bad image is reported, and correcting the spec is enough to recover",
@@ -177,10 +179,20 @@ scenarios! {
     multi_node::room_uses_an_external_store [] "a room uses an external store, with the password in a Secret",
     multi_node::room_uses_postgres [] "a room with its log in PostgreSQL outside of the cluster is scaled and rolled out, and the database restarts",
     multi_node::room_uses_jetstream [] "the same with a log in NATS JetStream",
-    experiment::experiment_compares_rooms [] "an experiment compares a stateless and a stateful room, and reports a mistake in its spec",
+    experiment::experiment_compares_rooms [] "an experiment compares a stateless and a stateful room, reports a mistake in its spec, and leaves no room when it is killed",
     cluster_rules::quota_refuses_the_pods [] "a quota refuses the pods: the rooms report it, and start once it is raised",
     // The API server of Kubernetes 1.34 panics when such a policy adds a list.
     cluster_rules::mesh_adds_a_sidecar [Long] "a policy adds a sidecar with its own port to every node, as a service mesh does",
+    }
+    Team {
+    team::members_use_rooms [] "the roles `view` and `edit` of a namespace cover its rooms",
+    team::room_starts_under_a_quota [] "a room with only limits and a fixed port starts where a quota demands CPU limits, and an operator has left its Lease",
+    team::everyday_edit_restarts_no_pod [] "a channel is added: pods and connections stay",
+    team::stopping_node_accepts_clients [] "with externalTrafficPolicy Local, the address of a deleted pod keeps working for a while",
+    team::dead_kubernetes_node_blocks_nothing [Alone Long] "a Kubernetes node is off and not deleted: autoscalers get their number, and the room shrinks",
+    team::failed_pod_blocks_nothing [] "a pod has failed and is not deleted: the room is complete, and shrinks",
+    volume_mistakes::volume_size_is_taken_back [] "a size with two zeros too many is corrected",
+    volume_mistakes::deleted_claim_is_saved [] "the claim of a running room is deleted: the room warns, and the documented steps keep its messages",
     }
     Last {
     fleet::operator_manages_a_thousand_rooms [Long] "the operator manages a thousand rooms with little memory, and restarts quickly",
@@ -190,6 +202,7 @@ scenarios! {
     newcomer::first_hour_with_a_private_registry [Long] "images and charts are pushed to a registry with a password and installed from there; a first room grows to three nodes, the operator is upgraded and rolled back, and the deleted room comes back with its messages",
     backup::room_is_restored_from_one_volume [Long] "a room of three nodes is deleted, and continues from a copy of one volume",
     install::existing_cluster_is_used [] "`xtask up` installs into an existing cluster, selected by its context",
+    scope::kustomize_sets_the_namespace [] "the plain manifests work in the namespace that kustomize gives them",
     }
 }
 

@@ -102,17 +102,16 @@ pub(super) async fn expand_volume(room: Room<'_>, size: &str) -> Result<()> {
     let request = json!({"spec": {"resources": {"requests": {"storage": size}}}}).to_string();
     let patch = ["patch", "pvc", &claim, "--namespace", room.namespace, "--type=merge", "--patch", &request];
     cluster.kubectl(&patch).await?;
-    cluster
-        .until("the status has the size of the volume", WITHIN, || async {
-            let found = room.get().await?["status"]["volumeSize"].clone();
-            Ok(if found == size { Ok(()) } else { Err(format!("status.volumeSize is {found}")) })
-        })
-        .await?;
-    // The volume is a directory without a size: report the expansion here, as a CSI driver would.
+    report_capacity(room, &claim, size).await?;
+    room.wait_value("/status/volumeSize", size.into(), WITHIN).await
+}
+
+/// Reports an expansion as a CSI driver would. The volumes are directories without a size.
+pub(super) async fn report_capacity(room: Room<'_>, claim: &str, size: &str) -> Result<()> {
     let done = json!({"status": {"capacity": {"storage": size}}}).to_string();
-    let patch =
-        ["patch", "pvc", &claim, "--namespace", room.namespace, "--subresource=status", "--type=merge"];
-    cluster.kubectl(&[&patch[..], &["--patch", &done]].concat()).await.map(drop)
+    room.kubectl(&["patch", "pvc", claim, "--subresource=status", "--type=merge", "--patch", &done])
+        .await
+        .map(drop)
 }
 
 pub(super) async fn volume_grows_without_the_room(world: &mut World) -> Result<String> {

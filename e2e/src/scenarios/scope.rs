@@ -159,9 +159,36 @@ async fn missing_namespace_is_named(world: &World) -> Result<()> {
     world.cluster.until("the operator names the missing namespace", WITHIN, named).await
 }
 
+/// Replaces the operator of the other scenarios, and its Lease.
+pub(super) async fn kustomize_sets_the_namespace(world: &mut World) -> Result<String> {
+    const NAMESPACE: &str = "kustomized";
+    let cluster = &world.cluster;
+    cluster.helm(&["uninstall", "chatroom-operator", "--namespace", OPERATOR_NAMESPACE, "--wait"]).await?;
+    let folder = std::env::temp_dir().join(format!("chatroom-e2e-{}-kustomize", std::process::id()));
+    std::fs::create_dir_all(&folder)?;
+    std::fs::write(folder.join("install.yaml"), with_images(world, "manifests/install.yaml")?)?;
+    std::fs::write(
+        folder.join("kustomization.yaml"),
+        format!("namespace: {NAMESPACE}\nresources: [install.yaml]\n"),
+    )?;
+    let path = folder.display().to_string();
+    let applied =
+        cluster.kubectl(&["apply", "--server-side", "--force-conflicts", "--kustomize", &path]).await;
+    std::fs::remove_dir_all(&folder)?;
+    applied?;
+    wait_for_operator(world, NAMESPACE).await?;
+    cluster.apply(&RoomSpec { name: "den", namespace: NAMESPACE, ..room_spec(world) }.manifest()).await?;
+    world.room(NAMESPACE, "den").wait_ready(WITHIN).await?;
+    Ok(String::new())
+}
+
 /// The manifest for one namespace, with the namespace and images replaced as its comments say.
 fn plain_install(world: &World) -> Result<String> {
-    let text = std::fs::read_to_string("manifests/install-namespaced.yaml")?;
+    Ok(with_images(world, "manifests/install-namespaced.yaml")?.replace("chatroom-system", "plain"))
+}
+
+fn with_images(world: &World, manifest: &str) -> Result<String> {
+    let text = std::fs::read_to_string(manifest)?;
     let image = |name: &str| {
         let start =
             text.find(&format!("localhost/chat/{name}:")).context("the manifest has no such image")?;
@@ -170,6 +197,5 @@ fn plain_install(world: &World) -> Result<String> {
     };
     Ok(text
         .replace(&image("operator")?, &world.operator_image)
-        .replace(&image("chat-node")?, &world.node_image)
-        .replace("chatroom-system", "plain"))
+        .replace(&image("chat-node")?, &world.node_image))
 }

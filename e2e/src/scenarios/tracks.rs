@@ -31,11 +31,13 @@ pub enum Track {
     Forum,
     /// Rooms that only one scenario uses.
     Others,
+    /// What a platform team does to its rooms, mistakes included.
+    Team,
     /// Scenarios that install another operator or fill the cluster, after all others.
     Last,
 }
 
-const SIDE_BY_SIDE: [Track; 4] = [Track::Lounge, Track::Plaza, Track::Forum, Track::Others];
+const SIDE_BY_SIDE: [Track; 5] = [Track::Lounge, Track::Plaza, Track::Forum, Track::Others, Track::Team];
 
 impl Track {
     pub fn namespace(self) -> &'static str {
@@ -44,6 +46,7 @@ impl Track {
             Self::Plaza => "e2e-plaza",
             Self::Forum => "e2e-forum",
             Self::Others => "e2e-others",
+            Self::Team => "e2e-team",
         }
     }
 }

@@ -17,6 +17,7 @@ const INVALID_SPECS: &[(&str, &[&str])] = &[
     ("{mode: {stateful: {}}, chat: {channels: [{name: lounge}]}}", &["channels", "#"]),
     ("{mode: {stateful: {}}, chat: {history: {maxAge: a week}}}", &["maxAge"]),
     ("{mode: {stateful: {}}, node: {resumeWindow: '5'}}", &["resumeWindow"]),
+    ("{mode: {stateful: {}}, service: {nodePorts: {irc: 30667}}}", &["nodePorts", "NodePort"]),
     ("{mode: {stateful: {}}, chat: {motdd: hello}}", &["motdd"]),
 ];
 

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{CaSource, DurationText, SecretSource};
 
-/// Settings of the chat service, the same on every node. A change triggers a rollout of the nodes.
+/// Settings of the chat service, the same on every node. Running nodes take over a change; only accounts.oidc
+/// and accounts.secretName trigger a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Chat {
@@ -49,8 +50,8 @@ pub struct Channel {
     /// Name including the `#`, such as "#lounge"; YAML requires the quotes.
     #[schemars(length(max = config::ChatLimits::MAX.channel_length))]
     #[schemars(extend("x-kubernetes-validations" = [{
-        "rule": "self.matches('^#[^[:space:][:cntrl:],:#]+$')",
-        "message": "a channel's name begins with '#' and cannot contain white space, ',', ':', another '#' or a control character: write \"#lounge\""
+        "rule": "self.matches('^#[^[:space:][:cntrl:],:]+$')",
+        "message": "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character: write \"#lounge\""
     }]))]
     pub name: String,
 

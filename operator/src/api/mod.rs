@@ -13,6 +13,7 @@ mod mode;
 mod network;
 mod node;
 mod pod_template;
+mod resources;
 mod shared_schemas;
 mod spec;
 mod status;
@@ -32,8 +33,9 @@ pub use network::{
     ExternalTrafficPolicy, IpFamily, IpFamilyPolicy, IrcListener, Listeners, NetworkPolicy,
     SecureIrcListener, SecureWebListener, Service, ServiceType, SessionAffinity, WebListener,
 };
-pub use node::{ImagePullPolicy, Node, Resources};
+pub use node::{ImagePullPolicy, Node};
 pub use pod_template::{PodMetadata, PodTemplate};
+pub use resources::Resources;
 pub use shared_schemas::DurationText;
 pub use spec::{ChatRoom, ChatRoomSpec};
 pub use status::{

@@ -166,12 +166,21 @@ impl Default for WebListener {
     {
         "rule": "self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges))",
         "message": "loadBalancerClass and loadBalancerSourceRanges need the type LoadBalancer: set type, or remove them"
+    },
+    {
+        "rule": "!has(self.nodePorts) || self.type != 'ClusterIP'",
+        "message": "nodePorts needs the type NodePort or LoadBalancer: set type, or remove it"
     }
 ]))]
 pub struct Service {
     /// Type of the Service, which decides from where it can be reached.
     #[serde(rename = "type")]
     pub type_: ServiceType,
+
+    /// Fixed ports on the Kubernetes nodes, by listener, such as `irc: 30667`. Kubernetes chooses the
+    /// others. Only for the types NodePort and LoadBalancer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_ports: Option<NodePorts>,
 
     /// Whether all connections from one client address go to the same node. Not necessary, as
     /// sessions resume on any node.
@@ -210,6 +219,31 @@ pub struct Service {
     /// Whether the Service has addresses of one family or of both; one if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ip_family_policy: Option<IpFamilyPolicy>,
+}
+
+/// Ports on the Kubernetes nodes. Most clusters allow 30000 to 32767.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct NodePorts {
+    /// Port for IRC over TCP.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub irc: Option<u16>,
+
+    /// Port for IRC over TLS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub ircs: Option<u16>,
+
+    /// Port for the web page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub web: Option<u16>,
+
+    /// Port for the web page over TLS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub webs: Option<u16>,
 }
 
 impl Service {

@@ -1,18 +1,16 @@
 //! `ChatRoom.spec.node`: how each node runs.
 
-use std::collections::BTreeMap;
-
 use contract::config::{self, LogFormat, LogLevel, NodeConfig};
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{DurationText, shared_schemas};
+use super::{DurationText, Resources, shared_schemas};
 
 /// A node accepts several thousand connections per second, also over TLS.
 const DEFAULT_REBALANCE_RATE: u32 = 500;
 
-/// How each node runs. A change triggers a rollout of the nodes.
+/// How each node runs. The limits of connections and commands, resumeWindow, rebalanceRate and logLevel
+/// change without a restart; the other fields trigger a rollout of the nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Node {
@@ -69,9 +67,14 @@ pub struct Node {
     /// 30s; at most 10m.
     pub drain_deadline: DurationText,
 
+    /// How long a node whose pod is deleted keeps accepting clients before it moves them, so that load
+    /// balancers can take it out first; at most 10m. If omitted: 30s for a Service of type LoadBalancer,
+    /// 15s for a NodePort with externalTrafficPolicy Local, otherwise 0s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop_delay: Option<DurationText>,
+
     /// How many clients each node may send to other nodes per second when these have fewer, as after
-    /// the start of a new node; 0 turns this off. Only clients that lose nothing by it are moved. A
-    /// change needs no rollout.
+    /// the start of a new node; 0 turns this off. Only clients that lose nothing by it are moved.
     #[schemars(range(max = 10_000))]
     pub rebalance_rate: u32,
 
@@ -99,6 +102,7 @@ impl Default for Node {
             feature_level: None,
             resume_window: node.resume_window.into(),
             drain_deadline: node.drain_deadline.into(),
+            stop_delay: None,
             rebalance_rate: DEFAULT_REBALANCE_RATE,
             log_level: node.telemetry.level,
             log_format: node.telemetry.format,
@@ -111,27 +115,4 @@ pub enum ImagePullPolicy {
     Always,
     IfNotPresent,
     Never,
-}
-
-/// CPU and memory, as in a container's `resources`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Resources {
-    /// Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`.
-    #[schemars(schema_with = "shared_schemas::quantities")]
-    pub requests: BTreeMap<String, IntOrString>,
-
-    /// The most that may be used.
-    #[schemars(schema_with = "shared_schemas::quantities")]
-    pub limits: BTreeMap<String, IntOrString>,
-}
-
-impl Default for Resources {
-    fn default() -> Self {
-        let text = |value: &str| IntOrString::String(value.into());
-        Self {
-            requests: [("cpu".into(), text("50m")), ("memory".into(), text("64Mi"))].into(),
-            limits: BTreeMap::new(),
-        }
-    }
 }

@@ -19,11 +19,12 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> Service {
     if !room.service.annotations.is_empty() {
         metadata.annotations = Some(room.service.annotations.clone());
     }
+    let node_ports = room.service.node_ports.unwrap_or_default();
     let ports = [
-        ("irc", "irc", room.ports.irc),
-        ("ircs", "ircs", room.ports.ircs),
-        ("web", "http", room.ports.web),
-        ("webs", "https", room.ports.webs),
+        ("irc", room.ports.irc, node_ports.irc),
+        ("ircs", room.ports.ircs, node_ports.ircs),
+        ("web", room.ports.web, node_ports.web),
+        ("webs", room.ports.webs, node_ports.webs),
     ];
     Service {
         metadata,
@@ -39,7 +40,7 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> Service {
             ports: Some(
                 ports
                     .into_iter()
-                    .filter_map(|(name, protocol, port)| port.map(|port| service_port(name, protocol, port)))
+                    .filter_map(|(name, port, node_port)| Some(service_port(name, port?, node_port)))
                     .collect(),
             ),
             ..ServiceSpec::default()
@@ -48,10 +49,11 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> Service {
     }
 }
 
-fn service_port(name: &str, protocol: &str, port: u16) -> ServicePort {
+/// A port without `appProtocol`: Gateways refuse values that they do not know, and each knows others.
+fn service_port(name: &str, port: u16, node_port: Option<u16>) -> ServicePort {
     ServicePort {
         name: Some(name.into()),
-        app_protocol: Some(protocol.into()),
+        node_port: node_port.map(i32::from),
         port: i32::from(port),
         protocol: Some("TCP".into()),
         target_port: Some(IntOrString::String(name.into())),

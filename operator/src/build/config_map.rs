@@ -1,5 +1,5 @@
-//! ConfigMap with the nodes' configuration file. A node reads the file only when it starts, so a
-//! changed configuration rolls the pods.
+//! ConfigMap with the nodes' configuration file. Running nodes take over most changes; the others
+//! roll the pods.
 
 use contract::config::NodeConfig;
 use k8s_openapi::{api::core::v1::ConfigMap, apimachinery::pkg::apis::meta::v1::ObjectMeta};

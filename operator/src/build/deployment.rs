@@ -12,7 +12,7 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> Deployment {
     let template = node_pod::template(room);
     Deployment {
         metadata: ObjectMeta {
-            annotations: Some(workload_annotations(&template, build_inputs)),
+            annotations: Some(workload_annotations(room, &template, build_inputs)),
             ..metadata::of(room, names::deployment(&room.name))
         },
         spec: DeploymentSpec {

@@ -68,10 +68,15 @@ pub const IDENTITY_PROVIDER_CA_FILE: &str = "/etc/chat-identity-provider-ca/ca.c
 pub const CLIENT_SECRET_FILE: &str = "/etc/chat-identity-provider/client-secret";
 
 /// Annotations of the StatefulSet or Deployment with the nodes.
-fn workload_annotations(template: &PodTemplateSpec, build_inputs: &BuildInputs) -> BTreeMap<String, String> {
+fn workload_annotations(
+    room: &Room,
+    template: &PodTemplateSpec,
+    build_inputs: &BuildInputs,
+) -> BTreeMap<String, String> {
     let hash = hash(template);
     let upgrade = build_inputs.is_upgrade.then(|| (names::UPGRADE_ANNOTATION.into(), hash.clone()));
-    [(names::TEMPLATE_ANNOTATION.into(), hash)].into_iter().chain(upgrade).collect()
+    let fixed = (names::FIXED_CONFIG_ANNOTATION.into(), self::hash(&room.config.fixed_part()));
+    [(names::TEMPLATE_ANNOTATION.into(), hash), fixed].into_iter().chain(upgrade).collect()
 }
 
 /// Whether the operator mounts something at a path of the nodes' or the store's container.
@@ -102,7 +107,7 @@ pub struct Objects {
 }
 
 /// Inputs of the builders besides the room. They depend on what exists.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct BuildInputs {
     /// Revision of the chat settings.
     pub revision: u64,
@@ -112,6 +117,8 @@ pub struct BuildInputs {
     pub template_size: Option<Quantity>,
     /// External traffic policy of the client Service.
     pub traffic_policy: Option<String>,
+    /// Whether the managed store needs a CPU limit.
+    pub limits_store_cpu: bool,
     /// Whether a new operator changes the pod template, and not the room's spec.
     pub is_upgrade: bool,
     /// Whether the rollout of a Deployment waits.
@@ -142,7 +149,7 @@ pub fn objects(room: &Room, build_inputs: &BuildInputs) -> Objects {
         store_network_policy: store
             .filter(|_| room.network_policy.enabled)
             .map(|_| store::network_policy::build(room).into()),
-        store_stateful_set: store.map(|store| store::stateful_set::build(room, store).into()),
+        store_stateful_set: store.map(|store| store::stateful_set::build(room, store, build_inputs).into()),
     }
 }
 

@@ -3,9 +3,10 @@
 use contract::{ports, process, status};
 use k8s_openapi::{
     api::core::v1::{
-        Affinity, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, ObjectFieldSelector,
-        PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, Toleration,
-        TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
+        Affinity, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, Lifecycle, LifecycleHandler,
+        ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe,
+        ResourceRequirements, SleepAction, Toleration, TopologySpreadConstraint, Volume, VolumeMount,
+        WeightedPodAffinityTerm,
     },
     apimachinery::pkg::{
         apis::meta::v1::{LabelSelector, LabelSelectorRequirement, ObjectMeta},
@@ -15,7 +16,7 @@ use k8s_openapi::{
 
 use super::{
     ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, CONTROL_DIRECTORY, IDENTITY_PROVIDER_CA_FILE, IRCS_DIRECTORY,
-    PEER_DIRECTORY, STORE_CA_FILE, STORE_CREDENTIALS_FILE, STORE_URL_FILE, WEBS_DIRECTORY, hash, metadata,
+    PEER_DIRECTORY, STORE_CA_FILE, STORE_CREDENTIALS_FILE, STORE_URL_FILE, WEBS_DIRECTORY, metadata,
     pod_overrides, security, store, volumes,
 };
 use crate::{
@@ -75,11 +76,9 @@ fn own_template(room: &Room) -> PodTemplateSpec {
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(names::labels(&room.name)),
-            // `room.config` does not contain the revision: a higher revision alone must not trigger
-            // a rollout.
             annotations: Some(
                 [
-                    (names::CONFIG_ANNOTATION.into(), hash(&room.config)),
+                    (names::CONFIG_ANNOTATION.into(), room.config_hash.clone()),
                     (names::ROOM_UID_ANNOTATION.into(), room.identity.clone()),
                 ]
                 .into(),
@@ -93,7 +92,10 @@ fn own_template(room: &Room) -> PodTemplateSpec {
             enable_service_links: Some(false),
             termination_grace_period_seconds: Some(
                 i64::try_from(room.config.drain_deadline.as_secs()).expect("validated to minutes")
-                    + GRACE_AFTER_DRAIN_SECONDS,
+                    + GRACE_AFTER_DRAIN_SECONDS
+                    + own_hook(room)
+                        .and_then(|hook| hook.sleep.as_ref())
+                        .map_or(room.stop_delay_seconds, |sleep| sleep.seconds),
             ),
             security_context: Some(security::of_pod(room.cluster_assigns_users)),
             affinity: matches!(room.shape, Shape::Stateful(_)).then(|| spread_over_zones(room)),
@@ -263,6 +265,7 @@ fn container(room: &Room, mounts: Vec<VolumeMount>) -> Container {
                 .collect(),
         ),
         resources: (room.resources != ResourceRequirements::default()).then(|| room.resources.clone()),
+        lifecycle: stop_delay(room),
         startup_probe: Some(probe(status::LIVEZ, 1, STARTUP_FAILURES)),
         liveness_probe: Some(probe(status::LIVEZ, 10, 3)),
         readiness_probe: Some(probe(status::READYZ, 1, 3)),
@@ -274,6 +277,26 @@ fn container(room: &Room, mounts: Vec<VolumeMount>) -> Container {
         ),
         ..Container::default()
     }
+}
+
+/// Lets a node serve on while load balancers notice that its pod is being deleted. Until they have, kube-proxy routes
+/// to such a pod as long as it is ready.
+fn stop_delay(room: &Room) -> Option<Lifecycle> {
+    let sleep = Some(SleepAction { seconds: room.stop_delay_seconds });
+    let pre_stop = Some(LifecycleHandler { sleep, ..LifecycleHandler::default() });
+    (room.stop_delay_seconds > 0 && own_hook(room).is_none())
+        .then(|| Lifecycle { pre_stop, ..Lifecycle::default() })
+}
+
+/// The `preStop` hook that the room's author gives the nodes.
+fn own_hook(room: &Room) -> Option<&LifecycleHandler> {
+    let mut containers = room.pod_template.spec.iter().flat_map(|spec| &spec.containers);
+    containers
+        .find(|container| container.name == names::NODE_CONTAINER)?
+        .lifecycle
+        .as_ref()?
+        .pre_stop
+        .as_ref()
 }
 
 /// Environment variables of a node.

@@ -75,7 +75,7 @@ mod tests {
     }
 
     fn pods(room: &Room) -> [Value; 2] {
-        let store = store::stateful_set::build(room, room.managed_store().unwrap());
+        let store = store::stateful_set::build(room, room.managed_store().unwrap(), &Default::default());
         [json!(node_pod::template(room)), json!(store.spec.template)]
     }
 
@@ -119,6 +119,15 @@ mod tests {
             assert!(matches!(names[..], ["chat-node", "proxy"] | ["store"]), "{names:?}");
             assert!(containers[0]["image"].is_string());
         }
+    }
+
+    #[test]
+    fn resources_of_the_store_give_way_to_those_that_are_written() {
+        let given = json!({"requests": {"memory": "4Gi"}, "limits": {"cpu": "40m"}});
+        let template = json!({"spec": {"containers": [{"name": "store", "resources": given}]}});
+        let [_, store] = pods(&room(template, &defaults()));
+        let both = json!({"cpu": "40m", "memory": "4Gi"});
+        assert_eq!(store["spec"]["containers"][0]["resources"], json!({"requests": both, "limits": both}));
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(super) fn build(
 ) -> StatefulSet {
     let template = node_pod::template(room);
     let mut metadata = metadata::of(room, names::stateful_set(&room.name));
-    metadata.annotations = Some(workload_annotations(&template, build_inputs));
+    metadata.annotations = Some(workload_annotations(room, &template, build_inputs));
     StatefulSet {
         metadata,
         spec: StatefulSetSpec {

@@ -29,12 +29,9 @@ fn built(room: &Room) -> Value {
         &BuildInputs {
             revision: 1,
             control: "hash".into(),
-            template_size: None,
-            traffic_policy: None,
-            is_upgrade: false,
-            is_held: false,
             replicas: 3,
             partition: 3,
+            ..BuildInputs::default()
         },
     );
     json!({
@@ -443,10 +440,7 @@ fn client_and_operator_ports_are_separate() {
             .iter()
             .map(|port| (&port["port"], &port["targetPort"], &port["appProtocol"]))
             .collect();
-        assert_eq!(
-            json!(service),
-            json!([[6697, "ircs", "ircs"], [8080, "web", "http"], [443, "webs", "https"]])
-        );
+        assert_eq!(json!(service), json!([[6697, "ircs", null], [8080, "web", null], [443, "webs", null]]));
         let tcp = |port: u16| json!({"port": port, "protocol": "TCP"});
         let ingress = &built["policy"]["spec"]["ingress"];
         assert_eq!(ingress[0]["ports"], json!([tcp(6697), tcp(8080), tcp(8443)]));

@@ -76,12 +76,9 @@ fn objects(room: &Room) -> Vec<Value> {
     let build_inputs = BuildInputs {
         revision: 1,
         control: "hash".into(),
-        template_size: None,
-        traffic_policy: None,
-        is_upgrade: false,
-        is_held: false,
         replicas: 3,
         partition: 3,
+        ..BuildInputs::default()
     };
     let Objects {
         service_account,

@@ -113,10 +113,11 @@ async fn reconcile(stored: Arc<StoredExperiment>, context: Arc<Context>) -> Resu
         }
     };
     let namespace = experiment.namespace().unwrap_or_default();
-    if experiment.metadata.deletion_timestamp.is_some()
-        || managed_by_another(&context.rooms.caches, &namespace).await.is_some()
-    {
+    if experiment.metadata.deletion_timestamp.is_some() {
         return Ok(Action::await_change());
+    }
+    if let Some(other) = managed_by_another(&context.rooms.caches, &namespace).await {
+        return Ok(Action::requeue(other.abandoned_in));
     }
     let cluster = Cluster { client: &context.rooms.client, namespace: &namespace };
     let name = experiment.name_any();
@@ -124,7 +125,12 @@ async fn reconcile(stored: Arc<StoredExperiment>, context: Arc<Context>) -> Resu
     let job_name = names::experiment_job(&name, generation);
     let current = cluster.only_job(&name, &job_name).await?;
     let status = experiment.status.as_ref().filter(|status| status.observed_generation == generation);
+    let failed_job = current.as_ref().filter(|job| objects::failure(job).is_some());
     if status.is_some_and(status::is_finished) {
+        // Only now, so that the failure is reported even if the rooms cannot be deleted.
+        if let Some(job) = failed_job {
+            cluster.delete_rooms(job, &context.rooms.caches).await?;
+        }
         return Ok(Action::await_change());
     }
     let Some(job) = current else {
@@ -138,9 +144,8 @@ async fn reconcile(stored: Arc<StoredExperiment>, context: Arc<Context>) -> Resu
         return Ok(Action::requeue(STARTING_INTERVAL));
     };
     if let Some(why) = objects::failure(&job) {
-        let failed = Phase::Failed(format!(
-            "the Job {job_name} ended early ({why}): `kubectl logs job/{job_name}` may say more"
-        ));
+        let logs = crate::reason::kubectl(&namespace, &format!("logs job/{job_name}"));
+        let failed = Phase::Failed(format!("the Job {job_name} ended early ({why}): {logs} may say more"));
         cluster.report(experiment, failed).await?;
         return Ok(Action::await_change());
     }
@@ -184,6 +189,24 @@ impl Cluster<'_> {
             deleted.map_err(|source| Error::write("Job", &job.name_any(), source))?;
         }
         Ok(current.into_iter().next())
+    }
+
+    /// Deletes the rooms of a Job whose pod was killed before it could do that. The Job stays, with its log.
+    async fn delete_rooms(&self, job: &Job, caches: &crate::observe::Caches) -> Result<(), Error> {
+        let rooms = caches.rooms.state();
+        let of_job = |room: &&Arc<crate::observe::StoredRoom>| {
+            room.owner_references().iter().any(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
+        };
+        for room in rooms.iter().filter(of_job) {
+            let this_one = kube::api::Preconditions { uid: room.uid(), resource_version: None };
+            let params = DeleteParams::background().preconditions(this_one);
+            match self.api::<crate::api::ChatRoom>().delete(&room.name_any(), &params).await {
+                Ok(_) => {}
+                Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
+                Err(error) => return Err(Error::write("ChatRoom", &room.name_any(), error)),
+            }
+        }
+        Ok(())
     }
 
     /// Why the pod of a Job does not run, if that is known.

@@ -12,11 +12,7 @@ use k8s_openapi::{
         },
         rbac::v1::{RoleBinding, RoleRef, Subject},
     },
-    apimachinery::pkg::{
-        api::resource::Quantity,
-        apis::meta::v1::{ObjectMeta, OwnerReference},
-        util::intstr::IntOrString,
-    },
+    apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
 };
 use kube::{Resource, ResourceExt};
 use serde_json::Value;
@@ -30,7 +26,7 @@ use crate::{
 
 /// Label that Kubernetes gives the pods of a Job.
 pub(super) const JOB_NAME_LABEL: &str = "batch.kubernetes.io/job-name";
-/// How long an ended Job is kept, with its log, and with its rooms if it was killed.
+/// How long an ended Job is kept, with its log.
 const KEEP_JOB_SECONDS: i32 = 3_600;
 /// Time for the rooms to be deleted when the pod is stopped.
 const GRACE_SECONDS: i64 = 30;
@@ -146,24 +142,13 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
 }
 
 fn resources(experiment: &ChatExperiment) -> ResourceRequirements {
-    let quantities = |of: BTreeMap<String, IntOrString>| {
-        let text = |value| match value {
-            IntOrString::Int(number) => number.to_string(),
-            IntOrString::String(text) => text,
-        };
-        of.into_iter().map(|(name, value)| (name, Quantity(text(value)))).collect()
-    };
-    let text = |value: &str| IntOrString::String(value.into());
-    let Resources { requests, limits } =
-        experiment.spec.load.resources.clone().unwrap_or_else(|| Resources {
-            requests: [("cpu".into(), text("500m")), ("memory".into(), text("256Mi"))].into(),
-            limits: BTreeMap::new(),
-        });
-    ResourceRequirements {
-        requests: Some(quantities(requests)),
-        limits: Some(quantities(limits)),
-        claims: None,
-    }
+    experiment
+        .spec
+        .load
+        .resources
+        .clone()
+        .unwrap_or_else(|| Resources::requesting("500m", "256Mi"))
+        .requirements()
 }
 
 /// The Secrets with which the experiment's rooms pull their images.

@@ -27,6 +27,9 @@ use crate::{api, names};
 const OPERATOR_IMAGE: &str = concat!("localhost/chat/operator:", env!("CARGO_PKG_VERSION"));
 const NODE_IMAGE: &str = concat!("localhost/chat/chat-node:", env!("CARGO_PKG_VERSION"));
 const NAMESPACE: &str = "chatroom-system";
+/// Namespace of the rooms of an operator that manages only one, and not its own.
+const ROOMS_NAMESPACE: &str = "chatrooms";
+const WATCH_VARIABLE: &str = "WATCH_NAMESPACE";
 const HTTP_PORT: i32 = 8080;
 
 /// Returns the objects of an operator for rooms in all namespaces.
@@ -47,54 +50,68 @@ pub(super) fn objects() -> anyhow::Result<Vec<Value>> {
         role_ref: role("ClusterRole", names::OPERATOR),
         subjects: Some(vec![subject()]),
     })?);
-    objects.extend(lease(names::CLUSTER_LEASE_NAMESPACE, names::CLUSTER_LEASE)?);
+    objects.push(json(&Lease {
+        metadata: metadata_in(names::CLUSTER_LEASE_NAMESPACE, names::CLUSTER_LEASE),
+        spec: None,
+    })?);
     objects.extend(control()?);
-    objects.push(json(&deployment(&[]))?);
+    objects.push(json(&deployment(None))?);
     Ok(objects)
 }
 
 /// Returns the objects of an operator for rooms in its own namespace only.
 pub(super) fn namespaced_objects() -> anyhow::Result<Vec<Value>> {
+    // The pod's own namespace, since kustomize may move all objects to another one.
+    let watched = field(WATCH_VARIABLE, "metadata.namespace");
+    Ok([common()?, for_rooms_in(NAMESPACE)?, control()?, vec![json(&deployment(Some(watched)))?]].concat())
+}
+
+/// Returns the objects of an operator for rooms in one other namespace, whose authors cannot reach its token and key.
+pub(super) fn single_namespace_objects() -> anyhow::Result<Vec<Value>> {
+    let rooms = vec![json(&Namespace {
+        metadata: ObjectMeta { name: Some(ROOMS_NAMESPACE.into()), ..ObjectMeta::default() },
+        ..Namespace::default()
+    })?];
+    let operator = vec![json(&deployment(Some(value(WATCH_VARIABLE, ROOMS_NAMESPACE))))?];
+    Ok([common()?, rooms, for_rooms_in(ROOMS_NAMESPACE)?, control()?, operator].concat())
+}
+
+/// Returns the operator's permissions in the namespace of its rooms, and the Lease there, which has no holder yet.
+fn for_rooms_in(namespace: &str) -> anyhow::Result<Vec<Value>> {
+    let metadata = |name| metadata_in(namespace, name);
     let name = format!("{}-rooms", names::OPERATOR);
-    let mut objects = common()?;
-    objects.push(json(&Role { metadata: metadata(&name), rules: Some(own_rules()) })?);
-    objects.push(json(&Role {
-        metadata: metadata(names::EXPERIMENT_ROLE),
-        rules: Some(rbac::experiment_pod_rules()),
-    })?);
-    objects.push(json(&RoleBinding {
-        metadata: metadata(&name),
-        role_ref: role("Role", &name),
-        subjects: Some(vec![subject()]),
-    })?);
-    objects.extend(lease(NAMESPACE, names::NAMESPACE_LEASE)?);
-    objects.extend(control()?);
-    objects.push(json(&deployment(&[("WATCH_NAMESPACE", NAMESPACE)]))?);
-    Ok(objects)
+    let rules = [own_rules(), vec![rbac::lease_rule(names::NAMESPACE_LEASE)]].concat();
+    Ok(vec![
+        json(&Role { metadata: metadata(&name), rules: Some(rules) })?,
+        json(&Role {
+            metadata: metadata(names::EXPERIMENT_ROLE),
+            rules: Some(rbac::experiment_pod_rules()),
+        })?,
+        json(&RoleBinding {
+            metadata: metadata(&name),
+            role_ref: role("Role", &name),
+            subjects: Some(vec![subject()]),
+        })?,
+        json(&Lease { metadata: metadata(names::NAMESPACE_LEASE), spec: None })?,
+    ])
 }
 
 fn common() -> anyhow::Result<Vec<Value>> {
     let crds = [api::custom_resource_definition(), api::experiment_definition()];
-    Ok(vec![json(&crds[0])?, json(&crds[1])?, json(&namespace())?, json(&account())?])
+    let [view, edit] = rbac::roles_for_people();
+    Ok(vec![
+        json(&crds[0])?,
+        json(&crds[1])?,
+        json(&view)?,
+        json(&edit)?,
+        json(&namespace())?,
+        json(&account())?,
+    ])
 }
 
 fn own_rules() -> Vec<PolicyRule> {
     let binds = vec![rbac::bind_rule(names::EXPERIMENT_ROLE)];
     [rbac::room_rules(), rbac::experiment_rules(), binds].concat()
-}
-
-/// Returns the Lease, which has no holder yet, and the permission to hold it.
-fn lease(namespace: &str, name: &str) -> anyhow::Result<Vec<Value>> {
-    let metadata = || ObjectMeta { namespace: Some(namespace.into()), ..metadata(name) };
-    Ok(vec![
-        json(&Lease { metadata: metadata(), spec: None })?,
-        json(&Role { metadata: metadata(), rules: Some(rbac::lease_rules(name)) })?,
-        json(&RoleBinding {
-            metadata: metadata(),
-            role_ref: role("Role", name),
-            subjects: Some(vec![subject()]),
-        })?,
-    ])
 }
 
 /// Returns the permission for the Secret with the master key, which the operator creates itself.
@@ -115,9 +132,13 @@ fn json(object: &impl serde::Serialize) -> anyhow::Result<Value> {
 }
 
 fn metadata(name: &str) -> ObjectMeta {
+    metadata_in(NAMESPACE, name)
+}
+
+fn metadata_in(namespace: &str, name: &str) -> ObjectMeta {
     ObjectMeta {
         name: Some(name.into()),
-        namespace: Some(NAMESPACE.into()),
+        namespace: Some(namespace.into()),
         labels: Some(names::own_labels()),
         ..ObjectMeta::default()
     }
@@ -149,7 +170,7 @@ fn subject() -> Subject {
     }
 }
 
-fn deployment(env: &[(&str, &str)]) -> Deployment {
+fn deployment(watched: Option<EnvVar>) -> Deployment {
     Deployment {
         metadata: metadata(names::OPERATOR),
         spec: DeploymentSpec {
@@ -158,7 +179,7 @@ fn deployment(env: &[(&str, &str)]) -> Deployment {
             strategy: Some(DeploymentStrategy { type_: Some("RollingUpdate".into()), rolling_update: None }),
             template: PodTemplateSpec {
                 metadata: Some(ObjectMeta { labels: Some(names::own_labels()), ..ObjectMeta::default() }),
-                spec: Some(pod(env)),
+                spec: Some(pod(watched)),
             },
             ..DeploymentSpec::default()
         },
@@ -166,20 +187,19 @@ fn deployment(env: &[(&str, &str)]) -> Deployment {
     }
 }
 
-fn pod(env: &[(&str, &str)]) -> PodSpec {
+fn pod(watched: Option<EnvVar>) -> PodSpec {
     PodSpec {
         service_account_name: Some(names::OPERATOR.into()),
         security_context: Some(PodSecurityContext {
+            // The image names its user. OpenShift refuses pods that do.
             run_as_non_root: Some(true),
-            run_as_user: Some(65532),
-            run_as_group: Some(65532),
             seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".into(), localhost_profile: None }),
             ..PodSecurityContext::default()
         }),
         containers: vec![Container {
             name: "operator".into(),
             image: Some(OPERATOR_IMAGE.into()),
-            env: Some(environment(env)),
+            env: Some(environment().into_iter().chain(watched).collect()),
             ports: Some(vec![ContainerPort {
                 name: Some("http".into()),
                 container_port: HTTP_PORT,
@@ -207,20 +227,7 @@ fn pod(env: &[(&str, &str)]) -> PodSpec {
     }
 }
 
-fn environment(more: &[(&str, &str)]) -> Vec<EnvVar> {
-    let value = |name: &str, value: &str| EnvVar {
-        name: name.into(),
-        value: Some(value.into()),
-        ..EnvVar::default()
-    };
-    let field = |name: &str, path: &str| EnvVar {
-        name: name.into(),
-        value_from: Some(EnvVarSource {
-            field_ref: Some(ObjectFieldSelector { field_path: path.into(), api_version: None }),
-            ..EnvVarSource::default()
-        }),
-        ..EnvVar::default()
-    };
+fn environment() -> [EnvVar; 5] {
     [
         field("POD_NAME", "metadata.name"),
         field("POD_NAMESPACE", "metadata.namespace"),
@@ -228,9 +235,19 @@ fn environment(more: &[(&str, &str)]) -> Vec<EnvVar> {
         value("STORE_IMAGE", names::STORE_IMAGE),
         value("EXPERIMENT_IMAGE", OPERATOR_IMAGE),
     ]
-    .into_iter()
-    .chain(more.iter().map(|(name, text)| value(name, text)))
-    .collect()
+}
+
+fn value(name: &str, value: &str) -> EnvVar {
+    EnvVar { name: name.into(), value: Some(value.into()), ..EnvVar::default() }
+}
+
+fn field(name: &str, path: &str) -> EnvVar {
+    let field_ref = Some(ObjectFieldSelector { field_path: path.into(), api_version: None });
+    EnvVar {
+        name: name.into(),
+        value_from: Some(EnvVarSource { field_ref, ..EnvVarSource::default() }),
+        ..EnvVar::default()
+    }
 }
 
 fn probe(path: &str) -> Probe {

@@ -56,6 +56,8 @@ pub fn files() -> anyhow::Result<BTreeMap<PathBuf, String>> {
         ("manifests/crds/chatexperiments.chatroom.dev.yaml".into(), document(&experiment)?),
         ("manifests/install.yaml".into(), documents(&install::objects()?)?),
         ("manifests/install-namespaced.yaml".into(), documents(&install::namespaced_objects()?)?),
+        ("manifests/install-single-namespace.yaml".into(), documents(&install::single_namespace_objects()?)?),
+        ("charts/chatroom-operator-crds/templates/roles.yaml".into(), documents(&rbac::roles_for_people())?),
         ("charts/chatroom-operator-crds/templates/chatrooms.yaml".into(), kept(&crd)?),
         ("charts/chatroom-operator-crds/templates/chatexperiments.yaml".into(), kept(&experiment)?),
         ("charts/chatroom/values.schema.json".into(), values_schema::text()?),
@@ -78,7 +80,7 @@ fn document(value: &impl Serialize) -> anyhow::Result<String> {
     Ok(format!("{HEADER}{}", yaml(value)?))
 }
 
-fn documents(values: &[serde_json::Value]) -> anyhow::Result<String> {
+fn documents(values: &[impl Serialize]) -> anyhow::Result<String> {
     let texts = values.iter().map(yaml).collect::<anyhow::Result<Vec<_>>>()?;
     Ok(format!("{HEADER}{}", texts.join("---\n")))
 }

@@ -1,6 +1,9 @@
-//! RBAC rules of the operator: the verbs that its code uses, and no others.
+//! RBAC rules of the operator, with the verbs that it needs and no others, and those of people.
 
-use k8s_openapi::api::rbac::v1::PolicyRule;
+use k8s_openapi::{
+    api::rbac::v1::{ClusterRole, PolicyRule},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
 
 use crate::names;
 
@@ -10,11 +13,12 @@ pub(super) fn room_rules() -> Vec<PolicyRule> {
         rule("chatroom.dev", &["chatrooms"], &["list", "watch"]),
         rule("chatroom.dev", &["chatrooms/status"], &["patch"]),
         rule("chatroom.dev", &["chatrooms/scale"], &["update"]),
-        // Server-side apply creates and patches. `get` finds foreign objects with the same name.
+        // Server-side apply creates and patches. `get` finds foreign objects with the same name. Adopting an
+        // object changes its owner, for which OpenShift and others demand `delete`.
         rule(
             "",
             &["configmaps", "services", "serviceaccounts"],
-            &["get", "list", "watch", "create", "patch"],
+            &["get", "list", "watch", "create", "patch", "delete"],
         ),
         // NetworkPolicies are deleted if a room no longer wants them.
         rule(
@@ -25,12 +29,12 @@ pub(super) fn room_rules() -> Vec<PolicyRule> {
         // A StatefulSet is deleted, without its pods, only to recreate it: for larger volumes, or
         // when an old template does not run.
         rule("apps", &["statefulsets"], &["get", "list", "watch", "create", "patch", "delete"]),
-        rule("apps", &["deployments"], &["get", "list", "watch", "create", "patch"]),
-        rule("policy", &["poddisruptionbudgets"], &["get", "list", "watch", "create", "patch"]),
+        rule("apps", &["deployments"], &["get", "list", "watch", "create", "patch", "delete"]),
+        rule("policy", &["poddisruptionbudgets"], &["get", "list", "watch", "create", "patch", "delete"]),
         // The Secret with a managed store's password is created; those with certificates are
         // applied. The operator reads no Secret: it requests only the metadata in the response to a
         // patch.
-        rule("", &["secrets"], &["create", "patch"]),
+        rule("", &["secrets"], &["create", "patch", "delete"]),
         // Pods are deleted only if they are stuck at an outdated revision, or were removed from
         // their room. They are patched with their deletion cost, or with the label of pods that
         // stand in for others.
@@ -51,6 +55,8 @@ pub(super) fn room_rules() -> Vec<PolicyRule> {
 /// gone for good.
 pub(super) fn cluster_rules() -> Vec<PolicyRule> {
     vec![
+        // Not in a Role of the Lease's namespace, which kustomize would move away with all other objects.
+        lease_rule(names::CLUSTER_LEASE),
         lease(names::NAMESPACE_LEASE, &["list", "watch"]),
         rule("", &["nodes", "persistentvolumes"], &["get"]),
     ]
@@ -61,6 +67,8 @@ pub(super) fn experiment_rules() -> Vec<PolicyRule> {
     vec![
         rule("chatroom.dev", &["chatexperiments"], &["list", "watch"]),
         rule("chatroom.dev", &["chatexperiments/status"], &["patch"]),
+        // The rooms of an experiment that was killed.
+        rule("chatroom.dev", &["chatrooms"], &["delete"]),
         rule("batch", &["jobs"], &["list", "watch", "create", "delete"]),
         rule("rbac.authorization.k8s.io", &["rolebindings"], &["create", "patch"]),
     ]
@@ -88,11 +96,34 @@ pub(super) fn experiment_pod_rules() -> Vec<PolicyRule> {
     ]
 }
 
-/// Returns the rules for the Lease of the leader election. The Lease is part of the install, so
-/// that it is removed with it; the operator recreates it if somebody deletes it. Permission to
-/// create cannot be limited to a name.
-pub(super) fn lease_rules(name: &str) -> Vec<PolicyRule> {
-    vec![lease(name, &["get", "patch"]), rule("coordination.k8s.io", &["leases"], &["create"])]
+/// Returns the rule for the Lease of the leader election. The Lease is part of the install, so
+/// that it is removed with it; the operator creates it if it is missing.
+pub(super) fn lease_rule(name: &str) -> PolicyRule {
+    lease(name, &["get", "patch", "create"])
+}
+
+/// Returns the roles for people. Kubernetes adds their rules to its own roles `view`, `edit` and `admin`.
+pub(super) fn roles_for_people() -> [ClusterRole; 2] {
+    const READ: [&str; 3] = ["get", "list", "watch"];
+    let role = |name: &str, into: &[&str], rules| {
+        let aggregated =
+            into.iter().map(|role| (format!("rbac.authorization.k8s.io/aggregate-to-{role}"), "true".into()));
+        let metadata = ObjectMeta {
+            name: Some(name.into()),
+            labels: Some(aggregated.collect()),
+            ..ObjectMeta::default()
+        };
+        ClusterRole { metadata, rules: Some(rules), aggregation_rule: None }
+    };
+    let resources = ["chatrooms", "chatrooms/scale", "chatexperiments"];
+    let statuses = ["chatrooms/status", "chatexperiments/status"];
+    let read = rule("chatroom.dev", &[&resources[..], &statuses].concat(), &READ);
+    let write =
+        rule("chatroom.dev", &resources, &["create", "update", "patch", "delete", "deletecollection"]);
+    [
+        role("chatroom-view", &["view"], vec![read.clone()]),
+        role("chatroom-edit", &["edit", "admin"], vec![read, write]),
+    ]
 }
 
 /// Returns the rules for the Secret with the master key of all control ports: create it once, and

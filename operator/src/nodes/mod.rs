@@ -78,6 +78,16 @@ struct MonitoredNode {
     task: AbortHandle,
     /// Whether the pod watch has reported the pod since it last started.
     seen: bool,
+    /// Whether its pod is being deleted.
+    is_stopping: bool,
+}
+
+impl MonitoredNode {
+    /// Whether the node has no clients, and will get none. The pod of a Kubernetes node that is off stays until
+    /// somebody deletes that.
+    fn is_gone(&self) -> bool {
+        self.is_stopping && !matches!(self.view, NodeView::Reported(_))
+    }
 }
 
 impl Drop for MonitoredNode {
@@ -139,8 +149,11 @@ impl NodeMonitor {
             nodes.remove(&uid);
             return;
         };
+        let is_stopping = pod.metadata.deletion_timestamp.is_some();
         match nodes.get_mut(&uid) {
-            Some(monitored_node) if monitored_node.endpoint == endpoint => monitored_node.seen = true,
+            Some(monitored_node) if monitored_node.endpoint == endpoint => {
+                (monitored_node.seen, monitored_node.is_stopping) = (true, is_stopping);
+            }
             _ => {
                 let task = tokio::spawn(status_stream::stream_status(
                     Arc::clone(self),
@@ -156,6 +169,7 @@ impl NodeMonitor {
                     clients_changed: Instant::now(),
                     task: task.abort_handle(),
                     seen: true,
+                    is_stopping,
                 };
                 nodes.insert(uid, monitored_node);
             }
@@ -206,7 +220,7 @@ impl NodeMonitor {
     /// Returns the load of each node by room; `None` for a node whose status is unknown.
     pub fn loads(&self) -> HashMap<ObjectRef<StoredRoom>, Vec<Option<Load>>> {
         let mut loads = HashMap::<_, Vec<_>>::new();
-        for monitored_node in self.lock().values() {
+        for monitored_node in self.lock().values().filter(|monitored_node| !monitored_node.is_gone()) {
             let load = match &monitored_node.view {
                 NodeView::Reported(status) => Some(Load {
                     connections: status.connections,
@@ -226,7 +240,7 @@ impl NodeMonitor {
     /// out: an autoscaler must not take silence for fewer clients.
     pub fn connections(&self) -> BTreeMap<(String, String), u32> {
         let mut connections = BTreeMap::<_, Option<u32>>::new();
-        for monitored_node in self.lock().values() {
+        for monitored_node in self.lock().values().filter(|monitored_node| !monitored_node.is_gone()) {
             let room = &monitored_node.room;
             let room = (room.namespace.clone().unwrap_or_default(), room.name.clone());
             let sum = connections.entry(room).or_insert(Some(0));
@@ -309,6 +323,7 @@ fn state(status: &NodeStatus) -> impl PartialEq + use<'_> {
         users: _,
         channels: _,
         settings_revision,
+        config_revision,
         feature_level,
         durability,
         durability_caveat,
@@ -322,7 +337,7 @@ fn state(status: &NodeStatus) -> impl PartialEq + use<'_> {
         state,
         reason,
         is_overrun,
-        (settings_revision, feature_level),
+        (settings_revision, config_revision, feature_level),
         (durability, durability_caveat),
         cluster,
     )
@@ -384,14 +399,37 @@ mod tests {
     fn two_nodes() -> Arc<NodeMonitor> {
         let (node_monitor, _) = NodeMonitor::new(MasterKey::new([7; 32]));
         for uid in ["one", "two"] {
-            let mut pod = testing::pod(uid, &json!({"phase": "Running", "podIP": "127.0.0.1"}));
-            pod.metadata.uid = Some(uid.into());
-            pod.metadata.namespace = Some("default".into());
-            pod.labels_mut().insert(names::ROOM_LABEL.into(), "lounge".into());
-            node_monitor.pod_changed(&watcher::Event::Apply(pod));
+            node_monitor.pod_changed(&watcher::Event::Apply(running_pod(uid)));
         }
         assert_eq!(node_monitor.len(), 2);
         node_monitor
+    }
+
+    fn running_pod(uid: &str) -> Pod {
+        let mut pod = testing::pod(uid, &json!({"phase": "Running", "podIP": "127.0.0.1"}));
+        pod.metadata.uid = Some(uid.into());
+        pod.metadata.namespace = Some("default".into());
+        pod.labels_mut().insert(names::ROOM_LABEL.into(), "lounge".into());
+        pod
+    }
+
+    #[tokio::test]
+    async fn deleted_pod_counts_for_autoscalers_only_while_it_answers() {
+        let node_monitor = two_nodes();
+        let status = NodeStatus { connections: 50, ..testing::serving_node() };
+        for uid in ["one", "two"] {
+            node_monitor.update(uid, NodeView::Reported(status.clone().into()));
+        }
+        let mut pod = running_pod("two");
+        pod.metadata.deletion_timestamp =
+            Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(testing::NOW));
+        node_monitor.pod_changed(&watcher::Event::Apply(pod));
+        let connections = || node_monitor.connections().into_values().collect::<Vec<_>>();
+        assert_eq!(connections(), [100], "its clients are about to move");
+        node_monitor.update("two", NodeView::Unreachable("no answer".into()));
+        assert_eq!(connections(), [50]);
+        let loads: Vec<_> = node_monitor.loads().into_values().flatten().collect();
+        assert!(matches!(loads[..], [Some(_)]), "{loads:?}");
     }
 
     #[tokio::test]

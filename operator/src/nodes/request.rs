@@ -105,6 +105,7 @@ mod tests {
             clients_changed: std::time::Instant::now(),
             task: tokio::spawn(async {}).abort_handle(),
             seen: true,
+            is_stopping: false,
         };
         node_monitor.lock().insert("uid".into(), monitored_node);
         let node = tokio::spawn(async move {

@@ -73,7 +73,13 @@ async fn read(
         let Some(frame) = frame else {
             return if received { Ok(ended) } else { Err("it sent no status".into()) };
         };
-        let Ok(data) = frame.map_err(text)?.into_data() else { continue };
+        let frame = match frame {
+            Ok(frame) => frame,
+            // A process that ends does not close its TLS connections in order.
+            Err(_) if received => return Ok(Ended::Stream),
+            Err(error) => return Err(text(error)),
+        };
+        let Ok(data) = frame.into_data() else { continue };
         for piece in data.split_inclusive(|&byte| byte == b'\n') {
             line.extend_from_slice(piece);
             if line.len() > MAX_LINE_BYTES {
@@ -147,6 +153,7 @@ mod tests {
             clients_changed: std::time::Instant::now(),
             task: task.abort_handle(),
             seen: true,
+            is_stopping: false,
         };
         node_monitor.lock().insert(UID.into(), monitored_node);
         (node_monitor, triggers, listener)

@@ -75,7 +75,7 @@ impl Caches {
     pub fn watch(client: &Client, scope: &WatchScope, node_monitor: Arc<NodeMonitor>) -> (Self, Watches) {
         let scope = Scope { client, scope };
         let (rooms, room_changes) = {
-            let (reader, events) = scope.cached::<StoredRoom>(watcher::Config::default());
+            let (reader, events) = scope.cached::<StoredRoom>(watcher::Config::default(), |_| ());
             (reader, events.touched_objects().map_ok(|room| ObjectRef::from_obj(&room)).boxed())
         };
         let (namespace_leases, lease_changes) = scope.namespace_leases(rooms.clone());
@@ -180,6 +180,7 @@ impl Scope<'_> {
     fn cached<K>(
         &self,
         which: watcher::Config,
+        prepare: fn(&mut K),
     ) -> (Store<K>, impl Stream<Item = watcher::Result<watcher::Event<K>>> + Send + 'static)
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -187,7 +188,8 @@ impl Scope<'_> {
     {
         let (reader, writer) = reflector::store();
         let which = which.page_size(PAGE_SIZE);
-        let watch = watcher(self.scope.api::<K>(self.client), which).modify(strip_unused_fields);
+        let watch =
+            watcher(self.scope.api::<K>(self.client), which).modify(strip_unused_fields).modify(prepare);
         (reader, reflector::reflector(writer, watch).default_backoff())
     }
 
@@ -198,7 +200,7 @@ impl Scope<'_> {
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + std::fmt::Debug + serde::de::DeserializeOwned + Send + Sync + 'static,
     {
-        let (reader, events) = self.cached::<K>(watcher::Config::default().labels(names::ROOM_LABEL));
+        let (reader, events) = self.cached::<K>(watcher::Config::default().labels(names::ROOM_LABEL), |_| ());
         (reader, changed_rooms(events.inspect_ok(on_event)))
     }
 
@@ -207,7 +209,7 @@ impl Scope<'_> {
     fn autoscalers(&self) -> (ByRoom<Autoscaler>, Watches) {
         let index = Arc::<Index>::default();
         let recording = Arc::clone(&index);
-        let (reader, events) = self.cached::<Autoscaler>(watcher::Config::default());
+        let (reader, events) = self.cached::<Autoscaler>(watcher::Config::default(), |_| ());
         let events = events.filter(|event| ready(!autoscalers::is_forbidden(event)));
         (ByRoom::new(reader, index), changed_rooms(events.inspect_ok(move |event| recording.record(event))))
     }
@@ -235,7 +237,8 @@ impl Scope<'_> {
             return (reflector::store().0, stream::empty().boxed());
         }
         let which = watcher::Config::default().fields(&format!("metadata.name={}", names::NAMESPACE_LEASE));
-        let (reader, events) = self.cached::<Lease>(which);
+        let (reader, events) =
+            self.cached::<Lease>(which, |lease| super::other_operator::date(lease, jiff::Timestamp::now()));
         let mut leased_namespaces = BTreeSet::new();
         let changes = events
             .map_ok(move |event| {

@@ -35,11 +35,13 @@ impl KubernetesNode {
     fn of(node: Option<&Node>) -> Self {
         let Some(node) = node else { return Self::Gone };
         let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
-        let mut blocking = taints.filter(|taint| taint.effect != "PreferNoSchedule").map(|taint| &taint.key);
+        let blocking = taints.filter(|taint| taint.effect != "PreferNoSchedule").map(|taint| &taint.key);
         if blocking.clone().any(|key| key == names::OUT_OF_SERVICE_TAINT) {
             return Self::Gone;
         }
-        blocking.next().map_or(Self::Schedulable, |taint| Self::Tainted { taint: taint.clone() })
+        // Uncordoning does not help while there is another taint.
+        let first = blocking.min_by_key(|key| *key == names::CORDON_TAINT);
+        first.map_or(Self::Schedulable, |taint| Self::Tainted { taint: taint.clone() })
     }
 }
 

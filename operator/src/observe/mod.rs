@@ -11,6 +11,7 @@ mod by_room;
 mod caches;
 mod kubernetes_nodes;
 mod mutations;
+mod other_operator;
 mod packed;
 pub mod refused_pods;
 
@@ -35,23 +36,26 @@ use crate::{
     error::Error,
     names,
     nodes::NodeView,
+    pods,
 };
 
 pub use caches::{Caches, StoredRoom, Watches, has_room, room_of};
 pub use kubernetes_nodes::{KubernetesNode, VolumeHost};
 pub use mutations::{MutatedObjects, Mutations};
+pub use other_operator::{OtherOperator, managed_by_another};
 use packed::Packed;
 
 /// Everything that exists of a room. `objects` has only the room's own; foreign ones are in
 /// `foreign_objects`.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
+    pub namespace: String,
     pub objects: Objects,
     /// Objects that a policy changes whenever they are written.
     pub mutations: Mutations,
     /// Identity of the room, if it is not its uid, because the room continues an earlier one.
     pub identity: Option<String>,
-    /// Pods of the chat nodes.
+    /// Pods of the chat nodes. Those of a Deployment are left out once they have ended.
     pub pods: Vec<Arc<Pod>>,
     /// Pods of the store that the operator runs.
     pub store_pods: Vec<Arc<Pod>>,
@@ -74,20 +78,6 @@ pub struct Observed {
     pub foreign_objects: Vec<String>,
     /// Objects of an earlier room of this name, which the garbage collector is about to delete.
     pub terminating: Vec<String>,
-}
-
-/// Returns why this operator must not manage the rooms of a namespace, if the namespace has an
-/// operator of its own.
-pub async fn managed_by_another(caches: &Caches, namespace: &str) -> Option<String> {
-    caches.wait_until_ready().await;
-    let lease = caches.namespace_leases.get(&ObjectRef::new(names::NAMESPACE_LEASE).within(namespace))?;
-    let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref());
-    let holder = holder.map_or_else(|| "nobody at the moment".to_owned(), str::to_owned);
-    Some(format!(
-        "namespace {namespace} has an operator of its own: its Lease {} is held by {holder}; delete the Lease if that \
-         operator is gone for good",
-        names::NAMESPACE_LEASE
-    ))
 }
 
 impl Observed {
@@ -152,7 +142,11 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
                 .map(|pod| format!("Pod {}/{}", pod.namespace().unwrap_or_default(), pod.name_any())),
         );
     }
-    let (store_pods, pods) = pods.into_iter().partition::<Vec<_>, _>(|pod| names::is_of_store(pod.as_ref()));
+    let (store_pods, mut pods) =
+        pods.into_iter().partition::<Vec<_>, _>(|pod| names::is_of_store(pod.as_ref()));
+    if let Mode::Stateless(_) = &room.spec.mode {
+        pods.retain(|pod| !pods::has_ended(pod));
+    }
     let mut claims = caches.claims.of_room(&namespace, &name);
     claims.retain(|claim| !names::is_of_store(claim.as_ref()));
     let volume_hosts = kubernetes_nodes::of_unschedulable_pods(client, &pods, &claims).await?;
@@ -166,6 +160,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         .map(|uid| (uid.clone(), caches.node_monitor.view(&uid)))
         .collect();
     Ok(Observed {
+        namespace,
         objects,
         mutations: caches.mutated_objects.of(&names::room_key(room)),
         identity,

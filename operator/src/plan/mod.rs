@@ -11,14 +11,14 @@ mod rebalance;
 mod restored_volumes;
 pub mod rollout;
 pub mod scale;
-mod settings;
+pub mod settings;
 mod stateful_view;
 pub mod storage;
 mod stranded;
 pub mod unsafe_recovery;
 pub mod upgrade;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -29,6 +29,7 @@ use kube::{Resource, ResourceExt};
 
 use crate::{
     build::{self, BuildInputs, Objects},
+    names,
     observe::{Mutations, Observed},
     pods,
     validate::{Room, Shape},
@@ -56,6 +57,10 @@ pub struct Plan {
     /// Value to set in `spec.replicas`, if the room has none.
     pub default_replicas: Option<i32>,
     pub step: Option<Step>,
+    /// Claims that a GitOps tool might prune.
+    pub protect_claims: Vec<ClaimAnnotations>,
+    /// Pods whose configuration file the kubelet is to refresh.
+    pub refreshes: Vec<settings::Refresh>,
     /// Clients that nodes are to send to other nodes.
     pub relocations: Vec<Relocation>,
 }
@@ -98,13 +103,16 @@ pub enum Step {
     /// Delete a pod that has an outdated revision and cannot become ready, since it delays its own
     /// replacement.
     DeleteStuckPod { target: Target, because: String },
-    /// Restart a node, so that the room learns how many node failures it has to tolerate.
+    /// Restart a node, so that it reads its configuration: the number of node failures to tolerate, or
+    /// a file that it has not taken over.
     RestartNode { target: Target },
     /// Set deletion costs, by which Kubernetes decides which pods to stop first. The replicas are
     /// lowered only after that.
     SetDeletionCosts { deletion_costs: Vec<DeletionCost> },
     /// Request a larger volume.
     ExpandVolume { target: Target, size: String },
+    /// Request less than before for a volume that has not grown.
+    WithdrawExpansion { target: Target, size: String },
     /// Set or remove the room as an owner of claims, which decides whether they are deleted with
     /// it.
     SetClaimOwners { claims: Vec<ClaimOwners>, keep: bool },
@@ -117,6 +125,13 @@ pub enum Step {
 pub struct ClaimOwners {
     pub claim: Target,
     pub owners: Vec<OwnerReference>,
+}
+
+/// A claim and the annotations to add to it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClaimAnnotations {
+    pub claim: Target,
+    pub missing: BTreeMap<&'static str, &'static str>,
 }
 
 /// Why a StatefulSet has to be recreated: this cannot be changed in place.
@@ -163,10 +178,11 @@ const FIRST_REPLICAS: i32 = 1;
 /// Plans the changes of a room. `view` is the view of a stateful room.
 pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, now: Timestamp) -> Plan {
     let set_claim_owners = storage::set_claim_owners(room, view, observed);
+    let protect_claims = storage::unprotected_claims(observed);
     if room.paused || !observed.terminating.is_empty() || view.is_some_and(StatefulView::must_not_start) {
         // Volumes that are to be retained must be safe even if the room is deleted now.
         let step = set_claim_owners.filter(|step| matches!(step, Step::SetClaimOwners { keep: true, .. }));
-        return Plan { step, ..Plan::default() };
+        return Plan { step, protect_claims, ..Plan::default() };
     }
     let Size { replicas, partition, step } = match view {
         Some(view) => stateful_size(room, view, observed),
@@ -187,6 +203,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         control,
         revision: settings::revision(room, observed.objects.config_map.as_deref(), now),
         template_size: storage::template_size(room, observed),
+        limits_store_cpu: limits_store_cpu(room, observed),
         is_upgrade: upgrade::is_upgrade(room, observed),
         is_held: observed.held_by.is_some(),
         traffic_policy: exposure::traffic_policy(room, observed.objects.client_service.as_deref()),
@@ -205,7 +222,8 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         .or_else(|| rollout::step(view, observed, now))
         .or(before)
         .or_else(|| storage::step(room, observed))
-        .or(after);
+        .or(after)
+        .or_else(|| settings::restart(view, observed, now));
     let relocations =
         if step.is_none() { rebalance::relocations(room, observed, replicas, now) } else { Vec::new() };
     Plan {
@@ -223,6 +241,8 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
             .is_none()
             .then(|| existing_replicas(&observed.objects).unwrap_or(first)),
         step,
+        protect_claims,
+        refreshes: settings::refreshes(observed, now),
         relocations,
     }
 }
@@ -251,6 +271,18 @@ fn stateful_size(room: &Room, view: &StatefulView<'_>, observed: &Observed) -> S
             .or_else(|| scale_plan.step.clone())
             .or_else(|| rollout::spread_tolerance(view, observed)),
     }
+}
+
+/// Whether the managed store gets a CPU limit: from the moment on at which a quota demands one. Without a need, a limit
+/// could exceed what a LimitRange allows.
+fn limits_store_cpu(room: &Room, observed: &Observed) -> bool {
+    let is_demanded = |why: &String| why.contains("must specify") && why.contains("limits.cpu");
+    observed.refused_pods.get(&names::store(&room.name)).is_some_and(is_demanded)
+        || observed
+            .objects
+            .store_stateful_set
+            .as_deref()
+            .is_some_and(|set| set.annotations().contains_key(names::CPU_LIMITED_ANNOTATION))
 }
 
 fn node_waits_for_volumes(observed: &Observed) -> bool {

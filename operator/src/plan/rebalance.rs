@@ -43,12 +43,16 @@ pub(super) fn relocations(
     now: Timestamp,
 ) -> Vec<Relocation> {
     let service = names::client_service(&room.name);
-    let is_settled = usize::try_from(replicas) == Ok(observed.pods.len()) && has_one_revision(observed);
+    let is_present = |pod: &&Pod| !pods::is_lost(pod, now) && pods::unschedulable_since(pod).is_none();
+    let pods: Vec<&Pod> = observed.pods.iter().map(AsRef::as_ref).filter(is_present).collect();
+    // An absent pod keeps its place in a StatefulSet, but not in a Deployment.
+    let counted = if room.stateful().is_some() { observed.pods.len() } else { pods.len() };
+    let is_settled = usize::try_from(replicas) == Ok(counted) && has_one_revision(&pods);
     if room.rebalance_rate == 0 || !is_settled {
         return Vec::new();
     }
     let nodes: Option<Vec<(&Pod, u32)>> =
-        observed.pods.iter().map(|pod| Some((pod.as_ref(), movable(&service, pod, observed)?))).collect();
+        pods.into_iter().map(|pod| Some((pod, movable(&service, pod, observed)?))).collect();
     let Some(nodes) = nodes else { return Vec::new() };
     let clients: Vec<u32> = nodes.iter().map(|(_, clients)| *clients).collect();
     let Some(keep) = autoscaler::clients_to_keep(&clients) else { return Vec::new() };
@@ -69,9 +73,9 @@ pub(super) fn relocations(
         .collect()
 }
 
-fn has_one_revision(observed: &Observed) -> bool {
+fn has_one_revision(pods: &[&Pod]) -> bool {
     let revision = |pod: &Pod| REVISION_LABELS.map(|label| pod.labels().get(label).cloned());
-    observed.pods.iter().map(|pod| revision(pod)).collect::<BTreeSet<_>>().len() == 1
+    pods.iter().map(|pod| revision(pod)).collect::<BTreeSet<_>>().len() == 1
 }
 
 /// Clients of a node that can move; `None` if the node does not serve, gets no clients from the Service, or
@@ -137,6 +141,23 @@ mod tests {
             .into_iter()
             .map(|found| (found.pod, found.request.keep, found.request.per_second))
             .collect()
+    }
+
+    #[test]
+    fn pod_on_a_dead_kubernetes_node_does_not_keep_clients_from_moving() {
+        let mut observed = nodes(&[100, 0, 0]);
+        let lost = Arc::make_mut(&mut observed.pods[2]);
+        lost.metadata.deletion_timestamp =
+            Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(Timestamp::UNIX_EPOCH));
+        lost.labels_mut().insert("pod-template-hash".into(), "earlier".into());
+        observed.nodes.insert("2".into(), NodeView::Unreachable("no answer".into()));
+        let stateless = testing::stateless_room(2, &json!({"managed": {}}));
+        let stateless = validate(&stateless, &Observed::default(), &testing::defaults()).unwrap();
+        for (room, replicas) in [(stateless, 2), (room(500), 3)] {
+            let from: Vec<_> =
+                relocations(&room, &observed, replicas, now()).into_iter().map(|found| found.pod).collect();
+            assert_eq!(from, ["lounge-0"]);
+        }
     }
 
     #[test]

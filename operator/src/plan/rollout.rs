@@ -18,6 +18,7 @@ use crate::{
     build,
     cluster_view::{ClusterNode, ClusterView},
     names,
+    nodes::NodeView,
     observe::Observed,
     pods,
     validate::Stateful,
@@ -81,7 +82,7 @@ fn drop_old_template(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Tim
 }
 
 /// Whether the StatefulSet controller creates all pods from the same template.
-pub(super) fn is_rolled_out(set: &StatefulSet) -> bool {
+pub fn is_rolled_out(set: &StatefulSet) -> bool {
     is_observed(set)
         && set.status.as_ref().is_some_and(|status| status.current_revision == status.update_revision)
 }
@@ -197,6 +198,14 @@ pub(super) fn rollout(
     if let Some(blocked_by) = observed.held_by.clone().filter(|_| pods::is_ready(node.pod)) {
         return Rollout::Blocked { ordinal, blocked_by };
     }
+    if let Some(claim) = super::storage::deleted_claim(node.pod, observed).filter(|_| stateful.tolerate == 0)
+    {
+        let blocked_by = format!(
+            "PersistentVolumeClaim {} was deleted, and the only copy of its messages would go with the pod",
+            claim.name_any()
+        );
+        return Rollout::Blocked { ordinal, blocked_by };
+    }
     let replicas = set.spec.replicas.unwrap_or_default();
     let alone = replicas == 1;
     let is_stuck = pods::is_past_ready_deadline(node.pod, now)
@@ -215,11 +224,13 @@ pub(super) fn rollout(
 
 /// Restarts a node if none has read how many node failures the room has to tolerate. That happens if the
 /// number is changed and changed back at once: only nodes that have left had read the first change, and
-/// the others have the template of the last one already.
+/// the others have the template of the last one already. Nodes that follow their file need no restart.
 pub(super) fn spread_tolerance(view: &StatefulView<'_>, observed: &Observed) -> Option<Step> {
-    let StatefulView { stateful, cluster, scale_plan, rollout, .. } = view;
+    let StatefulView { stateful, cluster, .. } = view;
     let agreed = cluster.directory?.tolerate?;
-    if agreed == stateful.tolerate || *rollout != Rollout::Complete || scale_plan.blocked_by.is_some() {
+    let follows_file =
+        |node: &NodeView| matches!(node, NodeView::Reported(status) if status.config_revision.is_some());
+    if agreed == stateful.tolerate || observed.nodes.values().any(follows_file) {
         return None;
     }
     let config = build::read_config(observed.objects.config_map.as_deref()?)?;
@@ -229,12 +240,22 @@ pub(super) fn spread_tolerance(view: &StatefulView<'_>, observed: &Observed) -> 
     let written = Timestamp::from_second(i64::try_from(config.revision?).ok()?).ok()?;
     let created = |node: &ClusterNode<'_>| node.pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
     let has_read = cluster.nodes.iter().any(|node| created(node) > Some(written));
-    let replicas = observed.objects.stateful_set.as_ref()?.spec.replicas.unwrap_or_default();
-    if has_read || (replicas != 1 && blocked_by(stateful, cluster, replicas).is_some()) {
+    if has_read || !can_restart(view, observed) {
         return None;
     }
     let last = cluster.nodes.iter().rev().find(|node| node.is_active())?;
     Some(Step::RestartNode { target: Target::of(last.pod) })
+}
+
+/// Whether a node may be restarted outside of a rollout.
+pub(super) fn can_restart(view: &StatefulView<'_>, observed: &Observed) -> bool {
+    let StatefulView { stateful, cluster, scale_plan, rollout, .. } = view;
+    let Some(replicas) = observed.objects.stateful_set.as_ref().and_then(|set| set.spec.replicas) else {
+        return false;
+    };
+    *rollout == Rollout::Complete
+        && scale_plan.blocked_by.is_none()
+        && (replicas == 1 || blocked_by(stateful, cluster, replicas).is_none())
 }
 
 /// Why the room cannot spare a node at the moment.

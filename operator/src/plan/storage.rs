@@ -1,8 +1,9 @@
 //! Expansion of volumes, and whether they are deleted with the room. Kubernetes does not allow
-//! changes to the claim template of a StatefulSet. So the claims are expanded first; then the
-//! StatefulSet is deleted without its pods, recreated with the new template, and adopts the pods.
+//! changes to the claim template of a StatefulSet. So the claims are expanded first, one after the
+//! other, so that a size that is too large affects only one. Then the StatefulSet is deleted without
+//! its pods, recreated with the new template, and adopts the pods.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod},
@@ -10,7 +11,7 @@ use k8s_openapi::{
 };
 use kube::ResourceExt;
 
-use super::{ClaimOwners, RecreateReason, StatefulView, Step, Target, rollout};
+use super::{ClaimAnnotations, ClaimOwners, RecreateReason, StatefulView, Step, Target, rollout};
 use crate::{api::Retain, names, observe::Observed, quantity, validate::Room};
 
 /// Volume size for the claim template. It stays the same as long as the StatefulSet exists.
@@ -22,14 +23,19 @@ pub(super) fn template_size(room: &Room, observed: &Observed) -> Option<Quantity
 pub(super) fn step(room: &Room, observed: &Observed) -> Option<Step> {
     let volume = room.volume()?;
     let desired = quantity::milli(&volume.size.0)?;
-    let smaller = |size: &Quantity| quantity::milli(&size.0).is_some_and(|size| size < desired);
-    let small_claim = observed
-        .claims
-        .iter()
-        .filter(|claim| claim.metadata.deletion_timestamp.is_none() && is_used(claim, &room.name, observed))
-        .find(|claim| requested(claim).is_some_and(smaller));
-    if let Some(claim) = small_claim {
-        return Some(Step::ExpandVolume { target: Target::of(claim.as_ref()), size: volume.size.0.clone() });
+    let is_smaller = |size: &Quantity| quantity::milli(&size.0).is_some_and(|size| size < desired);
+    let claims = observed.claims.iter().map(AsRef::as_ref);
+    let mut claims = claims.filter(|claim: &&PersistentVolumeClaim| {
+        claim.metadata.deletion_timestamp.is_none() && is_used(claim, &room.name, observed)
+    });
+    if let Some(step) = claims.clone().find_map(|claim| withdrawal(claim, &volume.size)) {
+        return Some(step);
+    }
+    if claims.clone().any(|claim| is_growing(claim, &volume.size)) {
+        return None;
+    }
+    if let Some(claim) = claims.find(|claim| requested(claim).is_some_and(is_smaller)) {
+        return Some(Step::ExpandVolume { target: Target::of(claim), size: volume.size.0.clone() });
     }
     let set = observed.objects.stateful_set.as_deref()?;
     let template = existing_template_size(observed)?;
@@ -38,6 +44,47 @@ pub(super) fn step(room: &Room, observed: &Observed) -> Option<Step> {
     let is_due = set.metadata.deletion_timestamp.is_none() && rollout::is_rolled_out(set);
     (is_due && !quantity::same(&template.0, &volume.size.0))
         .then(|| Step::ReplaceStatefulSet { target: Target::of(set), because: RecreateReason::ClaimSize })
+}
+
+/// Whether a claim requests the size of the spec, or more, and its volume has yet to get there.
+pub fn is_growing(claim: &PersistentVolumeClaim, size: &Quantity) -> bool {
+    let milli = |size: &Quantity| quantity::milli(&size.0);
+    let has = capacity(claim).and_then(milli);
+    has.is_some() && has < milli(size) && requested(claim).and_then(milli) >= milli(size)
+}
+
+/// Lowers a request of the operator that was not fulfilled, and that the spec no longer asks for.
+fn withdrawal(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<Step> {
+    const MEBIBYTE: i128 = 1_000 << 20;
+    let own = claim.annotations().get(names::REQUESTED_SIZE_ANNOTATION)?;
+    let request = requested(claim).filter(|request| quantity::same(&request.0, own))?;
+    let has = quantity::milli(&capacity(claim)?.0)?;
+    // Kubernetes lowers a request only to more than the volume has.
+    let size =
+        if quantity::milli(&size.0)? > has { size.0.clone() } else { format!("{}Mi", has / MEBIBYTE + 1) };
+    (quantity::milli(&size)? < quantity::milli(&request.0)?)
+        .then(|| Step::WithdrawExpansion { target: Target::of(claim), size })
+}
+
+/// Returns the claims that lack annotations against pruning, each with those. The claim template cannot carry them: it
+/// must stay the same for operators of all versions.
+pub(super) fn unprotected_claims(observed: &Observed) -> Vec<ClaimAnnotations> {
+    let unprotected = |claim: &Arc<PersistentVolumeClaim>| {
+        let all = names::KEEP_CLAIM_ANNOTATIONS.into_iter();
+        let missing: BTreeMap<_, _> =
+            all.filter(|(key, _)| !claim.annotations().contains_key(*key)).collect();
+        (!missing.is_empty()).then(|| ClaimAnnotations { claim: Target::of(claim.as_ref()), missing })
+    };
+    observed.claims.iter().filter_map(unprotected).collect()
+}
+
+/// Returns the claim of a running pod if somebody has deleted it. Kubernetes keeps the volume until the pod stops.
+pub fn deleted_claim<'a>(pod: &Pod, observed: &'a Observed) -> Option<&'a PersistentVolumeClaim> {
+    let name = names::claim(&pod.name_any());
+    let claim = observed.claims.iter().find(|claim| claim.metadata.name.as_ref() == Some(&name))?;
+    let runs =
+        pod.metadata.deletion_timestamp.is_none() && pod.status.as_ref()?.phase.as_deref() == Some("Running");
+    (runs && claim.metadata.deletion_timestamp.is_some()).then_some(claim)
 }
 
 /// Makes the room an owner of the volumes that are to be deleted with it, and of no others.
@@ -83,6 +130,11 @@ fn holds_room(claim: &PersistentVolumeClaim, room: &Room, view: &StatefulView<'_
 /// Size that a claim requests.
 pub fn requested(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
     claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")
+}
+
+/// Size of a claim's volume; `None` while it has none.
+pub fn capacity(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
+    claim.status.as_ref()?.capacity.as_ref()?.get("storage")
 }
 
 fn existing_template_size(observed: &Observed) -> Option<&Quantity> {

@@ -16,6 +16,7 @@ use crate::{
     names,
     observe::{KubernetesNode, VolumeHost},
     pods,
+    reason::kubectl,
 };
 
 impl MembershipPlanner<'_> {
@@ -46,8 +47,16 @@ impl MembershipPlanner<'_> {
         VolumeHost { name: host, state }: &VolumeHost,
     ) -> Option<Result<Step, String>> {
         let (pod, name) = (node.pod.name_any(), claim.name_any());
+        let delete_claim = kubectl(&self.observed.namespace, &format!("delete pvc {name}"));
         match state {
             KubernetesNode::Schedulable => return None,
+            KubernetesNode::Tainted { taint } if taint == names::CORDON_TAINT => {
+                return Some(Err(format!(
+                    "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which is cordoned. Run \
+                     `kubectl uncordon {host}` after the maintenance, or, if {host} is gone for good, `kubectl delete \
+                     node {host}`"
+                )));
+            }
             KubernetesNode::Tainted { taint } => {
                 return Some(Err(format!(
                     "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which accepts no pods \
@@ -66,7 +75,7 @@ impl MembershipPlanner<'_> {
         if *state == KubernetesNode::Forbidden {
             return Some(Err(format!(
                 "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which this operator has no \
-                 permission to read. If {host} is gone for good, run `kubectl delete pvc {name}`: the node then joins \
+                 permission to read. If {host} is gone for good, run {delete_claim}: the node then joins \
                  the room again with an empty volume"
             )));
         }
@@ -79,7 +88,7 @@ impl MembershipPlanner<'_> {
             }),
             Retain::Retain => Err(format!(
                 "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which is gone, and storage.retain \
-                 keeps the claim. Run `kubectl delete pvc {name}`: the node then joins the room again with an empty volume"
+                 keeps the claim. Run {delete_claim}: the node then joins the room again with an empty volume"
             )),
         })
     }

@@ -49,7 +49,7 @@ pub fn is_pending(room: &Room, observed: &Observed) -> bool {
 }
 
 /// Whether all pods of the Deployment have its template and are available, and no others are left.
-fn is_available(deployment: &Deployment) -> bool {
+pub(super) fn is_available(deployment: &Deployment) -> bool {
     let replicas = deployment.spec.replicas;
     deployment.status.as_ref().is_some_and(|status| {
         status.observed_generation >= deployment.metadata.generation

@@ -6,6 +6,8 @@ use crate::reason::ReasonAndMessage;
 
 /// Always present: whether clients can join and send messages, and the spec is valid.
 pub const READY: &str = "Ready";
+/// Always present: whether the room is ready, and nothing of its spec remains to be applied.
+pub const ROLLED_OUT: &str = "RolledOut";
 /// Present while the operator brings the room to its spec.
 pub const RECONCILING: &str = "Reconciling";
 /// Present while nothing will change without intervention.
@@ -19,6 +21,8 @@ pub const FAILOVER_LIMITED: &str = "FailoverLimited";
 pub const AUTOSCALER_CONFLICT: &str = "AutoscalerConflict";
 /// Present while settings of the spec have no effect.
 pub const SETTINGS_IGNORED: &str = "SettingsIgnored";
+/// Present while a node runs on a volume whose claim was deleted.
+pub const VOLUME_DELETED: &str = "VolumeDeleted";
 /// Present in stateless rooms: whether the nodes reach the store that holds the log.
 pub const STORE_REACHABLE: &str = "StoreReachable";
 
@@ -45,6 +49,7 @@ pub const NODE_READ_ONLY: &str = "ReadOnly";
 pub const NODE_DRAINING: &str = "Draining";
 pub const NO_ENDPOINT: &str = "NoEndpoint";
 pub const ROLLING: &str = "Rolling";
+pub const RECONFIGURING: &str = "Reconfiguring";
 pub const GROWING: &str = "GrowingVolume";
 pub const GROWTH_REFUSED: &str = "VolumeGrowthRefused";
 pub const DEADLINE_EXCEEDED: &str = "ProgressDeadlineExceeded";
@@ -66,6 +71,8 @@ pub const CHANGING_MEMBERS: &str = "ChangingMembers";
 pub const FEATURE_LEVEL_HELD: &str = "FeatureLevelHeld";
 pub const NOBODY_CAN_CONNECT: &str = "NobodyCanConnect";
 pub const PAUSED: &str = "Paused";
+pub const COMPLETE: &str = "Complete";
+pub const CLAIM_DELETED: &str = "ClaimDeleted";
 
 /// A condition without its transition time.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,21 +9,22 @@ use super::{
     nodes::{self, Nodes},
     stateful,
     status::ReconcileResult,
-    store,
+    store, volumes,
 };
 use crate::{
     apply::Outcome,
     build, names,
     observe::Observed,
-    plan::{RecreateReason, StatefulView, Step, membership, scale, storage},
+    plan::{RecreateReason, StatefulView, Step, membership, rollout, scale, settings},
     pods::Problem,
-    quantity,
-    reason::ReasonAndMessage,
+    reason::{ReasonAndMessage, kubectl},
     validate::{Room, Shape, Store, UserError},
 };
 
 pub(super) struct Readiness {
     pub ready: bool,
+    /// Whether the room may be ready after all: the operator gets no answer from nodes that Kubernetes calls ready.
+    pub is_unknown: bool,
     /// Why the room is ready or not.
     pub detail: ReasonAndMessage,
     /// The change in progress, or the reason for waiting.
@@ -35,7 +36,13 @@ pub(super) struct Readiness {
 impl Readiness {
     /// A room that is not ready, and will not be without intervention.
     pub(super) fn stalled(detail: ReasonAndMessage) -> Self {
-        Self { ready: false, detail: detail.clone(), reconciling: None, stalled: Some(detail) }
+        Self {
+            ready: false,
+            is_unknown: false,
+            detail: detail.clone(),
+            reconciling: None,
+            stalled: Some(detail),
+        }
     }
 }
 
@@ -56,14 +63,14 @@ pub(super) fn readiness(
     if let Some(object) = observed.terminating.first() {
         let message = format!("{object} of an earlier ChatRoom with this name is still being deleted");
         let detail = ReasonAndMessage::new(condition_types::WAITING_FOR_DELETION, message);
-        return Readiness { ready: false, detail: detail.clone(), reconciling: Some(detail), stalled: None };
+        return Readiness { reconciling: Some(detail.clone()), stalled: None, ..Readiness::stalled(detail) };
     }
     let lost = |view| {
         // Not while the operator is already repairing it.
         let is_handled = outcome.step_taken.is_some() || outcome.rejected_request.is_some();
-        stateful::majority_lost(view).filter(|_| !is_handled)
+        stateful::majority_lost(view, &room.namespace).filter(|_| !is_handled)
     };
-    let volume_fault = |view| stateful::volume_fault(view).or_else(|| lost(view));
+    let volume_fault = |view| stateful::volume_fault(view, &room.namespace).or_else(|| lost(view));
     if let Some(detail) = view.and_then(volume_fault) {
         return Readiness::stalled(detail);
     }
@@ -87,7 +94,7 @@ pub(super) fn readiness(
     let stalled = problem
         .filter(|problem| problem.is_permanent)
         .map(|problem| problem.detail.clone())
-        .or_else(|| volume_expansion_rejected(room, outcome))
+        .or_else(|| volumes::expansion_rejected(room, outcome))
         .or_else(|| stuck_deployment(nodes, observed));
     let reconciling = if room.paused || stalled.is_some() {
         None
@@ -98,7 +105,8 @@ pub(super) fn readiness(
             (None, problem) => problem.and_then(|problem| still_reconciling(problem, room, desired, ready)),
         }
     };
-    Readiness { ready, detail, reconciling, stalled }
+    let is_unknown = !ready && desired > 0 && nodes.serving + nodes.unknown >= desired;
+    Readiness { ready, is_unknown, detail, reconciling, stalled }
 }
 
 /// Number of nodes that the operator runs for this spec.
@@ -120,12 +128,13 @@ fn not_ready_reason(room: &Room, nodes: &Nodes, desired: i32) -> ReasonAndMessag
         return ReasonAndMessage::new(
             condition_types::SCALED_TO_ZERO,
             format!(
-                "spec.replicas is 0, so no node runs. To start one: `kubectl scale chatroom {} --replicas=1`",
-                room.name
+                "spec.replicas is 0, so no node runs. To start one: {}",
+                kubectl(&room.namespace, &format!("scale chatroom {} --replicas=1", room.name))
             ),
         );
     }
-    let serving = format!("{} of {desired} nodes are serving", nodes.serving);
+    let known = if nodes.unknown > 0 { "known to be " } else { "" };
+    let serving = format!("{} of {desired} nodes are {known}serving", nodes.serving);
     match &nodes.problem {
         Some(problem) if desired == 1 => problem.detail.clone(),
         Some(Problem { detail, .. }) => {
@@ -233,20 +242,6 @@ fn client_addresses(room: &Room) -> String {
     format!("clients can connect to {}", addresses.join(" and "))
 }
 
-fn volume_expansion_rejected(room: &Room, outcome: &Outcome) -> Option<ReasonAndMessage> {
-    let rejection = outcome.volume_expansion_rejected.as_ref()?;
-    Some(ReasonAndMessage::new(
-        condition_types::GROWTH_REFUSED,
-        format!(
-            "{} cannot be expanded to {}: {}. Set spec.mode.stateful.storage.size back to status.volumeSize, or \
-             allow volume expansion in the StorageClass",
-            rejection.object,
-            room.volume()?.size.0,
-            rejection.message
-        ),
-    ))
-}
-
 /// Returns what still differs from the spec, even if clients are served already.
 fn reconciling_reason(
     room: &Room,
@@ -301,7 +296,7 @@ fn reconciling_reason(
             Step::RestartNode { target } => ReasonAndMessage::new(
                 condition_types::CHANGING_MEMBERS,
                 format!(
-                    "pod {} is being restarted, so that the nodes learn how many of them may fail",
+                    "pod {} is being restarted, so that its node reads the current configuration",
                     target.name
                 ),
             ),
@@ -316,6 +311,10 @@ fn reconciling_reason(
                 condition_types::GROWING,
                 format!("PersistentVolumeClaim {} is being expanded to {size}", target.name),
             ),
+            Step::WithdrawExpansion { target, size } => ReasonAndMessage::new(
+                condition_types::GROWING,
+                format!("the request of PersistentVolumeClaim {} is being lowered to {size}", target.name),
+            ),
             Step::SetClaimOwners { claims, .. } => ReasonAndMessage::new(
                 condition_types::GROWING,
                 format!("changing whether {} volumes are deleted together with the room", claims.len()),
@@ -323,7 +322,7 @@ fn reconciling_reason(
             Step::ReplaceStatefulSet { target, because: RecreateReason::ClaimSize } => ReasonAndMessage::new(
                 condition_types::GROWING,
                 format!(
-                    "StatefulSet {} is being recreated with a larger volume claim template; its pods keep running",
+                    "StatefulSet {} is being recreated with the new size in its volume claim template; its pods keep running",
                     target.name
                 ),
             ),
@@ -342,19 +341,32 @@ fn reconciling_reason(
         let message = format!("the operator has just changed {}", workload(room));
         return Some(ReasonAndMessage::new(condition_types::ROLLING, message));
     }
+    if outcome.config_written {
+        let message = "the operator has just changed the configuration of the nodes";
+        return Some(ReasonAndMessage::new(condition_types::RECONFIGURING, message));
+    }
     if let Some(deployment) = observed.objects.deployment.as_deref() {
         if let Some(held_by) = &observed.held_by {
             let message = format!("the rollout of Deployment {} waits: {held_by}", deployment.name_any());
             return Some(ReasonAndMessage::new(condition_types::ROLLING, message));
         }
         return deployment_progress(deployment, desired_nodes(room, observed))
+            .or_else(|| store_progress(observed, outcome))
             .or_else(|| settings_pending(observed));
     }
     let set = observed.objects.stateful_set.as_deref()?;
     not_observed_yet(set)
         .or_else(|| stateful::reconciling_reason(view?))
         .or_else(|| settings_pending(observed))
-        .or_else(|| volume_expansion(room, observed))
+        .or_else(|| volumes::expansion(room, observed))
+}
+
+/// Reports a managed store whose pod has yet to be replaced.
+fn store_progress(observed: &Observed, outcome: &Outcome) -> Option<ReasonAndMessage> {
+    let set = observed.objects.store_stateful_set.as_deref()?;
+    let message = format!("the pod of StatefulSet {} is being updated to the new spec", set.name_any());
+    (outcome.store_written || !rollout::is_rolled_out(set))
+        .then(|| ReasonAndMessage::new(condition_types::ROLLING, message))
 }
 
 /// Progress of the Deployment's rollout or scaling.
@@ -384,27 +396,6 @@ fn deployment_progress(deployment: &Deployment, desired: i32) -> Option<ReasonAn
     })
 }
 
-/// Reports a claim whose volume is still smaller than requested.
-fn volume_expansion(room: &Room, observed: &Observed) -> Option<ReasonAndMessage> {
-    observed.claims.iter().filter(|claim| storage::is_used(claim, &room.name, observed)).find_map(|claim| {
-        let name = claim.name_any();
-        let desired = storage::requested(claim)?;
-        let has = claim.status.as_ref()?.capacity.as_ref()?.get("storage")?;
-        (quantity::milli(&has.0)? < quantity::milli(&desired.0)?).then(|| {
-            ReasonAndMessage::new(
-                condition_types::GROWING,
-                format!(
-                    "PersistentVolumeClaim {name} is being expanded from {} to {}. If this takes long, its storage \
-                     driver needs a restart of the pod: run `kubectl delete pod {}`",
-                    has.0,
-                    desired.0,
-                    name.trim_start_matches(&names::claim(""))
-                ),
-            )
-        })
-    })
-}
-
 /// Reports a StatefulSet that is being replaced, or whose latest change Kubernetes has not
 /// processed yet.
 fn not_observed_yet(set: &StatefulSet) -> Option<ReasonAndMessage> {
@@ -426,6 +417,14 @@ fn not_observed_yet(set: &StatefulSet) -> Option<ReasonAndMessage> {
 
 /// Reports a node that serves with outdated chat settings.
 fn settings_pending(observed: &Observed) -> Option<ReasonAndMessage> {
+    if let Some((pod, _)) = settings::behind(observed).next() {
+        let name = pod.name_any();
+        let logs = kubectl(&observed.namespace, &format!("logs {name}"));
+        let message = format!(
+            "node {name} has not read the new configuration yet; if it has not within three minutes, it is restarted: see {logs}"
+        );
+        return Some(ReasonAndMessage::new(condition_types::RECONFIGURING, message));
+    }
     let config = observed.objects.config_map.as_deref().and_then(build::read_config)?;
     let desired = config.revision?;
     let behind = observed.pods.iter().find(|pod| {

@@ -107,7 +107,7 @@ pub fn of_outcome(outcome: &Outcome) -> Vec<Event> {
             Step::RestartNode { target } => (
                 "RestartedNode",
                 "DeletePod",
-                format!("deleted pod {}, so that the nodes learn how many of them may fail", target.name),
+                format!("deleted pod {}, so that its node reads the current configuration", target.name),
             ),
             Step::SetDeletionCosts { deletion_costs } => {
                 let mut deletion_costs: Vec<_> = deletion_costs.iter().collect();
@@ -127,6 +127,11 @@ pub fn of_outcome(outcome: &Outcome) -> Vec<Event> {
                 "GrowClaim",
                 format!("requested {size} for PersistentVolumeClaim {}", target.name),
             ),
+            Step::WithdrawExpansion { target, size } => (
+                "WithdrewGrowth",
+                "GrowClaim",
+                format!("lowered the request of PersistentVolumeClaim {} to {size}", target.name),
+            ),
             Step::SetClaimOwners { claims, keep } => {
                 let names: Vec<_> = claims.iter().map(|owned| owned.claim.name.as_str()).collect();
                 let what = if *keep {
@@ -142,7 +147,7 @@ pub fn of_outcome(outcome: &Outcome) -> Vec<Event> {
             }
             Step::ReplaceStatefulSet { target, because } => {
                 let why = match because {
-                    RecreateReason::ClaimSize => "with a larger volume claim template".to_owned(),
+                    RecreateReason::ClaimSize => "with the new size in its volume claim template".to_owned(),
                     RecreateReason::OldTemplate { pod } => {
                         format!(
                             "with only the new pod template, as pod {pod} does not run with the previous one"
@@ -184,7 +189,9 @@ fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
     new.conditions
         .iter()
         .filter(|condition| !TRANSIENT_REASONS.contains(&condition.reason.as_str()))
-        .filter(|condition| condition.type_ != condition_types::RECONCILING)
+        .filter(|condition| {
+            ![condition_types::RECONCILING, condition_types::ROLLED_OUT].contains(&&*condition.type_)
+        })
         .filter(|condition| {
             condition.type_ != condition_types::STORE_REACHABLE || store_changed(old, condition)
         })
@@ -205,6 +212,7 @@ fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
                 condition_types::FAILOVER_LIMITED,
                 condition_types::AUTOSCALER_CONFLICT,
                 condition_types::SETTINGS_IGNORED,
+                condition_types::VOLUME_DELETED,
             ];
             let good = !is_problem.contains(&condition.type_.as_str()) && condition.status == "True";
             let type_ = if good { EventType::Normal } else { EventType::Warning };

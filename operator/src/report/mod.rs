@@ -12,6 +12,7 @@ mod places;
 mod stateful;
 pub mod status;
 mod store;
+mod volumes;
 
 use std::time::Duration;
 

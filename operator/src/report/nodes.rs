@@ -12,14 +12,14 @@ use k8s_openapi::{
 };
 use kube::ResourceExt;
 
-use super::{condition_types, store};
+use super::{condition_types, store, volumes};
 use crate::{
     api::{MemberState, Mode, NodeRow, Stateless, Store},
     build, names,
     nodes::NodeView,
     observe::Observed,
     pods::{self, Problem},
-    reason::ReasonAndMessage,
+    reason::{ReasonAndMessage, kubectl},
 };
 
 /// Summary of a room's nodes.
@@ -28,6 +28,8 @@ pub struct Nodes {
     pub rows: Vec<NodeRow>,
     /// Number of nodes on which clients can join and send messages.
     pub serving: i32,
+    /// Number of nodes that pass their readiness probe, but do not answer the operator.
+    pub unknown: i32,
     /// Number of nodes that are being stopped.
     pub stopping: i32,
     /// Why the first node that is not serving is not. Nodes that stay take precedence over nodes
@@ -50,6 +52,8 @@ pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -
                 last.get_or_insert(problem);
             }
             Some(problem) => {
+                nodes.unknown +=
+                    i32::from(problem.detail.reason == condition_types::NODE_SILENT && pods::is_ready(pod));
                 nodes.problem.get_or_insert(problem);
             }
         }
@@ -57,24 +61,28 @@ pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -
     if nodes.rows.is_empty() {
         last = Some(no_pod(room, mode, observed));
     }
-    nodes.problem = nodes.problem.or_else(|| pods_refused(room, observed)).or(last);
+    // Without the store's pod, the nodes only wait.
+    let store_refused = set_refused(&names::store(room), observed);
+    nodes.problem = store_refused.or(nodes.problem).or_else(|| pods_refused(room, observed)).or(last);
     nodes
 }
 
 /// Why Kubernetes creates no pods for the nodes, such as a quota or an admission policy.
 fn pods_refused(room: &str, observed: &Observed) -> Option<Problem> {
-    let set = names::stateful_set(room);
-    if let Some(why) = observed.refused_pods.get(&set) {
-        let message = format!("Kubernetes cannot create pods for StatefulSet {set}: {why}");
-        return waiting(condition_types::NO_PODS, message);
-    }
-    let deployment = observed.objects.deployment.as_deref()?;
+    let Some(deployment) = observed.objects.deployment.as_deref() else {
+        return set_refused(&names::stateful_set(room), observed);
+    };
     let failure = deployment_condition(deployment, "ReplicaFailure", "True")?;
     let why = failure.message.as_deref().unwrap_or("no reason given");
     waiting(
         condition_types::NO_PODS,
         format!("Kubernetes cannot create pods for Deployment {}: {why}", deployment.name_any()),
     )
+}
+
+fn set_refused(set: &str, observed: &Observed) -> Option<Problem> {
+    let why = observed.refused_pods.get(set)?;
+    waiting(condition_types::NO_PODS, format!("Kubernetes cannot create pods for StatefulSet {set}: {why}"))
 }
 
 /// Returns the Deployment's condition of the given type, if it has the given status.
@@ -137,8 +145,8 @@ fn not_serving(
     now: Timestamp,
 ) -> Option<Problem> {
     let name = pod.name_any();
-    if let Some(lost_at) = pods::lost_at(pod) {
-        return stopping(pod, lost_at <= now);
+    if pod.metadata.deletion_timestamp.is_some() {
+        return stopping(pod, pods::is_lost(pod, now));
     }
     if let Mode::Stateless(_) = mode
         && let Some(message) = store::rejection(observed, pod)
@@ -186,9 +194,11 @@ fn not_serving(
         }
         Some(NodeView::Unreachable(why)) => {
             let host = host(pod);
+            let doubt =
+                if pods::is_ready(pod) { "; its pod is ready, so it may still serve clients" } else { "" };
             return waiting(
                 condition_types::NODE_SILENT,
-                format!("node {name} on Kubernetes node {host} is not answering: {why}"),
+                format!("node {name} on Kubernetes node {host} is not answering: {why}{doubt}"),
             );
         }
         Some(NodeView::Connecting) | None => {
@@ -261,21 +271,20 @@ fn not_running(mode: &Mode, observed: &Observed, pod: &Pod) -> Option<Problem> {
         return waiting(
             condition_types::STARTING,
             format!(
-                "pod {pod} is starting; it needs {}, see `kubectl describe pod {pod}`",
-                needs.join(" and ")
+                "pod {pod} is starting; it needs {}, see {}",
+                needs.join(" and "),
+                kubectl(&observed.namespace, &format!("describe pod {pod}"))
             ),
         );
     }
     let claim = names::claim(&pod);
-    let pending = observed.claims.iter().any(|found| {
+    let pending = observed.claims.iter().find(|found| {
         found.name_any() == claim
             && found.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Pending")
     });
-    if pending {
-        return waiting(
-            condition_types::VOLUME_PENDING,
-            format!("PersistentVolumeClaim {claim} has no volume yet: see `kubectl describe pvc {claim}`"),
-        );
+    if let (Some(claim), Mode::Stateful(stateful)) = (pending, mode) {
+        let message = volumes::pending(claim, &stateful.storage.size, &observed.namespace);
+        return waiting(condition_types::VOLUME_PENDING, message);
     }
     waiting(condition_types::STARTING, format!("pod {pod} is starting"))
 }
@@ -311,7 +320,8 @@ fn no_pod(room: &str, mode: &Mode, observed: &Observed) -> Problem {
         Mode::Stateless(_) => ("Deployment", names::deployment(room), observed.objects.deployment.is_some()),
     };
     let message = if exists {
-        format!("{kind} {name} has no pod yet: see `kubectl describe {} {name}`", kind.to_lowercase())
+        let describe = kubectl(&observed.namespace, &format!("describe {} {name}", kind.to_lowercase()));
+        format!("{kind} {name} has no pod yet: see {describe}")
     } else {
         format!("{kind} {name} is being created")
     };

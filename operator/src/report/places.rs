@@ -26,7 +26,8 @@ pub(super) fn failover_limited(
     let remedy = if is_autoscaled {
         "let spec.autoscaling keep more nodes".to_owned()
     } else {
-        format!("add a node (`kubectl scale chatroom {} --replicas={}`)", room.name, desired + 1)
+        let scale = format!("scale chatroom {} --replicas={}", room.name, desired + 1);
+        format!("add a node ({})", crate::reason::kubectl(&room.namespace, &scale))
     };
     // Without the present number, which changes all the time.
     let message = format!(

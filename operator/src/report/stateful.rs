@@ -13,12 +13,12 @@ use crate::{
         rollout::Rollout,
         unsafe_recovery::RecoveryCandidate,
     },
-    reason::ReasonAndMessage,
+    reason::{ReasonAndMessage, kubectl},
     validate::Stateful,
 };
 
 /// Why the room cannot run without intervention.
-pub(super) fn volume_fault(view: &StatefulView<'_>) -> Option<ReasonAndMessage> {
+pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
     let Bootstrap::VolumeFault(volume_fault) = &view.bootstrap else { return None };
     Some(match volume_fault {
         VolumeFault::VolumesLost { id } => ReasonAndMessage::new(
@@ -41,10 +41,10 @@ pub(super) fn volume_fault(view: &StatefulView<'_>) -> Option<ReasonAndMessage> 
             format!(
                 "the volumes of the PersistentVolumeClaims {} were restored from backups. Those may be of different \
                  moments, and nodes that start from them can lose messages unnoticed. Keep the claim with the newest \
-                 data and delete the others, for example with `kubectl delete pvc {}`: the room then continues with \
+                 data and delete the others, for example with {}: the room then continues with \
                  that volume, and the other nodes copy its data",
                 claims.join(", "),
-                claims[1..].join(" "),
+                kubectl(namespace, &format!("delete pvc {}", claims[1..].join(" "))),
             ),
         ),
         VolumeFault::VolumesMixed { ids, pods } => {
@@ -68,22 +68,23 @@ pub(super) fn volume_fault(view: &StatefulView<'_>) -> Option<ReasonAndMessage> 
 }
 
 /// Why the room accepts no messages until a person decides how to recover it.
-pub(super) fn majority_lost(view: &StatefulView<'_>) -> Option<ReasonAndMessage> {
+pub(super) fn majority_lost(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
     let RecoveryCandidate { gone, unreachable, pod, member, cluster, loss } = view.recovery.as_ref()?;
     let first = match &unreachable[..] {
         [] => String::new(),
         names => format!(", but first bring back {}, which may have newer data", names.join(", ")),
     };
+    let (room, annotation) = (&view.cluster.room, names::UNSAFE_RECOVERY_ANNOTATION);
+    let annotate = format!(
+        "`kubectl annotate chatroom {room} --namespace {namespace} --overwrite {annotation}={member}@{cluster}`"
+    );
     Some(ReasonAndMessage::new(
         condition_types::MAJORITY_LOST,
         format!(
             "the disks of {} are gone, which leaves a shard without a majority of its voters: the room cannot accept \
              messages. If these disks still exist, bring them back{first}. Otherwise the room can continue with the data of node \
-             {pod}, the most complete that is left: \
-             `kubectl annotate chatroom {} --overwrite {}={member}@{cluster}`. Data loss: {}",
+             {pod}, the most complete that is left: {annotate}. Data loss: {}",
             gone.join(", "),
-            view.cluster.room,
-            names::UNSAFE_RECOVERY_ANNOTATION,
             loss.describe(nodes::time),
         ),
     ))

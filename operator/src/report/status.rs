@@ -15,15 +15,15 @@ use super::{
     guarantees::guarantees,
     held_level::HeldLevel,
     nodes::{self, Nodes},
-    places, store,
+    places, store, volumes,
 };
 use crate::{
     api::{Bootstrap, ChatRoom, ChatRoomStatus, ClusterIdentity, Mode},
     apply::Outcome,
     names,
     observe::Observed,
-    plan::{self, StatefulView, storage},
-    pods, quantity,
+    plan::{self, StatefulView},
+    pods,
     reason::ReasonAndMessage,
     validate::{Room, Stateful, UserError},
 };
@@ -70,7 +70,10 @@ pub fn status(
         (Some(detail), _) | (None, Some(detail)) if readiness.ready => detail.message.clone(),
         _ => readiness.detail.message.clone(),
     };
+    let rolled_out = rolled_out(&readiness, stalled.as_ref(), chat_room.spec.paused);
     let mut room_conditions = room_conditions(&readiness, stalled, chat_room.spec.replicas, view);
+    room_conditions.push(rolled_out);
+    room_conditions.extend(volumes::deleted(observed));
     let (bootstrap, cluster) = bootstrap_status(result, observed, view, old);
     room_conditions.extend(store::reachable(mode, observed));
     room_conditions.extend(autoscaler_conflict(
@@ -113,7 +116,7 @@ pub fn status(
         }),
         version: version(&nodes),
         feature_level,
-        volume_size: volume_size(observed),
+        volume_size: volumes::size(observed),
         guarantees: Some(guarantees(chat_room, view, &nodes, observed, old, now)),
         bootstrap,
         cluster,
@@ -126,7 +129,7 @@ pub fn status(
 /// When a room that is not ready exceeds its progress deadline.
 fn overdue_at(conditions: &[Condition]) -> Option<Timestamp> {
     let ready = condition_types::find(conditions, condition_types::READY)?;
-    (ready.status == "False").then(|| ready.last_transition_time.0 + PROGRESS_DEADLINE)
+    (ready.status != "True").then(|| ready.last_transition_time.0 + PROGRESS_DEADLINE)
 }
 
 /// When the status will change merely because time passes.
@@ -176,19 +179,39 @@ fn room_conditions(
     spec_replicas: Option<i32>,
     view: Option<&StatefulView<'_>>,
 ) -> Vec<RoomCondition> {
-    let room_condition =
-        |type_, status, detail| RoomCondition { type_, status: ConditionStatus::from(status), detail };
+    let room_condition = |type_, detail| RoomCondition { type_, status: ConditionStatus::True, detail };
+    let status = if readiness.is_unknown { ConditionStatus::Unknown } else { readiness.ready.into() };
     let mut room_conditions =
-        vec![room_condition(condition_types::READY, readiness.ready, readiness.detail.clone())];
+        vec![RoomCondition { type_: condition_types::READY, status, detail: readiness.detail.clone() }];
     match (stalled, &readiness.reconciling) {
-        (Some(stalled), _) => room_conditions.push(room_condition(condition_types::STALLED, true, stalled)),
+        (Some(stalled), _) => room_conditions.push(room_condition(condition_types::STALLED, stalled)),
         (None, Some(reconciling)) => {
-            room_conditions.push(room_condition(condition_types::RECONCILING, true, reconciling.clone()));
+            room_conditions.push(room_condition(condition_types::RECONCILING, reconciling.clone()));
         }
         (None, None) => {}
     }
     room_conditions.extend(view.and_then(|view| scaling_limited(spec_replicas, &view.stateful)));
     room_conditions
+}
+
+/// The condition that pipelines wait for. `Ready` stays true during a rollout, and `kubectl wait` cannot wait until
+/// `Reconciling` is absent.
+fn rolled_out(readiness: &Readiness, stalled: Option<&ReasonAndMessage>, paused: bool) -> RoomCondition {
+    let paused = paused.then(|| {
+        ReasonAndMessage::new(
+            condition_types::PAUSED,
+            "changes of the spec are not applied while spec.paused is true",
+        )
+    });
+    let not_ready = (!readiness.ready).then_some(&readiness.detail);
+    let obstacle = paused.as_ref().or(stalled).or(readiness.reconciling.as_ref()).or(not_ready);
+    let complete =
+        || ReasonAndMessage::new(condition_types::COMPLETE, "all nodes serve with the current spec");
+    RoomCondition {
+        type_: condition_types::ROLLED_OUT,
+        status: obstacle.is_none().into(),
+        detail: obstacle.cloned().unwrap_or_else(complete),
+    }
 }
 
 /// Returns the bootstrap section of a stateful room's status: unchanged, unless there is something
@@ -273,13 +296,4 @@ fn feature_level(observed: &Observed, old: Option<&ChatRoomStatus>) -> Option<u1
     let levels = observed.nodes.values().filter_map(|view| nodes::reported_status(Some(view)));
     let levels = levels.map(|status| status.feature_level).filter(|level| *level > 0);
     levels.chain(old.and_then(|status| status.feature_level)).max()
-}
-
-fn volume_size(observed: &Observed) -> Option<String> {
-    observed
-        .claims
-        .iter()
-        .filter_map(|claim| storage::requested(claim))
-        .max_by_key(|size| quantity::milli(&size.0))
-        .map(|size| size.0.clone())
 }

@@ -50,7 +50,7 @@ fn serving_room_reports_addresses_and_guarantees() {
         guarantees,
         json!({"order": "TotalPerChannel", "durability": "QuorumFsync", "tolerates": {"declared": 0, "now": 0}})
     );
-    assert_eq!(status.conditions.len(), 1, "Reconciling and Stalled exist only while true");
+    assert_eq!(status.conditions.len(), 2, "Reconciling and Stalled exist only while true");
 }
 
 #[test]
@@ -65,9 +65,9 @@ fn ready_requires_node_probe_and_endpoint() {
     assert_eq!(
         ready(&model),
         (
-            "False",
+            "Unknown",
             "NodeSilent",
-            "node lounge-0 on Kubernetes node (none) is not answering: http://10.0.0.1:9090/v1/status cannot be read: connection refused"
+            "node lounge-0 on Kubernetes node (none) is not answering: http://10.0.0.1:9090/v1/status cannot be read: connection refused; its pod is ready, so it may still serve clients"
         )
     );
     assert!(model.status().guarantees.as_ref().unwrap().redundancy_lost_since.is_some());
@@ -186,7 +186,7 @@ fn pod_problems_are_reported_with_a_remedy() {
                 "state": {"waiting": {"reason": "CrashLoopBackOff"}},
                 "lastState": {"terminated": {"exitCode": 2, "reason": "Error", "message": "start\nbad key `motdd`\n"}},
             }]}),
-            "pod a-0 exited with code 2 (Error): bad key `motdd`; see `kubectl logs a-0 --previous`",
+            "pod a-0 exited with code 2 (Error): bad key `motdd`; see `kubectl logs a-0 --previous --namespace default`",
         ),
         (
             json!({"phase": "Running", "containerStatuses": [{
@@ -194,7 +194,7 @@ fn pod_problems_are_reported_with_a_remedy() {
                 "state": {"running": {}},
                 "lastState": {"terminated": {"exitCode": 1, "reason": "Error", "message": "wal-1 is damaged\n"}},
             }]}),
-            "pod a-0 exited with code 1 (Error): wal-1 is damaged; see `kubectl logs a-0 --previous`",
+            "pod a-0 exited with code 1 (Error): wal-1 is damaged; see `kubectl logs a-0 --previous --namespace default`",
         ),
         (
             json!({"phase": "Pending", "conditions": [{
@@ -271,7 +271,7 @@ fn missing_certificate_secrets_are_reported_once() {
         let (status, _, message) = ready(&model);
         assert_eq!(status, "False");
         let text = format!(
-            "pod {pod} is starting; it needs Secret lounge-tls with keys tls.crt and tls.key, see `kubectl describe pod {pod}`"
+            "pod {pod} is starting; it needs Secret lounge-tls with keys tls.crt and tls.key, see `kubectl describe pod {pod} --namespace default`"
         );
         assert!(message.ends_with(&text), "{message}");
     }

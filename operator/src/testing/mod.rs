@@ -58,6 +58,7 @@ pub(crate) fn defaults() -> Defaults {
         cluster_assigns_users: false,
         cluster_prefers_ipv6: false,
         operator_namespace: Some("chatroom-system".into()),
+        installation: crate::names::OPERATOR.into(),
         master_key: MasterKey::new([7; 32]),
     }
 }
@@ -85,6 +86,7 @@ pub(crate) fn serving_node() -> NodeStatus {
         durability_caveat: None,
         shards: Vec::new(),
         draining_remaining: 0,
+        config_revision: None,
         cluster: None,
     }
 }

@@ -18,8 +18,7 @@ use super::{
     NOW,
     cluster::Nodes,
     defaults,
-    kubernetes_nodes::kubernetes_node_of,
-    stateful::{Revisions, claim_of},
+    stateful::{Revisions, resize},
 };
 use crate::{
     api::{ChatRoom, ChatRoomStatus, Mode},
@@ -45,6 +44,11 @@ pub(crate) struct Model {
     /// Settings of the operator.
     pub defaults: Defaults,
     pub allows_volume_expansion: bool,
+    /// Size beyond which a volume never grows.
+    pub largest_volume: &'static str,
+    /// The revision that each node has read, by uid of its pod; `None` for nodes that read their file only at the
+    /// start.
+    pub config_revisions: Option<std::collections::BTreeMap<String, u64>>,
     /// Whether the StatefulSet controller waits until an unready pod is ready before it replaces
     /// it, as some versions do.
     pub waits_for_bad_pods: bool,
@@ -92,10 +96,12 @@ impl Model {
             .map_or_else(Nodes::default, |stateful| Nodes::new(stateful.shards));
         Self {
             room,
-            observed: Observed::default(),
+            observed: Observed { namespace: "default".into(), ..Observed::default() },
             now: NOW,
             defaults: defaults(),
             allows_volume_expansion: true,
+            largest_volume: "1Ei",
+            config_revisions: None,
             waits_for_bad_pods: false,
             policy: None,
             secret: false,
@@ -161,7 +167,7 @@ impl Model {
         self.observed.identity = adoption::identity(&self.room, &self.observed.objects);
         let mut writes = Writes::default();
         // As in the controller, the status describes what was observed before the plan was applied.
-        let (chat_room, observed, now) = (self.room.clone(), self.observed.clone(), self.now);
+        let (chat_room, observed, now) = (self.room.clone(), self.with_config_revisions(), self.now);
         let view = StatefulView::of(&chat_room, &observed, now);
         let status_after = |result| status(&chat_room, &observed, view.as_ref(), result, now);
         let fresh = match validate(&chat_room, &observed, &self.defaults) {
@@ -178,6 +184,21 @@ impl Model {
         writes.status = reported.is_some();
         self.room.status = reported.or(self.room.status.take());
         writes
+    }
+
+    /// Lets nodes that follow their file report its revision. One that is new, or was refreshed, reads the file first.
+    fn with_config_revisions(&mut self) -> Observed {
+        let mut observed = self.observed.clone();
+        let Some(read) = &mut self.config_revisions else { return observed };
+        let config = self.observed.objects.config_map.as_deref().and_then(crate::build::read_config);
+        let current = config.and_then(|config| config.revision).unwrap_or_default();
+        for (uid, view) in &mut observed.nodes {
+            if let crate::nodes::NodeView::Reported(status) = view {
+                let revision = *read.entry(uid.clone()).or_insert(current);
+                (status.config_revision, status.settings_revision) = (Some(revision), revision);
+            }
+        }
+        observed
     }
 
     /// Reconciles and lets Kubernetes act until neither changes anything. Panics if that takes too
@@ -202,8 +223,20 @@ impl Model {
             delete_network_policies,
             default_replicas,
             step,
+            protect_claims,
+            refreshes,
             relocations,
         } = plan;
+        for protected in protect_claims {
+            let mut claims = self.observed.claims.iter_mut();
+            let claim = claims.find(|claim| claim.uid().as_ref() == Some(&protected.claim.uid));
+            let missing =
+                protected.missing.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+            Arc::make_mut(claim.expect("the claim was seen")).annotations_mut().extend(missing);
+        }
+        for refresh in refreshes {
+            self.config_revisions.iter_mut().for_each(|read| _ = read.remove(&refresh.pod.uid));
+        }
         let Objects {
             service_account,
             config_map,
@@ -219,7 +252,8 @@ impl Model {
         } = objects;
         let workload_written = stateful_set.is_some() || deployment.is_some();
         assert_eq!(relocations, [], "all nodes of the model have equally many clients");
-        let mut outcome = Outcome { workload_written, ..Outcome::default() };
+        let mut outcome =
+            Outcome { workload_written, config_written: config_map.is_some(), ..Outcome::default() };
         match certificates {
             Some(Certificates::CreateMissing(_)) if self.certificates.is_some() => {}
             Some(Certificates::Apply(secrets) | Certificates::CreateMissing(secrets)) => {
@@ -366,7 +400,7 @@ impl Model {
                 let set = self.observed.objects.stateful_set.take();
                 assert_eq!(set.and_then(|set| set.uid()), Some(target.uid.clone()));
             }
-            Step::ExpandVolume { target, size } => {
+            Step::ExpandVolume { target, size } | Step::WithdrawExpansion { target, size } => {
                 if !self.allows_volume_expansion {
                     let message = "the class does not allow it".into();
                     outcome.volume_expansion_rejected =
@@ -375,8 +409,7 @@ impl Model {
                 }
                 for claim in &mut self.observed.claims {
                     if claim.uid().as_ref() == Some(&target.uid) {
-                        let host = kubernetes_node_of(claim).unwrap_or_default().to_owned();
-                        *claim = Arc::new(claim_of(&target.name, &target.uid, size, &host));
+                        resize(Arc::make_mut(claim), size, self.largest_volume);
                     }
                 }
             }

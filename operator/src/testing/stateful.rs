@@ -75,7 +75,7 @@ impl Model {
         self.forget(pod);
     }
 
-    pub(super) fn terminate_pod(&mut self, name: &str) {
+    pub(crate) fn terminate_pod(&mut self, name: &str) {
         let end = Time(self.now + SignedDuration::from_secs(45));
         for pod in &mut self.observed.pods {
             if pod.name_any() == name && pod.metadata.deletion_timestamp.is_none() {
@@ -381,7 +381,19 @@ pub(super) fn claim_of(name: &str, uid: &str, size: &str, host: &str) -> Persist
             "annotations": {names::SELECTED_NODE_ANNOTATION: host},
         },
         "spec": {"resources": {"requests": {"storage": size}}},
-        "status": {"phase": "Bound"},
+        "status": {"phase": "Bound", "capacity": {"storage": size}},
     }))
     .expect("a claim")
+}
+
+/// Changes the request of a claim. Its volume follows unless that is more than `largest`.
+pub(super) fn resize(claim: &mut PersistentVolumeClaim, size: &str, largest: &str) {
+    let mut changed = json!(claim);
+    changed["metadata"]["resourceVersion"] = size.into();
+    changed["metadata"]["annotations"][names::REQUESTED_SIZE_ANNOTATION] = size.into();
+    changed["spec"]["resources"]["requests"]["storage"] = size.into();
+    if crate::quantity::milli(size) <= crate::quantity::milli(largest) {
+        changed["status"]["capacity"]["storage"] = size.into();
+    }
+    *claim = serde_json::from_value(changed).expect("a claim");
 }

@@ -87,6 +87,10 @@ impl Model {
 
     fn store_pod(&mut self) {
         let Some(set) = self.observed.objects.store_stateful_set.clone() else { return };
+        if let Some(set) = &mut self.observed.objects.store_stateful_set {
+            let observed_generation = set.metadata.generation;
+            Arc::make_mut(set).status.get_or_insert_default().observed_generation = observed_generation;
+        }
         if self.observed.store_pods.is_empty() {
             let pod = self.pod_of(
                 set.spec.template.metadata.clone(),

@@ -78,3 +78,20 @@ pub(super) fn node_listeners(
 fn as_browsers_write(origins: &[String]) -> Vec<String> {
     origins.iter().map(|origin| origin.to_ascii_lowercase()).collect()
 }
+
+/// `node.stopDelay`, or the time that the usual load balancer in front of such a Service needs to notice a deleted pod.
+pub(super) fn stop_delay_seconds(node: &api::Node, service: &api::Service, errors: &mut Errors) -> i64 {
+    const FIELD: &str = "spec.node.stopDelay";
+    let Some(text) = &node.stop_delay else {
+        return match (service.type_, service.external_traffic_policy) {
+            (api::ServiceType::LoadBalancer, _) => 30,
+            (api::ServiceType::NodePort, Some(api::ExternalTrafficPolicy::Local)) => 15,
+            _ => 0,
+        };
+    };
+    let span = errors.span(FIELD, text);
+    if span > super::MAX_DRAIN {
+        errors.spec(FIELD, format!("{span} is too long: write at most {}", super::MAX_DRAIN));
+    }
+    i64::try_from(span.as_secs()).unwrap_or(i64::MAX)
+}

@@ -23,7 +23,7 @@ const POD_FIELDS: [(&str, &str); 9] = [
     ("restartPolicy", "a node that ends is always started again"),
     ("setHostnameAsFQDN", "the nodes find each other by their own host names"),
     ("subdomain", "the nodes find each other by their own host names"),
-    ("terminationGracePeriodSeconds", "set spec.node.drainDeadline"),
+    ("terminationGracePeriodSeconds", "set spec.node.drainDeadline or stopDelay"),
 ];
 
 /// Fields that can be added to the containers that the operator defines.
@@ -61,6 +61,36 @@ pub(super) fn pod_template(
             ..ObjectMeta::default()
         }),
         spec: Some(spec),
+    }
+}
+
+/// Refuses the operator's ServiceAccount and its master key. Only rooms in the operator's namespace could use them.
+pub(super) fn refuse_rights_of_operator(
+    template: &api::PodTemplate,
+    installation: &str,
+    errors: &mut Errors,
+) {
+    let remedy = "remove it, or create the room in another namespace than the operator's";
+    for field in ["serviceAccountName", "serviceAccount"] {
+        if template.spec.get(field).is_some_and(|name| name == installation) {
+            errors.spec(
+                FIELD,
+                format!("spec.{field}: {installation} is the operator's own ServiceAccount: {remedy}"),
+            );
+        }
+    }
+    // Volumes, projections and variables can all name a Secret.
+    let master_key = names::master_key_secret(installation);
+    if template.spec.values().any(|value| contains_text(value, &master_key)) {
+        errors.spec(FIELD, format!("Secret {master_key} has the operator's master key: {remedy}"));
+    }
+}
+
+fn contains_text(value: &Value, text: &str) -> bool {
+    match value {
+        Value::Object(fields) => fields.values().any(|value| contains_text(value, text)),
+        Value::Array(values) => values.iter().any(|value| contains_text(value, text)),
+        value => value == text,
     }
 }
 
@@ -103,7 +133,10 @@ fn check_container(container: &Container, given: &Value) -> Result<(), String> {
         };
     }
     let given = given.as_object().into_iter().flat_map(Map::keys);
-    if let Some(field) = given.into_iter().find(|field| !CONTAINER_FIELDS.contains(&field.as_str())) {
+    let is_allowed = |field: &str| {
+        CONTAINER_FIELDS.contains(&field) || (name, field) == (names::STORE_CONTAINER, "resources")
+    };
+    if let Some(field) = given.into_iter().find(|field| !is_allowed(field)) {
         let remedy = match (name, field.as_str()) {
             (names::NODE_CONTAINER, "image") => "set spec.node.image",
             (names::NODE_CONTAINER, "imagePullPolicy") => "set spec.node.imagePullPolicy",

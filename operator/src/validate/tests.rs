@@ -85,6 +85,7 @@ fn configuration_survives_the_config_map() {
     let build_inputs = build::BuildInputs {
         traffic_policy: None,
         is_upgrade: false,
+        limits_store_cpu: false,
         is_held: false,
         revision: 7,
         control: String::new(),
@@ -281,6 +282,7 @@ fn nodes_listen_on_ipv6_where_it_is_used() {
             template_size: None,
             traffic_policy: None,
             is_upgrade: false,
+            limits_store_cpu: false,
             is_held: false,
             replicas: 1,
             partition: 0,
@@ -295,4 +297,22 @@ fn nodes_listen_on_ipv6_where_it_is_used() {
     let defaults = Defaults { cluster_prefers_ipv6: true, ..defaults() };
     let only = validate(&small_room(), &Observed::default(), &defaults).unwrap();
     assert_eq!(variables(&only).as_deref(), Some("::"));
+}
+
+#[test]
+fn room_beside_the_operator_cannot_take_its_rights() {
+    let beside = Defaults { operator_namespace: Some("default".into()), ..crate::testing::defaults() };
+    let elsewhere = Defaults { operator_namespace: Some("system".into()), ..beside.clone() };
+    let key = serde_json::json!({"volumes": [{"name": "key", "secret": {"secretName": "chatroom-operator-control"}}]});
+    for (spec, is_refused) in [
+        (serde_json::json!({"serviceAccountName": "chatroom-operator"}), true),
+        (serde_json::json!({"serviceAccount": "chatroom-operator"}), true),
+        (key, true),
+        (serde_json::json!({"serviceAccountName": "workload-identity"}), false),
+    ] {
+        let mut room = crate::testing::small_room();
+        room.spec.pod_template = serde_json::from_value(serde_json::json!({"spec": spec})).unwrap();
+        assert_eq!(validate(&room, &Observed::default(), &beside).is_err(), is_refused, "{spec}");
+        assert!(validate(&room, &Observed::default(), &elsewhere).is_ok(), "{spec}");
+    }
 }

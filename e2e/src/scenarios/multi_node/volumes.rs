@@ -26,6 +26,11 @@ pub(in crate::scenarios) async fn stateful_room_grows_its_volumes(world: &mut Wo
             let template = &set["spec"]["volumeClaimTemplates"][0]["spec"];
             let claims = claims(world).await?;
             let small = |claim: &&serde_json::Value| size_of(&claim["spec"]) != LARGER;
+            for claim in claims.iter().filter(|claim| !small(claim)) {
+                let name =
+                    claim["metadata"]["name"].as_str().context("the PersistentVolumeClaim has no name")?;
+                crate::scenarios::platform::report_capacity(multi_node_room(world), name, LARGER).await?;
+            }
             let small = claims.iter().filter(small).count();
             let replaced = set["metadata"]["uid"] != before && size_of(template) == LARGER;
             Ok(if small == 0 && replaced {
@@ -35,13 +40,6 @@ pub(in crate::scenarios) async fn stateful_room_grows_its_volumes(world: &mut Wo
             })
         })
         .await?;
-    // The volumes are directories without a size: report the expansion here, as a CSI driver would.
-    for claim in claims(world).await? {
-        let name = claim["metadata"]["name"].as_str().context("the PersistentVolumeClaim has no name")?;
-        let done = json!({"status": {"capacity": {"storage": LARGER}}}).to_string();
-        let patch = ["patch", "pvc", name, "--namespace", namespace, "--subresource=status", "--type=merge"];
-        cluster.kubectl(&[&patch[..], &["--patch", &done]].concat()).await?;
-    }
     multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WITHIN).await?;
     let gone = disruption.gone(world).await?;
     ensure!(gone.is_empty(), "the expansion of the volumes replaced or restarted pods: {gone:?}");

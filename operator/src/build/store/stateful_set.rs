@@ -14,8 +14,8 @@ use k8s_openapi::{
 
 use super::{AUTH_VOLUME, PORT, metadata_of, selector};
 use crate::{
-    build::{node_pod, pod_overrides, security, volumes},
-    names,
+    build::{BuildInputs, node_pod, pod_overrides, security, volumes},
+    names, quantity,
     validate::{ManagedStore, Room},
 };
 
@@ -31,10 +31,21 @@ const SERVER_MIB: u32 = 128;
 /// How long the server may read its log before Kubernetes restarts it: half an hour.
 const STARTUP_FAILURES: i32 = 1_800;
 
-pub(in crate::build) fn build(room: &Room, store: &ManagedStore) -> StatefulSet {
+/// CPU limit where a quota demands one. The server runs its commands on one thread.
+const CPU_LIMIT: &str = "1";
+
+pub(in crate::build) fn build(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> StatefulSet {
     let name = names::store(&room.name);
+    let mut metadata = metadata_of(room, name.clone());
+    if build_inputs.limits_store_cpu {
+        metadata
+            .annotations
+            .get_or_insert_default()
+            .insert(names::CPU_LIMITED_ANNOTATION.into(), "true".into());
+    }
+    let template = pod_overrides::into_store(pod_template(room, store, build_inputs), room);
     StatefulSet {
-        metadata: metadata_of(room, name.clone()),
+        metadata,
         spec: StatefulSetSpec {
             replicas: Some(1),
             service_name: Some(name),
@@ -52,7 +63,7 @@ pub(in crate::build) fn build(room: &Room, store: &ManagedStore) -> StatefulSet 
                 when_scaled: Some("Retain".into()),
             }),
             revision_history_limit: Some(3),
-            template: pod_overrides::into_store(pod_template(room, store), room),
+            template,
             volume_claim_templates: Some(vec![volumes::claim_template(
                 names::store_labels(&room.name),
                 store.class_name.as_ref(),
@@ -64,7 +75,7 @@ pub(in crate::build) fn build(room: &Room, store: &ManagedStore) -> StatefulSet 
     }
 }
 
-fn pod_template(room: &Room, store: &ManagedStore) -> PodTemplateSpec {
+fn pod_template(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> PodTemplateSpec {
     PodTemplateSpec {
         metadata: Some(ObjectMeta { labels: Some(names::store_labels(&room.name)), ..ObjectMeta::default() }),
         spec: Some(PodSpec {
@@ -74,7 +85,7 @@ fn pod_template(room: &Room, store: &ManagedStore) -> PodTemplateSpec {
             enable_service_links: Some(false),
             security_context: Some(security::of_pod(room.cluster_assigns_users)),
             tolerations: Some(node_pod::short_eviction_tolerations()),
-            containers: vec![container(store, room.config.log.shards())],
+            containers: vec![container(room, store, build_inputs)],
             volumes: Some(vec![volumes::secret_key(
                 AUTH_VOLUME,
                 &store.secret,
@@ -86,11 +97,8 @@ fn pod_template(room: &Room, store: &ManagedStore) -> PodTemplateSpec {
     }
 }
 
-fn container(store: &ManagedStore, shards: u16) -> Container {
-    let max_memory_mib = SHARD_MIB * (u32::from(shards) + 1);
-    // Also for a copy of the data while the server rewrites its log.
-    let memory_limit = format!("{}Mi", 2 * max_memory_mib + SERVER_MIB);
-    let quantity = |text: &str| Quantity(text.into());
+fn container(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> Container {
+    let max_memory_mib = SHARD_MIB * (u32::from(room.config.log.shards()) + 1);
     Container {
         name: names::STORE_CONTAINER.into(),
         image: Some(store.image.clone()),
@@ -99,11 +107,7 @@ fn container(store: &ManagedStore, shards: u16) -> Container {
         args: Some(arguments(max_memory_mib)),
         working_dir: Some(DATA_DIRECTORY.into()),
         ports: Some(vec![node_pod::container_port("store", PORT)]),
-        resources: Some(ResourceRequirements {
-            requests: Some([("cpu".into(), quantity("50m")), ("memory".into(), quantity("64Mi"))].into()),
-            limits: Some([("memory".into(), quantity(&memory_limit))].into()),
-            claims: None,
-        }),
+        resources: Some(resources(room, max_memory_mib, build_inputs)),
         startup_probe: Some(probe(1, STARTUP_FAILURES)),
         liveness_probe: Some(probe(10, 3)),
         readiness_probe: Some(probe(1, 1)),
@@ -115,6 +119,30 @@ fn container(store: &ManagedStore, shards: u16) -> Container {
         ]),
         ..Container::default()
     }
+}
+
+/// The operator's requests and limits. They give way to those of `podTemplate`, which are merged over them.
+fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> ResourceRequirements {
+    let mut containers = room.pod_template.spec.iter().flat_map(|spec| &spec.containers);
+    let given = containers.find(|container| container.name == names::STORE_CONTAINER);
+    let given = given.and_then(|container| container.resources.clone()).unwrap_or_default();
+    let quantity = |text: &str| Quantity(text.into());
+    // Also for a copy of the data while the server rewrites its log.
+    let memory = ("memory".to_owned(), Quantity(format!("{}Mi", 2 * max_memory_mib + SERVER_MIB)));
+    let cpu = build_inputs.limits_store_cpu.then(|| ("cpu".to_owned(), quantity(CPU_LIMIT)));
+    let at_least_the_request = |(name, limit): (String, Quantity)| {
+        let request = given.requests.as_ref().and_then(|requests| requests.get(&name));
+        let larger = request.filter(|request| quantity::milli(&request.0) > quantity::milli(&limit.0));
+        (name, larger.cloned().unwrap_or(limit))
+    };
+    let limits = [memory].into_iter().chain(cpu).map(at_least_the_request);
+    let mut resources = ResourceRequirements {
+        requests: Some([("cpu".into(), quantity("50m")), ("memory".into(), quantity("64Mi"))].into()),
+        limits: Some(limits.chain(given.limits.clone().into_iter().flatten()).collect()),
+        claims: None,
+    };
+    quantity::lower_requests_to_limits(&mut resources);
+    resources
 }
 
 /// Arguments of the server: the file with the password, then the options that make writes durable.

@@ -1,6 +1,8 @@
 mod node_tls;
+mod settings;
 mod stateful;
 mod stateless;
+mod volumes;
 
 use contract::feature_level;
 use k8s_openapi::{api::core::v1::Secret, apimachinery::pkg::api::resource::Quantity};
@@ -56,7 +58,7 @@ fn new_room_gets_all_objects_once() {
 }
 
 #[test]
-fn settings_change_raises_revision_and_triggers_rollout() {
+fn settings_change_raises_revision_and_rolls_nodes_that_read_it_only_at_the_start() {
     let mut model = started();
     let config = |model: &Model| {
         let map = model.observed.objects.config_map.clone().unwrap();

@@ -564,3 +564,18 @@ fn rejected_request_is_reported() {
         "{text}"
     );
 }
+
+#[test]
+fn room_with_a_replaced_lost_node_may_be_scaled_down_by_its_autoscaler() {
+    let mut model = started(4);
+    model.hosts_down = ["host-1".to_owned()].into();
+    model.terminate_pod("lounge-1");
+    for _ in 0..3 {
+        model.settle();
+        model.now += SignedDuration::from_mins(2);
+    }
+    assert!(crate::autoscaling::is_well(&model.room), "{:#?}", model.status().conditions);
+    scale(&mut model, 3);
+    model.settle();
+    assert_eq!(members(&model).len(), 3, "{:#?}", model.status().conditions);
+}

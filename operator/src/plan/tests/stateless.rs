@@ -93,7 +93,10 @@ fn a_room_with_more_clients_than_the_other_nodes_have_places_for_is_warned() {
     assert_eq!(warning(&mut model, &[900, 900, 200]), None);
     let message = warning(&mut model, &[900, 900, 300]).unwrap();
     assert!(message.contains("more than 2000 clients are connected"), "{message}");
-    assert!(message.contains("`kubectl scale chatroom lounge --replicas=4`"), "{message}");
+    assert!(
+        message.contains("`kubectl scale chatroom lounge --replicas=4 --namespace default`"),
+        "{message}"
+    );
     let events = events::of_status(None, model.status());
     let event = events.iter().find(|event| event.reason == condition_types::TOO_MANY_CLIENTS).unwrap();
     assert!(matches!(event.type_, kube::runtime::events::EventType::Warning));
@@ -161,7 +164,7 @@ fn stateless_room_scales_to_zero() {
     model.settle();
     let ready = find(&model.status().conditions, condition_types::READY).unwrap();
     assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", condition_types::SCALED_TO_ZERO));
-    assert_eq!(model.status().conditions.len(), 2, "{:#?}", model.status().conditions);
+    assert_eq!(model.status().conditions.len(), 3, "{:#?}", model.status().conditions);
     scale(&mut model, 1);
     model.settle();
     assert_eq!(model.status().summary, "Serving");

@@ -70,7 +70,7 @@ fn room_does_not_start_with_several_restored_volumes() {
     model.settle();
     assert_eq!(reason(&model, condition_types::STALLED), Some(condition_types::VOLUMES_MIXED));
     let text = message(&model, condition_types::STALLED);
-    assert!(text.contains("`kubectl delete pvc data-lounge-1 data-lounge-2`"), "{text}");
+    assert!(text.contains("`kubectl delete pvc data-lounge-1 data-lounge-2 --namespace default`"), "{text}");
     assert!(model.observed.pods.is_empty(), "a node started");
 
     model.lose_disk(1);

@@ -1,0 +1,195 @@
+//! A platform team's ordinary days with one stateless room.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use clients::flood::guest;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::World;
+use crate::room::{OPERATOR_NAMESPACE, Room, node_of};
+
+const NAME: &str = "office";
+/// Below the ports that Kubernetes chooses by itself.
+const PORT: u16 = 30_067;
+const WITHIN: Duration = Duration::from_secs(90);
+const ANSWERED_WITHIN: Duration = Duration::from_secs(20);
+
+fn office(world: &World) -> Room<'_> {
+    world.room(world.namespace, NAME)
+}
+
+/// The pods whose nodes run. The object of a pod stays a moment longer.
+async fn running(room: Room<'_>) -> Result<Vec<Value>> {
+    Ok(room.pods().await?.into_iter().filter(|pod| pod["status"]["phase"] == "Running").collect())
+}
+
+async fn uids(room: Room<'_>) -> Result<BTreeSet<String>> {
+    Ok(running(room).await?.iter().map(|pod| pod["metadata"]["uid"].to_string()).collect())
+}
+
+fn name_of(pod: &Value) -> Result<&str> {
+    pod["metadata"]["name"].as_str().context("the pod has no name")
+}
+
+pub(super) async fn members_use_rooms(world: &mut World) -> Result<String> {
+    let room = office(world);
+    for role in ["view", "edit"] {
+        room.kubectl(&["create", "rolebinding", role, "--clusterrole", role, "--user", role]).await?;
+    }
+    for (request, expected) in [
+        ("create chatrooms --as edit", true),
+        ("patch chatrooms --subresource scale --as edit", true),
+        ("delete chatexperiments --as edit", true),
+        ("watch chatrooms --as view", true),
+        ("patch chatrooms --subresource status --as edit", false),
+        ("create chatrooms --as view", false),
+    ] {
+        let arguments: Vec<_> = ["auth", "can-i"].into_iter().chain(request.split(' ')).collect();
+        let is_as_expected = || async {
+            let is_allowed = room.kubectl(&arguments).await.is_ok();
+            Ok(if is_allowed == expected { Ok(()) } else { Err(format!("allowed: {is_allowed}")) })
+        };
+        room.cluster.until(request, ANSWERED_WITHIN, is_as_expected).await?;
+    }
+    Ok(String::new())
+}
+
+pub(super) async fn room_starts_under_a_quota(world: &mut World) -> Result<String> {
+    let room = office(world);
+    room.kubectl(&["create", "quota", "team", "--hard=limits.cpu=8"]).await?;
+    let (namespace, image) = (room.namespace, &world.node_image);
+    let manifest = format!(
+        "apiVersion: coordination.k8s.io/v1
+kind: Lease
+metadata: {{name: chatroom-operator, namespace: {namespace}}}
+spec: {{holderIdentity: removed/operator/pod, renewTime: '2020-01-01T00:00:00.000000Z'}}
+---
+apiVersion: chatroom.dev/v1alpha1
+kind: ChatRoom
+metadata: {{name: {NAME}, namespace: {namespace}}}
+spec:
+  replicas: 2
+  mode: {{stateless: {{shards: 1, store: {{managed: {{size: 32Mi}}}}}}}}
+  node: {{image: '{image}', imagePullPolicy: Never, drainDeadline: 10s, resources: {{limits: {{cpu: 300m}}}}}}
+  service: {{type: NodePort, nodePorts: {{irc: {PORT}}}}}
+"
+    );
+    room.cluster.apply(&manifest).await?;
+    // The operator watches even an old Lease for a minute.
+    room.wait_value("/status/observedGeneration", 1.into(), 2 * WITHIN).await?;
+    room.wait_rolled_out().await?;
+    // Otherwise every restart of the operator in another track would hold this one up.
+    room.kubectl(&["delete", "lease", "chatroom-operator"]).await?;
+    let pods = room.pods().await?;
+    let requests = &pods.first().context("no pod")?["spec"]["containers"][0]["resources"]["requests"];
+    ensure!(requests["cpu"] == "300m", "the request does not follow the limit: {requests}");
+    let addresses = room.irc_addresses(&[]).await?;
+    ensure!(addresses.iter().all(|address| address.port() == PORT), "the port is not {PORT}: {addresses:?}");
+    Ok(String::new())
+}
+
+pub(super) async fn everyday_edit_restarts_no_pod(world: &mut World) -> Result<String> {
+    let room = office(world);
+    let before = uids(room).await?;
+    let mut client = guest(room.irc_addresses(&[]).await?[0], "stays").await?;
+    let start = Instant::now();
+    room.patch(
+        json!({"chat": {"channels": [{"name": "##news", "topic": "Fresh"}]}, "node": {"maxConnections": 50}}),
+    )
+    .await?;
+    room.wait_rolled_out().await?;
+    let took = start.elapsed();
+    client.send("TOPIC ##news").await?;
+    let topic = client.wait_for(ANSWERED_WITHIN, |line| matches!(line.verb.as_str(), "332" | "403")).await?;
+    ensure!(topic.param(2) == "Fresh", "the room is rolled out without the channel: {topic:?}");
+    ensure!(uids(room).await? == before, "pods were replaced");
+    Ok(format!("in effect after {:.1} s", took.as_secs_f64()))
+}
+
+pub(super) async fn stopping_node_accepts_clients(world: &mut World) -> Result<String> {
+    let room = office(world);
+    let before = uids(room).await?;
+    room.patch(json!({"service": {"externalTrafficPolicy": "Local"}})).await?;
+    room.wait_rolled_out().await?;
+    ensure!(uids(room).await?.is_disjoint(&before), "the room is rolled out, but an old pod is left");
+    let pod = running(room).await?.pop().context("no pod")?;
+    let address = room.cluster.node_ports(PORT, &[])[node_of(&pod)?];
+    room.kubectl(&["delete", "pod", name_of(&pod)?, "--wait=false"]).await?;
+    // Long after a node without the delay has refused clients, and well within the delay.
+    let (end, mut welcomed) = (Instant::now() + Duration::from_secs(6), 0);
+    while Instant::now() < end {
+        guest(address, &format!("late{welcomed}")).await.context("a client was not welcomed")?;
+        welcomed += 1;
+        sleep(Duration::from_millis(500)).await;
+    }
+    Ok(format!("{welcomed} clients were welcomed"))
+}
+
+/// Lets the built-in autoscaler shrink the room of two nodes, which has no clients.
+async fn shrink(room: Room<'_>) -> Result<()> {
+    room.patch(json!({"autoscaling": {"maxReplicas": 2, "connectionsPerNode": 10, "scaleDownAfter": "1s"}}))
+        .await?;
+    room.wait_value("/spec/replicas", 1.into(), WITHIN).await
+}
+
+pub(super) async fn dead_kubernetes_node_blocks_nothing(world: &mut World) -> Result<String> {
+    let room = office(world);
+    room.wait_nodes(2, WITHIN).await?;
+    let operators =
+        room.cluster.objects("/api/v1/…/pods", OPERATOR_NAMESPACE, super::install::OPERATOR_PODS).await?;
+    let needed = [operators.clone(), room.pods_of("chat-store").await?].concat();
+    let needed = needed.iter().map(node_of).collect::<Result<Vec<_>>>()?;
+    let spare = |pod: &Value| node_of(pod).ok().filter(|node| !needed.contains(node));
+    let node = match room.pods().await?.iter().find_map(spare) {
+        Some(node) => node,
+        None => {
+            // One pod on each Kubernetes node.
+            room.patch(json!({"replicas": room.cluster.nodes})).await?;
+            room.wait_rolled_out().await?;
+            room.pods()
+                .await?
+                .iter()
+                .find_map(spare)
+                .context("every pod shares a Kubernetes node that is needed")?
+        }
+    };
+    room.cluster.devcluster(&["power-off", &node.to_string()]).await?;
+    let while_off = async {
+        let has_lost_pod = || async {
+            let status = room.get().await?["status"].clone();
+            let is_replaced = status["terminatingReplicas"] == 1 && status["summary"] == "Serving";
+            Ok(if is_replaced { Ok(()) } else { Err(status.to_string()) })
+        };
+        room.cluster.until("the lost pod is replaced", 2 * WITHIN, has_lost_pod).await?;
+        let operator = name_of(operators.first().context("no operator")?)?;
+        let path = format!("/api/v1/namespaces/{OPERATOR_NAMESPACE}/pods/{operator}:8080/proxy/metrics");
+        let metrics = room.cluster.kubectl(&["get", "--raw", &path]).await?;
+        let is_count = |line: &str| line.contains("room_connections{") && line.contains(NAME);
+        ensure!(metrics.lines().any(is_count), "the room has no number of connections");
+        shrink(room).await
+    };
+    let while_off = while_off.await;
+    room.cluster.devcluster(&["power-on", &node.to_string()]).await?;
+    while_off?;
+    room.patch(json!({"autoscaling": null, "replicas": 2})).await?;
+    room.wait_nodes(2, WITHIN).await?;
+    Ok(String::new())
+}
+
+pub(super) async fn failed_pod_blocks_nothing(world: &mut World) -> Result<String> {
+    let room = office(world);
+    room.wait_nodes(2, WITHIN).await?;
+    let pods = room.pods().await?;
+    let pod = pods.iter().find(|pod| pod["metadata"]["deletionTimestamp"].is_null()).context("no pod")?;
+    let pod = format!("pod/{}", name_of(pod)?);
+    // The kubelet ends it as it does with an evicted one.
+    room.kubectl(&["patch", &pod, "--patch", r#"{"spec": {"activeDeadlineSeconds": 1}}"#]).await?;
+    room.kubectl(&["wait", &pod, "--for=jsonpath={.status.phase}=Failed", "--timeout=90s"]).await?;
+    shrink(room).await?;
+    room.wait_value("/status/replicas", 1.into(), WITHIN).await?;
+    room.kubectl(&["get", &pod]).await.context("the failed pod is gone, so this proves nothing")?;
+    room.kubectl(&["delete", &format!("chatroom/{NAME}"), "quota/team"]).await?;
+    Ok(String::new())
+}

@@ -1,0 +1,99 @@
+//! CPU and memory of a container.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::{
+    api::core::v1::ResourceRequirements,
+    apimachinery::pkg::{api::resource::Quantity, util::intstr::IntOrString},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::shared_schemas;
+use crate::quantity;
+
+type Amounts = BTreeMap<String, IntOrString>;
+
+/// CPU and memory, as in a container's `resources`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Resources {
+    /// Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
+    /// and where there is none, 50m of CPU and 64Mi of memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "shared_schemas::quantities")]
+    pub requests: Option<Amounts>,
+
+    /// The most that may be used.
+    #[serde(default)]
+    #[schemars(schema_with = "shared_schemas::quantities")]
+    pub limits: Amounts,
+}
+
+impl Default for Resources {
+    fn default() -> Self {
+        Self::requesting("50m", "64Mi")
+    }
+}
+
+impl Resources {
+    pub fn requesting(cpu: &str, memory: &str) -> Self {
+        let text = |value: &str| IntOrString::String(value.into());
+        Self {
+            requests: Some([("cpu".into(), text(cpu)), ("memory".into(), text(memory))].into()),
+            limits: Amounts::new(),
+        }
+    }
+
+    /// The resources of the container.
+    pub fn requirements(&self) -> ResourceRequirements {
+        let defaults = Self::default().requests.unwrap_or_default();
+        let requests = self
+            .requests
+            .clone()
+            .unwrap_or_else(|| defaults.clone().into_iter().chain(self.limits.clone()).collect());
+        let mut requirements = ResourceRequirements {
+            requests: quantities(&requests),
+            limits: quantities(&self.limits),
+            claims: None,
+        };
+        // The API server has stored these in every room that was created without resources.
+        if requests == defaults {
+            quantity::lower_requests_to_limits(&mut requirements);
+        }
+        requirements
+    }
+}
+
+fn quantities(amounts: &Amounts) -> Option<BTreeMap<String, Quantity>> {
+    let text = |value: &IntOrString| match value {
+        IntOrString::Int(number) => number.to_string(),
+        IntOrString::String(text) => text.clone(),
+    };
+    (!amounts.is_empty())
+        .then(|| amounts.iter().map(|(key, value)| (key.clone(), Quantity(text(value)))).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn requests_follow_limits_unless_they_are_written() {
+        let stored = json!({"cpu": "50m", "memory": "64Mi"});
+        for (resources, expected) in [
+            (json!({}), stored.clone()),
+            (json!({"limits": {"cpu": 1, "memory": "512Mi"}}), json!({"cpu": "1", "memory": "512Mi"})),
+            (json!({"limits": {"cpu": "40m"}}), json!({"cpu": "40m", "memory": "64Mi"})),
+            (json!({"requests": stored, "limits": {"cpu": 1}}), stored.clone()),
+            (json!({"requests": stored, "limits": {"cpu": "40m"}}), json!({"cpu": "40m", "memory": "64Mi"})),
+            (json!({"requests": {"cpu": "200m"}, "limits": {"cpu": 1}}), json!({"cpu": "200m"})),
+            (json!({"requests": {}}), json!(null)),
+        ] {
+            let parsed: Resources = serde_json::from_value(resources.clone()).unwrap();
+            assert_eq!(json!(parsed.requirements().requests), expected, "{resources}");
+        }
+    }
+}

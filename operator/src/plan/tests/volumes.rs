@@ -1,0 +1,47 @@
+//! Mistakes with volumes: a size that is too large, and a claim that is deleted.
+
+use std::sync::Arc;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+
+use super::{size, started};
+use crate::{
+    plan::storage,
+    report::condition_types::{self, find},
+    testing::{Model, NOW, stateful_room},
+};
+
+fn requests(model: &Model) -> Vec<&str> {
+    model.observed.claims.iter().map(|claim| storage::requested(claim).unwrap().0.as_str()).collect()
+}
+
+#[test]
+fn size_that_is_too_large_can_be_taken_back() {
+    for (corrected, expected) in [("2Gi", ["2Gi", "2Gi", "2Gi"]), ("1Gi", ["1025Mi", "1Gi", "1Gi"])] {
+        let mut model = Model::new(stateful_room(3, 1));
+        model.largest_volume = "10Gi";
+        model.settle();
+        size(&mut model, "100Gi");
+        model.settle();
+        assert_eq!(requests(&model), ["100Gi", "1Gi", "1Gi"]);
+        assert_eq!(model.status().volume_size.as_deref(), Some("1Gi"));
+        size(&mut model, corrected);
+        model.settle();
+        assert_eq!((requests(&model), model.status().summary.as_str()), (expected.into(), "Serving"));
+    }
+}
+
+#[test]
+fn claims_are_not_pruned_and_the_only_copy_is_not_rolled_away() {
+    let mut model = started();
+    let claim = Arc::make_mut(&mut model.observed.claims[0]);
+    assert!(claim.annotations()["argocd.argoproj.io/sync-options"].contains("Prune=false"));
+    claim.metadata.deletion_timestamp = Some(Time(NOW));
+    let pods = model.observed.pods.clone();
+    model.edit(|spec| spec.node.workers = 3);
+    model.settle();
+    assert_eq!(model.observed.pods, pods);
+    let warning = find(&model.status().conditions, condition_types::VOLUME_DELETED).unwrap();
+    assert!(warning.message.contains("data-lounge-0 was deleted"), "{}", warning.message);
+}

@@ -1,0 +1,94 @@
+//! The volumes of a stateful room: their size, their expansion, and claims that were deleted. Pure.
+
+use std::sync::Arc;
+
+use k8s_openapi::{api::core::v1::PersistentVolumeClaim, apimachinery::pkg::api::resource::Quantity};
+use kube::ResourceExt;
+
+use super::condition_types::{self, ConditionStatus, RoomCondition};
+use crate::{
+    apply::Outcome,
+    names,
+    observe::Observed,
+    plan::storage,
+    quantity,
+    reason::{ReasonAndMessage, kubectl},
+    validate::Room,
+};
+
+/// The least size that the spec may ask for. A request counts once it is fulfilled, so that a mistake can be taken
+/// back; and a volume may be larger than its request.
+pub(super) fn size(observed: &Observed) -> Option<String> {
+    let milli = |size: &&Quantity| quantity::milli(&size.0);
+    let fulfilled =
+        |claim| [storage::requested(claim)?, storage::capacity(claim)?].into_iter().min_by_key(milli);
+    let largest = observed.claims.iter().map(Arc::as_ref).filter_map(fulfilled).max_by_key(milli);
+    (!observed.claims.is_empty()).then(|| largest.map_or_else(|| "0".into(), |size| size.0.clone()))
+}
+
+pub(super) fn expansion_rejected(room: &Room, outcome: &Outcome) -> Option<ReasonAndMessage> {
+    let rejection = outcome.volume_expansion_rejected.as_ref()?;
+    Some(ReasonAndMessage::new(
+        condition_types::GROWTH_REFUSED,
+        format!(
+            "{} cannot be expanded to {}: {}. Set spec.mode.stateful.storage.size back to status.volumeSize, or \
+             allow volume expansion in the StorageClass",
+            rejection.object,
+            room.volume()?.size.0,
+            rejection.message
+        ),
+    ))
+}
+
+/// Reports a volume that has yet to reach the size of the spec.
+pub(super) fn expansion(room: &Room, observed: &Observed) -> Option<ReasonAndMessage> {
+    let size = &room.volume()?.size;
+    let mut used = observed.claims.iter().filter(|claim| storage::is_used(claim, &room.name, observed));
+    let claim = used.find(|claim| storage::is_growing(claim, size))?;
+    let name = claim.name_any();
+    let pod = name.trim_start_matches(&names::claim(""));
+    let message = format!(
+        "PersistentVolumeClaim {name} is being expanded from {} to {}. If this takes long, {} says why: some storage \
+         drivers need a restart of the pod ({}), and a size that is too large can be set back to status.volumeSize",
+        storage::capacity(claim)?.0,
+        size.0,
+        kubectl(&room.namespace, &format!("describe pvc {name}")),
+        kubectl(&room.namespace, &format!("delete pod {pod}")),
+    );
+    Some(ReasonAndMessage::new(condition_types::GROWING, message))
+}
+
+/// Says what to do about a claim without a volume. Kubernetes does not let such a claim request another size.
+pub(super) fn pending(claim: &PersistentVolumeClaim, size: &str, namespace: &str) -> String {
+    let name = claim.name_any();
+    let describe = kubectl(namespace, &format!("describe pvc {name}"));
+    match storage::requested(claim).filter(|request| !quantity::same(&request.0, size)) {
+        Some(Quantity(request)) => format!(
+            "PersistentVolumeClaim {name} has no volume yet: see {describe}. It requests {request}; for a new claim of \
+             {size}, run {}",
+            kubectl(namespace, &format!("delete pvc {name}"))
+        ),
+        None => format!("PersistentVolumeClaim {name} has no volume yet: see {describe}"),
+    }
+}
+
+/// Warns of volumes that exist only as long as their pods.
+pub(super) fn deleted(observed: &Observed) -> Option<RoomCondition> {
+    let claims: Vec<_> =
+        observed.pods.iter().filter_map(|pod| storage::deleted_claim(pod, observed)).collect();
+    let claim_names: Vec<_> = claims.iter().map(|claim| claim.name_any()).collect();
+    let volumes: Vec<_> =
+        claims.iter().filter_map(|claim| claim.spec.as_ref()?.volume_name.as_deref()).collect();
+    let message = format!(
+        "PersistentVolumeClaim {} was deleted: its data is lost as soon as the pod stops. To keep it, run `kubectl patch \
+         pv {} --patch '{{\"spec\":{{\"persistentVolumeReclaimPolicy\":\"Retain\"}}}}'` now, and follow \"A claim was \
+         deleted\" in docs/operations.md",
+        claim_names.join(", "),
+        volumes.join(" "),
+    );
+    (!claims.is_empty()).then(|| RoomCondition {
+        type_: condition_types::VOLUME_DELETED,
+        status: ConditionStatus::True,
+        detail: ReasonAndMessage::new(condition_types::CLAIM_DELETED, message),
+    })
+}

@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    mem,
     sync::{MutexGuard, atomic::Ordering},
     time::Duration,
 };
@@ -80,9 +79,11 @@ pub(crate) struct RollCall {
     /// The server's run, as the table `run` identifies it, and when it was first seen.
     run: (i64, Duration),
     counts: BTreeMap<Incarnation, u64>,
-    /// The last counters of the run before, each increased by one: nobody could send heartbeats meanwhile,
-    /// so the time until a node counts as dead begins anew.
-    before: BTreeMap<Incarnation, u64>,
+    /// The nodes of the run before.
+    before: Vec<Incarnation>,
+    /// Added to the counters, which begin again in every run. It exceeds all earlier results: a counter that has
+    /// its old value again must not look as if it stood still.
+    offset: u64,
 }
 
 impl RollCall {
@@ -96,14 +97,15 @@ impl RollCall {
     ) -> BTreeMap<Incarnation, u64> {
         if self.run.0 != run {
             self.run = (run, now);
-            let counts = mem::take(&mut self.counts);
-            self.before = counts.into_iter().map(|(node, count)| (node, count + 1)).collect();
+            self.offset = self.counts.values().max().map_or(0, |highest| highest + 1);
+            self.before = self.counts.keys().copied().collect();
         }
         if now.saturating_sub(self.run.1) < 2 * FAILURE_TIMEOUT {
-            self.before.iter().for_each(|(node, count)| {
-                counts.entry(*node).or_insert(*count);
-            });
+            for node in &self.before {
+                counts.entry(*node).or_insert(0);
+            }
         }
+        counts.values_mut().for_each(|count| *count += self.offset);
         self.counts.clone_from(&counts);
         counts
     }
@@ -144,7 +146,19 @@ fn leader_election(store: &PostgresStore) -> MutexGuard<'_, LeaderElection> {
 
 #[cfg(test)]
 mod tests {
+    use chat_log::shared::failure_detector::FailureDetector;
+
     use super::*;
+
+    #[test]
+    fn node_stays_alive_while_restarts_reset_its_counter() {
+        let (mut roll_call, mut failure_detector) = (RollCall::default(), FailureDetector::default());
+        for run in 1..8 {
+            let now = Duration::from_secs(2 * run);
+            let counts = roll_call.complete(run.cast_signed(), [(Incarnation(1), 1)].into(), now);
+            assert_eq!(failure_detector.observe(&counts, now).len(), 1, "in run {run}");
+        }
+    }
 
     #[test]
     fn nodes_are_not_forgotten_when_the_server_restarts() {

@@ -70,6 +70,10 @@ pub(super) async fn deleted_claim_is_saved(world: &mut World) -> Result<String> 
     room.kubectl(&["scale", "statefulset", NAME, "--replicas=0"]).await?;
     room.kubectl(&["wait", "pvc", CLAIM, "--for=delete", "--timeout=90s"]).await?;
     patch_volume(json!({"spec": {"claimRef": {"uid": null, "resourceVersion": null}}})).await?;
+    // A claim that does not name the volume may get a new one.
+    let metadata = json!({"name": CLAIM, "namespace": room.namespace, "labels": {"chatroom.dev/room": NAME}});
+    let again = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": found["spec"]});
+    room.cluster.apply(&again.to_string()).await?;
     room.patch(json!({"paused": false})).await?;
     room.wait_rolled_out().await?;
 

@@ -53,7 +53,9 @@ pub(super) async fn wait_for_guarantees(world: &World, tolerates: u64) -> Result
             let room = multi_node_room(world).get().await?;
             let guarantees = &room["status"]["guarantees"];
             let now = guarantees["tolerates"]["now"].as_u64();
-            let kept = guarantees["durability"] == "QuorumFsync" && now == Some(tolerates);
+            let durability =
+                if guarantees["tolerates"]["declared"] == 0 { "LocalFsync" } else { "QuorumFsync" };
+            let kept = guarantees["durability"] == durability && now == Some(tolerates);
             Ok(if kept { Ok(()) } else { Err(guarantees.to_string()) })
         })
         .await

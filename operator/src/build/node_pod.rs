@@ -290,13 +290,7 @@ fn stop_delay(room: &Room) -> Option<Lifecycle> {
 
 /// The `preStop` hook that the room's author gives the nodes.
 fn own_hook(room: &Room) -> Option<&LifecycleHandler> {
-    let mut containers = room.pod_template.spec.iter().flat_map(|spec| &spec.containers);
-    containers
-        .find(|container| container.name == names::NODE_CONTAINER)?
-        .lifecycle
-        .as_ref()?
-        .pre_stop
-        .as_ref()
+    pod_overrides::container(room, names::NODE_CONTAINER)?.lifecycle.as_ref()?.pre_stop.as_ref()
 }
 
 /// Environment variables of a node.

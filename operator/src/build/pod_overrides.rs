@@ -2,7 +2,7 @@
 
 use k8s_openapi::{
     DeepMerge,
-    api::core::v1::{PodSpec, PodTemplateSpec, Toleration},
+    api::core::v1::{Container, PodSpec, PodTemplateSpec, Toleration},
 };
 
 use crate::{names, validate::Room};
@@ -55,6 +55,11 @@ fn add_tolerations(tolerations: &mut Vec<Toleration>, own: Option<Vec<Toleration
         tolerations.retain(|other| !is_same(other) || other.value != toleration.value);
         tolerations.push(toleration);
     }
+}
+
+/// The container of that name in the room's `podTemplate`.
+pub(super) fn container<'a>(room: &'a Room, name: &str) -> Option<&'a Container> {
+    room.pod_template.spec.as_ref()?.containers.iter().find(|container| container.name == name)
 }
 
 #[cfg(test)]

@@ -123,8 +123,7 @@ fn container(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> C
 
 /// The operator's requests and limits. They give way to those of `podTemplate`, which are merged over them.
 fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> ResourceRequirements {
-    let mut containers = room.pod_template.spec.iter().flat_map(|spec| &spec.containers);
-    let given = containers.find(|container| container.name == names::STORE_CONTAINER);
+    let given = pod_overrides::container(room, names::STORE_CONTAINER);
     let given = given.and_then(|container| container.resources.clone()).unwrap_or_default();
     let quantity = |text: &str| Quantity(text.into());
     // Also for a copy of the data while the server rewrites its log.

@@ -146,6 +146,16 @@ fn chunks_stay_until_their_snapshot_has_arrived() {
     follower.receive(sent).expect("its chunk is still there");
 }
 
+/// Saves on another thread and waits for it. That times out if saving waits for what is being received, as it should.
+fn save_meanwhile(save: impl FnOnce() + Send + 'static) {
+    let (saved, wait) = mpsc::channel();
+    thread::spawn(move || {
+        save();
+        let _ = saved.send(());
+    });
+    let _ = wait.recv_timeout(Duration::from_millis(300));
+}
+
 /// The receiver has checked the chunks, and is about to name the snapshot, when one of its workers saves an older one.
 #[tokio::test]
 async fn a_received_snapshot_stays_whole_while_the_node_saves_its_own() {
@@ -154,8 +164,7 @@ async fn a_received_snapshot_stays_whole_while_the_node_saves_its_own() {
         if !name.starts_with("snapshot") || name.ends_with("15") {
             return;
         }
-        let (saved, wait) = mpsc::channel();
-        thread::spawn(move || {
+        save_meanwhile(move || {
             let place = LastIncluded { last: log_id(3, 16), membership: StoredMembership::default() };
             let (index, position) = (Index(15), Position(15));
             let new = NewSnapshot {
@@ -167,10 +176,7 @@ async fn a_received_snapshot_stays_whole_while_the_node_saves_its_own() {
             };
             // It may come too late, and then is not needed.
             let _ = FOLLOWER.get().expect("it receives").save(&new);
-            let _ = saved.send(());
         });
-        // Times out if saving waits for the snapshot that is received, as it should.
-        let _ = wait.recv_timeout(Duration::from_millis(300));
     };
     let disk = stalling::StallingDisk {
         disk: Arc::new(MemoryDisk::new()),
@@ -191,13 +197,9 @@ fn a_chunk_is_received_while_the_node_saves_the_same_one() {
     static TO_SAVE: Mutex<Option<SnapshotStore>> = Mutex::new(None);
     let save_own = |_: &str| {
         let Some(follower) = TO_SAVE.lock().expect("whole").take() else { return };
-        let (saved, wait) = mpsc::channel();
-        thread::spawn(move || {
+        save_meanwhile(move || {
             save(&follower, 20);
-            let _ = saved.send(());
         });
-        // Times out if saving waits for the chunk that is received, as it should.
-        let _ = wait.recv_timeout(Duration::from_millis(300));
     };
     let disk = stalling::StallingDisk {
         disk: Arc::new(MemoryDisk::new()),

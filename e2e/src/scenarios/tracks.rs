@@ -31,7 +31,7 @@ pub enum Track {
     Forum,
     /// Rooms that only one scenario uses.
     Others,
-    /// What a platform team does to its rooms, mistakes included.
+    /// Rooms that a platform team changes, also by mistake.
     Team,
     /// Scenarios that install another operator or fill the cluster, after all others.
     Last,

@@ -2,6 +2,7 @@
 //! rounds are interleaved, every row has the same payload, rate and sockets, and a run fails if it
 //! loses or duplicates a message.
 
+mod backup;
 mod bare;
 mod closed_loop;
 mod commit;
@@ -51,6 +52,8 @@ enum BenchCommand {
     Crowd(crowd::Options),
     /// Measure the processor time and memory of nodes in rooms where nobody writes, and failovers there.
     Idle(idle::Options),
+    /// Measure a backup and a restore of a room with a large history.
+    Backup(backup::Options),
     /// Many clients. `crowd` starts it itself.
     #[command(hide = true)]
     CrowdMembers(crowd::MembersOptions),
@@ -68,6 +71,7 @@ fn main() -> ExitCode {
         BenchCommand::Commit(options) => commit::run(&options),
         BenchCommand::Crowd(options) => crowd::run(&options),
         BenchCommand::Idle(options) => idle::run(&options),
+        BenchCommand::Backup(options) => backup::run(&options),
         BenchCommand::CrowdMembers(options) => crowd::run_members(&options),
         BenchCommand::BareRelay(options) => bare::run(&options),
     };

@@ -253,6 +253,10 @@ impl Room {
         self.nodes[n].node_addresses.irc
     }
 
+    pub(crate) fn admin(&self, n: usize) -> SocketAddr {
+        self.nodes[n].node_addresses.admin
+    }
+
     pub(crate) fn signal(&self, n: usize, signal: Signal) -> Result<()> {
         self.process(n)?.signal(signal)
     }

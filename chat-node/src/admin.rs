@@ -8,7 +8,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use contract::status::{LIVEZ, METRICS, MOVE_CLIENTS, READYZ, STATUS};
+use contract::{
+    backup::BACKUP,
+    status::{LIVEZ, METRICS, MOVE_CLIENTS, READYZ, STATUS},
+};
 use futures::StreamExt;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{
@@ -20,6 +23,7 @@ use prometheus_client::registry::Registry;
 use tokio::{net::TcpListener, sync::Semaphore, time};
 
 use crate::{
+    backup,
     certificates::Certificate,
     control_api,
     http::{self, Body},
@@ -146,6 +150,9 @@ async fn answer(
     registry: &Registry,
 ) -> Response<Body> {
     let path = request.uri().path();
+    if path == BACKUP {
+        return backup::route::answer(request.method(), routes, shared_state).await;
+    }
     if let Some(wrong_port) = wrong_port(routes, path) {
         return wrong_port;
     }

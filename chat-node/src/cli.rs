@@ -15,6 +15,7 @@ use contract::{
 };
 
 use crate::{
+    backup::{BackupError, restore, take},
     check::{self, Check, Tls},
     config::{self, FileWatch, ListenerFlag, Overrides, RaftNodeFlags},
     logging, node, password_text, unsafe_recovery,
@@ -33,6 +34,8 @@ Examples:
   chat-node --config node.yaml --workers 4    flags override the file
   chat-node check 127.0.0.1:6667              test a server: join, send, receive
   chat-node check chat.example.org:6697 --tls
+  chat-node backup 127.0.0.1:9090 --to ./backups --keep 7
+  chat-node restore --from ./backups --data ./new-data
 
 Signals: TERM or INT drains the node (disconnects its clients, saves the state) and exits with 0; a
 second signal speeds this up. Exit codes: 0 stopped on request, 1 failed while running, 2 wrong
@@ -97,10 +100,20 @@ struct RaftNodeArguments {
     zone: Option<String>,
 }
 
+impl From<RaftNodeArguments> for RaftNodeFlags {
+    fn from(RaftNodeArguments { name, advertise, host, zone }: RaftNodeArguments) -> Self {
+        Self { name, advertise, host, zone }
+    }
+}
+
 #[derive(Subcommand)]
 enum Command {
     /// Test a server: join as two guests, send a message and wait for it; exit code 0 on success.
     Check(CheckArguments),
+    /// Store a backup of a running room in a folder or in S3, and delete expired ones.
+    Backup(take::Arguments),
+    /// Write a backup into the empty data directory or store of a new room, before its nodes start.
+    Restore(RestoreArguments),
     /// Print the hash of a password, for the file of an account that you manage. Reads the password
     /// from the terminal or from standard input.
     HashPassword,
@@ -108,6 +121,23 @@ enum Command {
     /// node continued alone, and start the recovery on that node.
     #[command(name = "rescue")]
     UnsafeRecovery(UnsafeRecoveryArguments),
+}
+
+#[derive(Args)]
+struct RestoreArguments {
+    #[command(flatten)]
+    restore: restore::Arguments,
+    /// Configuration file of the node that will start with the backup.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Its data directory [default: data].
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Name of its network [default: chat].
+    #[arg(long, value_name = "NAME")]
+    network: Option<String>,
+    #[command(flatten)]
+    raft_node: RaftNodeArguments,
 }
 
 #[derive(Args)]
@@ -166,6 +196,9 @@ fn any_address(text: &str) -> Result<IpAddr, String> {
 /// Runs the program.
 pub fn run() -> ExitCode {
     let Arguments { command, serve } = Arguments::parse();
+    // Applies to all TLS in this process. Nothing before this line uses TLS, so no provider is
+    // installed yet.
+    let _ = rustls::crypto::ring::default_provider().install_default();
     match command {
         Some(Command::Check(CheckArguments { server, tls, trust, name, channel, timeout })) => {
             let tls = tls.then_some(Tls { trust, name });
@@ -184,6 +217,14 @@ pub fn run() -> ExitCode {
                 Err(error) => fail(FAILED, &error),
             }
         }
+        Some(Command::Backup(arguments)) => print(take::run(arguments)),
+        Some(Command::Restore(RestoreArguments { restore, config, data, network, raft_node })) => {
+            let overrides = Overrides { data, network, raft_node: raft_node.into(), ..Overrides::default() };
+            match config::load(config.as_ref(), overrides) {
+                Ok(config) => print(restore::run(&restore, &config)),
+                Err(error) => fail(BAD_CONFIGURATION, &error),
+            }
+        }
         Some(Command::HashPassword) => match password_text::run() {
             Ok(hash) => {
                 println!("{hash}");
@@ -197,8 +238,7 @@ pub fn run() -> ExitCode {
 
 fn run_node(serve: Serve) -> ExitCode {
     let Serve { config, data, irc, web, admin, any_address, workers, network, raft_node } = serve;
-    let RaftNodeArguments { name, advertise, host, zone } = raft_node;
-    let raft_node = RaftNodeFlags { name, advertise, host, zone };
+    let raft_node = raft_node.into();
     let overrides = Overrides { data, irc, web, admin, any_address, workers, network, raft_node };
     let file_watch = FileWatch::new(config.clone(), overrides.clone());
     let config = match config::load(config.as_ref(), overrides) {
@@ -206,12 +246,19 @@ fn run_node(serve: Serve) -> ExitCode {
         Err(error) => return fail(BAD_CONFIGURATION, &error),
     };
     logging::init(&config.telemetry);
-    // Applies to all TLS in this process. Nothing before this line uses TLS, so no provider is
-    // installed yet.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     match node::run(&config, file_watch) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(if error.is_configuration_error() { BAD_CONFIGURATION } else { FAILED }, &error),
+    }
+}
+
+fn print(outcome: Result<String, BackupError>) -> ExitCode {
+    match outcome {
+        Ok(text) => {
+            println!("{text}");
+            ExitCode::SUCCESS
+        }
+        Err(error) => fail(FAILED, &error),
     }
 }
 

@@ -8,6 +8,7 @@
 mod acceptor;
 mod admin;
 mod admission;
+mod backup;
 mod certificate;
 mod certificates;
 mod check;

@@ -91,7 +91,8 @@ pub(crate) fn bind(
     listeners: &Listeners,
     certificates: &Certificates,
 ) -> Result<(ClientListeners, AdminListeners, Option<PeerEndpoint>, ListenerAddresses), BindError> {
-    let Listeners { irc, ircs, web, webs, admin, control, peer, trusted_proxies } = listeners;
+    let Listeners { irc, ircs, web, webs, admin, backups_on_admin: _, control, peer, trusted_proxies } =
+        listeners;
     let with_address = |listener: Result<std::net::TcpListener, ListenError>| -> Result<_, BindError> {
         let listener = listener?;
         let address = listener.local_addr()?;

@@ -13,6 +13,7 @@ use chat_log::{
     local::{LocalLog, LocalOptions},
     log::Log,
     log_thread::{HandleOptions, LocalLogHandle, OnFatal},
+    restore::{Content, content_of_store, may_be_part_of_backup},
     shared::{
         log_thread::{SharedLogHandle, SharedOptions},
         opening::{CredentialFiles, OpenError, Opened},
@@ -71,15 +72,7 @@ pub(crate) fn local(
     let disk = FileDisk::open(&config.data)
         .map_err(|source| NodeError::Data { place: config.data.display().to_string(), source })?;
     let disk = Arc::new(MeasuredDisk::new(disk, Arc::clone(flushes)));
-    let identity = Identity {
-        member: MemberId(random_number()),
-        room: config.network.clone(),
-        shards,
-        lineage: Lineage::default(),
-        cluster: None,
-        successor: None,
-    };
-    let (mut log, recovered) = LocalLog::open(disk, &LocalOptions::new(identity))?;
+    let (mut log, recovered) = LocalLog::open(disk, &LocalOptions::new(new_identity(config, shards)))?;
     log.begin_lineages(clock.now_ms()).map_err(|error| NodeError::Failed(error.to_string()))?;
     let member = recovered.identity.member;
     let store = log.snapshots().clone();
@@ -90,6 +83,18 @@ pub(crate) fn local(
     Ok(OpenLog { log: Arc::new(log), member, start, cluster: None })
 }
 
+/// The identity for a new data directory.
+pub(crate) fn new_identity(config: &NodeConfig, shards: u16) -> Identity {
+    Identity {
+        member: MemberId(random_number()),
+        room: config.network.clone(),
+        shards,
+        lineage: Lineage::default(),
+        cluster: None,
+        successor: None,
+    }
+}
+
 /// Opens a log in a store. Waits as long as the store cannot be reached; `on_wait` is given the
 /// reason.
 pub(crate) async fn valkey(
@@ -97,7 +102,7 @@ pub(crate) async fn valkey(
     on_fatal: OnFatal,
     on_wait: impl Fn(String) + Send + 'static,
 ) -> Result<OpenLog, NodeError> {
-    let options = chat_valkey::Options::new(files(config), config.room.clone(), config.shards);
+    let options = valkey_options(config);
     open_store(move || ValkeyStore::open(options.clone()), config.shards, on_fatal, on_wait).await
 }
 
@@ -106,7 +111,7 @@ pub(crate) async fn postgres(
     on_fatal: OnFatal,
     on_wait: impl Fn(String) + Send + 'static,
 ) -> Result<OpenLog, NodeError> {
-    let options = chat_postgres::Options::new(files(config), config.room.clone(), config.shards);
+    let options = postgres_options(config);
     open_store(move || PostgresStore::open(options.clone()), config.shards, on_fatal, on_wait).await
 }
 
@@ -115,10 +120,22 @@ pub(crate) async fn jetstream(
     on_fatal: OnFatal,
     on_wait: impl Fn(String) + Send + 'static,
 ) -> Result<OpenLog, NodeError> {
+    let options = jetstream_options(config);
+    open_store(move || JetStreamStore::open(options.clone()), config.shards, on_fatal, on_wait).await
+}
+
+pub(crate) fn valkey_options(config: &StoreLog) -> chat_valkey::Options {
+    chat_valkey::Options::new(files(config), config.room.clone(), config.shards)
+}
+
+pub(crate) fn postgres_options(config: &StoreLog) -> chat_postgres::Options {
+    chat_postgres::Options::new(files(config), config.room.clone(), config.shards)
+}
+
+pub(crate) fn jetstream_options(config: &JetStreamLog) -> chat_jetstream::Options {
     let JetStreamLog { shards, room, url_file, ca_file, credentials_file, replicas } = config.clone();
     let files = CredentialFiles { url: url_file, ca: ca_file };
-    let options = chat_jetstream::Options::new(files, credentials_file, room, shards, replicas);
-    open_store(move || JetStreamStore::open(options.clone()), shards, on_fatal, on_wait).await
+    chat_jetstream::Options::new(files, credentials_file, room, shards, replicas)
 }
 
 fn files(config: &StoreLog) -> CredentialFiles {
@@ -149,13 +166,13 @@ async fn open_store<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
     .await
 }
 
-async fn open_with_retry<S, O: Future<Output = Result<Opened<S>, OpenError>>>(
+async fn open_with_retry<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
     open: impl Fn() -> O,
     on_wait: impl Fn(String),
 ) -> Result<Opened<S>, String> {
     let mut tries = 0;
     loop {
-        match open().await {
+        match open_whole(&open).await {
             Ok(opened) => return Ok(opened),
             Err(OpenError::Unusable(reason)) => return Err(reason),
             Err(OpenError::Unavailable(reason)) => {
@@ -168,6 +185,22 @@ async fn open_with_retry<S, O: Future<Output = Result<Opened<S>, OpenError>>>(
             }
         }
     }
+}
+
+/// Refuses what an interrupted restore has left, which a node would take for a room without users.
+async fn open_whole<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
+    open: impl Fn() -> O,
+) -> Result<Opened<S>, OpenError> {
+    let opened = open().await?;
+    if !may_be_part_of_backup(&opened.snapshots) {
+        return Ok(opened);
+    }
+    if content_of_store(&opened).await? == Content::Backup {
+        let reason =
+            "the store has only a part of a backup. If `chat-node restore` was interrupted, run it again";
+        return Err(OpenError::Unavailable(reason.to_owned()));
+    }
+    open().await
 }
 
 /// Opens a replicated log. Waits until this node is a member of its room and has caught up;

@@ -8,13 +8,15 @@ use std::{
     thread::JoinHandle,
 };
 
+use chat_backup::archive::RoomSnapshot;
 use chat_log::{
     log::Log,
     snapshot::{ChunkRef, NewChunk, NewSnapshot, Snapshot, SnapshotError, SnapshotMeta},
 };
 use chat_session::Worker;
 use chat_state::{
-    channels, directory,
+    channels::{self, ChannelShard},
+    directory::{self, Directory},
     ids::{Index, Position, ShardId},
 };
 
@@ -42,17 +44,44 @@ enum PendingState {
 impl PendingSnapshot {
     /// Takes a snapshot of a worker's replica. Returns `None` if there is nothing to save yet.
     pub(crate) fn of(worker: &Worker, shard: ShardId) -> Option<Self> {
-        let (lineage, index, position, state) = if shard.is_directory() {
-            let directory = worker.directory();
-            let state = PendingState::Directory(directory.snapshot());
-            (directory.lineage(), directory.index(), directory.position(), state)
-        } else {
-            let channels = worker.channels().get(usize::from(shard.0) - 1)?;
-            let state = PendingState::Channels(channels.snapshot());
-            (channels.lineage(), channels.index(), channels.position(), state)
+        let pending = match usize::from(shard.0).checked_sub(1) {
+            None => Self::of_directory(worker.directory()),
+            Some(at) => Self::of_channels(worker.channels().get(at)?),
         };
-        (index > Index(0)).then_some(Self { meta: SnapshotMeta { shard, lineage, index, position }, state })
+        (pending.meta.index > Index(0)).then_some(pending)
     }
+
+    pub(crate) fn of_directory(directory: &Directory) -> Self {
+        let (lineage, index, position) = (directory.lineage(), directory.index(), directory.position());
+        let meta = SnapshotMeta { shard: ShardId::DIRECTORY, lineage, index, position };
+        Self { meta, state: PendingState::Directory(directory.snapshot()) }
+    }
+
+    pub(crate) fn of_channels(channels: &ChannelShard) -> Self {
+        let (lineage, index, position) = (channels.lineage(), channels.index(), channels.position());
+        let meta = SnapshotMeta { shard: channels.shard(), lineage, index, position };
+        Self { meta, state: PendingState::Channels(channels.snapshot()) }
+    }
+
+    /// `stored` are the chunks of the shard's previous snapshot.
+    pub(crate) fn encode(&self, stored: &[ChunkRef]) -> NewSnapshot {
+        match &self.state {
+            PendingState::Directory(directory) => NewSnapshot {
+                meta: self.meta,
+                state: directory.encode_state(),
+                kept_chunks: Vec::new(),
+                new_chunks: Vec::new(),
+                place: Vec::new(),
+            },
+            PendingState::Channels(channels) => with_history(self.meta, channels, stored),
+        }
+    }
+}
+
+/// Takes a snapshot of all of a worker's replicas.
+pub(crate) fn of_room(worker: &Worker) -> RoomSnapshot {
+    let channels = worker.channels().iter().map(ChannelShard::snapshot).collect();
+    RoomSnapshot { directory: worker.directory().snapshot(), channels }
 }
 
 /// Queue for snapshots that workers took. The writer's thread ends when all senders are gone.
@@ -110,43 +139,30 @@ impl SnapshotWriter {
     }
 
     fn save(&self, pending: &PendingSnapshot) -> Result<Snapshot, SnapshotError> {
-        let new = match &pending.state {
-            PendingState::Directory(directory) => NewSnapshot {
-                meta: pending.meta,
-                state: directory.encode_state(),
-                kept_chunks: Vec::new(),
-                new_chunks: Vec::new(),
-                place: Vec::new(),
-            },
-            PendingState::Channels(channels) => self.with_history(pending.meta, channels),
-        };
-        self.log.save_snapshot(new).blocking_recv().unwrap_or(Err(SnapshotError::Stopped))
+        let stored = self.newest.get(&pending.meta.shard).map_or(&[][..], |(_, chunks)| chunks);
+        self.log.save_snapshot(pending.encode(stored)).blocking_recv().unwrap_or(Err(SnapshotError::Stopped))
     }
+}
 
-    /// Leaves out chunks whose messages have all expired, and adds a chunk for everything since the
-    /// last snapshot.
-    fn with_history(&self, meta: SnapshotMeta, channels: &channels::Snapshot) -> NewSnapshot {
-        let oldest = channels.oldest_history();
-        let mut kept_chunks: Vec<ChunkRef> = match (self.newest.get(&meta.shard), oldest) {
-            (Some((_, chunks)), Some(oldest)) => {
-                chunks.iter().copied().filter(|chunk| chunk.last >= oldest).collect()
-            }
-            _ => Vec::new(),
-        };
-        // A chunk stays as long as any of its messages is kept, so most of what is stored may be gone.
-        let kept_bytes: u64 = kept_chunks.iter().map(|chunk| chunk.bytes).sum();
-        let is_wasteful = kept_bytes > 2 * channels.history_bytes() + SMALL_HISTORY_BYTES;
-        let small_chunks = kept_chunks.iter().filter(|chunk| chunk.bytes < CHUNK_BYTES as u64 / 2).count();
-        if is_wasteful || small_chunks >= MAX_SMALL_CHUNKS {
-            kept_chunks.clear();
-        }
-        let after = kept_chunks.iter().map(|chunk| chunk.last).max().unwrap_or(Position(0));
-        let mut first = Position(after.0 + 1);
-        let mut new_chunks = Vec::new();
-        for (last, bytes) in channels.encode_history_in_chunks(after, CHUNK_BYTES) {
-            new_chunks.push(NewChunk { first, last, bytes });
-            first = Position(last.0 + 1);
-        }
-        NewSnapshot { meta, state: channels.encode_state(), kept_chunks, new_chunks, place: Vec::new() }
+/// Leaves out chunks whose messages have all expired, and adds a chunk for everything since the
+/// last snapshot.
+fn with_history(meta: SnapshotMeta, channels: &channels::Snapshot, stored: &[ChunkRef]) -> NewSnapshot {
+    let oldest = channels.oldest_history();
+    let is_needed = |chunk: &ChunkRef| oldest.is_some_and(|oldest| chunk.last >= oldest);
+    let mut kept_chunks: Vec<ChunkRef> = stored.iter().copied().filter(is_needed).collect();
+    // A chunk stays as long as any of its messages is kept, so most of what is stored may be gone.
+    let kept_bytes: u64 = kept_chunks.iter().map(|chunk| chunk.bytes).sum();
+    let is_wasteful = kept_bytes > 2 * channels.history_bytes() + SMALL_HISTORY_BYTES;
+    let small_chunks = kept_chunks.iter().filter(|chunk| chunk.bytes < CHUNK_BYTES as u64 / 2).count();
+    if is_wasteful || small_chunks >= MAX_SMALL_CHUNKS {
+        kept_chunks.clear();
     }
+    let after = kept_chunks.iter().map(|chunk| chunk.last).max().unwrap_or(Position(0));
+    let mut first = Position(after.0 + 1);
+    let mut new_chunks = Vec::new();
+    for (last, bytes) in channels.encode_history_in_chunks(after, CHUNK_BYTES) {
+        new_chunks.push(NewChunk { first, last, bytes });
+        first = Position(last.0 + 1);
+    }
+    NewSnapshot { meta, state: channels.encode_state(), kept_chunks, new_chunks, place: Vec::new() }
 }

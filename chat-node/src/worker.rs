@@ -30,7 +30,7 @@ use crate::{
     job_runner::JobRunner,
     latency::Latency,
     password_hasher::{PasswordHasher, ReplyTo},
-    snapshots::{PendingSnapshot, SnapshotQueue},
+    snapshots::{self, PendingSnapshot, SnapshotQueue},
     socket::{Buffers, ReadResult, Socket, WriteResult},
     stats::{DurationHistogram, Lateness, RateMeter, Totals, WorkerStats, cpu_time_ms},
     transport::Transport,
@@ -324,6 +324,8 @@ impl WorkerThread {
                 WorkerCommand::TokenVerified(verified) => self.core.token_verified(verified, now),
                 WorkerCommand::PasswordHashed(hashed) => self.core.password_hashed(hashed, now),
                 WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
+                // The request may have ended meanwhile.
+                WorkerCommand::Snapshot(answer) => drop(answer.send(snapshots::of_room(&self.core))),
                 WorkerCommand::Stop => {
                     self.stop(now);
                     return Turn::Stop;

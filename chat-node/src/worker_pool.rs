@@ -9,8 +9,10 @@ use std::{
     time::Duration,
 };
 
+use chat_backup::archive::RoomSnapshot;
 use chat_session::{Framing, HashedPassword, VerifiedToken};
 use rustls::ServerConnection;
+use tokio::sync::oneshot;
 
 use crate::{admission::Permit, stats::WorkerStats, trusted_proxies::Client, worker_waker::WorkerWaker};
 
@@ -49,6 +51,8 @@ pub(crate) enum WorkerCommand {
     PasswordHashed(HashedPassword),
     /// The configuration file has changed.
     Reconfigure(Arc<contract::config::NodeConfig>),
+    /// Answer with the state of all shards.
+    Snapshot(oneshot::Sender<RoomSnapshot>),
     /// Write pending output, close all connections and end.
     Stop,
 }
@@ -100,6 +104,14 @@ impl WorkerPool {
             // A worker that has ended needs no command.
             let _ = worker.send(command());
         }
+    }
+
+    /// The state of all shards at one moment. They belong together, since a worker applies no entry before those
+    /// that it refers to. `None` if the worker has ended.
+    pub(crate) async fn snapshot(&self) -> Option<RoomSnapshot> {
+        let (answer, snapshot) = oneshot::channel();
+        self.workers[0].send(WorkerCommand::Snapshot(answer)).ok()?;
+        snapshot.await.ok()
     }
 
     /// Divides a request to move clients among the workers, which have equally many.

@@ -5,6 +5,7 @@
 //! [`status::NodeStatus`]; the node does the opposite. Neither program depends on anything else of
 //! the other.
 
+pub mod backup;
 pub mod config;
 mod connection_limits;
 pub mod duration;

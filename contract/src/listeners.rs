@@ -36,6 +36,9 @@ pub struct Listeners {
     pub webs: Option<SecureWebListener>,
     /// Probes and metrics; also `/v1/*`, unless `control` is set.
     pub admin: SocketAddr,
+    /// Whether everybody who reaches `admin` may fetch a backup, which has all messages.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub backups_on_admin: bool,
     /// `/v1/*` only for clients with a certificate; disabled unless set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub control: Option<ControlListener>,
@@ -195,6 +198,7 @@ impl Default for Listeners {
             web: Some(WebListener { address: any(ports::WEB), allowed_origins: Vec::new() }),
             webs: None,
             admin: any(ports::ADMIN),
+            backups_on_admin: false,
             control: None,
             peer: None,
             trusted_proxies: Vec::new(),

@@ -233,7 +233,7 @@ pub struct Group {
     /// ID of the leader, as far as this node knows; empty when it knows of none.
     pub leader: String,
     pub term: u64,
-    /// IDs of the voters.
+    /// IDs of the voters. A new one is among the learners until the change is complete.
     pub voters: Vec<String>,
     /// IDs of the members that follow the shard without a vote.
     pub learners: Vec<String>,

@@ -114,6 +114,9 @@ enum Verb {
     /// Print the path of a Go compiler, which is installed if there is none.
     #[command(hide = true)]
     Go,
+    /// Print the path of a program, which is installed from conda-forge if it is missing; nothing if it cannot be.
+    #[command(hide = true)]
+    Conda { program: String, package: String },
     /// Print shell commands that set PATH and KUBECONFIG: eval "$(devcluster env)"
     Env,
     /// Start a cluster, inject every kind of fault, and check that it recovers and is removed
@@ -214,6 +217,12 @@ fn run(verb: Verb) -> Result<()> {
         Verb::Metrics { if_possible } => metrics(if_possible),
         Verb::Go => {
             println!("{}", programs::ensure_go()?.display());
+            Ok(())
+        }
+        Verb::Conda { program, package } => {
+            if let Some(path) = programs::from_conda_forge(&program, &package)? {
+                println!("{}", path.display());
+            }
             Ok(())
         }
         Verb::Env => env(),

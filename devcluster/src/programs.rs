@@ -47,6 +47,18 @@ pub enum Release {
     Oldest,
 }
 
+/// Path of a program for tests, from PATH or from a package of conda-forge; `None` if that cannot be installed.
+pub(crate) fn from_conda_forge(program: &str, package: &str) -> Result<Option<PathBuf>> {
+    if let Some(found) = crate::requirements::find_program(program) {
+        return Ok(Some(found));
+    }
+    let cache = cache()?.join("programs");
+    fs::create_dir_all(&cache).with_context(|| format!("cannot create the cache {}", cache.display()))?;
+    let _lock = lock(&cache)?;
+    let folders = conda::folders(&cache, &[package.to_owned()])?;
+    Ok(folders.iter().map(|folder| folder.join(program)).find(|file| file.is_file()))
+}
+
 /// Where each program is on this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Programs {

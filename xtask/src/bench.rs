@@ -52,6 +52,11 @@ pub(crate) enum Bench {
         #[arg(long, default_value_t = 1)]
         rounds: u32,
     },
+    /// Measure a backup and a restore of a room with a large history.
+    Backup {
+        #[arg(long, default_value_t = 3)]
+        rounds: u32,
+    },
     /// Measure the processor time and memory of nodes in rooms where nobody writes, and failovers there.
     Idle {
         /// How often a leader is killed, and how often frozen.
@@ -100,6 +105,10 @@ pub(crate) fn run(bench: &Bench) -> Result<()> {
                 .args(log.iter().flat_map(|log| ["--log", log]))
                 .args(ordinary.then_some("--ordinary"))
                 .run_into("crowd.md")
+        }
+        Bench::Backup { rounds } => {
+            heading("backup and restore");
+            step("backup", *rounds).run_into("backup.md")
         }
         Bench::Idle { rounds } => {
             heading("rooms in which nobody writes");

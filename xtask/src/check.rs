@@ -1,6 +1,11 @@
 //! `test`, `generate` and `numbers`.
 
-use std::{env, ffi::OsStr, path::Path, time::Instant};
+use std::{
+    env,
+    ffi::OsStr,
+    path::{Path, PathBuf},
+    time::Instant,
+};
 
 use anyhow::{Context, Result};
 use clap::Args;
@@ -61,6 +66,11 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     });
     parts.print_slowest();
     tested?;
+    if object_store()?.is_none() {
+        eprintln!(
+            "\nBackups to S3 were not tested: install micromamba, or put `weed` of SeaweedFS into PATH."
+        );
+    }
     eprintln!("\nAll tests passed in {} s.", start.elapsed().as_secs());
     Ok(())
 }
@@ -99,7 +109,9 @@ fn slow_tests(parts: &Parts) -> Result<()> {
 fn without_cluster(parts: &Parts, full: bool) -> Result<()> {
     parts.run("unit and integration tests", || {
         let seeds = if full { "2000" } else { "200" };
-        let tests = with_go(Compiler::Clippy.cargo()?)?.args(["test", "--workspace", "--quiet"]);
+        let tests = with_tools(Compiler::Clippy.cargo()?)?.args(["test", "--workspace", "--quiet"]);
+        let tests =
+            if object_store()?.is_some() { tests } else { tests.args(["--", "--skip", "object_store::"]) };
         // Most tests of real nodes wait, for longer than they compute.
         let tests = tests.env("SIMULATION_SEEDS", seeds).env("RUST_TEST_THREADS", TEST_THREADS);
         if full { tests.env("ALL_TRANSCRIPTS", "1") } else { tests }.run()
@@ -116,7 +128,7 @@ fn without_cluster(parts: &Parts, full: bool) -> Result<()> {
             .args([target_dir().join("experiment")])
             .run()
     };
-    let faults = || faults::STORES.iter().try_for_each(|store| with_go(faults::round(store, full))?.run());
+    let faults = || faults::STORES.iter().try_for_each(|store| with_tools(faults::round(store, full))?.run());
     // Both mostly wait.
     parts.side_by_side(
         || parts.run("the page, also in a browser", page),
@@ -149,16 +161,24 @@ fn in_a_cluster(parts: &Parts, full: bool) -> Result<()> {
 
 /// Runs after the cluster, which may have compiled most of the libraries of these tools.
 fn charts() -> Result<()> {
-    with_go(Step::new("charts/testing/run"))?.run()
+    with_tools(Step::new("charts/testing/run"))?.run()
 }
 
-/// Adds a Go compiler to the program's PATH, for the tools and servers of tests that nobody packages. Go is
-/// installed if there is none.
-fn with_go(step: Step) -> Result<Step> {
+/// Adds a Go compiler to the program's PATH, for the tools and servers of tests that nobody packages, and the object
+/// store. They are installed if they are missing.
+fn with_tools(step: Step) -> Result<Step> {
     let go = Step::new(build::program("devcluster")).args(["go"]).output()?;
-    let folder = Path::new(go.trim()).parent().context("the path of Go has no folder")?.to_owned();
+    let programs = [Some(PathBuf::from(go.trim())), object_store()?];
+    let folders = programs.iter().flatten().filter_map(|program| program.parent().map(Path::to_owned));
     let path = env::var_os("PATH").unwrap_or_default();
-    Ok(step.env("PATH", env::join_paths([folder].into_iter().chain(env::split_paths(&path)))?))
+    Ok(step.env("PATH", env::join_paths(folders.chain(env::split_paths(&path)))?))
+}
+
+/// The server of SeaweedFS, which speaks S3. Only conda-forge packages it.
+fn object_store() -> Result<Option<PathBuf>> {
+    let path =
+        Step::new(build::program("devcluster")).args(["conda", "weed", "seaweedfs>=4.18,<5"]).output()?;
+    Ok(Some(path.trim()).filter(|path| !path.is_empty()).map(PathBuf::from))
 }
 
 /// Runs the end-to-end program with these additional arguments, then removes the cluster.
@@ -166,7 +186,7 @@ fn end_to_end<S: AsRef<OsStr>>(programs: &Programs, arguments: &[S]) -> Result<(
     let store = requirements::store()?;
     let devcluster = build::program("devcluster");
     let xtask = env::current_exe().context("cannot find the path of this program")?;
-    let ran = with_go(Step::new(build::program("e2e")))?
+    let ran = with_tools(Step::new(build::program("e2e")))?
         .args([OsStr::new("--operator"), programs.operator.as_os_str()])
         .args([OsStr::new("--chat-node"), programs.chat_node.as_os_str()])
         .args([OsStr::new("--store"), store.as_os_str()])

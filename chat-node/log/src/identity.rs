@@ -71,8 +71,8 @@ pub enum IdentityError {
     )]
     Version { location: String },
     #[error(
-        "{location} belongs to the room {found:?}, but this node is configured for {wanted:?}: configure the data \
-         directory of {wanted:?}, or an empty one"
+        "{location} belongs to the room {found:?}, but this node is configured for {wanted:?}: keep the name \
+         {found:?}, or start with an empty data directory. To continue under another name, restore a backup of the room"
     )]
     OtherRoom { location: String, found: String, wanted: String },
     #[error(
@@ -105,6 +105,14 @@ impl Identity {
             location: disk.location(),
             source,
         })
+    }
+
+    /// Removes the identity of a data directory durably, if it has one.
+    pub(crate) fn remove(disk: &dyn Disk) -> io::Result<()> {
+        match disk.remove(FILE) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => disk.sync_dir(),
+        }
     }
 
     fn try_write(&self, disk: &dyn Disk) -> io::Result<()> {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use chat_log::identity::ClusterId;
-use chat_state::ids::MemberId;
+use chat_state::ids::{Index, MemberId};
 use contract::status::{self, Cluster, Membership};
 use tokio::sync::{mpsc, oneshot};
 
@@ -115,6 +115,14 @@ impl Control {
         node.start_unsafe_recovery(member, abandoned_cluster)
     }
 
+    /// Waits until this node has everything that the room has acknowledged so far, and returns the last entry of each
+    /// shard. Fails with the reason if that takes long.
+    pub async fn catch_up(&self) -> Result<Vec<Index>, String> {
+        let node = self.node().ok_or("this node is not part of a room")?;
+        leader_client::catch_up(&node).await?;
+        Ok(node.groups.iter().map(|group| group.state_machine.extent().last).collect())
+    }
+
     /// Transfers the leadership of all groups to other members. The node may lead again later.
     pub async fn transfer_leadership(&self) -> Result<(), AdminError> {
         let Some(node) = self.node() else { return Ok(()) };
@@ -204,12 +212,16 @@ fn group_status(node: &Node, shard: u16, group: &crate::node::Group) -> status::
     let membership = metrics.membership_config.membership();
     let leads = group.leads(node.me.0);
     let caught_up = if leads { group.caught_up(node.me.0) } else { BTreeSet::new() };
+    // While the voters change, the earlier ones must still have a majority: a new voter makes up for none of them.
+    let earlier = metrics.committed_membership_config.membership().get_joint_config().first();
+    let (voters, becoming): (Vec<_>, Vec<_>) =
+        membership.voter_ids().partition(|id| earlier.is_none_or(|earlier| earlier.contains(id)));
     status::Group {
         shard,
         leader: metrics.current_leader.map(hex).unwrap_or_default(),
         term: metrics.current_term,
-        voters: membership.voter_ids().map(hex).collect(),
-        learners: membership.learner_ids().map(hex).collect(),
+        voters: voters.into_iter().map(hex).collect(),
+        learners: membership.learner_ids().chain(becoming).map(hex).collect(),
         current: caught_up.into_iter().map(hex).collect(),
         failover: if leads { group.leader_history.failover() } else { None },
     }

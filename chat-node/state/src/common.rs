@@ -129,6 +129,13 @@ impl CommonState {
         self.lineages.insert(self.position, lineage);
     }
 
+    /// Any settings of the new room replace the present ones, since its revisions begin again.
+    pub(crate) fn move_to_new_log(&mut self, index: Index, lineage: Lineage) {
+        self.index = index;
+        self.begin_lineage(lineage);
+        Arc::make_mut(&mut self.settings).revision = 0;
+    }
+
     pub(crate) fn apply_settings(&mut self, settings: &Arc<Settings>) -> Result<(), Refusal> {
         if settings.revision <= self.settings.revision {
             return Err(Refusal::NoChange);

@@ -1,5 +1,8 @@
 //! Backup and restore: from a snapshot of one node's volume, and from a backup of the store.
 
+mod commands;
+mod object_store;
+
 use std::{
     fs,
     path::{Path, PathBuf},

@@ -59,8 +59,15 @@ impl Room {
     /// Starts a node with further lines in its configuration, and further keys of its log.
     pub(crate) fn start_with(&self, n: usize, lines: &str, log_keys: &str) -> Starting {
         let NodeSpec { name, peer, admin, data } = &self.node_specs[n];
+        let mut command = program();
+        command.args(["--name", name, "--advertise", &peer.to_string(), "--host", &format!("host-{n}")]);
+        Starting::new(command, data, &self.config(n, lines, log_keys), *admin)
+    }
+
+    pub(crate) fn config(&self, n: usize, lines: &str, log_keys: &str) -> String {
+        let peer = self.node_specs[n].peer;
         let peers: Vec<_> = self.node_specs.iter().map(|spec| format!("'{}'", spec.peer)).collect();
-        let yaml = format!(
+        format!(
             "{NO_RATE_LIMIT}{lines}network: {}\nlog: {{raft: {{shards: 2, {log_keys}peers: [{}]}}}}\n\
              listeners: {{{}peer: {{address: '{peer}', tls: {{certificateFile: {}, keyFile: {}, caFile: {}}}}}}}\n",
             self.network,
@@ -69,10 +76,7 @@ impl Room {
             self.file("tls.crt"),
             self.file("tls.key"),
             self.file("ca.crt"),
-        );
-        let mut command = program();
-        command.args(["--name", name, "--advertise", &peer.to_string(), "--host", &format!("host-{n}")]);
-        Starting::new(command, data, &yaml, *admin)
+        )
     }
 
     /// Starts all nodes, and bootstraps the room on the first one.

@@ -125,7 +125,7 @@ impl<S: Store> RoomOn<S> {
         Node::start_with(&self.temp_dir.path().join(format!("node-{}", self.nodes)), &yaml)
     }
 
-    fn config(&self) -> String {
+    pub(crate) fn config(&self) -> String {
         let url_file = self.server.url_file();
         format!(
             "{NO_RATE_LIMIT}log: {{{}: {{shards: 2, room: lounge, urlFile: {}}}}}\n",

@@ -186,6 +186,12 @@ impl TestServer {
         let () = redis::cmd("REPLICAOF").arg("NO").arg("ONE").query(&mut connection).expect("promoted");
     }
 
+    pub fn delete_keys(&self, pattern: &str) {
+        let mut connection = self.client().expect("the server answers");
+        let keys: Vec<String> = redis::cmd("KEYS").arg(pattern).query(&mut connection).expect("the keys");
+        let () = redis::cmd("DEL").arg(keys).query(&mut connection).expect("there are such keys");
+    }
+
     pub fn process_id(&self) -> Option<u32> {
         self.process.as_ref().map(Child::id)
     }

@@ -34,6 +34,13 @@ pub(super) fn find(cache: &Path, missing: &[&'static Part]) -> Result<Vec<Found>
     if packages.is_empty() {
         return Ok(Vec::new());
     }
+    let folders = folders(cache, &packages)?;
+    Ok(parts.into_iter().filter_map(|part| find_in(part, &folders)).collect())
+}
+
+/// The folders with the programs of these packages, which are installed unless the cache has them. Without a tool, or if
+/// it fails, there are none.
+pub(super) fn folders(cache: &Path, packages: &[String]) -> Result<Vec<PathBuf>> {
     let folder = cache.join(format!("conda-{}", &hex(&Sha256::digest(packages.join(" ")))[..16]));
     let complete = folder.join("complete");
     if complete.exists() {
@@ -44,16 +51,14 @@ pub(super) fn find(cache: &Path, missing: &[&'static Part]) -> Result<Vec<Found>
             fs::remove_dir_all(&folder)?;
         }
         info!("downloading {} from conda-forge", packages.join(", "));
-        if let Err(error) = install(&tool, &folder, &packages) {
+        if let Err(error) = install(&tool, &folder, packages) {
             warn!("conda-forge's packages cannot be installed, so other sources are tried: {error:#}");
             return Ok(Vec::new());
         }
         File::create(complete)?;
     }
     let prefixes = [folder.clone(), folder.join(PIXI_PREFIX)];
-    let folders: Vec<_> =
-        prefixes.iter().flat_map(|prefix| ["bin", "lib/cni"].map(|folder| prefix.join(folder))).collect();
-    Ok(parts.into_iter().filter_map(|part| find_in(part, &folders)).collect())
+    Ok(prefixes.iter().flat_map(|prefix| ["bin", "lib/cni"].map(|folder| prefix.join(folder))).collect())
 }
 
 /// The packages of a part, with the versions that work.

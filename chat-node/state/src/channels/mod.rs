@@ -42,7 +42,7 @@ pub use self::{
 use crate::{
     command::{FloodLimit, Identity},
     common::CommonState,
-    ids::{ChannelId, Lineage, Position, ShardId, UserId},
+    ids::{ChannelId, Index, Lineage, Position, ShardId, UserId},
     replay_buffer::ReplayBuffer,
 };
 
@@ -133,6 +133,11 @@ impl ChannelShard {
             conversations: BTreeMap::new(),
             derived: Derived::default(),
         }
+    }
+
+    /// Makes this the state of a new room, whose log continues behind `index`.
+    pub fn move_to_new_log(&mut self, index: Index, lineage: Lineage) {
+        self.state.common.move_to_new_log(index, lineage);
     }
 
     pub fn shard(&self) -> ShardId {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{
     directory::{Directory, Node, apply::Effect},
     event::EventKind,
-    ids::{FeatureLevel, Incarnation, MemberId, SessionId},
+    ids::{FeatureLevel, Incarnation, Index, Lineage, MemberId, SessionId},
     outcome::{Outcome, Refusal},
 };
 
@@ -46,6 +46,16 @@ impl Directory {
         self.state.nodes.insert(incarnation, Node { member, nonce, level, registered_at_ms });
         self.state.common.producers.register(incarnation);
         Ok((None, EventKind::NodeRegistered { incarnation, detached }))
+    }
+
+    /// Makes this the state of a new room, whose log continues behind `index`. The nodes of the old room are gone:
+    /// their sessions can be resumed, and their tolerance no longer counts.
+    pub fn move_to_new_log(&mut self, index: Index, lineage: Lineage) {
+        for incarnation in self.state.nodes.keys().copied().collect::<Vec<_>>() {
+            self.end_incarnation(incarnation);
+        }
+        self.tolerance = None;
+        self.state.common.move_to_new_log(index, lineage);
     }
 
     pub(super) fn drop_node(&mut self, incarnation: Incarnation) -> Result<Vec<SessionId>, Refusal> {

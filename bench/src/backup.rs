@@ -1,0 +1,150 @@
+//! Backup and restore of a room with a large history, while somebody chats.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    net::{SocketAddr, TcpStream},
+    path::PathBuf,
+    process::{Command, Stdio},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+
+use crate::{
+    process::{Process, memory},
+    room::Room,
+};
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The `chat-node` program, built for release.
+    #[arg(long)]
+    chat_node: PathBuf,
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// Messages in the room's history.
+    #[arg(long, default_value_t = 500_000)]
+    messages: usize,
+}
+
+const SHARDS: u16 = 4;
+const CHANNELS: usize = 64;
+/// Messages that are sent before their acknowledgements are read.
+const AT_ONCE: usize = 200;
+const WORDS_PER_MESSAGE: usize = 18;
+/// Different words, which decides how well the messages can be compressed.
+const VOCABULARY: u64 = 5_000;
+const SAMPLE_EVERY: Duration = Duration::from_millis(10);
+
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let mut room = Room::start(&options.chat_node, 1, SHARDS)?;
+    let config = room.data_dir(0).with_extension("yaml");
+    fs::write(
+        &config,
+        fs::read_to_string(&config)?.replace("listeners: {", "listeners: {backupsOnAdmin: true, "),
+    )?;
+    room.kill(0);
+    room.start_nodes()?;
+    let mut writer = Writer::join(room.irc(0))?;
+    for first in (0..options.messages).step_by(AT_ONCE) {
+        writer.say(first..first + AT_ONCE)?;
+    }
+    let node = room.process(0)?.id();
+    println!(
+        "One node with {} messages in {CHANNELS} channels takes {} MiB.\n",
+        options.messages,
+        memory(node)? >> 20
+    );
+    println!(
+        "| command | seconds | its MiB | further MiB of the node | slowest message, ms | file, MiB |\n|---|---|---|---|---|---|"
+    );
+    for _ in 0..options.rounds {
+        let directory = tempfile::tempdir()?;
+        let (folder, data) = (directory.path().join("backups"), directory.path().join("data"));
+        let [mut backup, mut restore] = [(); 2].map(|()| Command::new(&options.chat_node));
+        backup.args(["backup", &room.admin(0).to_string(), "--to"]).arg(&folder);
+        restore.args(["restore", "--name=new", "--advertise=new:1", "--from"]).arg(&folder);
+        restore.arg("--config").arg(&config).arg("--data").arg(data);
+        for (name, command) in [("backup", &mut backup), ("restore", &mut restore)] {
+            let cells = measure(command, node, &mut writer)?;
+            let file = fs::read_dir(&folder)?.next().context("no backup was stored")??;
+            println!("| {name} | {cells} | {} |", file.metadata()?.len() >> 20);
+        }
+    }
+    Ok(())
+}
+
+/// Runs a command while the writer sends messages. Returns the cells of its row.
+fn measure(command: &mut Command, node: u32, writer: &mut Writer) -> Result<String> {
+    let (began, before) = (Instant::now(), memory(node)?);
+    let mut process = Process::start_with_log(command, Stdio::inherit())?;
+    let (mut own, mut of_node, mut slowest) = (0, before, Duration::ZERO);
+    let status = loop {
+        if let Some(status) = process.exit_status() {
+            break status;
+        }
+        // It may just have ended.
+        own = own.max(memory(process.id()).unwrap_or_default());
+        of_node = of_node.max(memory(node)?);
+        let sent = Instant::now();
+        writer.say(0..1)?;
+        slowest = slowest.max(sent.elapsed());
+        sleep(SAMPLE_EVERY);
+    };
+    ensure!(status.success(), "{command:?} failed");
+    Ok(format!(
+        "{:.1} | {} | {} | {}",
+        began.elapsed().as_secs_f64(),
+        own >> 20,
+        (of_node - before) >> 20,
+        slowest.as_millis()
+    ))
+}
+
+/// A client in all channels.
+struct Writer {
+    socket: BufReader<TcpStream>,
+    random: u64,
+}
+
+impl Writer {
+    fn join(server: SocketAddr) -> Result<Self> {
+        let mut socket = TcpStream::connect(server)?;
+        socket.set_nodelay(true)?;
+        socket.set_read_timeout(Some(Duration::from_secs(20)))?;
+        socket.write_all(b"CAP REQ :echo-message\r\nNICK writer\r\nUSER bench 0 * :bench\r\nCAP END\r\n")?;
+        (0..CHANNELS).try_for_each(|channel| write!(socket, "JOIN #room{channel}\r\n"))?;
+        let mut writer = Self { socket: BufReader::new(socket), random: 1 };
+        writer.wait(" 366 ", CHANNELS)?;
+        Ok(writer)
+    }
+
+    /// Sends a message for each number, and waits for the acknowledgements.
+    fn say(&mut self, numbers: std::ops::Range<usize>) -> Result<()> {
+        let mut lines = Vec::new();
+        for number in numbers.clone() {
+            write!(lines, "PRIVMSG #room{} :", number % CHANNELS)?;
+            for _ in 0..WORDS_PER_MESSAGE {
+                self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                let word = (self.random >> 33) % VOCABULARY;
+                write!(lines, "{:06x} ", word.wrapping_mul(0x9e37_79b1) & 0xff_ffff)?;
+            }
+            lines.extend(b"\r\n");
+        }
+        self.socket.get_mut().write_all(&lines)?;
+        self.wait(" PRIVMSG #", numbers.len())
+    }
+
+    fn wait(&mut self, part: &str, mut count: usize) -> Result<()> {
+        while count > 0 {
+            let mut line = String::new();
+            ensure!(self.socket.read_line(&mut line)? > 0, "the node closed the connection");
+            ensure!(!line.contains("FAIL "), "{line}");
+            count -= usize::from(line.contains(part));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,251 @@
+//! The format of a backup: a tar archive, compressed with gzip where it is stored.
+//!
+//! `backup.json` comes first. Then each shard follows, the directory first: `N/history-K` for each chunk of its
+//! messages, and `N/state` last.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+
+use chat_state::{
+    channels::{self, ChannelShard},
+    directory::{self, Directory},
+    ids::{Position, ShardId},
+    snapshot::RestoreError,
+};
+use flate2::bufread::MultiGzDecoder;
+use serde::{Deserialize, Serialize};
+
+const FORMAT: u32 = 1;
+const MANIFEST: &str = "backup.json";
+const MAX_MANIFEST_BYTES: u64 = 64 << 10;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
+/// Size of a file of messages: no more of them are encoded at a time.
+const CHUNK_BYTES: usize = 4 << 20;
+
+/// What a backup says of itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Manifest {
+    /// The name of the room's network.
+    pub room: String,
+    /// Number of channel shards.
+    pub shards: u16,
+    pub feature_level: u16,
+    /// Version of the node that made it.
+    pub version: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Numbered<T> {
+    format: u32,
+    #[serde(flatten)]
+    rest: T,
+}
+
+/// The state of all shards at one moment.
+#[derive(Debug)]
+pub struct RoomSnapshot {
+    pub directory: directory::Snapshot,
+    /// Shards 1..=S.
+    pub channels: Vec<channels::Snapshot>,
+}
+
+/// A shard that was read from a backup.
+pub enum Shard {
+    Directory(Box<Directory>),
+    Channels(Box<ChannelShard>),
+}
+
+/// What is wrong with a backup. The text follows its name.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    #[error("is not a backup of a room: it does not begin with {MANIFEST}")]
+    Foreign,
+    #[error("has format {0}, but this program reads format {FORMAT}: use a newer version")]
+    Format(u32),
+    #[error("needs a newer version of this program: {0}")]
+    Newer(RestoreError),
+    #[error("is damaged or incomplete: {0}")]
+    Damaged(String),
+    #[error("cannot be read: {0}")]
+    Io(io::Error),
+}
+
+impl From<io::Error> for ReadError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
+                Self::Damaged(error.to_string())
+            }
+            _ => Self::Io(error),
+        }
+    }
+}
+
+/// Writes an archive without compression, which would cost a node that serves clients most of the time.
+pub fn write(out: impl Write, manifest: &Manifest, room: &RoomSnapshot) -> io::Result<()> {
+    let mut archive = tar::Builder::new(out);
+    let mut add = |path: &str, bytes: &[u8]| {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(bytes.len() as u64);
+        header.set_mode(0o600);
+        archive.append_data(&mut header, path, bytes)
+    };
+    add(MANIFEST, &serde_json::to_vec_pretty(&Numbered { format: FORMAT, rest: manifest })?)?;
+    add("0/state", &room.directory.encode_state())?;
+    for (number, shard) in (1..).zip(&room.channels) {
+        let chunks = shard.encode_history_in_chunks(Position(0), CHUNK_BYTES);
+        for (chunk, (_, bytes)) in chunks.into_iter().enumerate() {
+            add(&format!("{number}/history-{chunk}"), &bytes)?;
+        }
+        add(&format!("{number}/state"), &shard.encode_state())?;
+    }
+    archive.into_inner()?.flush()
+}
+
+/// Reads an archive, compressed or not, to its end. Only one shard is in memory at a time. `on_shard` may have been
+/// called for a backup that then turns out to be damaged.
+pub fn read(input: impl Read, on_shard: impl FnMut(Shard)) -> Result<Manifest, ReadError> {
+    let mut input = BufReader::new(input);
+    if input.fill_buf()?.first() == GZIP_MAGIC.first() {
+        read_tar(MultiGzDecoder::new(input), on_shard)
+    } else {
+        read_tar(input, on_shard)
+    }
+}
+
+fn read_tar(input: impl Read, mut on_shard: impl FnMut(Shard)) -> Result<Manifest, ReadError> {
+    let mut archive = tar::Archive::new(input);
+    let mut files = archive.entries()?;
+    let manifest = match files.next() {
+        Some(Ok(file)) if *file.path_bytes() == *MANIFEST.as_bytes() => read_manifest(file)?,
+        Some(Err(error)) if error.raw_os_error().is_some() => return Err(ReadError::Io(error)),
+        _ => return Err(ReadError::Foreign),
+    };
+    for number in 0..=manifest.shards {
+        let mut chunks = Vec::new();
+        let state = loop {
+            let ends = || ReadError::Damaged(format!("it ends before shard {number} is complete"));
+            let mut file = files.next().ok_or_else(ends)??;
+            let mut bytes = Vec::new();
+            file.read_to_end(&mut bytes)?;
+            if (bytes.len() as u64) < file.size() {
+                return Err(ends());
+            }
+            let path = String::from_utf8_lossy(&file.path_bytes()).into_owned();
+            match path.strip_prefix(&format!("{number}/")) {
+                Some("state") => break bytes,
+                Some(name) if name.starts_with("history-") => chunks.push(bytes),
+                _ => return Err(ReadError::Damaged(format!("it has {path:?} where shard {number} belongs"))),
+            }
+        };
+        on_shard(decode(ShardId(number), &state, &chunks)?);
+    }
+    // The checksum of gzip is at the very end.
+    io::copy(&mut archive.into_inner(), &mut io::sink())?;
+    Ok(manifest)
+}
+
+fn read_manifest(file: impl Read) -> Result<Manifest, ReadError> {
+    #[derive(Deserialize)]
+    struct Anything {}
+    let mut bytes = Vec::new();
+    file.take(MAX_MANIFEST_BYTES).read_to_end(&mut bytes)?;
+    let damaged = |error| ReadError::Damaged(format!("{MANIFEST}: {error}"));
+    let Numbered { format, rest: Anything {} } = serde_json::from_slice(&bytes).map_err(damaged)?;
+    if format != FORMAT {
+        return Err(ReadError::Format(format));
+    }
+    serde_json::from_slice(&bytes).map_err(damaged)
+}
+
+fn decode(shard: ShardId, state: &[u8], chunks: &[Vec<u8>]) -> Result<Shard, ReadError> {
+    let unusable = |error| match error {
+        RestoreError::Level { .. } | RestoreError::Version { .. } => ReadError::Newer(error),
+        _ => ReadError::Damaged(format!("the state of shard {shard} cannot be decoded")),
+    };
+    if shard.is_directory() {
+        return Ok(Shard::Directory(Box::new(Directory::restore(state).map_err(unusable)?)));
+    }
+    let channels = ChannelShard::restore(state, chunks.iter().map(Vec::as_slice)).map_err(unusable)?;
+    if channels.shard() != shard {
+        return Err(ReadError::Damaged(format!(
+            "it has shard {} where shard {shard} belongs",
+            channels.shard()
+        )));
+    }
+    Ok(Shard::Channels(Box::new(channels)))
+}
+
+#[cfg(test)]
+mod tests {
+    use chat_state::ids::Lineage;
+    use flate2::{Compression, write::GzEncoder};
+
+    use super::*;
+
+    fn manifest() -> Manifest {
+        Manifest { room: "lounge".into(), shards: 2, feature_level: 0, version: "1.2.3".into() }
+    }
+
+    fn plain() -> Vec<u8> {
+        let channels = [1, 2].map(|number| ChannelShard::new(ShardId(number), 2, Lineage(0)).snapshot());
+        let room =
+            RoomSnapshot { directory: Directory::new(Lineage(0)).snapshot(), channels: channels.into() };
+        let mut bytes = Vec::new();
+        write(&mut bytes, &manifest(), &room).unwrap();
+        bytes
+    }
+
+    fn compressed() -> Vec<u8> {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+        encoder.write_all(&plain()).unwrap();
+        encoder.finish().unwrap()
+    }
+
+    fn shards(bytes: &[u8]) -> Result<usize, ReadError> {
+        let mut count = 0;
+        assert_eq!(read(bytes, |_| count += 1)?, manifest());
+        Ok(count)
+    }
+
+    #[test]
+    fn a_backup_is_read_with_and_without_compression() {
+        assert_eq!(shards(&plain()).unwrap(), 3);
+        assert_eq!(shards(&compressed()).unwrap(), 3);
+    }
+
+    #[test]
+    fn a_backup_that_lacks_its_end_is_refused() {
+        let bytes = compressed();
+        for length in 0..bytes.len() {
+            assert!(shards(&bytes[..length]).is_err(), "{length} of {} bytes", bytes.len());
+        }
+        // A node's answer may break off between two files.
+        let error = shards(&plain()[..2048]).unwrap_err().to_string();
+        assert_eq!(error, "is damaged or incomplete: it ends before shard 1 is complete");
+    }
+
+    #[test]
+    fn a_changed_bit_is_noticed() {
+        let bytes = compressed();
+        let content = |bytes: &[u8]| {
+            let mut content = Vec::new();
+            MultiGzDecoder::new(bytes).read_to_end(&mut content).ok().map(|_| content)
+        };
+        for at in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[at] ^= 4;
+            let is_same = content(&changed) == Some(plain());
+            assert_eq!(read(&changed[..], drop).is_ok(), is_same, "byte {at}");
+        }
+    }
+
+    #[test]
+    fn other_files_and_newer_formats_are_named() {
+        for other in [&b""[..], b"<html>Access denied</html>", &[b'x'; 4096]] {
+            assert!(matches!(shards(other), Err(ReadError::Foreign)));
+        }
+        assert!(matches!(read_manifest(&br#"{"format": 2}"#[..]), Err(ReadError::Format(2))));
+    }
+}

@@ -1,0 +1,153 @@
+//! A folder on a disk.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, Read, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use super::{Folder, FolderError, NewFile};
+use crate::name::Name;
+
+/// Follows the name of a file until it is complete.
+const PARTIAL: &str = ".partial";
+/// An incomplete file that has not grown for this long was left by a process that was killed.
+const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
+/// A backup has all messages. The group may read it: pods with different users share a volume by their group.
+const MODE: u32 = 0o640;
+
+pub(super) struct DiskFolder {
+    path: PathBuf,
+}
+
+impl DiskFolder {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path }
+    }
+
+    fn remove_abandoned(&self) -> Result<(), FolderError> {
+        for file in self.files()? {
+            let is_partial = file.strip_suffix(PARTIAL).and_then(Name::parse).is_some();
+            let idle = || fs::metadata(self.path.join(&file)).ok()?.modified().ok()?.elapsed().ok();
+            if is_partial && idle().is_some_and(|idle| idle > ABANDONED_AFTER) {
+                self.delete(&file)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn failed(action: &str, path: &Path, error: &io::Error) -> FolderError {
+    let remedy = match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            ". Make the volume larger, or keep fewer backups"
+        }
+        io::ErrorKind::PermissionDenied => ". Give the user or group of this process access to the folder",
+        _ => "",
+    };
+    FolderError(format!("cannot {action} {}: {error}{remedy}", path.display()))
+}
+
+impl Folder for DiskFolder {
+    fn location(&self, file: &str) -> String {
+        self.path.join(file).display().to_string()
+    }
+
+    fn files(&self) -> Result<Vec<String>, FolderError> {
+        let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
+        match fs::read_dir(&self.path).and_then(|entries| entries.map(name).collect()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            listed => listed.map_err(|error| failed("list", &self.path, &error)),
+        }
+    }
+
+    fn open(&self, file: &str) -> Result<Option<Box<dyn Read + '_>>, FolderError> {
+        let path = self.path.join(file);
+        match File::open(&path) {
+            Ok(file) => Ok(Some(Box::new(file))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(failed("read", &path, &error)),
+        }
+    }
+
+    fn create(&self, file: &str) -> Result<Box<dyn NewFile + '_>, FolderError> {
+        fs::create_dir_all(&self.path).map_err(|error| failed("create", &self.path, &error))?;
+        self.remove_abandoned()?;
+        let (path, partial) = (self.path.join(file), self.path.join(format!("{file}{PARTIAL}")));
+        let created = OpenOptions::new().write(true).create_new(true).mode(MODE).open(&partial);
+        let file = created.map_err(|error| failed("create", &partial, &error))?;
+        Ok(Box::new(PartialFile { file, partial, path, folder: &self.path }))
+    }
+
+    fn delete(&self, file: &str) -> Result<(), FolderError> {
+        let path = self.path.join(file);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("delete", &path, &error)),
+            _ => Ok(()),
+        }
+    }
+}
+
+struct PartialFile<'a> {
+    file: File,
+    partial: PathBuf,
+    path: PathBuf,
+    folder: &'a Path,
+}
+
+impl Write for PartialFile<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write_all(bytes).map_err(|error| io::Error::other(failed("write", &self.path, &error)))?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl NewFile for PartialFile<'_> {
+    fn finish(self: Box<Self>) -> Result<(), FolderError> {
+        let finish = || {
+            self.file.sync_all()?;
+            fs::rename(&self.partial, &self.path)?;
+            File::open(self.folder)?.sync_all()
+        };
+        finish().map_err(|error| failed("write", &self.path, &error))
+    }
+}
+
+impl Drop for PartialFile<'_> {
+    fn drop(&mut self) {
+        // It is gone if it was finished. Otherwise a later backup tries again.
+        let _ = fs::remove_file(&self.partial);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn unfinished_files_leave_nothing() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = DiskFolder::new(temporary.path().into());
+        let [killed, running, other] =
+            ["20261223T030000Z.tar.gz.partial", "20261224T030000Z.tar.gz.partial", "video.partial"];
+        for (file, idle) in [(killed, 2), (running, 0), (other, 2)] {
+            let file = File::create(temporary.path().join(file)).unwrap();
+            file.set_modified(SystemTime::now() - ABANDONED_AFTER * idle).unwrap();
+        }
+        let mut file = folder.create("20261225T030000Z.tar.gz").unwrap();
+        file.write_all(b"half").unwrap();
+        assert_eq!(folder.backups().unwrap(), []);
+        drop(file);
+        let mut left = folder.files().unwrap();
+        left.sort();
+        assert_eq!(left, [running, other]);
+    }
+}

@@ -1,0 +1,12 @@
+//! Backups of a room.
+//!
+//! A backup is the state of all shards as one worker had it at one moment, in an [`archive`]. It contains nothing of
+//! the log that led there, so it fits every kind of log. A [`folder`] keeps backups under a [`name`] that says when
+//! each was taken, and [`retention`] decides by these names which of them go.
+
+pub mod archive;
+pub mod folder;
+pub mod name;
+pub mod retention;
+#[cfg(feature = "test-server")]
+pub mod test_server;

@@ -1,0 +1,75 @@
+//! Names of backups: `20261225T030000Z.tar.gz`, or with a label `20261225T030000Z-5f3a9c1e.tar.gz`. They sort by time.
+
+use std::{fmt, str::FromStr};
+
+use contract::backup::EXTENSION;
+use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+
+const TIME: &str = "%Y%m%dT%H%M%SZ";
+const MAX_LABEL_BYTES: usize = 63;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name {
+    /// In whole seconds.
+    pub taken_at: Timestamp,
+    pub label: Option<Label>,
+}
+
+/// Tells the backups of rooms apart that share a folder.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Label(String);
+
+impl FromStr for Label {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        if is_plain && (1..=MAX_LABEL_BYTES).contains(&text.len()) {
+            return Ok(Self(text.to_owned()));
+        }
+        Err(format!("write 1 to {MAX_LABEL_BYTES} letters, digits, `-`, `_` and `.`"))
+    }
+}
+
+impl Name {
+    pub fn new(now: Timestamp, label: Option<Label>) -> Self {
+        Self { taken_at: Timestamp::from_second(now.as_second()).unwrap_or(now), label }
+    }
+
+    /// `None` for a file that is not a backup.
+    pub fn parse(file: &str) -> Option<Self> {
+        let stem = file.strip_suffix(EXTENSION)?;
+        let (time, label) = match stem.split_once('-') {
+            Some((time, label)) => (time, Some(label.parse().ok()?)),
+            None => (stem, None),
+        };
+        let taken_at = DateTime::strptime(TIME, time).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp();
+        Some(Self { taken_at, label }).filter(|name| name.to_string() == file)
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.taken_at.strftime(TIME))?;
+        if let Some(Label(label)) = &self.label {
+            write!(f, "-{label}")?;
+        }
+        f.write_str(EXTENSION)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_backups_have_a_name() {
+        for file in ["20261225T030000Z.tar.gz", "20261225T030000Z-a-b.tar.gz"] {
+            let name = Name::parse(file).expect(file);
+            assert_eq!(name.taken_at.to_string(), "2026-12-25T03:00:00Z");
+        }
+        for file in ["photos.tar.gz", "20261225T030000Z.tar.gz.partial", "20261225T030000Z-a copy.tar.gz"] {
+            assert_eq!(Name::parse(file), None, "{file}");
+        }
+    }
+}

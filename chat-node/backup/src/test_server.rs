@@ -1,0 +1,117 @@
+//! A real object store on this host, for tests: SeaweedFS, whose program `weed` must be in PATH.
+
+use std::{
+    fs::{self, File},
+    io::Write,
+    net::SocketAddr,
+    path::Path,
+    process::{Child, Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use tempfile::TempDir;
+
+pub const BUCKET: &str = "backups";
+pub const ACCESS_KEY: &str = "writer";
+/// May write, but neither list nor read.
+pub const WRITE_ONLY_ACCESS_KEY: &str = "drop-box";
+pub const SECRET_KEY: &str = "only-for-tests";
+
+const PROGRAM: &str = "weed";
+/// Time for the server to start, even on a slow host.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// A server with one empty bucket. Dropping this value removes it.
+pub struct TestServer {
+    process: Child,
+    address: SocketAddr,
+    _directory: TempDir,
+}
+
+impl TestServer {
+    pub fn is_installed() -> bool {
+        Command::new(PROGRAM).arg("version").output().is_ok()
+    }
+
+    /// Starts a server that speaks S3 at this address, over TLS if there are files of a certificate and its key.
+    pub fn start_at(address: SocketAddr, tls: Option<(&Path, &Path)>) -> Self {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = |name: &str| directory.path().join(name);
+        let identity = |key: &str, action: &str| {
+            let credentials = [serde_json::json!({"accessKey": key, "secretKey": SECRET_KEY})];
+            serde_json::json!({"name": key, "credentials": credentials, "actions": [action]})
+        };
+        let identities = [identity(ACCESS_KEY, "Admin"), identity(WRITE_ONLY_ACCESS_KEY, "Write")];
+        fs::write(path("s3.json"), serde_json::json!({"identities": identities}).to_string())
+            .expect("written");
+        let [master, master_grpc] = [(); 2].map(|()| loopback::reserve());
+        let mut command = Command::new(PROGRAM);
+        command.current_dir(directory.path()).args([
+            "-logtostderr",
+            "server",
+            "-dir=.",
+            "-s3",
+            "-s3.config=s3.json",
+        ]);
+        command.args([
+            "-master.telemetry=false",
+            "-master.peers=none",
+            "-master.volumeSizeLimitMB=64",
+            "-volume.max=100",
+        ]);
+        command.args(["-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"]);
+        for (flag, value) in [("ip", master.ip()), ("ip.bind", master.ip()), ("s3.ip.bind", address.ip())] {
+            command.arg(format!("-{flag}={value}"));
+        }
+        let others = ["volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"];
+        let ports = [("master.port", master), ("master.port.grpc", master_grpc), ("s3.port", address)];
+        for (flag, address) in ports.into_iter().chain(others.map(|flag| (flag, loopback::reserve()))) {
+            command.arg(format!("-{flag}={}", address.port()));
+        }
+        if let Some((certificate, key)) = tls {
+            command
+                .arg(format!("-s3.cert.file={}", certificate.display()))
+                .arg(format!("-s3.key.file={}", key.display()));
+        }
+        let log = File::create(path("log")).expect("created");
+        let process = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
+        let process =
+            process.expect("`weed` in PATH: `cargo xtask test` installs SeaweedFS from conda-forge");
+        let log = path("log");
+        let server = Self { process, address, _directory: directory };
+        let deadline = Instant::now() + PATIENCE;
+        let master = format!("{master}.{}", master_grpc.port());
+        while std::net::TcpStream::connect(address).is_err() || !create_bucket(&master) {
+            assert!(
+                Instant::now() < deadline,
+                "SeaweedFS does not start:\n{}",
+                fs::read_to_string(&log).unwrap_or_default()
+            );
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        server
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
+
+fn create_bucket(master: &str) -> bool {
+    let mut shell = Command::new("timeout");
+    shell.args(["20", PROGRAM, "shell", &format!("-master={master}")]);
+    let mut shell =
+        shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it runs");
+    let commands = format!("s3.bucket.create -name {BUCKET}\ns3.bucket.list\n");
+    shell.stdin.take().expect("it is piped").write_all(commands.as_bytes()).expect("written");
+    let output = shell.wait_with_output().expect("our child");
+    String::from_utf8_lossy(&output.stdout).contains(BUCKET)
+}
+
+impl Drop for TestServer {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}

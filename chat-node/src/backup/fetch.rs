@@ -1,0 +1,127 @@
+//! Requests a backup from the nodes at an address.
+
+use std::{
+    error::Error,
+    io::Read,
+    net::{SocketAddr, ToSocketAddrs},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use contract::backup::BACKUP;
+use reqwest::{
+    StatusCode,
+    blocking::{Client, Response},
+};
+use rustls::{
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+};
+
+use super::BackupError;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for each piece of the answer; a node encodes a whole shard before it sends it.
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
+const MAX_REASON_BYTES: u64 = 500;
+
+/// The nodes of a room.
+pub(super) struct Nodes {
+    /// `HOST:PORT`; the host may have several addresses.
+    address: String,
+    /// For a control port, with the name in the nodes' certificate.
+    tls: Option<(ClientConfig, String)>,
+}
+
+/// Why no node sends a backup.
+pub(super) struct Refusal {
+    pub(super) reason: String,
+    /// Nodes may be starting, or electing a leader.
+    pub(super) may_pass: bool,
+}
+
+impl Nodes {
+    pub(super) fn new(
+        address: &str,
+        certificates: Option<&Path>,
+        name: Option<&str>,
+    ) -> Result<Self, BackupError> {
+        let Some((host, _)) = address.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()) else {
+            return Err(BackupError(format!("{address:?} is not HOST:PORT, such as 127.0.0.1:9090")));
+        };
+        let tls = certificates.map(tls).transpose()?.map(|config| (config, name.unwrap_or(host).to_owned()));
+        Ok(Self { address: address.to_owned(), tls })
+    }
+
+    /// The answer of the first node that sends a backup.
+    pub(super) fn request(&self) -> Result<impl Read + use<>, Refusal> {
+        let addresses = self.address.to_socket_addrs().map_err(|error| Refusal {
+            reason: format!("cannot find {}: {error}. Does a node of the room run?", self.address),
+            may_pass: true,
+        })?;
+        let mut refusals = Vec::new();
+        for address in addresses {
+            match self.ask(address) {
+                Ok(answer) => return Ok(answer),
+                Err(refusal) => refusals.push((address, refusal)),
+            }
+        }
+        let reasons: Vec<_> =
+            refusals.iter().map(|(address, refusal)| format!("{address}: {}", refusal.reason)).collect();
+        Err(Refusal {
+            reason: format!("no node at {} sends a backup. {}", self.address, reasons.join("; ")),
+            may_pass: refusals.iter().any(|(_, refusal)| refusal.may_pass),
+        })
+    }
+
+    fn ask(&self, address: SocketAddr) -> Result<Response, Refusal> {
+        let client = Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT).timeout(READ_TIMEOUT);
+        let (client, url) = match &self.tls {
+            Some((config, name)) => (
+                client.tls_backend_preconfigured(config.clone()).resolve(name, address),
+                format!("https://{name}:{}{BACKUP}", address.port()),
+            ),
+            // The image has no certificates of a system, which the library would want to load.
+            None => (client.tls_certs_only([]), format!("http://{address}{BACKUP}")),
+        };
+        let answer = client.build().and_then(|client| client.get(url).send()).map_err(|error| {
+            let causes = std::iter::successors(Some(&error as &dyn Error), |cause| (*cause).source());
+            Refusal { reason: causes.last().map(ToString::to_string).unwrap_or_default(), may_pass: true }
+        })?;
+        let status = answer.status();
+        if status == StatusCode::OK {
+            return Ok(answer);
+        }
+        let mut text = String::new();
+        // The status is reason enough.
+        let _ = answer.take(MAX_REASON_BYTES).read_to_string(&mut text);
+        let reason = match status {
+            StatusCode::NOT_FOUND => {
+                "this is no admin or control port, or the node's version makes no backups".to_owned()
+            }
+            _ => format!("{} ({status})", text.trim()),
+        };
+        Err(Refusal { reason, may_pass: status == StatusCode::SERVICE_UNAVAILABLE })
+    }
+}
+
+fn tls(folder: &Path) -> Result<ClientConfig, BackupError> {
+    let failed =
+        |file: &str, error: &dyn Error| BackupError(format!("{}: {error}", folder.join(file).display()));
+    let certificates = |file: &str| {
+        let read =
+            CertificateDer::pem_file_iter(folder.join(file)).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        read.map_err(|error| failed(file, &error))
+    };
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates("ca.crt")?);
+    let key =
+        PrivateKeyDer::from_pem_file(folder.join("tls.key")).map_err(|error| failed("tls.key", &error))?;
+    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("the provider has suites for both versions")
+        .with_root_certificates(roots)
+        .with_client_auth_cert(certificates("tls.crt")?, key)
+        .map_err(|error| failed("tls.key", &error))
+}

@@ -1,0 +1,203 @@
+//! `chat-node restore`: writes a backup into the empty log that a node's configuration names.
+
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
+
+use chat_backup::{
+    archive::{self, Manifest, Shard},
+    folder::Source,
+};
+use chat_jetstream::JetStreamStore;
+use chat_log::{
+    clock::{Clock, SystemClock},
+    disk::{Disk, FileDisk},
+    restore::{self, Content, RESTORED_INDEX},
+    shared::{
+        opening::{OpenError, Opened},
+        store::{Snapshots, Store},
+    },
+    snapshot::NewSnapshot,
+};
+use chat_postgres::PostgresStore;
+use chat_state::ids::{FeatureLevel, Lineage, ShardId};
+use chat_valkey::ValkeyStore;
+use clap::Args;
+use contract::{
+    backup::Report,
+    config::{LogConfig, NodeConfig},
+    duration::Span,
+};
+use tokio::{runtime, time::Instant};
+
+use super::{BackupError, write_report};
+use crate::{open, snapshots::PendingSnapshot};
+
+const RETRY_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// A backup, or a folder for its newest one: a path, or s3://BUCKET/… as for `chat-node backup`.
+    #[arg(long, value_name = "BACKUP")]
+    from: String,
+    /// Succeed without a change if the room has data.
+    #[arg(long)]
+    if_empty: bool,
+    /// How long to try again while the store cannot be reached.
+    #[arg(long, value_name = "DURATION", default_value = "0s")]
+    wait: Span,
+    /// File for the result, as JSON.
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+}
+
+/// Returns what to tell the user.
+pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, BackupError> {
+    let restored = match &config.log {
+        LogConfig::Local { shards } => into_disk(arguments, config, *shards),
+        LogConfig::Raft(raft) => into_disk(arguments, config, raft.shards),
+        LogConfig::Valkey(log) => into_store(arguments, || ValkeyStore::open(open::valkey_options(log))),
+        LogConfig::Postgres(log) => {
+            into_store(arguments, || PostgresStore::open(open::postgres_options(log)))
+        }
+        LogConfig::JetStream(log) => {
+            into_store(arguments, || JetStreamStore::open(open::jetstream_options(log)))
+        }
+    }?;
+    let log = open::log_summary(config);
+    let (report, text) = match restored {
+        Some(Backup { source, manifest, .. }) => (
+            Report::Restored { name: source.file().to_owned() },
+            format!("restored {}, a backup of the room {:?}, into {log}", source.location(), manifest.room),
+        ),
+        None if arguments.if_empty => (Report::HasData, format!("nothing was restored: {log} has data")),
+        None => {
+            return Err(BackupError(format!(
+                "{log} has data, and nothing was changed. Restore into an empty data directory, or under a new name \
+                 of the room in the store"
+            )));
+        }
+    };
+    write_report(arguments.report.as_deref(), &report)?;
+    Ok(text)
+}
+
+/// A backup that was read and verified.
+struct Backup {
+    source: Source,
+    manifest: Manifest,
+    /// The first snapshots of the new log, the directory's first.
+    snapshots: Vec<NewSnapshot>,
+}
+
+impl Backup {
+    /// `present` are the snapshots that an interrupted restore has written.
+    fn read(location: &str, shards: u16, present: &Snapshots) -> Result<Self, BackupError> {
+        let source = Source::find(location)?;
+        let now_ms = SystemClock::new().now_ms();
+        let mut snapshots = Vec::new();
+        let read =
+            archive::read(source.open()?, |shard| snapshots.push(first_snapshot(shard, present, now_ms)));
+        let manifest =
+            read.map_err(|error| BackupError(format!("{} {error}{}", source.location(), source.others())))?;
+        if manifest.shards != shards {
+            return Err(BackupError(format!(
+                "{} has {count} shards, but the new room has {shards}. Create it with shards: {count}",
+                source.location(),
+                count = manifest.shards
+            )));
+        }
+        let is_same =
+            |new: &NewSnapshot| present.of.get(&new.meta.shard).is_none_or(|(old, _)| old.state == new.state);
+        if !snapshots.iter().all(is_same) {
+            return Err(BackupError(format!(
+                "the store has another backup than {}, or a part of one. Restore that one, or \
+                 create the room again{}",
+                source.location(),
+                source.others()
+            )));
+        }
+        Ok(Self { source, manifest, snapshots })
+    }
+}
+
+/// The shard's snapshot in the new log. It begins a lineage: the room's later events are lost, and their numbers are
+/// used again.
+fn first_snapshot(shard: Shard, present: &Snapshots, now_ms: u64) -> NewSnapshot {
+    // As an earlier attempt has chosen it, so that the same backup gives the same bytes.
+    let next = |shard: ShardId, last: Lineage| {
+        let chosen = present.of.get(&shard).map(|(snapshot, _)| snapshot.meta.lineage);
+        chosen.filter(|chosen| *chosen > last).unwrap_or(last.next(now_ms))
+    };
+    let pending = match shard {
+        Shard::Directory(mut directory) => {
+            directory.move_to_new_log(RESTORED_INDEX, next(ShardId::DIRECTORY, directory.lineage()));
+            PendingSnapshot::of_directory(&directory)
+        }
+        Shard::Channels(mut channels) => {
+            channels.move_to_new_log(RESTORED_INDEX, next(channels.shard(), channels.lineage()));
+            PendingSnapshot::of_channels(&channels)
+        }
+    };
+    pending.encode(&[])
+}
+
+/// Returns `None` if the data directory has a room.
+fn into_disk(arguments: &Arguments, config: &NodeConfig, shards: u16) -> Result<Option<Backup>, BackupError> {
+    let place = config.data.display();
+    let disk = FileDisk::open(&config.data);
+    let disk: Arc<dyn Disk> =
+        Arc::new(disk.map_err(|error| BackupError(format!("cannot open {place}: {error}")))?);
+    let _lock = match disk.lock() {
+        Ok(lock) => lock,
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            return Err(BackupError(format!(
+                "{place} is in use by another process. Restore into an empty data directory"
+            )));
+        }
+        Err(error) => return Err(BackupError(format!("cannot lock {place}: {error}"))),
+    };
+    if restore::content_of_disk(&disk).map_err(failed)? == Content::Room {
+        return Ok(None);
+    }
+    let backup = Backup::read(&arguments.from, shards, &Snapshots::default())?;
+    restore::write_disk(&disk, &open::new_identity(config, shards), &backup.snapshots).map_err(failed)?;
+    Ok(Some(backup))
+}
+
+/// Returns `None` if the store has a room.
+fn into_store<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
+    arguments: &Arguments,
+    open: impl Fn() -> O,
+) -> Result<Option<Backup>, BackupError> {
+    // A thread keeps the connections alive while the backup is read.
+    let runtime =
+        runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().map_err(failed)?;
+    let open = || runtime.block_on(open_within(arguments.wait.as_duration(), &open)).map_err(failed);
+    if runtime.block_on(restore::content_of_store(&open()?)).map_err(failed)? == Content::Room {
+        return Ok(None);
+    }
+    let opened = open()?;
+    let shards = u16::try_from(opened.extents.len() - 1).expect("shards are numbered by u16");
+    let backup = Backup::read(&arguments.from, shards, &opened.snapshots)?;
+    opened.store.set_feature_level(FeatureLevel(backup.manifest.feature_level));
+    runtime.block_on(restore::write_store(&opened, &backup.snapshots)).map_err(failed)?;
+    Ok(Some(backup))
+}
+
+async fn open_within<S, O: Future<Output = Result<Opened<S>, OpenError>>>(
+    wait: Duration,
+    open: impl Fn() -> O,
+) -> Result<Opened<S>, OpenError> {
+    let deadline = Instant::now() + wait;
+    loop {
+        match open().await {
+            Err(OpenError::Unavailable(_)) if Instant::now() < deadline => {
+                tokio::time::sleep(RETRY_EVERY).await;
+            }
+            opened => return opened,
+        }
+    }
+}
+
+fn failed(error: impl std::error::Error) -> BackupError {
+    BackupError(error.to_string())
+}

@@ -1,0 +1,131 @@
+//! `GET /v1/backup`: sends the state of the first worker. Taking it is cheap, since it shares what does not change;
+//! another thread encodes it, as fast as the client reads.
+
+use std::{
+    convert::Infallible,
+    io::{self, BufWriter, Write},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use chat_backup::archive::{self, Manifest};
+use chat_log::log::Reason;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::{
+    Method, Response, StatusCode,
+    body::Frame,
+    header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
+};
+use tokio::{
+    runtime::Handle,
+    sync::{Semaphore, mpsc},
+    time,
+};
+
+use crate::{
+    admin::Routes,
+    http::{self, Body},
+    shared_state::{Phase, SharedState},
+};
+
+const PIECE_BYTES: usize = 64 << 10;
+const QUEUED_PIECES: usize = 4;
+/// A client that reads nothing for this long loses its backup, which keeps old messages in memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(300);
+
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Each backup takes the memory of an encoded shard.
+static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+
+pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &SharedState) -> Response<Body> {
+    let config = shared_state.config.borrow().clone();
+    if routes != Routes::Control && !config.listeners.backups_on_admin {
+        return http::text(
+            StatusCode::FORBIDDEN,
+            "A backup has all messages, so it is served at the port of listeners.control, to clients with a certificate. \
+             If only administrators can reach this port, set listeners.backupsOnAdmin: true.\n",
+        );
+    }
+    if *method != Method::GET {
+        return http::method_not_allowed("GET");
+    }
+    let unavailable = |reason: &str| http::text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"));
+    if let Err(reason) = catch_up(shared_state).await {
+        return unavailable(&reason);
+    }
+    let Ok(permit) = ONE_AT_A_TIME.try_acquire() else { return unavailable("it is sending another backup") };
+    let Some(room) = shared_state.worker_pool.snapshot().await else { return unavailable("it is stopping") };
+    let manifest = Manifest {
+        room: config.network.clone(),
+        shards: u16::try_from(room.channels.len()).expect("shards are numbered by u16"),
+        feature_level: shared_state.state_summary().feature_level,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    let (sender, mut pieces) = mpsc::channel(QUEUED_PIECES);
+    let out = BufWriter::with_capacity(PIECE_BYTES, Pieces { sender, runtime: Handle::current() });
+    let encoding = std::thread::Builder::new().name("backup".to_owned()).spawn(move || {
+        match archive::write(out, &manifest, &room) {
+            Ok(()) => tracing::info!("sent a backup"),
+            Err(error) => tracing::warn!(%error, "a backup was not sent to its end"),
+        }
+        drop(permit);
+    });
+    if let Err(error) = encoding {
+        return unavailable(&format!("the system cannot provide a thread: {error}"));
+    }
+    let frames = futures::stream::poll_fn(move |context| {
+        pieces.poll_recv(context).map(|piece| piece.map(|piece| Ok::<_, Infallible>(Frame::data(piece))))
+    });
+    let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+/// Waits until the first worker has what the room has acknowledged, as far as this node can find out. A room that is
+/// full is up to date, and needs a backup most.
+async fn catch_up(shared_state: &SharedState) -> Result<(), String> {
+    if shared_state.phase() != Phase::Serving {
+        return Err(shared_state.readiness_failure().unwrap_or_default());
+    }
+    let log = shared_state.log.status();
+    if let Some(reason @ (Reason::NoQuorum | Reason::StoreUnreachable)) = log.read_only {
+        return Err(reason.to_string());
+    }
+    let ends = match &shared_state.cluster {
+        // Only the leaders know how far the room has got while this member was slow or cut off.
+        Some(cluster) => cluster.catch_up().await?,
+        None => log.shards.values().map(|shard| shard.last).collect(),
+    };
+    let is_behind = || {
+        let applied = shared_state.state_summary().shards;
+        applied.iter().zip(&ends).any(|((_, index, _), end)| index < end)
+    };
+    let waiting = async {
+        while is_behind() {
+            time::sleep(CATCH_UP_INTERVAL).await;
+        }
+    };
+    time::timeout(CATCH_UP_TIMEOUT, waiting).await.map_err(|_| "it is behind the room's log".to_owned())
+}
+
+struct Pieces {
+    sender: mpsc::Sender<Bytes>,
+    runtime: Handle,
+}
+
+impl Write for Pieces {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let piece = Bytes::copy_from_slice(&bytes[..bytes.len().min(PIECE_BYTES)]);
+        let length = piece.len();
+        // The runtime is kept by the main thread, which may be ending.
+        let sent = self.runtime.block_on(self.sender.send_timeout(piece, STALL_TIMEOUT));
+        sent.map(|()| length).map_err(|_| io::Error::other("the client has left, or reads nothing"))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -198,6 +198,206 @@ spec:
                   rule: >-
                     has(self.connectionsPerNode) || has(self.deliveriesPerNode) ||
                     has(self.cpuPerNode)
+              backup:
+                description: Backups on a schedule, to S3 or to a volume.
+                properties:
+                  keep:
+                    default: 14
+                    description: >-
+                      So many of the newest backups are kept. Those of an earlier room of the same
+                      name are never deleted.
+                    maximum: 100000.0
+                    minimum: 1.0
+                    type: integer
+                  keepFor:
+                    description: Backups that are younger than this, such as 30d, are kept as well.
+                    maxLength: 10
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
+                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                  resources:
+                    description: >-
+                      CPU and memory of the pod that takes a backup. If omitted, it has the limits of
+                      a node.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          anyOf:
+                          - {}
+                          - {}
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        default: {}
+                        description: The most that may be used.
+                        type: object
+                      requests:
+                        additionalProperties:
+                          anyOf:
+                          - {}
+                          - {}
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: |-
+                          Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
+                          and where there is none, 50m of CPU and 64Mi of memory.
+                        type: object
+                    type: object
+                  schedule:
+                    default: 0 3 * * *
+                    description: |-
+                      When, as in a CronJob: minute, hour, day of the month, month, day of the week; or @hourly, @daily,
+                      @weekly.
+                    maxLength: 200
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: "write five fields, without seconds: minute, hour, day of the month, month, day of the week, such as \"0 3 * * *\""
+                      rule: self.matches('^\\s*(@.+|\\S+(\\s+\\S+){4})\\s*$')
+                  suspend:
+                    default: false
+                    description: While true, no scheduled backup starts.
+                    type: boolean
+                  timeZone:
+                    default: Etc/UTC
+                    description: Time zone of the schedule, such as Europe/Berlin.
+                    maxLength: 100
+                    minLength: 1
+                    type: string
+                  timeout:
+                    default: 1h
+                    description: A backup that takes longer has failed.
+                    maxLength: 10
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
+                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                  to:
+                    description: "Where the backups are stored: exactly one of the keys."
+                    properties:
+                      s3:
+                        description: A bucket of S3, or of a server that speaks its protocol.
+                        properties:
+                          bucket:
+                            description: Name of the bucket, which must exist.
+                            maxLength: 255
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "write the name of the bucket alone: a folder belongs in prefix, the address of a server in endpoint"
+                              rule: self.matches('^[-._a-zA-Z0-9]+$')
+                          caFrom:
+                            description: >-
+                              CA certificates that the server's certificate is verified with, besides the
+                              public ones.
+                            properties:
+                              configMapKeyRef:
+                                description: A key of a ConfigMap in the room's namespace.
+                                properties:
+                                  key:
+                                    description: Key in the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                      rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - key
+                                - name
+                                type: object
+                              secretKeyRef:
+                                description: A key of a Secret in the room's namespace.
+                                properties:
+                                  key:
+                                    description: Key in the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                      rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - key
+                                - name
+                                type: object
+                            type: object
+                            x-kubernetes-validations:
+                            - message: set exactly one of secretKeyRef and configMapKeyRef
+                              rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
+                          endpoint:
+                            description: URL of the server, if it is not that of AWS.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: write https://HOST or http://HOST:PORT, without credentials
+                              rule: self.matches('^https?://[^/@ ]+(/[^ ]*)?$')
+                          prefix:
+                            description: Folder in the bucket, such as backups/chat.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a prefix consists of letters, digits, '/', '-', '_', '=' and '.'
+                              rule: self.matches('^[-._=/a-zA-Z0-9]*$')
+                          region:
+                            description: Region of the bucket. If omitted, us-east-1, which most other servers accept.
+                            maxLength: 100
+                            minLength: 1
+                            type: string
+                          secretName:
+                            description: |-
+                              Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become environment variables,
+                              so it may also have HTTPS_PROXY, for example. The nodes never get it.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          serviceAccountName:
+                            description: >-
+                              ServiceAccount that has a role with access to the bucket (IRSA or EKS Pod
+                              Identity).
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            set secretName, a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
+                            serviceAccountName, a ServiceAccount with a role
+                          rule: has(self.secretName) || has(self.serviceAccountName)
+                      volume:
+                        description: A volume that you provide.
+                        properties:
+                          claimName:
+                            description: >-
+                              Name of a PersistentVolumeClaim in the room's namespace. Only the pods that
+                              take or restore a backup mount it.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set exactly one of s3 and volume
+                      rule: "[has(self.s3), has(self.volume)].exists_one(present, present)"
+                required:
+                - to
+                type: object
               chat:
                 default:
                   accounts:
@@ -1689,6 +1889,183 @@ spec:
                 format: int32
                 minimum: 0.0
                 type: integer
+              restore:
+                description: The backup with which a new room begins. A room that has data is never changed.
+                properties:
+                  backup:
+                    description: >-
+                      Name of the backup, as in `status.lastBackup.name` of its room. If omitted, the
+                      newest one.
+                    maxLength: 200
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        write the name of the file without its folder, such as
+                        20261225T030000Z-5f3a9c1e.tar.gz, or omit it for the newest backup
+                      rule: self.matches('^[-._a-zA-Z0-9]+[.]tar[.]gz$')
+                  from:
+                    description: "Where the backup is, as in `backup.to` of its room: exactly one of the keys."
+                    properties:
+                      s3:
+                        description: A bucket of S3, or of a server that speaks its protocol.
+                        properties:
+                          bucket:
+                            description: Name of the bucket, which must exist.
+                            maxLength: 255
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "write the name of the bucket alone: a folder belongs in prefix, the address of a server in endpoint"
+                              rule: self.matches('^[-._a-zA-Z0-9]+$')
+                          caFrom:
+                            description: >-
+                              CA certificates that the server's certificate is verified with, besides the
+                              public ones.
+                            properties:
+                              configMapKeyRef:
+                                description: A key of a ConfigMap in the room's namespace.
+                                properties:
+                                  key:
+                                    description: Key in the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                      rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - key
+                                - name
+                                type: object
+                              secretKeyRef:
+                                description: A key of a Secret in the room's namespace.
+                                properties:
+                                  key:
+                                    description: Key in the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                      rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - key
+                                - name
+                                type: object
+                            type: object
+                            x-kubernetes-validations:
+                            - message: set exactly one of secretKeyRef and configMapKeyRef
+                              rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
+                          endpoint:
+                            description: URL of the server, if it is not that of AWS.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: write https://HOST or http://HOST:PORT, without credentials
+                              rule: self.matches('^https?://[^/@ ]+(/[^ ]*)?$')
+                          prefix:
+                            description: Folder in the bucket, such as backups/chat.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a prefix consists of letters, digits, '/', '-', '_', '=' and '.'
+                              rule: self.matches('^[-._=/a-zA-Z0-9]*$')
+                          region:
+                            description: Region of the bucket. If omitted, us-east-1, which most other servers accept.
+                            maxLength: 100
+                            minLength: 1
+                            type: string
+                          secretName:
+                            description: |-
+                              Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become environment variables,
+                              so it may also have HTTPS_PROXY, for example. The nodes never get it.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          serviceAccountName:
+                            description: >-
+                              ServiceAccount that has a role with access to the bucket (IRSA or EKS Pod
+                              Identity).
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            set secretName, a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
+                            serviceAccountName, a ServiceAccount with a role
+                          rule: has(self.secretName) || has(self.serviceAccountName)
+                      volume:
+                        description: A volume that you provide.
+                        properties:
+                          claimName:
+                            description: >-
+                              Name of a PersistentVolumeClaim in the room's namespace. Only the pods that
+                              take or restore a backup mount it.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set exactly one of s3 and volume
+                      rule: "[has(self.s3), has(self.volume)].exists_one(present, present)"
+                  namespace:
+                    description: Namespace of the room that was backed up. If omitted, that of this room.
+                    maxLength: 63
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  resources:
+                    description: >-
+                      CPU and memory of the pod that restores the backup. If omitted, it has the
+                      limits of a node.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          anyOf:
+                          - {}
+                          - {}
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        default: {}
+                        description: The most that may be used.
+                        type: object
+                      requests:
+                        additionalProperties:
+                          anyOf:
+                          - {}
+                          - {}
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: |-
+                          Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
+                          and where there is none, 50m of CPU and 64Mi of memory.
+                        type: object
+                    type: object
+                  room:
+                    description: Name of the room that was backed up. If omitted, that of this room.
+                    maxLength: 63
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - from
+                type: object
               service:
                 default:
                   annotations: {}
@@ -1850,9 +2227,9 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  Ready is always present, StoreReachable in stateless rooms; Reconciling, Stalled,
-                  ScalingLimited, FailoverLimited, AutoscalerConflict and SettingsIgnored only while they are
-                  true.
+                  Ready and RolledOut are always present, StoreReachable in stateless rooms, BackedUp and Restored
+                  with their parts of the spec; Reconciling, Stalled, ScalingLimited, FailoverLimited,
+                  AutoscalerConflict, SettingsIgnored and VolumeDeleted only while they are true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -1984,6 +2361,32 @@ spec:
                   continue this room elsewhere, set the annotation chatroom.dev/identity of the new ChatRoom to
                   this value, or to this room's uid if it is missing.
                 type: string
+              lastBackup:
+                description: The newest backup that was verified and stored.
+                properties:
+                  bytes:
+                    description: Size of the file.
+                    minimum: 0.0
+                    type: integer
+                  job:
+                    description: The Job that took it.
+                    type: string
+                  name:
+                    description: Name of the file, for `spec.restore.backup`.
+                    type: string
+                  notDeleted:
+                    description: Why expired backups could not be deleted.
+                    type: string
+                  takenAt:
+                    description: The moment whose state it has.
+                    format: date-time
+                    type: string
+                required:
+                - bytes
+                - job
+                - name
+                - takenAt
+                type: object
               lastFailover:
                 description: "The last failover: shards of a stateful room lost their leader, and other nodes took over."
                 properties:
@@ -2097,6 +2500,20 @@ spec:
                   autoscalers).
                 format: int32
                 type: integer
+              restore:
+                description: >-
+                  What became of `spec.restore`. Once this is present, nothing is restored any
+                  more.
+                properties:
+                  backup:
+                    description: Name of that backup.
+                    type: string
+                  restored:
+                    description: Whether the room began with a backup. If not, it had data already.
+                    type: boolean
+                required:
+                - restored
+                type: object
               selector:
                 default: ""
                 description: Label selector of the nodes' pods (for autoscalers).
@@ -2663,6 +3080,19 @@ rules:
   verbs:
   - list
   - watch
+  - create
+  - patch
+  - delete
+- apiGroups:
+  - batch
+  resources:
+  - cronjobs
+  - jobs
+  verbs:
+  - get
+  - list
+  - watch
+  - create
   - patch
   - delete
 - apiGroups:
@@ -2710,15 +3140,6 @@ rules:
   resources:
   - chatrooms
   verbs:
-  - delete
-- apiGroups:
-  - batch
-  resources:
-  - jobs
-  verbs:
-  - list
-  - watch
-  - create
   - delete
 - apiGroups:
   - rbac.authorization.k8s.io
@@ -2948,6 +3369,8 @@ spec:
             drop:
             - ALL
           readOnlyRootFilesystem: true
+      nodeSelector:
+        kubernetes.io/os: linux
       securityContext:
         runAsNonRoot: true
         seccompProfile:

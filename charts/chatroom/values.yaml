@@ -70,6 +70,20 @@ service: {}
   # sessionAffinity: None
   # annotations: {}
 
+# Backups on a schedule, to one of the two places.
+backup: null
+  # schedule: "0 3 * * *"
+  # keep: 14
+  # to:
+  #   s3: {bucket: chat-backups, region: eu-central-1, secretName: chat-backups}
+  #   volume: {claimName: chat-backups}
+
+# The backup with which a new room begins. A room that has data is never changed.
+restore: null
+  # from: {s3: {bucket: chat-backups, region: eu-central-1, secretName: chat-backups}}
+  # namespace: team       # of the room that was backed up; default: that of this release
+  # room: lounge          # default: the name of this release
+
 paused: false
 
 # Ways to the room from outside of the cluster, besides service.type. The chart's README has complete

@@ -1,8 +1,10 @@
 //! Fourth stage: carries out the plan in a fixed order: objects, then the default replicas, then
 //! the step.
 //!
-//! Only NetworkPolicies are deleted when the spec asks for none. All other kinds of objects that a
-//! room has depend only on immutable fields of its spec.
+//! Only NetworkPolicies and the objects for backups are deleted when the spec asks for none. All other
+//! kinds of objects that a room has depend only on immutable fields of its spec.
+
+mod backup;
 
 use std::sync::Arc;
 
@@ -29,7 +31,7 @@ use crate::{
     metrics::Metrics,
     names,
     nodes::NodeRequest,
-    observe::Caches,
+    observe::{Caches, Observed},
     plan::{
         Certificates, ClaimAnnotations, ClaimOwners, DeletionCost, Plan, Relocation, Step, Target,
         difference, object_key,
@@ -55,6 +57,8 @@ pub struct Outcome {
     pub is_duplicate_request: bool,
     /// Objects that the API server rejected.
     pub rejections: Vec<Rejection>,
+    /// The same for objects that take or restore backups, which a room with nodes can do without.
+    pub backup_rejections: Vec<Rejection>,
     /// A PersistentVolumeClaim whose expansion the API server rejected.
     pub volume_expansion_rejected: Option<Rejection>,
     /// Whether clients are being moved between the nodes.
@@ -71,14 +75,14 @@ pub struct Rejection {
     pub message: String,
 }
 
-/// Applies a plan. `found` are the objects that the plan was made for.
+/// Applies a plan. `observed` is what it was made for.
 pub async fn apply(
     client: &Client,
     caches: &Caches,
     metrics: &Metrics,
     chat_room: &ChatRoom,
     room: &Room,
-    found: &Objects,
+    observed: &Observed,
     plan: Plan,
 ) -> Result<Outcome, Error> {
     let Plan {
@@ -86,6 +90,7 @@ pub async fn apply(
         adopt_secret,
         certificates,
         objects,
+        backup,
         delete_network_policies,
         default_replicas,
         step,
@@ -106,7 +111,7 @@ pub async fn apply(
         store_network_policy,
         store_stateful_set,
     } = objects;
-    let namespace = &room.namespace;
+    let (namespace, found) = (&room.namespace, &observed.objects);
     let mut writer = Writer { client, caches, metrics, chat_room, namespace, outcome: Outcome::default() };
     if !writer.certificates(certificates).await? {
         // The ConfigMap would claim that the Secrets were written, and pods would wait for them in
@@ -135,6 +140,7 @@ pub async fn apply(
     let stateful_set = writer.write(stateful_set, found.stateful_set.as_deref()).await?;
     let deployment = writer.write(deployment, found.deployment.as_deref()).await?;
     writer.outcome.workload_written = stateful_set || deployment;
+    writer.backup(backup, &observed.backups.objects).await?;
     if let Some(replicas) = default_replicas {
         writer.set_default_replicas(chat_room, replicas).await?;
     }

@@ -50,6 +50,8 @@ const REQUEUE_FOREIGN_OBJECTS: Duration = Duration::from_secs(15);
 const REQUEUE_KUBERNETES_NODES: Duration = Duration::from_secs(15);
 /// Requeue delay while Kubernetes creates no pods. Events are not watched.
 const REQUEUE_REFUSED_PODS: Duration = Duration::from_secs(15);
+/// Requeue delay while a backup is taken or restored. The pods that do so are not watched.
+const REQUEUE_JOBS: Duration = Duration::from_secs(5);
 /// Requeue delay after a node rejected a request, which is then sent again.
 const REQUEUE_REJECTED_REQUEST: Duration = Duration::from_secs(5);
 /// Requeue delay while clients are moved between the nodes. Those that a load balancer sent back move
@@ -142,7 +144,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         Err(errors) => status_after(ReconcileResult::Invalid(&errors)),
         Ok(room) => {
             let plan = plan(&room, &observed, stateful_view, now);
-            let outcome = apply(client, caches, metrics, chat_room, &room, &observed.objects, plan).await?;
+            let outcome = apply(client, caches, metrics, chat_room, &room, &observed, plan).await?;
             was_accepted = outcome.rejected_request.is_none();
             is_rebalancing = outcome.is_rebalancing;
             events::publish(client, chat_room, events::of_outcome(&outcome)).await;
@@ -160,15 +162,25 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     let foreign_objects = (!observed.foreign_objects.is_empty()).then_some(REQUEUE_FOREIGN_OBJECTS);
     let kubernetes_nodes = (!observed.volume_hosts.is_empty()).then_some(REQUEUE_KUBERNETES_NODES);
     let refused_pods = (!observed.refused_pods.is_empty()).then_some(REQUEUE_REFUSED_PODS);
+    let jobs = observed.backups.is_running().then_some(REQUEUE_JOBS);
     let again = (!was_accepted).then_some(REQUEUE_REJECTED_REQUEST);
     let rebalancing = is_rebalancing.then_some(REQUEUE_REBALANCING);
     let refresh = settings::behind(&observed).next().map(|_| settings::REFRESH_INTERVAL);
     let turn = wait.map(|wait| backoff::with_jitter(wait.requeue));
-    let soon =
-        [requeue_after, foreign_objects, kubernetes_nodes, refused_pods, turn, again, rebalancing, refresh]
-            .into_iter()
-            .flatten()
-            .min();
+    let soon = [
+        requeue_after,
+        foreign_objects,
+        kubernetes_nodes,
+        refused_pods,
+        jobs,
+        turn,
+        again,
+        rebalancing,
+        refresh,
+    ]
+    .into_iter()
+    .flatten()
+    .min();
     Ok(Action::requeue(requeue_delay(soon, status_change, now)))
 }
 
@@ -176,7 +188,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
 /// does not wait: it has nothing to lose. A paused one is not changed at all.
 fn wait_for_turn(chat_room: &ChatRoom, room: &Room, observed: &Observed, context: &Context) -> Option<Wait> {
     let key = room_key(chat_room);
-    if room.paused || !upgrade::is_pending(room, observed) {
+    if room.paused || !upgrade::is_pending(room, observed, Timestamp::now()) {
         context.upgrades.finish(&key, Instant::now());
         return None;
     }

@@ -10,7 +10,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::{managed_rooms::ManagedRooms, report::condition_types};
+use crate::{api::ChatRoomStatus, managed_rooms::ManagedRooms, observe::StoredRoom, report::condition_types};
 
 /// Cheap to clone; all clones share the same values.
 #[derive(Clone)]
@@ -95,7 +95,7 @@ impl Collector for RoomCollector {
         let help = "1 while the condition Ready of a ChatRoom is True, with the reason of the condition";
         let mut family =
             encoder.encode_descriptor("chatroom_operator_room_ready", help, None, MetricType::Gauge)?;
-        for stored in rooms {
+        for stored in &rooms {
             let status = stored.0.as_ref().ok().and_then(|room| room.status.as_ref());
             let conditions = status.map(|status| status.conditions.as_slice()).unwrap_or_default();
             let ready = condition_types::find(conditions, condition_types::READY);
@@ -114,8 +114,39 @@ impl Collector for RoomCollector {
             let labels = [("namespace", namespace), ("chatroom", name)];
             ConstGauge::new(i64::from(connections)).encode(family.encode_family(&labels)?)?;
         }
-        Ok(())
+        let help = "1 if the last backup of a ChatRoom succeeded, 0 if it failed; missing before the first";
+        encode_of_status(&mut encoder, "chatroom_operator_room_backed_up", help, &rooms, |status| {
+            let backed_up = condition_types::find(&status.conditions, condition_types::BACKED_UP)?;
+            (backed_up.status != "Unknown").then(|| i64::from(backed_up.status == "True"))
+        })?;
+        let help = "When the last good backup of a ChatRoom was taken, in seconds since 1970";
+        encode_of_status(
+            &mut encoder,
+            "chatroom_operator_room_last_backup_timestamp_seconds",
+            help,
+            &rooms,
+            |status| Some(status.last_backup.as_ref()?.taken_at.0.as_second()),
+        )
     }
+}
+
+/// Encodes a gauge for each room whose status has a value for it.
+fn encode_of_status(
+    encoder: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    rooms: &[Arc<StoredRoom>],
+    value: impl Fn(&ChatRoomStatus) -> Option<i64>,
+) -> fmt::Result {
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    for stored in rooms {
+        if let Some(value) = stored.0.as_ref().ok().and_then(|room| value(room.status.as_ref()?)) {
+            let labels =
+                [("namespace", stored.namespace().unwrap_or_default()), ("chatroom", stored.name_any())];
+            ConstGauge::new(value).encode(family.encode_family(&labels)?)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -130,10 +161,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{
-        api::ChatRoomStatus, node_tls::MasterKey, nodes::NodeMonitor, testing::small_room,
-        watch_scope::WatchScope,
-    };
+    use crate::{node_tls::MasterKey, nodes::NodeMonitor, testing::small_room, watch_scope::WatchScope};
 
     #[test]
     fn each_room_is_served_with_its_readiness_while_this_operator_leads() {

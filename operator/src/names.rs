@@ -113,6 +113,12 @@ pub const NODE_APP: &str = "chat-node";
 /// Value of `app.kubernetes.io/name` on the store that the operator runs.
 pub const STORE_APP: &str = "chat-store";
 
+/// Value of `app.kubernetes.io/name` on what takes or restores a backup.
+const BACKUP_APP: &str = "chat-backup";
+
+/// Label on the pods that take or restore a backup; its value is the room's name.
+pub const BACKUP_OF_LABEL: &str = "chatroom.dev/backup-of";
+
 /// Label that tells the ReplicaSets of a Deployment apart. The Deployment controller sets it on
 /// pods.
 pub const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
@@ -245,13 +251,29 @@ pub fn peer_secret(room: &str, uid: &str) -> String {
     format!("{room}-peers-{}", short_uid(uid))
 }
 
+/// CronJob, Service and NetworkPolicy for the backups of a room.
+pub fn backup(room: &str) -> String {
+    format!("{room}-backup")
+}
+
+/// Secret with the certificate with which a backup is fetched. Its name contains a part of the room's
+/// uid for the same reason as in [`store_secret`].
+pub fn backup_secret(room: &str, uid: &str) -> String {
+    format!("{room}-backup-{}", short_uid(uid))
+}
+
+pub fn restore_job(room: &str) -> String {
+    format!("{room}-restore")
+}
+
 /// Secret with the master key of an operator installation, in the operator's namespace. The keys of
 /// all control ports are derived from it.
 pub fn master_key_secret(installation: &str) -> String {
     format!("{installation}-control")
 }
 
-fn short_uid(uid: &str) -> String {
+/// The part of a uid that tells rooms of the same name apart.
+pub fn short_uid(uid: &str) -> String {
     let part: String = uid.chars().filter(char::is_ascii_alphanumeric).take(8).collect();
     part.to_ascii_lowercase()
 }
@@ -261,7 +283,7 @@ pub fn experiment_job(experiment: &str, generation: i64) -> String {
     format!("{experiment}-{generation}")
 }
 
-/// ServiceAccount and RoleBinding of an experiment.
+/// ServiceAccount, RoleBinding and NetworkPolicy of an experiment.
 pub fn experiment_account(experiment: &str) -> String {
     format!("{experiment}-experiment")
 }
@@ -307,6 +329,20 @@ pub fn selector_text(room: &str) -> String {
     selector(room).iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
+/// Selector of the Kubernetes nodes on which the images run.
+pub fn on_linux() -> BTreeMap<String, String> {
+    [("kubernetes.io/os".into(), "linux".into())].into()
+}
+
+/// Annotations that keep the cluster autoscaler and Karpenter from removing a pod's Kubernetes node.
+pub fn keep_running() -> BTreeMap<String, String> {
+    let all = [
+        ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
+        ("karpenter.sh/do-not-disrupt", "true"),
+    ];
+    all.map(|(key, value)| (key.into(), value.into())).into()
+}
+
 /// Labels of the operator's own objects.
 pub fn own_labels() -> BTreeMap<String, String> {
     [(APP_LABEL.into(), OPERATOR.into())].into()
@@ -320,6 +356,16 @@ pub fn labels(room: &str) -> BTreeMap<String, String> {
 /// Labels of every object that belongs to a room's store.
 pub fn store_labels(room: &str) -> BTreeMap<String, String> {
     labelled(store_selector(room), room)
+}
+
+/// Labels of the objects that take or restore a room's backups.
+pub fn backup_labels(room: &str) -> BTreeMap<String, String> {
+    labelled(app(room, BACKUP_APP), room)
+}
+
+/// Labels of their pods. Without [`ROOM_LABEL`]: earlier operators would take them for nodes.
+pub fn backup_pod_labels(room: &str) -> BTreeMap<String, String> {
+    [(APP_LABEL.into(), BACKUP_APP.into()), (BACKUP_OF_LABEL.into(), room.into())].into()
 }
 
 fn labelled(mut labels: BTreeMap<String, String>, room: &str) -> BTreeMap<String, String> {

@@ -1,7 +1,7 @@
 //! Evaluates the status of a pod: whether it is ready or stuck, and what it waits for. Pure.
 
 use k8s_openapi::{
-    api::core::v1::{ContainerStatus, Pod, PodCondition},
+    api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodCondition},
     jiff::{SignedDuration, Timestamp},
 };
 use kube::ResourceExt;
@@ -79,6 +79,12 @@ pub fn exit_code(pod: &Pod) -> Option<i32> {
         let ended = now.or_else(|| status.last_state.as_ref().and_then(|state| state.terminated.as_ref()))?;
         Some(ended.exit_code)
     })
+}
+
+/// Returns how the container `chat-node` ended last.
+pub fn last_exit(pod: &Pod) -> Option<&ContainerStateTerminated> {
+    let status = containers(pod).find(|status| status.name == names::NODE_CONTAINER)?;
+    [&status.state, &status.last_state].into_iter().find_map(|state| state.as_ref()?.terminated.as_ref())
 }
 
 /// Returns when a terminating pod counts as lost with its Kubernetes node: some time after the end

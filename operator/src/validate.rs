@@ -1,6 +1,7 @@
 //! Second stage: turns spec and observed state into a typed [`Room`], or into the errors that its
 //! author has to fix. Pure.
 
+mod backup;
 mod chat;
 mod listeners;
 mod other_versions;
@@ -23,6 +24,7 @@ use k8s_openapi::{
 };
 use kube::{Resource, ResourceExt};
 
+pub use backup::Backup;
 use chat::{accounts, settings};
 use listeners::node_listeners;
 use pod_template::pod_template;
@@ -33,7 +35,7 @@ use crate::{
     names,
     node_tls::{Authority, MasterKey},
     observe::Observed,
-    quantity,
+    quantity, restore,
     schedule::Schedule,
 };
 
@@ -105,6 +107,13 @@ pub struct Room {
     pub service: api::Service,
     pub network_policy: api::NetworkPolicy,
     pub operator_namespace: Option<String>,
+    pub backup: Option<Backup>,
+    /// The Job whose backup the status names.
+    pub last_backup_job: Option<String>,
+    /// The backup that the room has to get before its nodes start.
+    pub pending_restore: Option<api::Restore>,
+    /// Whether the status has yet to record what became of `spec.restore`.
+    pub is_restore_unrecorded: bool,
     /// Certificate authority of the room.
     pub authority: Authority,
 }
@@ -301,6 +310,8 @@ pub fn validate(
         listeners,
         service,
         network_policy,
+        backup: _,
+        restore,
         paused,
     } = &chat_room.spec;
     let newer_image = other_versions::newer_image(chat_room, observed).filter(|_| node.image.is_none());
@@ -369,6 +380,8 @@ pub fn validate(
     {
         pod_template::refuse_rights_of_operator(template, &defaults.installation, &mut errors);
     }
+    let backup = backup::backup(chat_room, defaults, &mut errors);
+    backup::check_restore(chat_room, defaults, &mut errors);
     if !errors.0.is_empty() {
         return Err(errors.0);
     }
@@ -413,6 +426,13 @@ pub fn validate(
         },
         accounts_secret: chat.accounts.secret_name.clone(),
         identity_provider: chat.accounts.oidc.clone(),
+        backup,
+        last_backup_job: chat_room
+            .status
+            .as_ref()
+            .and_then(|status| Some(status.last_backup.as_ref()?.job.clone())),
+        pending_restore: restore.clone().filter(|_| restore::result(chat_room, observed).is_none()),
+        is_restore_unrecorded: restore::is_unrecorded(chat_room),
         authority,
         service: service.clone(),
         network_policy: network_policy.clone(),

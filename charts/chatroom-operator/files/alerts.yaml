@@ -40,6 +40,17 @@ groups:
             The condition Ready of {{ $labels.namespace }}/{{ $labels.chatroom }} has not been True for ten minutes.
             `kubectl --namespace {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}` names the cause.
 
+      - alert: ChatRoomBackupFailing
+        expr: max by (namespace, chatroom) (chatroom_operator_room_backed_up) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The backup of room {{ $labels.chatroom }} has failed
+          description: >-
+            The last backup of {{ $labels.namespace }}/{{ $labels.chatroom }} has failed, or does not start. The condition
+            BackedUp names the cause and the last good backup: `kubectl --namespace {{ $labels.namespace }} describe
+            chatroom {{ $labels.chatroom }}`.
+
       - alert: ChatNodeNotAnswering
         expr: up{chatroom!=""} == 0
         for: 5m

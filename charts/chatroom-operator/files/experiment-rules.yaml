@@ -19,15 +19,6 @@
   verbs:
   - delete
 - apiGroups:
-  - batch
-  resources:
-  - jobs
-  verbs:
-  - list
-  - watch
-  - create
-  - delete
-- apiGroups:
   - rbac.authorization.k8s.io
   resources:
   - rolebindings

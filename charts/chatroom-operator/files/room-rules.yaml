@@ -99,6 +99,19 @@
   verbs:
   - list
   - watch
+  - create
+  - patch
+  - delete
+- apiGroups:
+  - batch
+  resources:
+  - cronjobs
+  - jobs
+  verbs:
+  - get
+  - list
+  - watch
+  - create
   - patch
   - delete
 - apiGroups:

@@ -158,6 +158,22 @@ tests:
                 certificateSecret; nodes load it without a restart. The operator renews `control` itself, unless the
                 room is paused or the operator is down.
 
+  - name: a backup that succeeds at its second attempt, and one that fails
+    input_series:
+      - series: chatroom_operator_leader{namespace="system", pod="a"}
+        values: 1x60
+      - series: chatroom_operator_room_backed_up{namespace="team", chatroom="lounge"}
+        values: 1x10 0x3 1x45
+      - series: chatroom_operator_room_backed_up{namespace="team", chatroom="forum"}
+        values: 1x10 0x49
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 14m
+      - expr: count by (alertname, chatroom) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="ChatRoomBackupFailing", chatroom="forum"}', value: 1}
+
   - name: an operator that leads, then only a standby
     input_series:
       - series: chatroom_operator_leader{namespace="system", pod="a"}

@@ -129,7 +129,7 @@ tests:
       - isSubset:
           path: spec.template.spec
           content:
-            nodeSelector: {pool: system}
+            nodeSelector: {pool: system, kubernetes.io/os: linux}
             tolerations: [{key: system, operator: Exists}]
             affinity: {nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: []}}
             priorityClassName: system-cluster-critical

@@ -6,6 +6,7 @@
 //! programs own it.
 
 mod autoscaling;
+mod backup;
 mod chat;
 mod crd;
 mod experiment;
@@ -20,6 +21,7 @@ mod status;
 mod validation_rules;
 
 pub use autoscaling::{Autoscaling, Day, MAX_SCALING_DELAY, ScalingDecision, ScheduledMinimum};
+pub use backup::{Backup, BackupPlace, BackupVolume, LastBackup, Restore, RestoreResult, S3Bucket};
 pub use chat::{Accounts, Channel, Chat, ChatLimits, History, IdentityProvider, Registration};
 pub use crd::{custom_resource_definition, experiment_definition};
 pub use experiment::{

@@ -10,7 +10,8 @@ use super::shared_schemas;
 
 /// Additions to the pods of the room, in the form of a pod template: pull secrets, scheduling,
 /// priority, labels, annotations, security context, environment variables, sidecars, volumes. They
-/// are merged into the pods of the nodes. A managed store gets all but the containers and volumes.
+/// are merged into the pods of the nodes. A managed store and the pods of backups get all but the
+/// containers and volumes.
 /// A change triggers a rollout of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]

@@ -8,7 +8,10 @@ use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Autoscaling, Chat, ChatRoomStatus, Listeners, Mode, NetworkPolicy, Node, PodTemplate, Service};
+use super::{
+    Autoscaling, Backup, Chat, ChatRoomStatus, Listeners, Mode, NetworkPolicy, Node, PodTemplate, Restore,
+    Service,
+};
 
 /// Desired state of the chat service.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -69,6 +72,14 @@ pub struct ChatRoomSpec {
     /// The NetworkPolicies of the room.
     #[serde(default)]
     pub network_policy: NetworkPolicy,
+
+    /// Backups on a schedule, to S3 or to a volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
+
+    /// The backup with which a new room begins. A room that has data is never changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Restore>,
 
     /// While true, the operator reports the room's state but changes nothing. Chat continues.
     #[serde(default)]

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::ScalingDecision;
+use super::{LastBackup, RestoreResult, ScalingDecision};
 
 /// Observed state of the chat service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -89,9 +89,17 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_failover: Option<Failover>,
 
-    /// Ready is always present, StoreReachable in stateless rooms; Reconciling, Stalled,
-    /// ScalingLimited, FailoverLimited, AutoscalerConflict and SettingsIgnored only while they are
-    /// true.
+    /// The newest backup that was verified and stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<LastBackup>,
+
+    /// What became of `spec.restore`. Once this is present, nothing is restored any more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreResult>,
+
+    /// Ready and RolledOut are always present, StoreReachable in stateless rooms, BackedUp and Restored
+    /// with their parts of the spec; Reconciling, Stalled, ScalingLimited, FailoverLimited,
+    /// AutoscalerConflict, SettingsIgnored and VolumeDeleted only while they are true.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }

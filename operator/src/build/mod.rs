@@ -1,12 +1,13 @@
 //! Pure builders for the objects of a room, one file per kind.
 
+pub mod backup;
 mod certificate_secret;
 mod client_service;
 mod config_map;
 mod deployment;
 mod disruption_budget;
 mod metadata;
-mod network_policy;
+pub(crate) mod network_policy;
 mod node_pod;
 mod peer_service;
 mod pod_overrides;
@@ -158,8 +159,8 @@ pub fn store_secret(room: &Room, store: &ManagedStore, password: &str) -> Secret
     store::secret::build(room, store, password)
 }
 
-/// Secrets with the certificates that the operator signs, as of `now`: for the control ports, and
-/// for connections between stateful nodes.
+/// Secrets with the certificates that the operator signs, as of `now`: for the control ports, for
+/// connections between stateful nodes, and for fetching backups.
 pub fn certificate_secrets(room: &Room, now: Timestamp) -> Vec<Secret> {
     let identity = &room.identity;
     let control = certificate_secret::build(
@@ -174,7 +175,11 @@ pub fn certificate_secrets(room: &Room, now: Timestamp) -> Vec<Secret> {
             &room.authority.peer_files(now),
         )
     });
-    [Some(control), peers].into_iter().flatten().collect()
+    let backup = room.backup.as_ref().map(|_| {
+        let name = names::backup_secret(&room.name, identity);
+        certificate_secret::build(room, name, &room.authority.backup_files(now))
+    });
+    [Some(control), peers, backup].into_iter().flatten().collect()
 }
 
 /// Hash of the pod template that a room's nodes should have.

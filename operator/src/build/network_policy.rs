@@ -1,4 +1,4 @@
-//! NetworkPolicy of the nodes. Clients reach the client ports, and only the operator reaches the
+//! NetworkPolicy of the nodes. Clients reach the client ports, and only the operator and backups reach the
 //! admin and control ports. The nodes reach only name servers, and their store or each other. The identity
 //! provider can be anywhere.
 //!
@@ -13,7 +13,7 @@ use k8s_openapi::{
     apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
 };
 
-use super::{metadata, store};
+use super::{backup, metadata, store};
 use crate::{
     names,
     validate::{Room, Shape, Store},
@@ -31,6 +31,10 @@ pub(super) fn build(room: &Room) -> NetworkPolicy {
     ingress.extend(room.stateful().map(|_| NetworkPolicyIngressRule {
         from: Some(vec![peers(room)]),
         ports: Some(vec![tcp(ports::PEER)]),
+    }));
+    ingress.extend(room.backup.as_ref().map(|_| NetworkPolicyIngressRule {
+        from: Some(vec![backup::pods(room)]),
+        ports: Some(vec![tcp(ports::CONTROL)]),
     }));
     ingress.extend(room.network_policy.ingress.iter().cloned());
     NetworkPolicy {
@@ -78,19 +82,22 @@ fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
             ports: Some(vec![tcp(store::PORT)]),
         },
         // The host and port are in a Secret that only the nodes read.
-        Shape::Stateless(Store::External(_)) => {
-            NetworkPolicyEgressRule { to: None, ports: Some(vec![port("TCP", None)]) }
-        }
+        Shape::Stateless(Store::External(_)) => to_any_tcp_port(),
     };
     // It may be in the cluster, with any port of its pods.
-    let to_provider = room
-        .identity_provider
-        .as_ref()
-        .map(|_| NetworkPolicyEgressRule { to: None, ports: Some(vec![port("TCP", None)]) });
-    let names =
+    let to_provider = room.identity_provider.as_ref().map(|_| to_any_tcp_port());
+    let own = [to_name_servers(), to_log].into_iter().chain(to_provider);
+    own.chain(room.network_policy.egress.iter().cloned()).collect()
+}
+
+pub(crate) fn to_name_servers() -> NetworkPolicyEgressRule {
+    let ports =
         DNS.into_iter().flat_map(|number| ["UDP", "TCP"].map(|protocol| port(protocol, Some(number))));
-    let names = NetworkPolicyEgressRule { to: None, ports: Some(names.collect()) };
-    [names, to_log].into_iter().chain(to_provider).chain(room.network_policy.egress.iter().cloned()).collect()
+    NetworkPolicyEgressRule { to: None, ports: Some(ports.collect()) }
+}
+
+pub(crate) fn to_any_tcp_port() -> NetworkPolicyEgressRule {
+    NetworkPolicyEgressRule { to: None, ports: Some(vec![port("TCP", None)]) }
 }
 
 pub(super) fn tcp(number: u16) -> NetworkPolicyPort {

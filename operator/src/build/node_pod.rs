@@ -111,6 +111,7 @@ fn own_template(room: &Room) -> PodTemplateSpec {
                     ..spread(room, names::HOST_LABEL)
                 }],
             }),
+            node_selector: Some(names::on_linux()),
             tolerations: Some(short_eviction_tolerations()),
             containers: vec![container(room, mounts.into_iter().flatten().collect())],
             volumes: Some(
@@ -185,6 +186,18 @@ fn log_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
     }
 }
 
+/// Volumes and mounts with which another pod opens the log as a node does.
+pub(super) fn config_and_log_volumes(room: &Room) -> (Vec<Volume>, Vec<VolumeMount>) {
+    let config = volumes::config_map(CONFIG_VOLUME, &names::config_map(&room.name));
+    let config = (Some(config), Some(volumes::read_only(CONFIG_VOLUME, CONFIG_DIRECTORY)));
+    let (sources, mounts): (Vec<_>, Vec<_>) = log_volumes(room).into_iter().chain([config]).unzip();
+    (sources.into_iter().flatten().collect(), mounts.into_iter().flatten().collect())
+}
+
+pub(super) fn config_file() -> String {
+    format!("{CONFIG_DIRECTORY}/{}", names::CONFIG_FILE)
+}
+
 /// Mounts a key of a Secret as this file.
 fn secret_file(key: &KeyRef, volume: &str, path: &str) -> (Option<Volume>, Option<VolumeMount>) {
     let (directory, file) = split_path(path);
@@ -195,7 +208,11 @@ fn secret_file(key: &KeyRef, volume: &str, path: &str) -> (Option<Volume>, Optio
 }
 
 /// Mounts CA certificates as this file.
-fn certificates(source: &CaSource, volume: &str, path: &str) -> (Option<Volume>, Option<VolumeMount>) {
+pub(super) fn certificates(
+    source: &CaSource,
+    volume: &str,
+    path: &str,
+) -> (Option<Volume>, Option<VolumeMount>) {
     match source {
         CaSource::SecretKeyRef(key) => secret_file(key, volume, path),
         CaSource::ConfigMapKeyRef(key) => {
@@ -253,7 +270,7 @@ fn container(room: &Room, mounts: Vec<VolumeMount>) -> Container {
         name: names::NODE_CONTAINER.into(),
         image: Some(room.image.clone()),
         image_pull_policy: room.image_pull_policy.map(Into::into),
-        args: Some(vec!["--config".into(), format!("{CONFIG_DIRECTORY}/{}", names::CONFIG_FILE)]),
+        args: Some(vec!["--config".into(), config_file()]),
         env: Some(environment(room)).filter(|variables| !variables.is_empty()),
         ports: Some(
             room.ports
@@ -294,7 +311,7 @@ fn own_hook(room: &Room) -> Option<&LifecycleHandler> {
 }
 
 /// Environment variables of a node.
-fn environment(room: &Room) -> Vec<EnvVar> {
+pub(super) fn environment(room: &Room) -> Vec<EnvVar> {
     // The file has IPv4 addresses, because earlier versions read it, too.
     let any_address =
         EnvVar { name: process::ANY_ADDRESS_VARIABLE.into(), value: Some("::".into()), ..EnvVar::default() };

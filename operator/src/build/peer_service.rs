@@ -3,24 +3,29 @@
 use contract::ports;
 use k8s_openapi::{
     api::core::v1::{Service, ServicePort, ServiceSpec},
-    apimachinery::pkg::util::intstr::IntOrString,
+    apimachinery::pkg::{apis::meta::v1::ObjectMeta, util::intstr::IntOrString},
 };
 
 use super::metadata;
 use crate::{names, validate::Room};
 
 pub(super) fn build(room: &Room) -> Service {
+    headless(room, metadata::of(room, names::peer_service(&room.name)), names::PEER_PORT, ports::PEER)
+}
+
+/// A Service whose name has the addresses of all nodes.
+pub(super) fn headless(room: &Room, metadata: ObjectMeta, port_name: &str, port: u16) -> Service {
     Service {
-        metadata: metadata::of(room, names::peer_service(&room.name)),
+        metadata,
         spec: Some(ServiceSpec {
             cluster_ip: Some("None".into()),
             publish_not_ready_addresses: Some(true),
             selector: Some(names::selector(&room.name)),
             ports: Some(vec![ServicePort {
-                name: Some(names::PEER_PORT.into()),
-                port: i32::from(ports::PEER),
+                name: Some(port_name.into()),
+                port: i32::from(port),
                 protocol: Some("TCP".into()),
-                target_port: Some(IntOrString::String(names::PEER_PORT.into())),
+                target_port: Some(IntOrString::String(port_name.into())),
                 ..ServicePort::default()
             }]),
             ..ServiceSpec::default()

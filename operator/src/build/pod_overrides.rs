@@ -17,14 +17,31 @@ pub(super) fn into_nodes(mut template: PodTemplateSpec, room: &Room) -> PodTempl
     template
 }
 
-/// Adds to the pod of the managed store what concerns the cluster and not the node's program.
+/// Adds to the pod of the managed store what concerns the cluster, and the store's container.
 pub(super) fn into_store(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
+    let mut own = for_other_pods(room);
+    own.spec.get_or_insert_default().containers.extend(container(room, names::STORE_CONTAINER).cloned());
+    merge(&mut template, own);
+    template
+}
+
+/// Adds to a pod that takes or restores a backup what concerns the cluster.
+pub(super) fn into_backup(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
+    let mut own = for_other_pods(room);
+    // If every host has a node, a rule that keeps nodes apart would leave no place.
+    if let Some(affinity) = own.spec.as_mut().and_then(|spec| spec.affinity.as_mut()) {
+        affinity.pod_anti_affinity = None;
+    }
+    merge(&mut template, own);
+    template
+}
+
+/// What concerns the cluster and not the node's program.
+fn for_other_pods(room: &Room) -> PodTemplateSpec {
     let PodTemplateSpec { metadata, spec } = room.pod_template.clone();
-    let mut spec = spec.unwrap_or_default();
-    spec.containers.retain(|container| container.name == names::STORE_CONTAINER);
+    let spec = spec.unwrap_or_default();
     let own = PodSpec {
         affinity: spec.affinity,
-        containers: spec.containers,
         dns_config: spec.dns_config,
         dns_policy: spec.dns_policy,
         image_pull_secrets: spec.image_pull_secrets,
@@ -36,8 +53,7 @@ pub(super) fn into_store(mut template: PodTemplateSpec, room: &Room) -> PodTempl
         tolerations: spec.tolerations,
         ..PodSpec::default()
     };
-    merge(&mut template, PodTemplateSpec { metadata, spec: Some(own) });
-    template
+    PodTemplateSpec { metadata, spec: Some(own) }
 }
 
 fn merge(template: &mut PodTemplateSpec, mut own: PodTemplateSpec) {

@@ -3,7 +3,8 @@
 use k8s_openapi::{
     api::core::v1::{
         ConfigMapVolumeSource, KeyToPath, PersistentVolumeClaim, PersistentVolumeClaimSpec,
-        SecretVolumeSource, Volume, VolumeMount, VolumeResourceRequirements,
+        PersistentVolumeClaimVolumeSource, SecretVolumeSource, Volume, VolumeMount,
+        VolumeResourceRequirements,
     },
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta},
 };
@@ -74,6 +75,11 @@ pub(super) fn config_map(volume: &str, config_map: &str) -> Volume {
         }),
         ..Volume::default()
     }
+}
+
+pub(super) fn claim(volume: &str, claim: &str) -> Volume {
+    let source = PersistentVolumeClaimVolumeSource { claim_name: claim.into(), read_only: None };
+    Volume { name: volume.into(), persistent_volume_claim: Some(source), ..Volume::default() }
 }
 
 fn item(key: &str, file: &str) -> KeyToPath {

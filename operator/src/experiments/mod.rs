@@ -29,6 +29,7 @@ use crate::{
     api::ChatExperiment,
     backoff, controller,
     error::{Error, rejection},
+    jobs,
     lead::log,
     names,
     observe::{managed_by_another, refused_pods},
@@ -125,7 +126,7 @@ async fn reconcile(stored: Arc<StoredExperiment>, context: Arc<Context>) -> Resu
     let job_name = names::experiment_job(&name, generation);
     let current = cluster.only_job(&name, &job_name).await?;
     let status = experiment.status.as_ref().filter(|status| status.observed_generation == generation);
-    let failed_job = current.as_ref().filter(|job| objects::failure(job).is_some());
+    let failed_job = current.as_ref().filter(|job| jobs::failure(job).is_some());
     if status.is_some_and(status::is_finished) {
         // Only now, so that the failure is reported even if the rooms cannot be deleted.
         if let Some(job) = failed_job {
@@ -143,7 +144,7 @@ async fn reconcile(stored: Arc<StoredExperiment>, context: Arc<Context>) -> Resu
         cluster.report(experiment, reported).await?;
         return Ok(Action::requeue(STARTING_INTERVAL));
     };
-    if let Some(why) = objects::failure(&job) {
+    if let Some(why) = jobs::failure(&job) {
         let logs = crate::reason::kubectl(&namespace, &format!("logs job/{job_name}"));
         let failed = Phase::Failed(format!("the Job {job_name} ended early ({why}): {logs} may say more"));
         cluster.report(experiment, failed).await?;
@@ -231,6 +232,7 @@ impl Cluster<'_> {
         self.apply::<ServiceAccount>(&objects::account(experiment)).await?;
         let binding = objects::binding(experiment, &context.runner.role, context.has_cluster_role);
         self.apply::<RoleBinding>(&binding).await?;
+        self.apply(&objects::network_policy(experiment)).await?;
         let job = objects::job(experiment, &context.runner.image, &context.rooms.defaults);
         match self.api::<Job>().create(&PostParams::default(), &job).await {
             Ok(_) => Ok(()),

@@ -1,4 +1,4 @@
-//! The objects of an experiment: the Job, and the account with its permissions. All go with the
+//! The objects of an experiment: the Job, its NetworkPolicy, and the account with its permissions. All go with the
 //! experiment.
 
 use std::collections::BTreeMap;
@@ -10,16 +10,20 @@ use k8s_openapi::{
             Container, EnvVar, EnvVarSource, LocalObjectReference, ObjectFieldSelector, PodSpec,
             PodTemplateSpec, ResourceRequirements, ServiceAccount,
         },
+        networking::v1::{NetworkPolicy, NetworkPolicySpec},
         rbac::v1::{RoleBinding, RoleRef, Subject},
     },
-    apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
+    apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference},
 };
 use kube::{Resource, ResourceExt};
 use serde_json::Value;
 
 use crate::{
     api::{ChatExperiment, Resources},
-    build::security,
+    build::{
+        network_policy::{to_any_tcp_port, to_name_servers},
+        security,
+    },
     names,
     validate::Defaults,
 };
@@ -56,6 +60,23 @@ pub(super) fn account(experiment: &ChatExperiment) -> ServiceAccount {
     ServiceAccount {
         metadata: metadata(experiment, names::experiment_account(&experiment.name_any())),
         ..ServiceAccount::default()
+    }
+}
+
+/// Lets the pod reach name servers, the API server and its rooms where the namespace denies all traffic.
+pub(super) fn network_policy(experiment: &ChatExperiment) -> NetworkPolicy {
+    let name = experiment.name_any();
+    NetworkPolicy {
+        metadata: metadata(experiment, names::experiment_account(&name)),
+        spec: Some(NetworkPolicySpec {
+            pod_selector: Some(LabelSelector {
+                match_labels: Some(names::experiment_labels(&name)),
+                match_expressions: None,
+            }),
+            policy_types: Some(vec!["Egress".into()]),
+            egress: Some(vec![to_name_servers(), to_any_tcp_port()]),
+            ingress: None,
+        }),
     }
 }
 
@@ -122,6 +143,7 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
         termination_grace_period_seconds: Some(GRACE_SECONDS),
         security_context: Some(security::of_pod(defaults.cluster_assigns_users)),
         image_pull_secrets: Some(pull_secrets(experiment, defaults)),
+        node_selector: Some(names::on_linux()),
         containers: vec![container],
         ..PodSpec::default()
     };
@@ -132,7 +154,11 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
             backoff_limit: Some(0),
             ttl_seconds_after_finished: Some(KEEP_JOB_SECONDS),
             template: PodTemplateSpec {
-                metadata: Some(ObjectMeta { labels: Some(labels(experiment)), ..ObjectMeta::default() }),
+                metadata: Some(ObjectMeta {
+                    labels: Some(labels(experiment)),
+                    annotations: Some(names::keep_running()),
+                    ..ObjectMeta::default()
+                }),
                 spec: Some(pod),
             },
             ..JobSpec::default()
@@ -158,14 +184,6 @@ fn pull_secrets(experiment: &ChatExperiment, defaults: &Defaults) -> Vec<LocalOb
     let own = own.into_iter().flatten().filter_map(|secret| secret.get("name").and_then(Value::as_str));
     let all = defaults.image_pull_secrets.iter().map(String::as_str).chain(own);
     all.map(|name| LocalObjectReference { name: name.into() }).collect()
-}
-
-/// Why a Job has failed, if it has.
-pub(super) fn failure(job: &Job) -> Option<String> {
-    let conditions = job.status.as_ref()?.conditions.as_ref()?;
-    let failed =
-        conditions.iter().find(|condition| condition.type_ == "Failed" && condition.status == "True")?;
-    Some(failed.message.clone().or_else(|| failed.reason.clone()).unwrap_or_default())
 }
 
 #[cfg(test)]

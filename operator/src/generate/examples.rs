@@ -40,6 +40,7 @@ pub(super) fn rooms() -> Vec<(&'static str, &'static str, Value)> {
             "A room that grows and shrinks with the number of its clients. Here 5,000 connections fill a node.",
             autoscaled(),
         ),
+        ("backed-up", "A room with a backup in S3 every night.", backed_up()),
         ("team", "A room with many settings: channels, history, limits, more threads, another port.", team()),
     ]
 }
@@ -55,6 +56,23 @@ fn lounge() -> Value {
             "chat": {
                 "motd": "Welcome to the lounge.",
                 "channels": [{"name": "#lounge", "topic": "Come in, sit down."}],
+            },
+        },
+    })
+}
+
+fn backed_up() -> Value {
+    json!({
+        "apiVersion": "chatroom.dev/v1alpha1",
+        "kind": "ChatRoom",
+        "metadata": {"name": "archive"},
+        "spec": {
+            "mode": {"stateful": {}},
+            "chat": {"channels": [{"name": "#archive"}]},
+            "backup": {
+                "schedule": "0 3 * * *",
+                "keep": 14,
+                "to": {"s3": {"bucket": "chat-backups", "region": "eu-central-1", "secretName": "chat-backups"}},
             },
         },
     })

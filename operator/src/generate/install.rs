@@ -196,6 +196,7 @@ fn pod(watched: Option<EnvVar>) -> PodSpec {
             seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".into(), localhost_profile: None }),
             ..PodSecurityContext::default()
         }),
+        node_selector: Some(names::on_linux()),
         containers: vec![Container {
             name: "operator".into(),
             image: Some(OPERATOR_IMAGE.into()),

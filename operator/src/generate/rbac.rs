@@ -39,8 +39,11 @@ pub(super) fn room_rules() -> Vec<PolicyRule> {
         // their room. They are patched with their deletion cost, or with the label of pods that
         // stand in for others.
         rule("", &["pods"], &["list", "watch", "patch", "delete"]),
-        // Claims of removed or lost nodes are deleted unless the room retains its volumes.
-        rule("", &["persistentvolumeclaims"], &["list", "watch", "patch", "delete"]),
+        // Claims of removed or lost nodes are deleted unless the room retains its volumes. One is created
+        // for a restore.
+        rule("", &["persistentvolumeclaims"], &["list", "watch", "create", "patch", "delete"]),
+        // Backups and restores.
+        rule("batch", &["cronjobs", "jobs"], &["get", "list", "watch", "create", "patch", "delete"]),
         // An autoscaler that is aimed at a workload of a room would work against the operator.
         rule("autoscaling", &["horizontalpodautoscalers"], &["list", "watch"]),
         rule("discovery.k8s.io", &["endpointslices"], &["list", "watch"]),
@@ -69,7 +72,6 @@ pub(super) fn experiment_rules() -> Vec<PolicyRule> {
         rule("chatroom.dev", &["chatexperiments/status"], &["patch"]),
         // The rooms of an experiment that was killed.
         rule("chatroom.dev", &["chatrooms"], &["delete"]),
-        rule("batch", &["jobs"], &["list", "watch", "create", "delete"]),
         rule("rbac.authorization.k8s.io", &["rolebindings"], &["create", "patch"]),
     ]
 }

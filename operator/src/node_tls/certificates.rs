@@ -13,6 +13,7 @@ use super::{Authority, NODE_NAME, Window, keys::Holder};
 
 /// Name in the operator's certificates, for people who inspect one.
 const OPERATOR_NAME: &str = "operator.chatroom.dev";
+const BACKUP_NAME: &str = "backup.chatroom.dev";
 
 /// Files that a node needs for its control port or its peer port, in PEM.
 #[derive(Clone, PartialEq, Eq)]
@@ -60,6 +61,20 @@ impl Authority {
             certificate: signed(&leaf(window, PEER_NAME, &both), &key, &issuer).pem(),
             key: key.serialize_pem(),
             authorities: trusted.map(|window| self.issuer(Purpose::Peers, window).pem()).concat(),
+        }
+    }
+
+    /// Returns the files with which a backup is fetched from a control port. The certificate is of the previous window,
+    /// which nodes trust before and after they receive the newest files.
+    pub fn backup_files(&self, now: Timestamp) -> NodeFiles {
+        let window = self.window(now);
+        let signed_in = window.previous();
+        let key = self.key(Holder::Backup, signed_in);
+        let params = leaf(signed_in, BACKUP_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
+        NodeFiles {
+            certificate: signed(&params, &key, &self.issuer(Purpose::Control, signed_in)).pem(),
+            key: key.serialize_pem(),
+            authorities: window.in_force().map(|window| self.issuer(Purpose::Control, window).pem()).concat(),
         }
     }
 

@@ -56,6 +56,8 @@ pub(super) enum Holder {
     /// Authority that only signs certificates for connections between nodes.
     PeerAuthority,
     Peer,
+    /// The pods that fetch backups from the control ports.
+    Backup,
 }
 
 impl Authority {
@@ -71,6 +73,7 @@ impl Authority {
             Holder::Operator => "operator",
             Holder::PeerAuthority => "peer authority",
             Holder::Peer => "peer",
+            Holder::Backup => "backup",
         };
         let private_key = derive(&self.0, &["key", holder, &window.number().to_string()]);
         let key = PrivatePkcs8KeyDer::from([ED25519_PKCS8.as_slice(), &private_key].concat());

@@ -13,7 +13,10 @@ use std::{
 };
 
 use autoscaler::{Load, MOVE_INTERVAL};
-use contract::{ports, status::NodeStatus};
+use contract::{
+    ports,
+    status::{NodeState, NodeStatus},
+};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
     ResourceExt,
@@ -38,6 +41,8 @@ pub enum NodeView {
     Connecting,
     /// No status is available, for this reason.
     Unreachable(String),
+    /// It has just ended after a drain, as it was asked to.
+    Stopped,
     /// Its last status, from a connection that has not failed since.
     Reported(Box<NodeStatus>),
 }
@@ -53,6 +58,9 @@ const TRIGGER_CAPACITY: usize = 1_024;
 /// Time without a clear change of any node's clients before some are sent to other nodes. The nodes report
 /// every second, each at another moment: while many clients arrive, the numbers do not fit together.
 const STEADY_FOR: Duration = Duration::from_millis(1_500);
+
+/// Time in which a node that has ended on purpose is expected to be back, or its pod to be gone.
+const STOPPED_FOR: Duration = Duration::from_secs(30);
 
 /// So many may always come and go, and one of this many.
 const FEW_CLIENTS: u32 = 3;
@@ -75,6 +83,8 @@ struct MonitoredNode {
     asked_to_move: Option<Instant>,
     /// When the number of its clients last changed clearly.
     clients_changed: Instant,
+    /// When it last reported that it drains, if that was its last report.
+    drained_at: Option<Instant>,
     task: AbortHandle,
     /// Whether the pod watch has reported the pod since it last started.
     seen: bool,
@@ -167,6 +177,7 @@ impl NodeMonitor {
                     reconciled: NodeView::Connecting,
                     asked_to_move: None,
                     clients_changed: Instant::now(),
+                    drained_at: None,
                     task: task.abort_handle(),
                     seen: true,
                     is_stopping,
@@ -181,6 +192,12 @@ impl NodeMonitor {
     fn update(&self, uid: &str, view: NodeView) {
         let mut nodes = self.lock();
         let Some(monitored_node) = nodes.get_mut(uid) else { return };
+        if let NodeView::Reported(status) = &view {
+            monitored_node.drained_at = (status.state == NodeState::Draining).then(Instant::now);
+        }
+        let has_stopped = monitored_node.drained_at.is_some_and(|at| at.elapsed() < STOPPED_FOR);
+        let view =
+            if has_stopped && matches!(view, NodeView::Unreachable(_)) { NodeView::Stopped } else { view };
         let (before, now) = (movable(&monitored_node.view), movable(&view));
         if before.abs_diff(now) > (before / ONE_OF_CLIENTS).max(FEW_CLIENTS) {
             monitored_node.clients_changed = Instant::now();
@@ -229,7 +246,7 @@ impl NodeMonitor {
                     cpu: status.cpu_millicores.unwrap_or_default(),
                     delay_ms: status.delay_milliseconds.unwrap_or_default(),
                 }),
-                NodeView::Connecting | NodeView::Unreachable(_) => None,
+                NodeView::Connecting | NodeView::Unreachable(_) | NodeView::Stopped => None,
             };
             loads.entry(monitored_node.room.clone()).or_default().push(load);
         }
@@ -247,7 +264,7 @@ impl NodeMonitor {
             *sum = match &monitored_node.view {
                 NodeView::Reported(status) => sum.map(|sum| sum.saturating_add(status.connections)),
                 NodeView::Connecting => *sum,
-                NodeView::Unreachable(_) => None,
+                NodeView::Unreachable(_) | NodeView::Stopped => None,
             };
         }
         connections.into_iter().filter_map(|(room, sum)| Some((room, sum?))).collect()
@@ -264,7 +281,7 @@ impl NodeMonitor {
 fn movable(view: &NodeView) -> u32 {
     match view {
         NodeView::Reported(status) => status.movable.unwrap_or_default(),
-        NodeView::Connecting | NodeView::Unreachable(_) => 0,
+        NodeView::Connecting | NodeView::Unreachable(_) | NodeView::Stopped => 0,
     }
 }
 
@@ -430,6 +447,20 @@ mod tests {
         assert_eq!(connections(), [50]);
         let loads: Vec<_> = node_monitor.loads().into_values().flatten().collect();
         assert!(matches!(loads[..], [Some(_)]), "{loads:?}");
+    }
+
+    #[tokio::test]
+    async fn node_that_ends_after_a_drain_is_not_called_silent() {
+        let node_monitor = two_nodes();
+        for (uid, state) in [("one", NodeState::Draining), ("two", NodeState::Serving)] {
+            node_monitor
+                .update(uid, NodeView::Reported(NodeStatus { state, ..testing::serving_node() }.into()));
+            for why in ["it closed the connection", "connection refused"] {
+                node_monitor.update(uid, NodeView::Unreachable(why.into()));
+            }
+        }
+        assert_eq!(node_monitor.view("one"), NodeView::Stopped);
+        assert!(matches!(node_monitor.view("two"), NodeView::Unreachable(_)));
     }
 
     #[tokio::test]

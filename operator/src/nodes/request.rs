@@ -102,6 +102,7 @@ mod tests {
             view: NodeView::Connecting,
             reconciled: NodeView::Connecting,
             asked_to_move: None,
+            drained_at: None,
             clients_changed: std::time::Instant::now(),
             task: tokio::spawn(async {}).abort_handle(),
             seen: true,

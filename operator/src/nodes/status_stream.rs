@@ -150,6 +150,7 @@ mod tests {
             view: NodeView::Connecting,
             reconciled: NodeView::Connecting,
             asked_to_move: None,
+            drained_at: None,
             clients_changed: std::time::Instant::now(),
             task: task.abort_handle(),
             seen: true,

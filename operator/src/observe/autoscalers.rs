@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use k8s_openapi::{
     api::autoscaling::v2::HorizontalPodAutoscaler, apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
-use kube::{Resource, runtime::watcher};
+use kube::Resource;
 use serde::{Deserialize, Deserializer};
 
 use crate::names;
@@ -63,15 +63,6 @@ impl Resource for Autoscaler {
 
     fn meta_mut(&mut self) -> &mut ObjectMeta {
         &mut self.metadata
-    }
-}
-
-/// Whether the operator may not watch autoscalers, because its RBAC rules are older than itself. It
-/// then does without them.
-pub(super) fn is_forbidden<T>(event: &watcher::Result<T>) -> bool {
-    match event {
-        Err(watcher::Error::InitialListFailed(kube::Error::Api(status))) => status.code == 403,
-        _ => false,
     }
 }
 

@@ -12,6 +12,7 @@ use futures::{
 };
 use k8s_openapi::api::{
     apps::v1::{Deployment, StatefulSet},
+    batch::v1::{CronJob, Job},
     coordination::v1::Lease,
     core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount},
     discovery::v1::EndpointSlice,
@@ -30,7 +31,7 @@ use kube::{
 
 use super::{
     MutatedObjects,
-    autoscalers::{self, Autoscaler},
+    autoscalers::Autoscaler,
     by_room::{ByRoom, Index},
     packed::Packed,
 };
@@ -45,8 +46,10 @@ pub type StoredRoom = DeserializeGuard<ChatRoom>;
 
 /// Caches of the rooms and of all objects that belong to them.
 pub struct Caches {
-    /// All others but `rooms` and `autoscalers` hold the objects that existed at the start.
+    /// All others but `rooms`, `autoscalers`, `cron_jobs` and `jobs` hold the objects that existed at the start.
     ready: Shared<BoxFuture<'static, ()>>,
+    /// The same for `jobs`, for which nothing waits.
+    jobs_ready: Shared<BoxFuture<'static, ()>>,
     pub rooms: Store<StoredRoom>,
     pub service_accounts: Store<Packed<ServiceAccount>>,
     pub config_maps: Store<Packed<ConfigMap>>,
@@ -60,6 +63,8 @@ pub struct Caches {
     pub endpoints: ByRoom<EndpointSlice>,
     /// Autoscalers that are aimed at the rooms' workloads. They may be missing at the start.
     pub autoscalers: ByRoom<Autoscaler>,
+    pub cron_jobs: Store<Packed<CronJob>>,
+    pub jobs: ByRoom<Packed<Job>>,
     /// Leases of operators that watch single namespaces. Empty if this operator is one of them.
     pub namespace_leases: Store<Lease>,
     pub node_monitor: Arc<NodeMonitor>,
@@ -93,6 +98,8 @@ impl Caches {
             scope.indexed(move |event| node_monitor.pod_changed(event))
         };
         let (autoscalers, autoscaler_changes) = scope.autoscalers();
+        let (cron_jobs, cron_job_changes) = scope.labelled(|_| ());
+        let (jobs, job_changes) = scope.indexed(|_| ());
         let changes = stream::select_all([
             room_changes,
             lease_changes,
@@ -106,7 +113,9 @@ impl Caches {
             claim_changes,
             endpoint_changes,
             pod_changes,
-            autoscaler_changes,
+            unless_forbidden(autoscaler_changes),
+            unless_forbidden(cron_job_changes),
+            unless_forbidden(job_changes),
         ])
         .boxed();
         let ready = [
@@ -124,6 +133,7 @@ impl Caches {
         ];
         let caches = Self {
             ready: all(ready),
+            jobs_ready: all([until_ready(&jobs.cache)]),
             rooms,
             service_accounts,
             config_maps,
@@ -136,6 +146,8 @@ impl Caches {
             claims,
             endpoints,
             autoscalers,
+            cron_jobs,
+            jobs,
             namespace_leases,
             node_monitor,
             mutated_objects: MutatedObjects::default(),
@@ -147,6 +159,10 @@ impl Caches {
     pub fn record_mutation(&self, room: &ChatRoom, object: &str, stored: Option<String>) {
         self.mutated_objects
             .record(&names::room_key(room), object, stored, |room| has_room(&self.rooms, room));
+    }
+
+    pub(super) fn has_jobs(&self) -> bool {
+        self.jobs_ready.clone().now_or_never().is_some()
     }
 
     /// Waits until every cache holds the objects that existed at the start. A cache whose watch has
@@ -210,7 +226,6 @@ impl Scope<'_> {
         let index = Arc::<Index>::default();
         let recording = Arc::clone(&index);
         let (reader, events) = self.cached::<Autoscaler>(watcher::Config::default(), |_| ());
-        let events = events.filter(|event| ready(!autoscalers::is_forbidden(event)));
         (ByRoom::new(reader, index), changed_rooms(events.inspect_ok(move |event| recording.record(event))))
     }
 
@@ -251,6 +266,12 @@ impl Scope<'_> {
             .try_flatten();
         (reader, changes.boxed())
     }
+}
+
+/// Does without a kind that the operator may not watch, because its RBAC rules are older than itself.
+fn unless_forbidden(changes: Watches) -> Watches {
+    let is_forbidden = |error: &watcher::Error| matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.code == 403);
+    changes.filter(move |change| ready(!change.as_ref().is_err_and(is_forbidden))).boxed()
 }
 
 /// Returns the rooms to which the changed or deleted objects belong.

@@ -2,11 +2,12 @@
 //!
 //! It sends requests to the API server in a few cases only. It looks up objects that the caches do
 //! not hold before they are created, because a foreign object of that name must not be changed. It
-//! reads the volumes and Kubernetes nodes that pods wait for. And it reads the events of a workload
-//! whose pods are not created.
+//! reads the volumes and Kubernetes nodes that pods wait for. It reads the events of a workload
+//! whose pods are not created, and the pods of Jobs that take or restore a backup.
 
 pub(crate) mod adoption;
 mod autoscalers;
+mod backup;
 mod by_room;
 mod caches;
 mod kubernetes_nodes;
@@ -39,6 +40,7 @@ use crate::{
     pods,
 };
 
+pub use backup::{JobRun, ObservedBackups};
 pub use caches::{Caches, StoredRoom, Watches, has_room, room_of};
 pub use kubernetes_nodes::{KubernetesNode, VolumeHost};
 pub use mutations::{MutatedObjects, Mutations};
@@ -51,6 +53,7 @@ use packed::Packed;
 pub struct Observed {
     pub namespace: String,
     pub objects: Objects,
+    pub backups: ObservedBackups,
     /// Objects that a policy changes whenever they are written.
     pub mutations: Mutations,
     /// Identity of the room, if it is not its uid, because the room continues an earlier one.
@@ -128,6 +131,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
             }
         }
     };
+    let backups = backup::observe(&mut lookup, caches).await?;
     let Lookup { foreign_objects, mut terminating, .. } = lookup;
     let identity = adoption::identity(room, &objects);
     let namespace = room.namespace().unwrap_or_default();
@@ -162,6 +166,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
     Ok(Observed {
         namespace,
         objects,
+        backups,
         mutations: caches.mutated_objects.of(&names::room_key(room)),
         identity,
         pods,
@@ -216,6 +221,37 @@ impl Lookup<'_> {
             self.foreign_objects.push(format!("{} {namespace}/{name}", K::kind(&())));
         }
         None
+    }
+
+    /// Like [`Self::own`] if the object is wanted. Otherwise returns it only if the room has left it over.
+    async fn optional<K>(
+        &mut self,
+        cache: &reflector::Store<Packed<K>>,
+        name: &str,
+        is_wanted: bool,
+    ) -> Result<Option<Arc<K>>, Error>
+    where
+        K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + std::fmt::Debug,
+        K: serde::de::DeserializeOwned + 'static,
+    {
+        if is_wanted {
+            return match self.own(cache, name).await {
+                // With RBAC rules that are older than the operator, the write is refused too, and that is reported.
+                Err(Error::Transient { source: kube::Error::Api(status), .. }) if status.code == 403 => {
+                    Ok(None)
+                }
+                found => found,
+            };
+        }
+        let namespace = self.room.metadata.namespace.as_deref().unwrap_or_default();
+        let is_own = |object: &K| {
+            object.owner_references().iter().any(|owner| Some(&owner.uid) == self.room.metadata.uid.as_ref())
+        };
+        Ok(cache
+            .get(&ObjectRef::new(name).within(namespace))
+            .map(|object| object.unpack())
+            .filter(is_own)
+            .map(Arc::new))
     }
 
     /// Returns the object of that name if it belongs to the room. Otherwise notes it as foreign or

@@ -29,6 +29,9 @@ pub struct ScalePlan {
     pub step: Option<Step>,
     /// Reason why the current change of members has to wait.
     pub blocked_by: Option<String>,
+    /// Ordinals of pods that remain on a dead Kubernetes node, although others have taken their place. Nothing waits
+    /// for them.
+    pub written_off: Vec<i32>,
 }
 
 /// Number of nodes that a stateful room should have: the current number if `spec.replicas` is not
@@ -55,7 +58,11 @@ pub(super) fn scale_plan(
     let planner = MembershipPlanner { stateful, observed, cluster_view, desired, target };
     let replicas = planner.replicas();
     let (step, blocked_by) = planner.step(&lost, replicas);
-    ScalePlan { replicas, target, step, blocked_by }
+    let is_written_off = |node: &&ClusterNode<'_>| {
+        pods::is_lost(node.pod, now) && was_replaced(node, stateful, cluster_view, observed, now)
+    };
+    let written_off = cluster_view.nodes.iter().filter(is_written_off).map(|node| node.ordinal).collect();
+    ScalePlan { replicas, target, step, blocked_by, written_off }
 }
 
 /// Members that are not alive and whose pods are bound to a Kubernetes node that is not available
@@ -103,8 +110,8 @@ fn target(
     ordinal
 }
 
-/// Whether an unavailable node was removed from the room because another one has replaced it. A
-/// node whose pod was never scheduled does not count.
+/// Whether an unavailable node was removed from the room because another one has replaced it, or cannot
+/// join it with its volume. A node whose pod was never scheduled does not count.
 fn was_replaced(
     node: &ClusterNode<'_>,
     stateful: &Stateful,
@@ -115,14 +122,14 @@ fn was_replaced(
     let is_member =
         || cluster_view.members().iter().any(|member| cluster_view.ordinal_of(member) == Some(node.ordinal));
     let claim = names::claim(&node.pod.name_any());
-    let is_host_unavailable = || {
-        let host = observed.volume_hosts.get(&claim);
-        !node.is_active() || host.is_some_and(|host| host.state != KubernetesNode::Schedulable)
+    let is_due = is_replacement_due(node, stateful, now);
+    let is_unavailable = match observed.volume_hosts.get(&claim).map(|host| &host.state) {
+        // Its volume is left over from a larger room, and has nothing to wait for.
+        Some(KubernetesNode::Tainted { .. } | KubernetesNode::Gone) => true,
+        Some(KubernetesNode::Forbidden) => is_due,
+        Some(KubernetesNode::Schedulable) | None => is_due && !node.is_active(),
     };
-    cluster_view.directory.is_some()
-        && is_replacement_due(node, stateful, now)
-        && !is_member()
-        && is_host_unavailable()
+    cluster_view.directory.is_some() && !is_member() && is_unavailable
 }
 
 pub(super) struct MembershipPlanner<'a> {

@@ -3,6 +3,7 @@
 //! A plan writes an object only if it differs from the existing one, and takes at most one
 //! disruptive step.
 
+pub mod backup;
 pub mod bootstrap;
 pub mod difference;
 mod exposure;
@@ -52,6 +53,7 @@ pub struct Plan {
     pub certificates: Option<Certificates>,
     /// The objects to write.
     pub objects: Objects,
+    pub backup: backup::BackupPlan,
     /// NetworkPolicies that the room should not have any more.
     pub delete_network_policies: Vec<Target>,
     /// Value to set in `spec.replicas`, if the room has none.
@@ -103,8 +105,8 @@ pub enum Step {
     /// Delete a pod that has an outdated revision and cannot become ready, since it delays its own
     /// replacement.
     DeleteStuckPod { target: Target, because: String },
-    /// Restart a node, so that it reads its configuration: the number of node failures to tolerate, or
-    /// a file that it has not taken over.
+    /// Restart a node, so that it reads its configuration: the number of node failures to tolerate, a
+    /// file that it has not taken over, or a template that Kubernetes does not roll out.
     RestartNode { target: Target },
     /// Set deletion costs, by which Kubernetes decides which pods to stop first. The replicas are
     /// lowered only after that.
@@ -197,7 +199,9 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     let certificates = if applied != Some(control.as_str()) {
         Some(Certificates::Apply(secrets))
     } else {
-        node_waits_for_volumes(observed).then_some(Certificates::CreateMissing(secrets))
+        let mut backup_pods = observed.backups.runs.iter().flat_map(|run| &run.pods);
+        (node_waits_for_volumes(observed) || backup_pods.any(pods::waits_for_volumes))
+            .then_some(Certificates::CreateMissing(secrets))
     };
     let build_inputs = BuildInputs {
         control,
@@ -210,7 +214,10 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         replicas,
         partition,
     };
-    let desired = build::objects(room, &build_inputs);
+    let mut desired = build::objects(room, &build_inputs);
+    if backup::holds_nodes(room, observed) {
+        (desired.stateful_set, desired.deployment) = (None, None);
+    }
     let first = room.stateful().map_or(FIRST_REPLICAS, |stateful| i32::from(stateful.voters()));
     // Steps that bring the room forward come first: a rejected volume expansion must not block
     // them.
@@ -235,6 +242,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
             .is_some_and(|store| store.owner_references().is_empty()),
         certificates,
         objects: changes(desired, &observed.objects, &observed.mutations),
+        backup: backup::plan(room, observed, replicas, now),
         delete_network_policies: unwanted_network_policies(room, &observed.objects),
         default_replicas: room
             .spec_replicas

@@ -90,7 +90,7 @@ fn movable(service: &str, pod: &Pod, observed: &Observed) -> Option<u32> {
         NodeView::Reported(status) if status.state == NodeState::Serving && !status.is_overrun => {
             status.movable
         }
-        NodeView::Reported(_) | NodeView::Unreachable(_) | NodeView::Connecting => None,
+        NodeView::Reported(_) | NodeView::Unreachable(_) | NodeView::Stopped | NodeView::Connecting => None,
     }
 }
 

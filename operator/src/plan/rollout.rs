@@ -5,6 +5,9 @@
 //! A lost pod below the partition is recreated from the previous template, so a bad template
 //! affects only the pod where it was tried. If the previous template does not run any more either,
 //! the StatefulSet is recreated around its pods, and then has only the new template.
+//!
+//! The controller waits for ever for a pod on a dead Kubernetes node. Once another node has taken its
+//! place, the operator deletes each pod in its turn itself.
 
 use std::sync::Arc;
 
@@ -38,7 +41,8 @@ pub(super) fn step(view: Option<&StatefulView<'_>>, observed: &Observed, now: Ti
                 && is_known_good(cluster_view, expected)
         };
         replace_stuck(set, &observed.pods, may_delete, now)
-            .or_else(|| drop_old_template(set, cluster_view, now))
+            .or_else(|| drop_old_template(set, cluster_view, now).filter(|_| can_recreate(&observed.pods)))
+            .or_else(|| pass_lost_pod(set, view?))
     };
     let of_store = || replace_stuck(objects.store_stateful_set.as_deref()?, store_pods, |_, _| true, now);
     of_nodes().or_else(of_store)
@@ -81,10 +85,39 @@ fn drop_old_template(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Tim
         .then(|| Step::ReplaceStatefulSet { target: Target::of(set), because })
 }
 
+/// Does what the StatefulSet controller would do if it did not wait for a pod that is written off.
+fn pass_lost_pod(set: &StatefulSet, view: &StatefulView<'_>) -> Option<Step> {
+    let Rollout::Next { ordinal } = view.rollout else { return None };
+    // Only with this partition does the pod come back with the new template.
+    let is_its_turn =
+        is_observed(set) && partition(set) <= ordinal && set.metadata.deletion_timestamp.is_none();
+    let node =
+        view.cluster.node(ordinal).filter(|_| is_its_turn && !view.scale_plan.written_off.is_empty())?;
+    Some(Step::RestartNode { target: Target::of(node.pod) })
+}
+
+/// Whether a new StatefulSet would get all pods. It adopts none that is being stopped, and as long as that one has the
+/// name, creates no pod with a higher ordinal: on a dead Kubernetes node, for ever.
+pub(super) fn can_recreate(pods: &[Arc<Pod>]) -> bool {
+    pods.iter().all(|pod| pod.metadata.deletion_timestamp.is_none())
+}
+
 /// Whether the StatefulSet controller creates all pods from the same template.
 pub fn is_rolled_out(set: &StatefulSet) -> bool {
     is_observed(set)
         && set.status.as_ref().is_some_and(|status| status.current_revision == status.update_revision)
+}
+
+/// Whether all pods are ready with the newest template, except those on dead Kubernetes nodes.
+pub(super) fn lacks_only_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>], now: Timestamp) -> bool {
+    let Some(update) = set.status.as_ref().and_then(|status| status.update_revision.as_deref()) else {
+        return false;
+    };
+    let (lost, others): (Vec<_>, Vec<_>) = pods.iter().partition(|pod| pods::is_lost(pod, now));
+    is_observed(set)
+        && !lost.is_empty()
+        && i32::try_from(pods.len()).ok() == set.spec.replicas
+        && others.iter().all(|pod| pods::is_ready(pod) && !is_outdated(pod, update))
 }
 
 /// Whether stuck nodes may get this template: a node runs with it, or none has tried it yet. Pods
@@ -135,6 +168,8 @@ pub fn partition(set: &StatefulSet) -> i32 {
 pub enum Rollout {
     /// All pods have the same template. A new template does not change any of them by itself.
     Complete,
+    /// The same but for pods that are written off, because of which Kubernetes still has the previous template.
+    CompleteButLost,
     /// Kubernetes has not reported yet which revision the pods should have.
     Unknown,
     /// The pod with this ordinal is being replaced.
@@ -156,13 +191,15 @@ pub(super) fn next_partition(
 ) -> i32 {
     let Some(set) = set else { return replicas };
     // New nodes start with the template that the other nodes run with.
+    let grows = set.spec.replicas.is_some_and(|before| before < replicas);
     if build::template_hash(&set.metadata) != Some(template)
-        || set.spec.replicas.is_some_and(|before| before < replicas)
+        || (grows && *rollout != Rollout::CompleteButLost)
     {
         return replicas;
     }
     match rollout {
         Rollout::Complete => replicas,
+        Rollout::CompleteButLost => 0,
         Rollout::Unknown => partition(set),
         Rollout::Replacing { ordinal } | Rollout::Next { ordinal } => *ordinal,
         // A pod that is missing at the moment does not get the new template either.
@@ -182,14 +219,25 @@ pub(super) fn rollout(
     let Some(status) = set.status.as_ref().filter(|_| is_observed(set)) else { return Rollout::Unknown };
     let Some(update) = status.update_revision.as_deref() else { return Rollout::Unknown };
     // A pod that stops before its turn comes back from the previous template. Its turn comes later.
-    let is_next = |node: &&ClusterNode<'_>| node.is_active() || node.ordinal >= partition(set);
+    let is_next = |node: &&ClusterNode<'_>| {
+        (node.is_active() || node.ordinal >= partition(set))
+            && !scale_plan.written_off.contains(&node.ordinal)
+    };
     let mut outdated = cluster_view.nodes.iter().rev().filter(|node| is_outdated(node.pod, update));
     let outdated = outdated.find(is_next);
     let Some(node) = outdated else {
         // Below the partition, pods are created from the previous revision until the controller has
         // seen all pods with the new one.
         let done = status.current_revision.as_deref() == Some(update);
-        return if done { Rollout::Complete } else { Rollout::Unknown };
+        let is_whole = || {
+            blocked_by(stateful, cluster_view, set.spec.replicas.unwrap_or_default(), scale_plan).is_none()
+        };
+        let is_passed = !scale_plan.written_off.is_empty() && (partition(set) == 0 || is_whole());
+        return match (done, is_passed) {
+            (true, _) => Rollout::Complete,
+            (false, true) => Rollout::CompleteButLost,
+            (false, false) => Rollout::Unknown,
+        };
     };
     let ordinal = node.ordinal;
     if !node.is_active() {
@@ -215,7 +263,20 @@ pub(super) fn rollout(
         (Some(_), _) => Some("the members of the room are changing".to_owned()),
         (None, blocked_by) => blocked_by.clone(),
     };
-    let blocked_by = change_of_members.or_else(|| blocked_by(stateful, cluster_view, replicas));
+    let blocked_by = change_of_members.or_else(|| {
+        let why = blocked_by(stateful, cluster_view, replicas, scale_plan)?;
+        // Kubernetes creates it from the template of before the loss, and the StatefulSet cannot be recreated.
+        let is_stuck =
+            |node: &ClusterNode<'_>| node.is_active() && pods::is_past_ready_deadline(node.pod, now);
+        let lost = scale_plan.written_off.first().filter(|_| cluster_view.nodes.iter().any(is_stuck));
+        let remedy = |ordinal: &i32| {
+            let pod = names::pod(&cluster_view.room, *ordinal);
+            format!(
+                ". If it has an old image that no longer runs, delete the dead Kubernetes node of pod {pod}"
+            )
+        };
+        Some(why + &lost.map(remedy).unwrap_or_default())
+    });
     match blocked_by {
         Some(blocked_by) if !alone && !is_stuck => Rollout::Blocked { ordinal, blocked_by },
         _ => Rollout::Next { ordinal },
@@ -253,14 +314,20 @@ pub(super) fn can_restart(view: &StatefulView<'_>, observed: &Observed) -> bool 
     let Some(replicas) = observed.objects.stateful_set.as_ref().and_then(|set| set.spec.replicas) else {
         return false;
     };
-    *rollout == Rollout::Complete
+    matches!(rollout, Rollout::Complete | Rollout::CompleteButLost)
         && scale_plan.blocked_by.is_none()
-        && (replicas == 1 || blocked_by(stateful, cluster, replicas).is_none())
+        && (replicas == 1 || blocked_by(stateful, cluster, replicas, scale_plan).is_none())
 }
 
 /// Why the room cannot spare a node at the moment.
-fn blocked_by(stateful: &Stateful, cluster_view: &ClusterView<'_>, replicas: i32) -> Option<String> {
-    let not_ready = (0..replicas).find_map(|ordinal| {
+fn blocked_by(
+    stateful: &Stateful,
+    cluster_view: &ClusterView<'_>,
+    replicas: i32,
+    scale_plan: &ScalePlan,
+) -> Option<String> {
+    let mut needed = (0..replicas).filter(|ordinal| !scale_plan.written_off.contains(ordinal));
+    let not_ready = needed.find_map(|ordinal| {
         let Some(node) = cluster_view.node(ordinal) else {
             return Some(format!("the node with ordinal {ordinal} has no pod"));
         };

@@ -73,7 +73,7 @@ pub fn replicas(observed: &Observed) -> Option<i32> {
 fn cost(view: Option<&NodeView>) -> i32 {
     match view {
         Some(NodeView::Reported(status)) => i32::try_from(status.connections).unwrap_or(i32::MAX),
-        Some(NodeView::Unreachable(_) | NodeView::Connecting) | None => i32::MAX,
+        Some(NodeView::Unreachable(_) | NodeView::Stopped | NodeView::Connecting) | None => i32::MAX,
     }
 }
 

@@ -41,7 +41,9 @@ pub(super) fn step(room: &Room, observed: &Observed) -> Option<Step> {
     let template = existing_template_size(observed)?;
     // A recreated StatefulSet has only one template, so the rollout of that template must be
     // complete.
-    let is_due = set.metadata.deletion_timestamp.is_none() && rollout::is_rolled_out(set);
+    let is_due = set.metadata.deletion_timestamp.is_none()
+        && rollout::is_rolled_out(set)
+        && rollout::can_recreate(&observed.pods);
     (is_due && !quantity::same(&template.0, &volume.size.0))
         .then(|| Step::ReplaceStatefulSet { target: Target::of(set), because: RecreateReason::ClaimSize })
 }
@@ -143,10 +145,14 @@ fn existing_template_size(observed: &Observed) -> Option<&Quantity> {
     requested(template)
 }
 
-/// Whether a pod of the room uses the claim. The expansion of a volume that is not mounted would
-/// never finish.
+/// Whether a pod of the room uses the claim. The expansion of a volume that is not mounted, or is on
+/// a dead Kubernetes node, would never finish.
 pub fn is_used(claim: &PersistentVolumeClaim, room: &str, observed: &Observed) -> bool {
     let of = |pod: &Arc<Pod>| claim.metadata.name == Some(names::claim(&pod.name_any()));
-    let of_room = |pod: &&Arc<Pod>| names::ordinal(room, &pod.name_any()).is_some();
-    observed.pods.iter().filter(of_room).any(of)
+    let of_room = |pod: &&Arc<Pod>| {
+        names::ordinal(room, &pod.name_any()).is_some() && pod.metadata.deletion_timestamp.is_none()
+    };
+    let is_restored =
+        observed.backups.restore.is_some() && claim.name_any() == names::claim(&names::pod(room, 0));
+    is_restored || observed.pods.iter().filter(of_room).any(of)
 }

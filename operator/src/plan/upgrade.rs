@@ -1,6 +1,7 @@
 //! Tells rollouts that a new operator causes from those that a change of the spec causes. The first
 //! wait for their turn; see [`Upgrades`](crate::upgrades::Upgrades).
 
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 
 use super::rollout;
@@ -35,10 +36,12 @@ pub(super) fn is_upgrade(room: &Room, observed: &Observed) -> bool {
 }
 
 /// Whether such a rollout is not complete.
-pub fn is_pending(room: &Room, observed: &Observed) -> bool {
+pub fn is_pending(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     let objects = &observed.objects;
     let is_rolled_out = || {
-        let set = objects.stateful_set.as_ref().map(|set| rollout::is_rolled_out(set));
+        let set = objects.stateful_set.as_ref().map(|set| {
+            rollout::is_rolled_out(set) || rollout::lacks_only_lost_pods(set, &observed.pods, now)
+        });
         set.or_else(|| objects.deployment.as_ref().map(|deployment| is_available(deployment)))
     };
     match Upgrade::of(room, observed) {

@@ -25,7 +25,18 @@ pub const SETTINGS_IGNORED: &str = "SettingsIgnored";
 pub const VOLUME_DELETED: &str = "VolumeDeleted";
 /// Present in stateless rooms: whether the nodes reach the store that holds the log.
 pub const STORE_REACHABLE: &str = "StoreReachable";
+/// Present while the spec asks for backups: whether the last one succeeded.
+pub const BACKED_UP: &str = "BackedUp";
+/// Present while the spec names a backup: whether the room began with it.
+pub const RESTORED: &str = "Restored";
 
+pub const BACKUP_STORED: &str = "BackupStored";
+pub const BACKUP_FAILED: &str = "BackupFailed";
+pub const NO_BACKUP_YET: &str = "NoBackupYet";
+pub const EXPIRED_BACKUPS_KEPT: &str = "ExpiredBackupsKept";
+pub const RESTORING: &str = "Restoring";
+pub const RESTORE_FAILED: &str = "RestoreFailed";
+pub const ROOM_HAD_DATA: &str = "RoomHadData";
 pub const STORE_ANSWERS: &str = "StoreAnswers";
 pub const STORE_UNREACHABLE: &str = "StoreUnreachable";
 pub const STORE_REFUSED: &str = "StoreRefused";

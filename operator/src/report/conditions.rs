@@ -1,10 +1,11 @@
 //! Derives the Ready, Reconciling and Stalled conditions from the result of a reconcile. Pure.
 
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use kube::ResourceExt;
 
 use super::{
-    condition_types,
+    backup, condition_types,
     events::TRANSIENT_REASONS,
     nodes::{self, Nodes},
     stateful,
@@ -15,7 +16,7 @@ use crate::{
     apply::Outcome,
     build, names,
     observe::Observed,
-    plan::{RecreateReason, StatefulView, Step, membership, rollout, scale, settings},
+    plan::{RecreateReason, StatefulView, Step, backup::holds_nodes, membership, rollout, scale, settings},
     pods::Problem,
     reason::{ReasonAndMessage, kubectl},
     validate::{Room, Shape, Store, UserError},
@@ -34,6 +35,11 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
+    /// A room whose nodes cannot start yet.
+    fn waiting(detail: ReasonAndMessage) -> Self {
+        Self { reconciling: Some(detail.clone()), stalled: None, ..Self::stalled(detail) }
+    }
+
     /// A room that is not ready, and will not be without intervention.
     pub(super) fn stalled(detail: ReasonAndMessage) -> Self {
         Self {
@@ -51,6 +57,7 @@ pub(super) fn readiness(
     observed: &Observed,
     view: Option<&StatefulView<'_>>,
     result: ReconcileResult<'_>,
+    now: Timestamp,
 ) -> Readiness {
     let (room, outcome) = match result {
         ReconcileResult::Invalid(errors) => return invalid(errors, nodes),
@@ -63,7 +70,12 @@ pub(super) fn readiness(
     if let Some(object) = observed.terminating.first() {
         let message = format!("{object} of an earlier ChatRoom with this name is still being deleted");
         let detail = ReasonAndMessage::new(condition_types::WAITING_FOR_DELETION, message);
-        return Readiness { reconciling: Some(detail.clone()), stalled: None, ..Readiness::stalled(detail) };
+        return Readiness::waiting(detail);
+    }
+    if holds_nodes(room, observed) {
+        let waiting = || Readiness::waiting(backup::restoring(observed, now));
+        let rejected = backup::rejected(outcome).or_else(|| volumes::expansion_rejected(room, outcome));
+        return rejected.map_or_else(waiting, Readiness::stalled);
     }
     let lost = |view| {
         // Not while the operator is already repairing it.
@@ -85,6 +97,7 @@ pub(super) fn readiness(
                 tolerance_caveat(room, desired),
                 store_caveats(room, observed),
                 image_caveat(room),
+                lost_caveat(nodes),
             ]
             .concat(),
         )
@@ -95,6 +108,7 @@ pub(super) fn readiness(
         .filter(|problem| problem.is_permanent)
         .map(|problem| problem.detail.clone())
         .or_else(|| volumes::expansion_rejected(room, outcome))
+        .or_else(|| backup::rejected(outcome))
         .or_else(|| stuck_deployment(nodes, observed));
     let reconciling = if room.paused || stalled.is_some() {
         None
@@ -102,7 +116,9 @@ pub(super) fn readiness(
         match (reconciling_reason(room, observed, view, outcome), problem) {
             (Some(detail), Some(problem)) => Some(with_problem(detail, problem)),
             (Some(detail), None) => Some(detail),
-            (None, problem) => problem.and_then(|problem| still_reconciling(problem, room, desired, ready)),
+            (None, problem) => {
+                problem.and_then(|problem| still_reconciling(problem, observed, view, desired, ready))
+            }
         }
     };
     let is_unknown = !ready && desired > 0 && nodes.serving + nodes.unknown >= desired;
@@ -165,13 +181,26 @@ fn with_problem(detail: ReasonAndMessage, problem: &Problem) -> ReasonAndMessage
 }
 
 /// Reports a node's problem as Reconciling, unless the room is complete without that node.
-fn still_reconciling(problem: &Problem, room: &Room, desired: i32, ready: bool) -> Option<ReasonAndMessage> {
-    let stateless = matches!(room.shape, Shape::Stateless(_));
+fn still_reconciling(
+    problem: &Problem,
+    observed: &Observed,
+    view: Option<&StatefulView<'_>>,
+    desired: i32,
+    ready: bool,
+) -> Option<ReasonAndMessage> {
+    let stopping = observed.pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_some()).count();
+    let is_replaced = ready && view.is_none_or(|view| view.scale_plan.written_off.len() == stopping);
     // Another node has replaced one that was lost with its Kubernetes node, or no node is desired.
     let reason = &problem.detail.reason;
-    let settled = (ready && reason == condition_types::NODE_LOST)
+    let settled = (is_replaced && reason == condition_types::NODE_LOST)
         || (desired == 0 && reason == condition_types::CREATING);
-    (!(stateless && settled)).then(|| problem.detail.clone())
+    (!settled).then(|| problem.detail.clone())
+}
+
+/// Names a pod on a dead Kubernetes node, which no other condition does once it is replaced.
+fn lost_caveat(nodes: &Nodes) -> String {
+    let lost = nodes.problem.iter().filter(|problem| problem.detail.reason == condition_types::NODE_LOST);
+    lost.map(|problem| format!("; {}", problem.detail.message)).collect()
 }
 
 /// Says that more nodes do not make a room more robust by themselves.

@@ -195,6 +195,11 @@ fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
         .filter(|condition| {
             condition.type_ != condition_types::STORE_REACHABLE || store_changed(old, condition)
         })
+        // Nothing has happened yet, or Ready says the same.
+        .filter(|condition| {
+            ![condition_types::BACKED_UP, condition_types::RESTORED].contains(&&*condition.type_)
+                || condition.status != "Unknown"
+        })
         // A stalled room is not ready for the same reason, which has its own event.
         .filter(|condition| {
             condition.type_ != condition_types::STALLED
@@ -214,7 +219,9 @@ fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
                 condition_types::SETTINGS_IGNORED,
                 condition_types::VOLUME_DELETED,
             ];
-            let good = !is_problem.contains(&condition.type_.as_str()) && condition.status == "True";
+            let good = !is_problem.contains(&condition.type_.as_str())
+                && condition.status == "True"
+                && condition.reason != condition_types::EXPIRED_BACKUPS_KEPT;
             let type_ = if good { EventType::Normal } else { EventType::Warning };
             event(type_, &condition.reason, "Observe", &condition.message)
         })
@@ -232,7 +239,8 @@ fn store_changed(old: &[Condition], now: &Condition) -> bool {
 }
 
 /// Reasons for not being ready that are part of a normal start or rollout.
-pub(super) const TRANSIENT_REASONS: [&str; 12] = [
+pub(super) const TRANSIENT_REASONS: [&str; 13] = [
+    condition_types::RESTORING,
     condition_types::CREATING,
     condition_types::STARTING,
     condition_types::STOPPING,

@@ -1,6 +1,7 @@
 //! Fifth stage: reports to the user. Writes the status only if it changed, and publishes an event
 //! when a condition turns.
 
+mod backup;
 pub mod condition_types;
 mod conditions;
 pub mod events;

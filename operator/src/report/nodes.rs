@@ -192,6 +192,9 @@ fn not_serving(
                 return Some(problem);
             }
         }
+        Some(NodeView::Stopped) => {
+            return waiting(condition_types::STOPPING, format!("node {name} has stopped on request"));
+        }
         Some(NodeView::Unreachable(why)) => {
             let host = host(pod);
             let doubt =
@@ -240,7 +243,7 @@ fn not_member_problem(name: &str, status: &NodeStatus) -> Option<Problem> {
     node(reason, name, does, status)
 }
 
-fn stopping(pod: &Pod, lost: bool) -> Option<Problem> {
+pub(super) fn stopping(pod: &Pod, lost: bool) -> Option<Problem> {
     let (name, host) = (pod.name_any(), host(pod));
     if lost {
         return waiting(

@@ -25,7 +25,7 @@ pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<R
             condition_types::VOLUMES_LOST,
             format!(
                 "all data of the room (cluster {id}) is gone: every node has an empty volume. Delete the ChatRoom \
-                 and its PersistentVolumeClaims, and create it again: with a volume from a backup it continues, \
+                 and its PersistentVolumeClaims, and create it again: with a backup in spec.restore it continues, \
                  otherwise it starts empty"
             ),
         ),
@@ -132,7 +132,7 @@ pub(super) fn reconciling_reason(view: &StatefulView<'_>) -> Option<ReasonAndMes
             condition_types::ROLLING,
             "the last pod with the new spec is not ready yet",
         )),
-        Rollout::Complete => tolerance_pending(&view.stateful, cluster),
+        Rollout::Complete | Rollout::CompleteButLost => tolerance_pending(&view.stateful, cluster),
     }
 }
 

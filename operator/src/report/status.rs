@@ -9,6 +9,7 @@ use k8s_openapi::{
 use kube::{Resource, ResourceExt};
 
 use super::{
+    backup,
     condition_types::{self, ConditionStatus, RoomCondition},
     conditions::{Readiness, desired_nodes, readiness},
     failover,
@@ -25,6 +26,7 @@ use crate::{
     plan::{self, StatefulView},
     pods,
     reason::ReasonAndMessage,
+    restore,
     validate::{Room, Stateful, UserError},
 };
 
@@ -59,7 +61,7 @@ pub fn status(
         ReconcileResult::Invalid(_) => None,
         ReconcileResult::Applied(room, _) => HeldLevel::of(&room.config, feature_level),
     };
-    let readiness = readiness(&nodes, observed, view, result);
+    let readiness = readiness(&nodes, observed, view, result, now);
     let readiness = match held_level.as_ref().and_then(HeldLevel::lockout) {
         Some(lockout) if readiness.ready => Readiness::stalled(lockout),
         _ => readiness,
@@ -82,6 +84,13 @@ pub fn status(
         &observed.autoscalers,
     ));
     room_conditions.extend(held_level.map(|held| held.condition()));
+    let outcome = match result {
+        ReconcileResult::Invalid(_) => None,
+        ReconcileResult::Applied(_, outcome) => Some(outcome),
+    };
+    let restore = restore::result(chat_room, observed);
+    room_conditions.extend(backup::backed_up(chat_room, observed, outcome, now));
+    room_conditions.extend(backup::restored(chat_room, observed, restore.as_ref(), now));
     if let ReconcileResult::Applied(room, _) = result {
         let is_autoscaled = chat_room.spec.autoscaling.is_some();
         let desired = desired_nodes(room, observed);
@@ -121,6 +130,8 @@ pub fn status(
         bootstrap,
         cluster,
         last_failover: failover::last(view.map_or(&[], |view| &view.cluster.nodes), old),
+        last_backup: backup::last(chat_room, observed, now),
+        restore,
         nodes: nodes.rows,
         conditions: condition_types::with_times(room_conditions, old_conditions, generation, &Time(now)),
     }

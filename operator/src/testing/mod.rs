@@ -1,5 +1,6 @@
 //! Shared parts of the tests: rooms, a node, and a model of Kubernetes.
 
+pub(crate) mod backup;
 mod cluster;
 mod kubernetes_nodes;
 mod model;

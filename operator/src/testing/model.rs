@@ -220,6 +220,7 @@ impl Model {
             adopt_secret,
             certificates,
             objects,
+            backup,
             delete_network_policies,
             default_replicas,
             step,
@@ -318,6 +319,7 @@ impl Model {
         if let Some(set) = found.stateful_set.as_mut().filter(|set| set.status.is_none()) {
             Arc::make_mut(set).status = old_status;
         }
+        self.apply_backup(backup, &mut outcome);
         if let Some(replicas) = default_replicas {
             self.room.spec.replicas = Some(replicas);
             outcome.written.push("replicas".into());
@@ -397,6 +399,11 @@ impl Model {
                 self.observed.claims.retain(|claim| claim.uid().as_ref() != Some(&target.uid));
             }
             Step::ReplaceStatefulSet { target, .. } => {
+                assert_eq!(
+                    self.live().count(),
+                    self.observed.pods.len(),
+                    "a pod that is being stopped is not adopted"
+                );
                 let set = self.observed.objects.stateful_set.take();
                 assert_eq!(set.and_then(|set| set.uid()), Some(target.uid.clone()));
             }
@@ -453,8 +460,12 @@ fn disown<K: Resource + Clone>(object: &mut Option<Arc<K>>) {
 }
 
 /// Stores an object as server-side apply does.
-fn store<K>(change: Option<Arc<K>>, found: &mut Option<Arc<K>>, versions: &mut u64, outcome: &mut Outcome)
-where
+pub(super) fn store<K>(
+    change: Option<Arc<K>>,
+    found: &mut Option<Arc<K>>,
+    versions: &mut u64,
+    outcome: &mut Outcome,
+) where
     K: Resource<DynamicType = ()> + Clone,
 {
     let Some(mut change) = change else { return };

@@ -54,6 +54,7 @@ pub(super) fn node_listeners(
         }),
         trusted_proxies,
         admin: any(ports::ADMIN),
+        backups_on_admin: false,
         control: Some(config::ControlListener {
             address: any(ports::CONTROL),
             certificate_file: file(CONTROL_DIRECTORY, names::CERTIFICATE_KEY),

@@ -28,6 +28,8 @@ spec:
     {{- end }}
     seccompProfile:
       type: RuntimeDefault
+  nodeSelector:
+    kubernetes.io/os: linux
   containers:
     - name: check
       image: {{ include "chatroom.test-image" . | quote }}

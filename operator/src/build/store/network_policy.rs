@@ -1,4 +1,4 @@
-//! NetworkPolicy of the managed store: only the nodes of its room reach it, and it reaches nothing.
+//! NetworkPolicy of the managed store: only the nodes of its room and a restore reach it, and it reaches nothing.
 
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicySpec,
@@ -6,22 +6,22 @@ use k8s_openapi::api::networking::v1::{
 
 use super::{PORT, metadata_of, selector};
 use crate::{
-    build::{metadata, network_policy::tcp},
+    build::{backup, metadata, network_policy::tcp},
     names,
     validate::Room,
 };
 
 pub(in crate::build) fn build(room: &Room) -> NetworkPolicy {
+    let nodes =
+        NetworkPolicyPeer { pod_selector: Some(metadata::selector(room)), ..NetworkPolicyPeer::default() };
+    let restore = room.pending_restore.as_ref().map(|_| backup::pods(room));
     NetworkPolicy {
         metadata: metadata_of(room, names::store(&room.name)),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(selector(room)),
             policy_types: Some(vec!["Ingress".into(), "Egress".into()]),
             ingress: Some(vec![NetworkPolicyIngressRule {
-                from: Some(vec![NetworkPolicyPeer {
-                    pod_selector: Some(metadata::selector(room)),
-                    ..NetworkPolicyPeer::default()
-                }]),
+                from: Some([nodes].into_iter().chain(restore).collect()),
                 ports: Some(vec![tcp(PORT)]),
             }]),
             ..NetworkPolicySpec::default()

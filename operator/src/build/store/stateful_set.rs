@@ -84,6 +84,7 @@ fn pod_template(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
             security_context: Some(security::of_pod(room.cluster_assigns_users)),
+            node_selector: Some(names::on_linux()),
             tolerations: Some(node_pod::short_eviction_tolerations()),
             containers: vec![container(room, store, build_inputs)],
             volumes: Some(vec![volumes::secret_key(

@@ -1,3 +1,4 @@
+mod backup;
 mod node_tls;
 mod settings;
 mod stateful;
@@ -241,7 +242,7 @@ fn new_operator_updates_a_room_when_it_is_its_turn() {
         assert_eq!(find(&model.status().conditions, condition_types::READY).unwrap().status, "True");
         let is_pending = |model: &Model| {
             let room = validate(&model.room, &model.observed, &model.defaults).unwrap();
-            upgrade::is_pending(&room, &model.observed)
+            upgrade::is_pending(&room, &model.observed, model.now)
         };
         assert!(is_pending(&model));
         model.observed.held_by = None;

@@ -579,3 +579,74 @@ fn room_with_a_replaced_lost_node_may_be_scaled_down_by_its_autoscaler() {
     model.settle();
     assert_eq!(members(&model).len(), 3, "{:#?}", model.status().conditions);
 }
+
+#[test]
+fn replaced_node_on_a_dead_kubernetes_node_blocks_no_rollout() {
+    for host in ["host-0", "host-1", "host-2"] {
+        let mut model = started(3);
+        model.hosts_down = [host.to_owned()].into();
+        model.settle();
+        model.now += SignedDuration::from_secs(70);
+        model.settle();
+        for image in ["chat-node:2", "chat-node:3", "chat-node:1"] {
+            assert_eq!(
+                reason(&model, condition_types::ROLLED_OUT),
+                Some(condition_types::COMPLETE),
+                "{host}"
+            );
+            model.defaults.node_image = Some(image.into());
+            model.settle();
+            let room = crate::validate::validate(&model.room, &model.observed, &model.defaults).unwrap();
+            assert!(
+                !crate::plan::upgrade::is_pending(&room, &model.observed, model.now),
+                "other rooms wait for it"
+            );
+            let images: Vec<_> =
+                model.live().map(|pod| pod.spec.as_ref().unwrap().containers[0].image.as_deref()).collect();
+            assert_eq!(images, [Some(image); 3], "{host}: {}", model.status().message);
+        }
+        assert!(model.status().message.contains("cannot be stopped"), "{}", model.status().message);
+        model.hosts_are_up();
+        model.settle();
+        assert_eq!(members(&model), ["lounge-0", "lounge-1", "lounge-2"]);
+        assert_eq!(reason(&model, condition_types::ROLLED_OUT), Some(condition_types::COMPLETE));
+    }
+}
+
+#[test]
+fn stand_in_whose_old_volume_is_out_of_reach_is_passed_over_at_once() {
+    let mut model = started(5);
+    scale(&mut model, 3);
+    model.settle();
+    // One has a member, the other the volume that the first stand-in gets.
+    model.hosts_down = ["host-1".to_owned(), "host-3".to_owned()].into();
+    model.settle();
+    model.now += SignedDuration::from_secs(61);
+    model.settle();
+    assert_eq!(members(&model), ["lounge-0", "lounge-2", "lounge-4"]);
+}
+
+#[test]
+fn volumes_grow_beside_one_on_a_dead_kubernetes_node() {
+    let mut model = started(3);
+    model.hosts_down = ["host-0".to_owned()].into();
+    model.settle();
+    model.now += SignedDuration::from_secs(70);
+    super::size(&mut model, "2Gi");
+    model.settle();
+    let sizes = |model: &Model| {
+        let requested =
+            model.observed.claims.iter().filter_map(|claim| crate::plan::storage::requested(claim));
+        requested.map(|size| size.0.clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(sizes(&model), ["1Gi", "2Gi", "2Gi", "2Gi"]);
+    assert_eq!(
+        reason(&model, condition_types::ROLLED_OUT),
+        Some(condition_types::COMPLETE),
+        "{}",
+        model.status().message
+    );
+    model.hosts_are_up();
+    model.settle();
+    assert_eq!(sizes(&model), ["2Gi"; 4]);
+}

@@ -1,0 +1,210 @@
+//! `ChatRoom.spec.backup` and `spec.restore`, and their counterparts in the status.
+
+use contract::duration::Span;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{CaSource, DurationText, Resources};
+
+/// Backups on a schedule, while people chat. They are stored in the folder NAMESPACE/ROOM of the
+/// destination. The condition BackedUp says how the last one went. A change restarts no node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Backup {
+    /// Where the backups are stored: exactly one of the keys.
+    pub to: BackupPlace,
+
+    /// When, as in a CronJob: minute, hour, day of the month, month, day of the week; or @hourly, @daily,
+    /// @weekly.
+    #[serde(default = "every_night")]
+    #[schemars(length(min = 1, max = 200))]
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": r"self.matches('^\\s*(@.+|\\S+(\\s+\\S+){4})\\s*$')",
+        "message": "write five fields, without seconds: minute, hour, day of the month, month, day of the week, such as \"0 3 * * *\""
+    }]))]
+    pub schedule: String,
+
+    /// Time zone of the schedule, such as Europe/Berlin.
+    #[serde(default = "utc")]
+    #[schemars(length(min = 1, max = 100))]
+    pub time_zone: String,
+
+    /// While true, no scheduled backup starts.
+    #[serde(default)]
+    pub suspend: bool,
+
+    /// So many of the newest backups are kept. Those of an earlier room of the same name are never deleted.
+    #[serde(default = "two_weeks")]
+    #[schemars(range(min = 1, max = 100_000))]
+    pub keep: u32,
+
+    /// Backups that are younger than this, such as 30d, are kept as well.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_for: Option<DurationText>,
+
+    /// A backup that takes longer has failed.
+    #[serde(default = "an_hour")]
+    pub timeout: DurationText,
+
+    /// CPU and memory of the pod that takes a backup. If omitted, it has the limits of a node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resources: Option<Resources>,
+}
+
+/// The backup with which a new room begins. It may be of a room of any mode with the same number of shards.
+/// A room that has data is never changed: the condition Restored says what happened.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Restore {
+    /// Where the backup is, as in `backup.to` of its room: exactly one of the keys.
+    pub from: BackupPlace,
+
+    /// Namespace of the room that was backed up. If omitted, that of this room.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63), regex(pattern = LABEL))]
+    pub namespace: Option<String>,
+
+    /// Name of the room that was backed up. If omitted, that of this room.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63), regex(pattern = LABEL))]
+    pub room: Option<String>,
+
+    /// Name of the backup, as in `status.lastBackup.name` of its room. If omitted, the newest one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 200))]
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": "self.matches('^[-._a-zA-Z0-9]+[.]tar[.]gz$')",
+        "message": "write the name of the file without its folder, such as 20261225T030000Z-5f3a9c1e.tar.gz, or omit it for the newest backup"
+    }]))]
+    pub backup: Option<String>,
+
+    /// CPU and memory of the pod that restores the backup. If omitted, it has the limits of a node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resources: Option<Resources>,
+}
+
+const LABEL: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
+
+/// A place for backups.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum BackupPlace {
+    /// A bucket of S3, or of a server that speaks its protocol.
+    S3(S3Bucket),
+    /// A volume that you provide.
+    Volume(BackupVolume),
+}
+
+/// A bucket of S3.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = [{
+    "rule": "has(self.secretName) || has(self.serviceAccountName)",
+    "message": "set secretName, a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or serviceAccountName, a ServiceAccount with a role"
+}]))]
+pub struct S3Bucket {
+    /// Name of the bucket, which must exist.
+    #[schemars(length(min = 1, max = 255))]
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": "self.matches('^[-._a-zA-Z0-9]+$')",
+        "message": "write the name of the bucket alone: a folder belongs in prefix, the address of a server in endpoint"
+    }]))]
+    pub bucket: String,
+
+    /// Folder in the bucket, such as backups/chat.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512))]
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": "self.matches('^[-._=/a-zA-Z0-9]*$')",
+        "message": "a prefix consists of letters, digits, '/', '-', '_', '=' and '.'"
+    }]))]
+    pub prefix: Option<String>,
+
+    /// URL of the server, if it is not that of AWS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512))]
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": "self.matches('^https?://[^/@ ]+(/[^ ]*)?$')",
+        "message": "write https://HOST or http://HOST:PORT, without credentials"
+    }]))]
+    pub endpoint: Option<String>,
+
+    /// Region of the bucket. If omitted, us-east-1, which most other servers accept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 100))]
+    pub region: Option<String>,
+
+    /// Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become environment variables,
+    /// so it may also have HTTPS_PROXY, for example. The nodes never get it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub secret_name: Option<String>,
+
+    /// ServiceAccount that has a role with access to the bucket (IRSA or EKS Pod Identity).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub service_account_name: Option<String>,
+
+    /// CA certificates that the server's certificate is verified with, besides the public ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_from: Option<CaSource>,
+}
+
+/// A volume for backups.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupVolume {
+    /// Name of a PersistentVolumeClaim in the room's namespace. Only the pods that take or restore a backup mount it.
+    #[schemars(length(min = 1, max = 253))]
+    pub claim_name: String,
+}
+
+/// The newest backup that was verified and stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct LastBackup {
+    /// Name of the file, for `spec.restore.backup`.
+    pub name: String,
+
+    /// The moment whose state it has.
+    pub taken_at: Time,
+
+    /// Size of the file.
+    pub bytes: u64,
+
+    /// The Job that took it.
+    pub job: String,
+
+    /// Why expired backups could not be deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_deleted: Option<String>,
+}
+
+/// What became of `spec.restore`. Once this is present, nothing is restored any more.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreResult {
+    /// Whether the room began with a backup. If not, it had data already.
+    pub restored: bool,
+
+    /// Name of that backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
+}
+
+fn every_night() -> String {
+    "0 3 * * *".into()
+}
+
+fn utc() -> String {
+    "Etc/UTC".into()
+}
+
+fn two_weeks() -> u32 {
+    14
+}
+
+fn an_hour() -> DurationText {
+    Span::from_secs(3600).into()
+}

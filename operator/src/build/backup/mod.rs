@@ -1,0 +1,59 @@
+//! The objects that take a room's backups, and those that restore one. Their pods run the nodes' image.
+
+mod cron_job;
+mod network_policy;
+mod pod;
+mod restore;
+mod service;
+
+use std::sync::Arc;
+
+use k8s_openapi::{
+    api::{
+        batch::v1::{CronJob, Job},
+        core::v1::{PersistentVolumeClaim, Service},
+        networking::v1::{NetworkPolicy, NetworkPolicyPeer},
+    },
+    apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta},
+};
+
+use super::metadata;
+use crate::{names, validate::Room};
+
+/// As [`Objects`](super::Objects), but a room has these only as long as it needs them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct BackupObjects {
+    pub cron_job: Option<Arc<CronJob>>,
+    /// Leads to the nodes' control ports.
+    pub service: Option<Arc<Service>>,
+    pub network_policy: Option<Arc<NetworkPolicy>>,
+    pub restore_job: Option<Arc<Job>>,
+    /// The claim of a stateful room's first node. It is only ever created.
+    pub restore_claim: Option<Arc<PersistentVolumeClaim>>,
+}
+
+/// Builds the objects that a room should have. `has_nodes` says whether any node could send a backup.
+pub fn objects(room: &Room, has_nodes: bool) -> BackupObjects {
+    let (backup, restore) = (room.backup.as_ref(), room.pending_restore.as_ref());
+    let has_policy = room.network_policy.enabled && (backup.is_some() || restore.is_some());
+    BackupObjects {
+        cron_job: backup.map(|backup| cron_job::build(room, backup, has_nodes).into()),
+        service: backup.map(|_| service::build(room).into()),
+        network_policy: has_policy.then(|| network_policy::build(room).into()),
+        restore_job: restore.map(|restore| restore::job(room, restore).into()),
+        restore_claim: restore.and(room.volume()).map(|volume| restore::claim(room, volume).into()),
+    }
+}
+
+/// Selects the pods that take or restore a backup of the room.
+pub(super) fn pods(room: &Room) -> NetworkPolicyPeer {
+    NetworkPolicyPeer { pod_selector: Some(selector(room)), ..NetworkPolicyPeer::default() }
+}
+
+fn selector(room: &Room) -> LabelSelector {
+    LabelSelector { match_labels: Some(names::backup_pod_labels(&room.name)), ..LabelSelector::default() }
+}
+
+fn metadata_of(room: &Room, name: String) -> ObjectMeta {
+    ObjectMeta { labels: Some(names::backup_labels(&room.name)), ..metadata::of(room, name) }
+}

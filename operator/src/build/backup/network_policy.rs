@@ -1,0 +1,23 @@
+//! NetworkPolicy of the pods that take or restore a backup: nothing reaches them, and they reach name servers and any
+//! TCP port, since bucket and store can be anywhere.
+
+use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicySpec};
+
+use super::{metadata_of, selector};
+use crate::{
+    build::network_policy::{to_any_tcp_port, to_name_servers},
+    names,
+    validate::Room,
+};
+
+pub(super) fn build(room: &Room) -> NetworkPolicy {
+    NetworkPolicy {
+        metadata: metadata_of(room, names::backup(&room.name)),
+        spec: Some(NetworkPolicySpec {
+            pod_selector: Some(selector(room)),
+            policy_types: Some(vec!["Ingress".into(), "Egress".into()]),
+            ingress: None,
+            egress: Some(vec![to_name_servers(), to_any_tcp_port()]),
+        }),
+    }
+}

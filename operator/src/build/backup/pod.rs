@@ -1,0 +1,130 @@
+//! Pod that takes or restores a backup, with what it needs to reach the place of the backups.
+
+use contract::backup::{CA_VARIABLE, ENDPOINT_VARIABLE, REGION_VARIABLE, S3_SCHEME};
+use k8s_openapi::{
+    api::core::v1::{
+        Container, EnvFromSource, EnvVar, PodSpec, PodTemplateSpec, ResourceRequirements, SecretEnvSource,
+        Volume, VolumeMount,
+    },
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
+
+use crate::{
+    api::{BackupPlace, Resources},
+    build::{node_pod, pod_overrides, security, volumes},
+    names, quantity,
+    validate::Room,
+};
+
+const BACKUPS_VOLUME: &str = "backups";
+const BACKUPS_DIRECTORY: &str = "/backups";
+const CA_VOLUME: &str = "bucket-ca";
+const CA_FILE: &str = "/etc/chat-bucket-ca/ca.crt";
+/// Kubernetes copies this file into the pod's status.
+const REPORT_FILE: &str = "/dev/termination-log";
+
+/// What differs between taking and restoring a backup.
+pub(super) struct Task<'a> {
+    pub(super) args: Vec<String>,
+    pub(super) place: &'a BackupPlace,
+    pub(super) only_reads: bool,
+    pub(super) resources: Option<&'a Resources>,
+    pub(super) env: Vec<EnvVar>,
+    pub(super) volumes: Vec<Volume>,
+    pub(super) mounts: Vec<VolumeMount>,
+    pub(super) restart_policy: &'static str,
+}
+
+/// The folder with the backups of a room, as the pod names it.
+pub(super) fn folder(place: &BackupPlace, namespace: &str, room: &str) -> String {
+    let root = match place {
+        BackupPlace::S3(s3) => {
+            let prefix =
+                s3.prefix.iter().flat_map(|prefix| prefix.split('/')).filter(|part| !part.is_empty());
+            prefix.fold(format!("{S3_SCHEME}{}", s3.bucket), |url, part| format!("{url}/{part}"))
+        }
+        BackupPlace::Volume(_) => BACKUPS_DIRECTORY.to_owned(),
+    };
+    format!("{root}/{namespace}/{room}")
+}
+
+pub(super) fn template(room: &Room, task: Task<'_>) -> PodTemplateSpec {
+    let Task {
+        mut args,
+        place,
+        only_reads,
+        resources,
+        mut env,
+        volumes: mut sources,
+        mut mounts,
+        restart_policy,
+    } = task;
+    args.push(format!("--report={REPORT_FILE}"));
+    let (mut account, mut env_from) = (None, None);
+    match place {
+        BackupPlace::Volume(volume) => {
+            sources.push(volumes::claim(BACKUPS_VOLUME, &volume.claim_name));
+            let mount = if only_reads { volumes::read_only } else { volumes::mount };
+            mounts.push(mount(BACKUPS_VOLUME, BACKUPS_DIRECTORY));
+        }
+        BackupPlace::S3(s3) => {
+            let ca_file = s3.ca_from.as_ref().map(|_| CA_FILE.to_owned());
+            let values =
+                [(ENDPOINT_VARIABLE, &s3.endpoint), (REGION_VARIABLE, &s3.region), (CA_VARIABLE, &ca_file)];
+            let variable = |(name, value): (&str, &Option<String>)| {
+                Some(EnvVar { name: name.into(), value: Some(value.clone()?), value_from: None })
+            };
+            env.extend(values.into_iter().filter_map(variable));
+            if let Some(from) = &s3.ca_from {
+                let (source, mount) = node_pod::certificates(from, CA_VOLUME, CA_FILE);
+                sources.extend(source);
+                mounts.extend(mount);
+            }
+            account.clone_from(&s3.service_account_name);
+            env_from = s3.secret_name.clone().map(|name| {
+                vec![EnvFromSource {
+                    secret_ref: Some(SecretEnvSource { name, optional: None }),
+                    ..Default::default()
+                }]
+            });
+        }
+    }
+    let container = Container {
+        name: names::NODE_CONTAINER.into(),
+        image: Some(room.image.clone()),
+        image_pull_policy: room.image_pull_policy.map(Into::into),
+        args: Some(args),
+        env: Some(env),
+        env_from,
+        resources: Some(resources.map_or_else(|| default_resources(room), Resources::requirements)),
+        termination_message_policy: Some("FallbackToLogsOnError".into()),
+        security_context: Some(security::of_container()),
+        volume_mounts: Some(mounts),
+        ..Container::default()
+    };
+    let spec = PodSpec {
+        restart_policy: Some(restart_policy.into()),
+        service_account_name: Some(account.unwrap_or_else(|| names::service_account(&room.name))),
+        automount_service_account_token: Some(false),
+        enable_service_links: Some(false),
+        // The first process of a container ignores TERM unless it handles it, and these commands can be cut off anywhere.
+        termination_grace_period_seconds: Some(1),
+        security_context: Some(security::of_pod(room.cluster_assigns_users)),
+        tolerations: Some(node_pod::short_eviction_tolerations()),
+        node_selector: Some(names::on_linux()),
+        containers: vec![container],
+        volumes: Some(sources),
+        ..PodSpec::default()
+    };
+    let metadata = ObjectMeta { labels: Some(names::backup_pod_labels(&room.name)), ..ObjectMeta::default() };
+    pod_overrides::into_backup(PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) }, room)
+}
+
+/// The limits of a node suffice for the room's state, and satisfy the namespace's quota. Its requests may be too large
+/// to find a place.
+fn default_resources(room: &Room) -> ResourceRequirements {
+    let mut resources =
+        ResourceRequirements { limits: room.resources.limits.clone(), ..Resources::default().requirements() };
+    quantity::lower_requests_to_limits(&mut resources);
+    resources
+}

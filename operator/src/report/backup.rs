@@ -1,0 +1,212 @@
+//! Reports how backups and the restore went. Pure.
+
+use contract::backup::Report;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::{
+    api::core::v1::{ContainerStateTerminated, Pod},
+    apimachinery::pkg::apis::meta::v1::Time,
+};
+use kube::ResourceExt;
+
+use super::{
+    condition_types::{self, ConditionStatus, RoomCondition, shortened},
+    nodes,
+};
+use crate::{
+    api::{ChatRoom, LastBackup, Mode, RestoreResult},
+    apply::Outcome,
+    jobs, names,
+    observe::{JobRun, Observed},
+    pods,
+    reason::{ReasonAndMessage, kubectl},
+};
+
+/// Time in which a pod usually gets its image and its volumes.
+const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
+/// A backup from further in the future must not hide later ones.
+const CLOCKS_DIFFER: SignedDuration = SignedDuration::from_mins(5);
+const MAX_ERROR_BYTES: usize = 1_000;
+
+/// The newest backup that is known to be good.
+pub(super) fn last(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<LastBackup> {
+    let stored = |run: &JobRun| match run.report()? {
+        Report::Stored { name, taken_at, bytes, not_deleted } => Some(LastBackup {
+            name,
+            taken_at: Time(taken_at.parse().ok()?),
+            bytes,
+            job: run.job.name_any(),
+            not_deleted,
+        }),
+        Report::Restored { .. } | Report::HasData => None,
+    };
+    let recorded = chat_room.status.as_ref().and_then(|status| status.last_backup.clone());
+    let all = recorded.into_iter().chain(observed.backups.runs.iter().filter_map(stored));
+    all.max_by_key(|backup| (backup.taken_at.0 <= now + CLOCKS_DIFFER, backup.taken_at.0))
+}
+
+/// Present while the spec asks for backups.
+pub(super) fn backed_up(
+    chat_room: &ChatRoom,
+    observed: &Observed,
+    outcome: Option<&Outcome>,
+    now: Timestamp,
+) -> Option<RoomCondition> {
+    chat_room.spec.backup.as_ref()?;
+    let last = last(chat_room, observed, now);
+    let mut since_success = observed.backups.runs.iter().rev().take_while(|run| !run.has_succeeded());
+    let failure = outcome.and_then(rejected).map(|detail| detail.message).or_else(|| {
+        since_success.find_map(|run| {
+            Some(format!("Job {}: {}", run.job.name_any(), problem(run, "spec.backup", now)?))
+        })
+    });
+    let conditions = chat_room.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+    let failed =
+        condition_types::find(conditions, condition_types::BACKED_UP).filter(|old| old.status == "False");
+    if let Some(old) = failed.filter(|_| failure.is_none() && observed.backups.is_incomplete) {
+        let detail = ReasonAndMessage::new(&old.reason, old.message.clone());
+        return Some(RoomCondition {
+            type_: condition_types::BACKED_UP,
+            status: ConditionStatus::False,
+            detail,
+        });
+    }
+    let last_text = last.as_ref().map_or_else(
+        || "there is no backup yet".to_owned(),
+        |last| format!("the last good backup is {}, taken at {}", last.name, last.taken_at.0),
+    );
+    let cron_job = names::backup(&chat_room.name_any());
+    let take_one =
+        kubectl(&observed.namespace, &format!("create job {cron_job}-now --from cronjob/{cron_job}"));
+    let (status, reason, message) = match (failure, last) {
+        (Some(failure), _) => {
+            (ConditionStatus::False, condition_types::BACKUP_FAILED, format!("{failure}; {last_text}"))
+        }
+        (None, None) => (
+            ConditionStatus::Unknown,
+            condition_types::NO_BACKUP_YET,
+            format!("{last_text}. To take one now: {take_one}"),
+        ),
+        (None, Some(LastBackup { not_deleted: Some(why), .. })) => (
+            ConditionStatus::True,
+            condition_types::EXPIRED_BACKUPS_KEPT,
+            format!("{last_text}; expired backups are still there: {why}"),
+        ),
+        (None, Some(_)) => (ConditionStatus::True, condition_types::BACKUP_STORED, last_text),
+    };
+    Some(RoomCondition {
+        type_: condition_types::BACKED_UP,
+        status,
+        detail: ReasonAndMessage::new(reason, message),
+    })
+}
+
+/// An object that the API server rejected. The room serves all the same.
+pub(super) fn rejected(outcome: &Outcome) -> Option<ReasonAndMessage> {
+    let rejection = outcome.backup_rejections.first()?;
+    let message = format!("the API server rejected {}: {}", rejection.object, rejection.message);
+    Some(ReasonAndMessage::new(condition_types::REFUSED, message))
+}
+
+/// Why a room that is being restored has no nodes yet.
+pub(super) fn restoring(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
+    let run = observed.backups.restore.as_ref();
+    let lost = run.and_then(|run| run.pods.iter().find(|pod| pods::is_lost(pod, now)));
+    let current = run.filter(|run| run.job.metadata.deletion_timestamp.is_none());
+    let lost = lost.and_then(|pod| nodes::stopping(pod, true)).map(|problem| problem.detail.message);
+    match lost.or_else(|| problem(current?, "spec.restore", now)) {
+        Some(problem) => ReasonAndMessage::new(
+            condition_types::RESTORE_FAILED,
+            format!("{problem}. The restore is tried again, and at once when spec.restore changes"),
+        ),
+        None => {
+            ReasonAndMessage::new(condition_types::RESTORING, "the nodes start when the backup is restored")
+        }
+    }
+}
+
+/// Present while the spec names a backup.
+pub(super) fn restored(
+    chat_room: &ChatRoom,
+    observed: &Observed,
+    result: Option<&RestoreResult>,
+    now: Timestamp,
+) -> Option<RoomCondition> {
+    chat_room.spec.restore.as_ref()?;
+    let (status, detail) = match result {
+        None => (ConditionStatus::Unknown, restoring(observed, now)),
+        Some(RestoreResult { restored: true, backup }) => {
+            let backup =
+                backup.as_ref().map_or_else(|| "a backup".to_owned(), |name| format!("the backup {name}"));
+            (
+                ConditionStatus::True,
+                ReasonAndMessage::new(condition_types::COMPLETE, format!("the room began with {backup}")),
+            )
+        }
+        Some(RestoreResult { restored: false, .. }) => {
+            let selector = format!("delete pvc --selector {}={}", names::ROOM_LABEL, chat_room.name_any());
+            let what = match chat_room.spec.mode {
+                Mode::Stateful(_) => {
+                    format!("this ChatRoom and its volumes ({})", kubectl(&observed.namespace, &selector))
+                }
+                Mode::Stateless(_) => "this ChatRoom".to_owned(),
+            };
+            let message = format!(
+                "nothing was restored, because the room had data or nodes already. Restore into a room with another \
+                 name; or, to give up the present messages, delete {what} and create it again"
+            );
+            (ConditionStatus::False, ReasonAndMessage::new(condition_types::ROOM_HAD_DATA, message))
+        }
+    };
+    Some(RoomCondition { type_: condition_types::RESTORED, status, detail })
+}
+
+/// Why a Job has failed, or does not get on. `field` is its part of the spec.
+fn problem(run: &JobRun, field: &str, now: Timestamp) -> Option<String> {
+    if let Some(refusal) = &run.refusal {
+        return Some(format!(
+            "Kubernetes creates no pod: {refusal}. If it needs other resources, set {field}.resources"
+        ));
+    }
+    if jobs::has_timed_out(&run.job) {
+        return Some(format!(
+            "it did not end within {field}.timeout: its pod did not start, or the time is too short"
+        ));
+    }
+    run.pods.iter().rev().find_map(|pod| problem_of_pod(pod, field, now)).or_else(|| jobs::failure(&run.job))
+}
+
+fn problem_of_pod(pod: &Pod, field: &str, now: Timestamp) -> Option<String> {
+    let name = pod.name_any();
+    match pods::last_exit(pod) {
+        Some(ContainerStateTerminated { exit_code: 0, .. }) => return None,
+        Some(ended) if ended.reason.as_deref() == Some("OOMKilled") => {
+            return Some(format!("pod {name} needs more memory: set {field}.resources.limits.memory"));
+        }
+        Some(ended) => {
+            return Some(
+                error_of(ended).unwrap_or(format!("pod {name} exited with code {}", ended.exit_code)),
+            );
+        }
+        None => {}
+    }
+    let is_late = pod.creation_timestamp().is_some_and(|created| created.0 + START_TIMEOUT <= now);
+    let describe = kubectl(&pod.namespace().unwrap_or_default(), &format!("describe pod {name}"));
+    let waits = || {
+        (is_late && pods::waits_for_volumes(pod))
+            .then(|| format!("pod {name} does not start: see {describe}"))
+    };
+    pods::problem(pod).map(|problem| problem.detail.message).or_else(waits)
+}
+
+/// What the program wrote when it failed.
+fn error_of(ended: &ContainerStateTerminated) -> Option<String> {
+    let text = ended.message.as_deref()?.trim();
+    if text.contains("unrecognized subcommand") {
+        return Some(
+            "the nodes' image is too old for backups: set a newer spec.node.image, or remove that".to_owned(),
+        );
+    }
+    let text =
+        text.strip_prefix("chat-node: ").unwrap_or(text).split_whitespace().collect::<Vec<_>>().join(" ");
+    (!text.is_empty()).then(|| shortened(text, MAX_ERROR_BYTES))
+}

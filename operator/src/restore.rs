@@ -1,0 +1,60 @@
+//! Decides whether a room is still to be restored. Pure.
+//!
+//! A room is restored once, before it has a node. The status records the result, so that nothing is ever restored over
+//! a room that has begun.
+
+use contract::backup::Report;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::{Resource, ResourceExt};
+
+use crate::{
+    api::{ChatRoom, RestoreResult},
+    names,
+    observe::Observed,
+};
+
+/// What became of `spec.restore`; `None` while that is open, or if the room never had one.
+pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult> {
+    if let Some(recorded) = chat_room.status.as_ref().and_then(|status| status.restore.clone()) {
+        return Some(recorded);
+    }
+    chat_room.spec.restore.as_ref()?;
+    let had_data = RestoreResult { restored: false, backup: None };
+    match &observed.backups.restore {
+        Some(run) if run.has_succeeded() => Some(match run.report() {
+            Some(Report::HasData) => had_data,
+            Some(Report::Restored { name }) => RestoreResult { restored: true, backup: Some(name) },
+            // Somebody has deleted the pod.
+            Some(Report::Stored { .. }) | None => RestoreResult { restored: true, backup: None },
+        }),
+        // What is left of a deleted room says nothing about this one.
+        _ if !observed.terminating.is_empty() => None,
+        _ => has_begun(chat_room, observed).then_some(had_data),
+    }
+}
+
+/// Whether the spec names a backup, and the status has no result yet.
+pub fn is_unrecorded(chat_room: &ChatRoom) -> bool {
+    chat_room.spec.restore.is_some()
+        && chat_room.status.as_ref().is_none_or(|status| status.restore.is_none())
+}
+
+/// Whether the room has had nodes. The Job itself looks at a store, and at the first volume if it is the only one.
+fn has_begun(chat_room: &ChatRoom, observed: &Observed) -> bool {
+    let first = names::claim(&names::pod(&chat_room.name_any(), 0));
+    let mut claims = observed.claims.iter().filter(|claim| !is_going(claim, chat_room.uid().as_deref()));
+    observed.objects.stateful_set.is_some()
+        || observed.objects.deployment.is_some()
+        || chat_room
+            .status
+            .as_ref()
+            .is_some_and(|status| status.feature_level.is_some() || status.cluster.is_some())
+        || claims.any(|claim| claim.name_any() != first)
+}
+
+/// Whether a claim is being deleted, or is about to be, since it belongs to an earlier room of the same name.
+pub fn is_going(claim: &PersistentVolumeClaim, room_uid: Option<&str>) -> bool {
+    let mut owners = claim.owner_references().iter();
+    claim.metadata.deletion_timestamp.is_some()
+        || owners.any(|owner| owner.kind == ChatRoom::kind(&()) && Some(owner.uid.as_str()) != room_uid)
+}

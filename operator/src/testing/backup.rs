@@ -1,0 +1,91 @@
+//! Model of the objects that take and restore backups. The tests say how each Job ends.
+
+use std::sync::Arc;
+
+use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
+use kube::ResourceExt;
+use serde_json::{Value, json};
+
+use super::{Model, model::store, stateful::claim_of};
+use crate::{apply::Outcome, build::backup::BackupObjects, observe::JobRun, plan::backup::BackupPlan};
+
+impl Model {
+    pub(super) fn apply_backup(&mut self, plan: BackupPlan, outcome: &mut Outcome) {
+        let BackupPlan {
+            write,
+            delete_cron_job,
+            delete_service,
+            delete_network_policy,
+            delete_backup_job,
+            delete_restore_job,
+        } = plan;
+        let BackupObjects { cron_job, service, network_policy, restore_job, restore_claim } = write;
+        if let Some(job) = delete_backup_job {
+            outcome.written.push("deleted Job".into());
+            self.observed.backups.runs.retain(|run| job.name != run.job.name_any());
+        }
+        let (found, versions) = (&mut self.observed.backups.objects, &mut self.versions);
+        found.cron_job.take_if(|_| delete_cron_job.is_some());
+        found.service.take_if(|_| delete_service.is_some());
+        found.network_policy.take_if(|_| delete_network_policy.is_some());
+        assert!(restore_job.is_none() || found.restore_job.is_none(), "the API server rejects a changed Job");
+        if delete_restore_job.is_some() {
+            outcome.written.push("deleted Job".into());
+            (found.restore_job, self.observed.backups.restore) = (None, None);
+        }
+        store(cron_job, &mut found.cron_job, versions, outcome);
+        store(service, &mut found.service, versions, outcome);
+        store(network_policy, &mut found.network_policy, versions, outcome);
+        if restore_job.is_some() {
+            store(restore_job, &mut found.restore_job, versions, outcome);
+            self.observed.backups.restore =
+                found.restore_job.clone().map(|job| JobRun { job, ..JobRun::default() });
+        }
+        if let Some(claim) = restore_claim {
+            self.add_claim(&claim.name_any());
+        }
+    }
+
+    pub(crate) fn add_claim(&mut self, name: &str) {
+        self.observed.claims.push(Arc::new(claim_of(name, &format!("{name}-uid"), "1Gi", "host-0")));
+    }
+
+    /// Lets the pod of the restore exit with this code and message.
+    pub(crate) fn end_restore(&mut self, code: i32, message: &str) {
+        let run = self.observed.backups.restore.as_mut().expect("a restore runs");
+        run.pods = vec![exited(code, message)];
+        if code == 0 {
+            end(Arc::make_mut(&mut run.job), "Complete", "CompletionsReached");
+            self.observed.backups.objects.restore_job = Some(Arc::clone(&run.job));
+        }
+    }
+
+    /// Adds a Job of the CronJob. `ends` are the type and the reason of its last condition.
+    pub(crate) fn run_backup(&mut self, name: &str, pod: Option<Pod>, ends: Option<(&str, &str)>) {
+        let mut job = Job::default();
+        job.metadata.name = Some(name.into());
+        if let Some((type_, reason)) = ends {
+            end(&mut job, type_, reason);
+        }
+        self.observed.backups.runs.push(JobRun {
+            job: job.into(),
+            pods: pod.into_iter().collect(),
+            refusal: None,
+        });
+    }
+}
+
+fn end(job: &mut Job, type_: &str, reason: &str) {
+    let status = json!({"conditions": [{"type": type_, "status": "True", "reason": reason}]});
+    job.status = Some(serde_json::from_value(status).expect("a status"));
+}
+
+/// A pod of a Job whose container has exited.
+pub(crate) fn exited(code: i32, message: &str) -> Pod {
+    with_state(&json!({"terminated": {"exitCode": code, "message": message}}))
+}
+
+pub(crate) fn with_state(state: &Value) -> Pod {
+    let container = json!({"name": "chat-node", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
+    super::pod("job-pod", &json!({"containerStatuses": [container]}))
+}

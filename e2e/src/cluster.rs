@@ -95,6 +95,15 @@ impl Cluster {
         self.command("kubectl", args, "", Duration::from_secs(180)).await
     }
 
+    /// Denies all traffic of a namespace's pods that no other NetworkPolicy allows.
+    pub async fn deny_all_traffic(&self, namespace: &str) -> Result<()> {
+        let policy = format!(
+            "{{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {{name: deny-all, namespace: {namespace}}}, \
+             spec: {{podSelector: {{}}, policyTypes: [Ingress, Egress]}}}}"
+        );
+        self.apply(&policy).await.map(drop)
+    }
+
     /// Deletes namespaces, and waits until they are gone.
     pub async fn delete_namespaces(&self, names: &[&str]) -> Result<()> {
         // Kubernetes deletes none while an API does not answer, such as that of metrics-server after its machine has

@@ -29,6 +29,7 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
     cluster.add_metrics_server().await?;
     let kubectl = async |args: &[&str]| cluster.kubectl(&[args, &["--namespace", NAMESPACE]].concat()).await;
     cluster.kubectl(&["create", "namespace", NAMESPACE]).await?;
+    cluster.deny_all_traffic(NAMESPACE).await?;
     let apply = async |field: &str| {
         let manifest = MANIFEST.replace("FIELD", field);
         cluster

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{
-    Programs, Track, World,
+    Programs, World,
     check_pod::{PodPhase, run_check_pod},
 };
 use crate::{
@@ -99,7 +99,7 @@ pub(super) async fn operator_is_installed_by_helm(world: &mut World) -> Result<S
     let crds = ["upgrade", "--install", "chatroom-operator-crds", "charts/chatroom-operator-crds", "--wait"];
     world.cluster.helm(&[&crds[..], &RELEASE].concat()).await?;
     install_operator(world, &["--wait"]).await?;
-    for track in [Track::Lounge, Track::Plaza, Track::Forum, Track::Others, Track::Team] {
+    for track in super::tracks::SIDE_BY_SIDE {
         let namespace = format!(
             "{{apiVersion: v1, kind: Namespace, metadata: {{name: {}, labels: {{pod-security.kubernetes.io/enforce: restricted}}}}}}",
             track.namespace()

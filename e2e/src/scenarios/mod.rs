@@ -6,6 +6,7 @@ mod backup;
 mod change;
 mod check_pod;
 mod cluster_rules;
+mod day;
 mod disk;
 mod experiment;
 mod fault;
@@ -16,6 +17,7 @@ mod multi_node;
 mod newcomer;
 mod other_autoscalers;
 mod platform;
+mod scheduled_backup;
 mod scope;
 mod team;
 mod tls;
@@ -179,7 +181,7 @@ scenarios! {
     multi_node::room_uses_an_external_store [] "a room uses an external store, with the password in a Secret",
     multi_node::room_uses_postgres [] "a room with its log in PostgreSQL outside of the cluster is scaled and rolled out, and the database restarts",
     multi_node::room_uses_jetstream [] "the same with a log in NATS JetStream",
-    experiment::experiment_compares_rooms [] "an experiment compares a stateless and a stateful room, reports a mistake in its spec, and leaves no room when it is killed",
+    experiment::experiment_compares_rooms [] "where all traffic is denied, an experiment compares a stateless and a stateful room, reports a mistake in its spec, and leaves no room when it is killed",
     cluster_rules::quota_refuses_the_pods [] "a quota refuses the pods: the rooms report it, and start once it is raised",
     // The API server of Kubernetes 1.34 panics when such a policy adds a list.
     cluster_rules::mesh_adds_a_sidecar [Long] "a policy adds a sidecar with its own port to every node, as a service mesh does",
@@ -194,6 +196,10 @@ scenarios! {
     volume_mistakes::volume_size_is_taken_back [] "a size with two zeros too many is corrected",
     volume_mistakes::deleted_claim_is_saved [] "the claim of a running room is deleted: the room warns, and the documented steps keep its messages",
     }
+    Backups {
+    scheduled_backup::room_is_backed_up_to_a_volume [] "where all traffic is denied, a stateless room is backed up on its schedule, and a stateful one begins with that",
+    scheduled_backup::room_is_backed_up_to_a_bucket [ObjectStore] "a stateful room is backed up to S3 and continues as a stateless one elsewhere; mistakes on the way are reported",
+    }
     Last {
     fleet::operator_manages_a_thousand_rooms [Long] "the operator manages a thousand rooms with little memory, and restarts quickly",
     other_autoscalers::keda_scales_by_connections [Long] "KEDA scales a room by the number of its connections, with the configuration from the documentation",
@@ -201,8 +207,10 @@ scenarios! {
     cluster_rules::cluster_assigns_the_users [] "the cluster chooses the users of pods, as OpenShift does: the operator and both kinds of rooms run",
     newcomer::first_hour_with_a_private_registry [Long] "images and charts are pushed to a registry with a password and installed from there; a first room grows to three nodes, the operator is upgraded and rolled back, and the deleted room comes back with its messages",
     backup::room_is_restored_from_one_volume [Long] "a room of three nodes is deleted, and continues from a copy of one volume",
+    day::day_of_a_team [Long ObjectStore] "install, new channels, a machine that dies and stays, backup, restore into another namespace, upgrade, rollback",
     install::existing_cluster_is_used [] "`xtask up` installs into an existing cluster, selected by its context",
     scope::kustomize_sets_the_namespace [] "the plain manifests work in the namespace that kustomize gives them",
+    scope::plain_manifest_keeps_rooms_apart [] "the plain manifest for one namespace runs rooms there, and has no rights elsewhere",
     }
 }
 

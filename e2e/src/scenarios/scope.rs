@@ -182,6 +182,35 @@ pub(super) async fn kustomize_sets_the_namespace(world: &mut World) -> Result<St
     Ok(String::new())
 }
 
+/// Follows [`kustomize_sets_the_namespace`], whose operator it replaces.
+pub(super) async fn plain_manifest_keeps_rooms_apart(world: &mut World) -> Result<String> {
+    const ROOMS: &str = "chatrooms";
+    let cluster = &world.cluster;
+    let remove = [
+        "delete",
+        "deployment",
+        "--all-namespaces",
+        "--selector",
+        super::install::OPERATOR_PODS,
+        "--cascade=foreground",
+    ];
+    cluster.kubectl(&remove).await?;
+    let manifest = with_images(world, "manifests/install-single-namespace.yaml")?;
+    cluster
+        .kubectl_with_input(&["apply", "--server-side", "--force-conflicts", "--filename", "-"], &manifest)
+        .await?;
+    wait_for_operator(world, OPERATOR_NAMESPACE).await?;
+    cluster.apply(&RoomSpec { name: "nook", namespace: ROOMS, ..room_spec(world) }.manifest()).await?;
+    world.room(ROOMS, "nook").wait_ready(WITHIN).await?;
+    let operator = format!("--as=system:serviceaccount:{OPERATOR_NAMESPACE}:chatroom-operator");
+    let may_create = ["auth", "can-i", "create", "deployments", "--namespace", "kube-system", &operator];
+    ensure!(
+        cluster.kubectl(&may_create).await.is_err(),
+        "the operator may create workloads in other namespaces"
+    );
+    Ok(String::new())
+}
+
 /// The manifest for one namespace, with the namespace and images replaced as its comments say.
 fn plain_install(world: &World) -> Result<String> {
     Ok(with_images(world, "manifests/install-namespaced.yaml")?.replace("chatroom-system", "plain"))

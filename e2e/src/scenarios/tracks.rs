@@ -33,11 +33,14 @@ pub enum Track {
     Others,
     /// Rooms that a platform team changes, also by mistake.
     Team,
+    /// Rooms that are backed up and restored.
+    Backups,
     /// Scenarios that install another operator or fill the cluster, after all others.
     Last,
 }
 
-const SIDE_BY_SIDE: [Track; 5] = [Track::Lounge, Track::Plaza, Track::Forum, Track::Others, Track::Team];
+pub(super) const SIDE_BY_SIDE: [Track; 6] =
+    [Track::Lounge, Track::Plaza, Track::Forum, Track::Others, Track::Team, Track::Backups];
 
 impl Track {
     pub fn namespace(self) -> &'static str {
@@ -47,6 +50,7 @@ impl Track {
             Self::Forum => "e2e-forum",
             Self::Others => "e2e-others",
             Self::Team => "e2e-team",
+            Self::Backups => "e2e-backups",
         }
     }
 }
@@ -58,6 +62,8 @@ pub enum Flag {
     Alone,
     /// Runs only with `--full` or by name.
     Long,
+    /// Needs SeaweedFS, and without it runs only by name.
+    ObjectStore,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -90,8 +96,9 @@ pub async fn run(world: &mut World, only: &[String], full: bool) -> Result<(usiz
         let names: Vec<&str> = ALL.iter().map(|scenario| scenario.name).collect();
         bail!("there is no scenario {unknown}. These exist:\n{}", names.join("\n"));
     }
+    let has_object_store = chat_backup::test_server::TestServer::is_installed();
     let is_chosen = |scenario: &&Scenario| match only {
-        [] => full || !scenario.has(Flag::Long),
+        [] => (full || !scenario.has(Flag::Long)) && (has_object_store || !scenario.has(Flag::ObjectStore)),
         only => only.iter().any(|name| name == scenario.name),
     };
     if !only.is_empty() {

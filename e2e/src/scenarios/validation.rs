@@ -18,6 +18,24 @@ const INVALID_SPECS: &[(&str, &[&str])] = &[
     ("{mode: {stateful: {}}, chat: {history: {maxAge: a week}}}", &["maxAge"]),
     ("{mode: {stateful: {}}, node: {resumeWindow: '5'}}", &["resumeWindow"]),
     ("{mode: {stateful: {}}, service: {nodePorts: {irc: 30667}}}", &["nodePorts", "NodePort"]),
+    ("{mode: {stateful: {}}, backup: {to: {}}}", &["spec.backup.to", "exactly one of"]),
+    ("{mode: {stateful: {}}, backup: {to: {s3: {bucket: b}}}}", &["secretName"]),
+    (
+        "{mode: {stateful: {}}, backup: {to: {s3: {bucket: 's3://b/c', secretName: s}}}}",
+        &["bucket", "prefix"],
+    ),
+    (
+        "{mode: {stateful: {}}, backup: {to: {s3: {bucket: b, secretName: s, endpoint: 'minio:9000'}}}}",
+        &["https://HOST"],
+    ),
+    (
+        "{mode: {stateful: {}}, backup: {to: {volume: {claimName: c}}, schedule: '0 0 3 * * *'}}",
+        &["without seconds"],
+    ),
+    (
+        "{mode: {stateful: {}}, restore: {from: {volume: {claimName: c}}, backup: latest}}",
+        &["omit it for the newest"],
+    ),
     ("{mode: {stateful: {}}, chat: {motdd: hello}}", &["motdd"]),
 ];
 

@@ -1,0 +1,161 @@
+//! `spec.backup` and `spec.restore`, with the commands of docs/backup.md.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use chat_backup::test_server::{ACCESS_KEY, BUCKET, SECRET_KEY, TestServer};
+use clients::{endpoints::Endpoints, group::ClientGroup, history};
+use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+
+use super::World;
+use crate::room::Room;
+
+const WITHIN: Duration = Duration::from_secs(150);
+const SECRET: &str = "bucket";
+
+/// A server that speaks S3, outside of the cluster.
+pub(super) struct Bucket(TestServer);
+
+impl Bucket {
+    pub(super) async fn start(world: &World) -> Result<Self> {
+        let address = world.cluster.outside_address()?;
+        Ok(Self(spawn_blocking(move || TestServer::start_at(address, None)).await?))
+    }
+
+    pub(super) fn place(&self) -> Value {
+        let endpoint = format!("http://{}", self.0.address());
+        json!({"s3": {"bucket": BUCKET, "prefix": "chat", "endpoint": endpoint, "secretName": SECRET}})
+    }
+}
+
+pub(super) async fn set_secret_key(room: Room<'_>, key: &str) -> Result<()> {
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": SECRET, "namespace": room.namespace},
+        "stringData": {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": key},
+    });
+    room.cluster.apply(&secret.to_string()).await.map(drop)
+}
+
+fn stateful(failures: u8) -> Value {
+    json!({"stateful": {"shards": 2, "tolerate": {"nodeFailures": failures}, "storage": {"size": "32Mi", "retain": "Delete"}}})
+}
+
+fn stateless() -> Value {
+    json!({"stateless": {"shards": 2, "store": {"managed": {"size": "32Mi"}}}})
+}
+
+/// Creates a room with these fields in its spec, besides those that clients need.
+pub(super) async fn create(room: Room<'_>, mut spec: Value) -> Result<()> {
+    spec["node"] = json!({"imagePullPolicy": "Never", "drainDeadline": "10s"});
+    spec["chat"] = json!({"history": {"maxMessages": 50_000}, "channels": [{"name": "#lounge"}]});
+    spec["service"] = json!({"type": "NodePort"});
+    let metadata = json!({"name": room.name, "namespace": room.namespace});
+    let manifest = json!({"apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom", "metadata": metadata, "spec": spec});
+    room.cluster.apply(&manifest.to_string()).await.map(drop)
+}
+
+pub(super) async fn start_backup(room: Room<'_>, job: &str) -> Result<()> {
+    room.kubectl(&["create", "job", job, "--from", &format!("cronjob/{}-backup", room.name)]).await.map(drop)
+}
+
+/// The ids and texts of the messages in #lounge.
+pub(super) async fn messages(room: Room<'_>, down: &[usize]) -> Result<Vec<(String, String)>> {
+    let address = room.irc_addresses(down).await?[0];
+    let whole = history::whole(address, "#lounge", "archivist").await?;
+    Ok(whole.into_iter().map(|message| (message.msgid, message.text)).collect())
+}
+
+/// Lets people talk. Returns what they have said so far.
+async fn talk(room: Room<'_>) -> Result<(ClientGroup, Vec<(String, String)>)> {
+    room.wait_rolled_out().await?;
+    let group = ClientGroup::start(Endpoints::fixed(room.irc_addresses(&[]).await?), 2, 1).await?;
+    Ok((group, messages(room, &[]).await?))
+}
+
+/// Checks that a restored room has what was said before its backup was started.
+pub(super) async fn begins_with(
+    room: Room<'_>,
+    before: &[(String, String)],
+    down: &[usize],
+) -> Result<String> {
+    room.wait_condition("Restored", "True", &[".tar.gz"], WITHIN).await?;
+    room.wait_rolled_out().await?;
+    let found = messages(room, down).await?;
+    ensure!(
+        !before.is_empty() && found.starts_with(before),
+        "{} messages of {} are back",
+        found.len(),
+        before.len()
+    );
+    Ok(format!("{} messages are back", found.len()))
+}
+
+async fn ends_undisturbed(mut group: ClientGroup) -> Result<()> {
+    group.check(WITHIN).await?;
+    ensure!(group.reconnects() == 0, "clients had to reconnect");
+    group.quit(WITHIN).await
+}
+
+pub(super) async fn room_is_backed_up_to_a_volume(world: &mut World) -> Result<String> {
+    let (namespace, cluster) = (world.namespace, &world.cluster);
+    cluster.deny_all_traffic(namespace).await?;
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups", "namespace": namespace},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "32Mi"}}},
+    });
+    cluster.apply(&claim.to_string()).await?;
+    let (room, place) = (world.room(namespace, "diary"), json!({"volume": {"claimName": "backups"}}));
+    create(room, json!({"mode": stateless()})).await?;
+    let (group, before) = talk(room).await?;
+
+    room.patch(json!({"backup": {"to": place, "schedule": "* * * * *", "timeZone": "Mars/Olympus"}})).await?;
+    room.wait_condition("BackedUp", "False", &["Mars/Olympus"], WITHIN).await?;
+    room.wait_ready(WITHIN).await?;
+    room.patch(json!({"backup": {"timeZone": null}})).await?;
+    room.wait_condition("BackedUp", "True", &[".tar.gz"], WITHIN).await?;
+    room.patch(json!({"backup": null})).await?;
+    room.kubectl(&["wait", "cronjob/diary-backup", "service/diary-backup", "--for=delete"]).await?;
+    ends_undisturbed(group).await?;
+
+    let copy = world.room(namespace, "copy");
+    create(copy, json!({"mode": stateful(1), "restore": {"from": place, "room": "diary"}})).await?;
+    let found = begins_with(copy, &before, &[]).await?;
+    room.kubectl(&["delete", "chatroom/diary", "chatroom/copy", "pvc/backups"]).await?;
+    Ok(found)
+}
+
+pub(super) async fn room_is_backed_up_to_a_bucket(world: &mut World) -> Result<String> {
+    const ELSEWHERE: &str = "e2e-restored";
+    let bucket = Bucket::start(world).await?;
+    let room = world.room(world.namespace, "minutes");
+    create(room, json!({"mode": stateful(0), "backup": {"to": bucket.place(), "schedule": "@yearly"}}))
+        .await?;
+    let (group, before) = talk(room).await?;
+
+    start_backup(room, "first").await?;
+    room.wait_condition("BackedUp", "False", &[SECRET, "not found"], WITHIN).await?;
+    set_secret_key(room, "guess").await?;
+    room.wait_condition("BackedUp", "False", &["AWS_SECRET_ACCESS_KEY is wrong"], WITHIN).await?;
+    set_secret_key(room, SECRET_KEY).await?;
+    start_backup(room, "second").await?;
+    room.wait_condition("BackedUp", "True", &[], WITHIN).await?;
+    let last = room.get().await?["status"]["lastBackup"].take();
+    let name = last["name"].as_str().context("the status names no backup")?;
+    ends_undisturbed(group).await?;
+
+    world.cluster.kubectl(&["create", "namespace", ELSEWHERE]).await?;
+    world.cluster.deny_all_traffic(ELSEWHERE).await?;
+    let copy = world.room(ELSEWHERE, "minutes");
+    set_secret_key(copy, SECRET_KEY).await?;
+    create(copy, json!({"mode": stateless(), "restore": {"from": bucket.place()}})).await?;
+    copy.wait_condition("Ready", "False", &["there is no backup in", ELSEWHERE], WITHIN).await?;
+    copy.patch(json!({"restore": {"namespace": room.namespace, "backup": name}})).await?;
+    let found = begins_with(copy, &before, &[]).await?;
+
+    room.patch(json!({"restore": {"from": bucket.place()}})).await?;
+    room.wait_condition("Restored", "False", &["had data"], WITHIN).await?;
+    room.kubectl(&["delete", "chatroom/minutes"]).await?;
+    world.cluster.delete_namespaces(&[ELSEWHERE]).await?;
+    Ok(found)
+}

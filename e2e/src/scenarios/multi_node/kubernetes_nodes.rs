@@ -87,7 +87,7 @@ async fn drain(world: &World, pod: &str, node: usize) -> Result<()> {
             Err(error) => return Err(error.context("a drain failed for an unexpected reason")),
         }
     }
-    multi_node_room(world).wait_condition("Reconciling", "True", &[pod, &name, "no pods"], WITHIN).await
+    multi_node_room(world).wait_condition("Reconciling", "True", &[pod, &name, "uncordon"], WITHIN).await
 }
 
 pub(in crate::scenarios) async fn stateful_room_loses_a_kubernetes_node_for_good(

@@ -35,7 +35,7 @@ impl Default for ConnectionLimits {
         Self {
             max_connections: 10_000,
             max_connections_per_address: 128,
-            registration: Span::from_secs(10),
+            registration: Span::from_secs(60),
             ping_after: Span::from_secs(45),
             pong_within: Span::from_secs(30),
             command_burst: 20,

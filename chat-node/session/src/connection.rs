@@ -173,6 +173,8 @@ pub(crate) struct Connection {
     pub(crate) bucket: TokenBucket,
     pub(crate) arrival: Arrival,
 
+    /// The first nick of an account that the client asked for, and did not get, when it registered.
+    pub(crate) refused_nick: Option<Box<str>>,
     pub(crate) sasl: Option<Exchange>,
     pub(crate) credential_check: Option<CredentialCheck>,
 
@@ -221,6 +223,7 @@ impl Connection {
             throttled: false,
             bucket,
             arrival: Arrival::default(),
+            refused_nick: None,
             sasl: None,
             credential_check: None,
             pending: VecDeque::new(),

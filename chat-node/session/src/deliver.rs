@@ -128,11 +128,12 @@ impl Worker {
     pub(crate) fn complete_request(&mut self, requester: Requester) {
         let Requester { id, pending } = requester;
         let label = pending.as_ref().and_then(|pending| pending.label);
+        let mut answered = 1;
         if let Some(PendingKind::Join { rest, .. }) = pending.map(|pending| pending.kind)
             && let Some(identity) = self.connections.find(id).and_then(Connection::identity)
         {
             self.context = label;
-            self.join_next(id, identity, rest);
+            answered += self.join_next(id, identity, rest);
             self.context = None;
         }
         let Some(connection) = self.connections.find(id) else { return };
@@ -141,7 +142,7 @@ impl Worker {
             return;
         }
         if let Some(label) = label {
-            self.complete_label(id, label);
+            (0..answered).for_each(|_| self.complete_label(id, label));
         }
         if !self.connections.get(id).input.is_empty() {
             self.runnable.push(id);
@@ -196,7 +197,7 @@ impl Worker {
                 self.joined_user(*request, *user, *session, *absent_since_ms);
             }
             EventKind::AccountChanged { user, prefix, account } => {
-                let receivers = self.told_in_all_channels(*user);
+                let receivers = self.told_of_details(*user);
                 let body = Body::Account { prefix, account: account.as_deref() };
                 self.broadcast(shard, event, &receivers, None, &body);
                 if let (Some(requester), Some(account)) = (requester, account) {
@@ -205,7 +206,7 @@ impl Worker {
             }
             EventKind::AccountDeleted { account, users } => {
                 for user in users {
-                    let receivers = self.told_in_all_channels(*user);
+                    let receivers = self.told_of_details(*user);
                     let prefix = self.replicas.directory.prefix(*user).cloned().unwrap_or_default();
                     let body = Body::Account { prefix: &prefix, account: None };
                     self.broadcast(shard, event, &receivers, None, &body);
@@ -286,17 +287,19 @@ impl Worker {
                 self.retry_nick_requests(*user);
             }
             EventKind::NickChanged { user, prefix, nick } => {
-                self.send_to_common_channels(shard, event, *user, own, &Body::Nick { prefix, nick });
+                let receivers = self.told_in_all_channels(*user);
+                self.send_to_all(shard, event, &receivers, own, &Body::Nick { prefix, nick });
             }
             EventKind::AwayChanged { user, prefix, message } => {
                 let body = Body::Away { prefix, message: message.as_deref() };
                 self.away_changed(own, message.is_some());
                 // The requester gets the numeric instead.
-                let receivers = self.told_in_all_channels(*user);
+                let receivers = self.told_of_details(*user);
                 self.broadcast(shard, event, &receivers, own, &body);
             }
             EventKind::RealNameChanged { user, prefix, real_name } => {
-                self.send_to_common_channels(shard, event, *user, own, &Body::SetName { prefix, real_name });
+                let receivers = self.told_of_details(*user);
+                self.send_to_all(shard, event, &receivers, own, &Body::SetName { prefix, real_name });
             }
             EventKind::UserModesChanged { user, modes } => {
                 if modes.invisible {

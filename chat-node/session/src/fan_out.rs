@@ -4,7 +4,7 @@
 use chat_protocol::MsgId;
 use chat_state::{
     event::Event,
-    ids::{ChannelId, Position, ShardId, UserId},
+    ids::{ChannelId, Position, ShardId},
     replay::names_changed,
 };
 
@@ -44,20 +44,6 @@ impl Worker {
         if let Some(id) = own {
             self.send_to_requester(shard, event, id, body, None);
         }
-    }
-
-    /// Sends the event to the user's own connections and to everyone who shares a channel with the
-    /// user. The requester gets it as its reply.
-    pub(crate) fn send_to_common_channels(
-        &mut self,
-        shard: ShardId,
-        event: &Event,
-        user: UserId,
-        own: Option<ConnectionId>,
-        body: &Body<'_>,
-    ) {
-        let receivers = self.told_in_all_channels(user);
-        self.send_to_all(shard, event, &receivers, own, body);
     }
 
     /// Encodes the line once per variant and appends it to each recipient's output once. Returns

@@ -4,16 +4,21 @@ use chat_protocol::{Capability, Line, LineError, numeric};
 use contract::config::ConnectionLimits;
 
 use crate::{
+    accounts::Service,
     commands::Flow,
     connection::{ConnectionId, Phase},
     types::Now,
     worker::Worker,
 };
 
+/// Programs cut no line that has fewer bytes.
+const SHORTEST_CUT: usize = 250;
+
 impl Worker {
     /// Handles one line, without its line ending.
     pub fn receive(&mut self, id: ConnectionId, line: &[u8], now: Now) {
         self.now = now;
+        let line = without_padding(line);
         let connection = self.connections.get_mut(id);
         if connection.is_closed() {
             return;
@@ -103,7 +108,10 @@ impl Worker {
         if connection.credential_check.is_some() {
             return Flow::Wait;
         }
-        let line = Line::parse(bytes);
+        let (line, is_cut) = match Line::parse(bytes) {
+            Err(LineError::InvalidUtf8) => (without_half_letter(bytes).ok_or(LineError::InvalidUtf8), true),
+            line => (line, false),
+        };
         let is_extra = line.as_ref().is_ok_and(returns_to_channel) && connection.arrival.take(ticks);
         connection.throttled = !is_extra && !connection.bucket.take(&limits, now);
         if connection.throttled {
@@ -111,7 +119,15 @@ impl Worker {
             return Flow::Wait;
         }
         let flow = match line {
-            Ok(line) => self.run_line(id, &line),
+            Ok(line) => {
+                let flow = self.run_line(id, &line);
+                // In Latin-1, the last letter may have been a whole one.
+                if is_cut && flow == Flow::Done {
+                    let text = "The last letter of your line is not complete in UTF-8, and was left out";
+                    self.standard_reply(id, "WARN", "*", "INVALID_UTF8", &[], text);
+                }
+                flow
+            }
             Err(error) => {
                 self.reject_line(id, error);
                 Flow::Done
@@ -149,6 +165,36 @@ impl Worker {
             LineError::Empty | LineError::NoCommand => {}
         }
     }
+}
+
+/// Removes what programs write around their lines: a byte order mark, the NUL that ends a string in C, and the CR
+/// of line ends that were converted twice (CR CR LF) or are the other way round (LF CR).
+fn without_padding(line: &[u8]) -> &[u8] {
+    let mut line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+    while let [b'\r' | 0, rest @ ..] | [rest @ .., b'\r' | 0] = line {
+        line = rest;
+    }
+    line
+}
+
+/// The line without the beginning of a letter at the end of its text: many programs cut long lines by counting
+/// bytes. A name or a password is never shortened.
+fn without_half_letter(bytes: &[u8]) -> Option<Line<'_>> {
+    let error = std::str::from_utf8(bytes).err().filter(|error| error.error_len().is_none())?;
+    let (whole, half) = bytes.split_at(error.valid_up_to());
+    // More likely a small letter of Latin-1, as in `café`.
+    if matches!(half, [0xDF..=0xFF]) && whole.is_ascii() && whole.len() < SHORTEST_CUT {
+        return None;
+    }
+    let line = Line::parse(whole).ok()?;
+    let text_at = match &*line.verb_upper() {
+        "AWAY" | "QUIT" => 0,
+        "PRIVMSG" | "NOTICE" if line.params.at(0).and_then(Service::named).is_some() => return None,
+        "PRIVMSG" | "NOTICE" | "TOPIC" | "PART" => 1,
+        "KICK" => 2,
+        _ => return None,
+    };
+    line.params.filled(text_at).is_some().then_some(line)
 }
 
 /// Whether a client sends this command for each of its channels when it returns to them.

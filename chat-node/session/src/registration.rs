@@ -42,6 +42,7 @@ pub(crate) struct Registration {
     negotiating: bool,
     resume: Option<Resume>,
     pass: Option<String>,
+    away: Option<String>,
     /// The client knows the password for everybody.
     is_let_in: bool,
     pub(crate) signed_in: Option<SignedIn>,
@@ -71,6 +72,7 @@ impl Registration {
             negotiating: false,
             resume: None,
             pass: None,
+            away: None,
             is_let_in: false,
             signed_in: None,
         }
@@ -132,6 +134,7 @@ impl Worker {
                 let text = "Connect with the nick that you want to register, then register it";
                 self.fail(id, "REGISTER", "COMPLETE_CONNECTION_REQUIRED", &[], text);
             }
+            "AWAY" => self.set_away(id, line),
             "RESUME" => self.set_resume(id, line),
             "PING" => self.handle_ping(id, line),
             "PONG" => {}
@@ -172,7 +175,8 @@ impl Worker {
                 client_info.host = name::host_of(address);
                 // The client's connection is as secure as both of its parts.
                 let options = line.params.at(4).unwrap_or_default();
-                client_info.secure &= options.split(' ').any(|option| option == "secure");
+                client_info.secure &=
+                    options.split(' ').any(|option| option.split('=').next() == Some("secure"));
                 self.outbox.named_clients.push((id, address));
                 return Flow::Done;
             }
@@ -198,6 +202,18 @@ impl Worker {
         let registration = self.connections.get_mut(id).registration();
         registration.username = Some(name::username(username, USERNAME_LENGTH));
         registration.real_name = name::cut(&real_name, REAL_NAME_LENGTH).to_owned();
+    }
+
+    /// `draft/pre-away`. A status is set, and answered, as the first command of the session.
+    fn set_away(&mut self, id: ConnectionId, line: &Line<'_>) {
+        let text = line.params.filled(0);
+        self.connections.get_mut(id).registration().away =
+            text.filter(|text| *text != "*").map(str::to_owned);
+        match text {
+            None => self.numeric(id, numeric::RPL_UNAWAY, &[]),
+            Some("*") => self.numeric(id, numeric::RPL_NOWAWAY, &[]),
+            Some(_) => {}
+        }
     }
 
     /// Stores what the client wants to resume. A refused RESUME also discards the earlier ones that
@@ -251,17 +267,17 @@ impl Worker {
                 let connection = self.connections.get_mut(id);
                 connection.negotiate(true);
                 // A lower version sent later does not revoke the higher one.
-                let version = connection.cap_version.max(CapVersion::parse(line.params.at(1)));
-                connection.cap_version = version;
+                let version = CapVersion::parse(line.params.at(1));
+                connection.cap_version = connection.cap_version.max(version);
                 if version == CapVersion::V302 {
                     connection.requested = connection.requested.with(Capability::CapNotify);
                 }
                 let offered = self.offered_capabilities();
-                self.cap_lists(id, "LS", offered);
+                self.cap_lists(id, "LS", offered, version);
             }
             "LIST" => {
-                let capabilities = self.connections.get(id).requested;
-                self.cap_lists(id, "LIST", capabilities);
+                let connection = self.connections.get(id);
+                self.cap_lists(id, "LIST", connection.requested, connection.cap_version);
             }
             "REQ" => self.cap_request(id, line.params.at(1).unwrap_or_default()),
             "END" => self.connections.get_mut(id).negotiate(false),
@@ -303,8 +319,8 @@ impl Worker {
         });
     }
 
-    fn cap_lists(&mut self, id: ConnectionId, subcommand: &str, set: Capabilities) {
-        let (client, version) = (self.client_name(id), self.connections.get(id).cap_version);
+    fn cap_lists(&mut self, id: ConnectionId, subcommand: &str, set: Capabilities, version: CapVersion) {
+        let client = self.client_name(id);
         // `sts` cannot be requested, and means nothing without its value.
         let offers = subcommand == "LS" && version == CapVersion::V302;
         let sts = offers
@@ -354,7 +370,13 @@ impl Worker {
             Some((account, password)) if known(account) => (account, password),
             _ if known(&nick) => (&*nick, &*pass),
             _ => {
-                let Some(guests) = self.config.guest_account.clone() else { return false };
+                let Some(guests) = self.config.guest_account.clone() else {
+                    if !self.config.account_required {
+                        let text = "You are not signed in: this account does not exist. Check its name, or register it";
+                        self.standard_reply(id, "WARN", "PASS", "ACCOUNT_UNKNOWN", &[], text);
+                    }
+                    return false;
+                };
                 self.check_password(id, &guests, &pass, Purpose::Enter);
                 return true;
             }
@@ -390,6 +412,9 @@ impl Worker {
     }
 
     fn open(&mut self, id: ConnectionId) {
+        if self.connections.get_mut(id).sasl.take().is_some() {
+            self.numeric(id, numeric::ERR_SASLABORTED, &[]);
+        }
         if self.refuse_while_read_only(id) {
             return;
         }
@@ -511,8 +536,15 @@ impl Worker {
         (connection.arrival, connection.is_new) = (Arrival::begin(), true);
         self.outbox.opened.push(id);
         self.welcome(id);
-        if let Phase::Opening { token: Some(token), .. } = phase {
-            self.send_resume_token(id, &token);
+        if let Phase::Opening { token, registration, .. } = phase {
+            if let Some(token) = token {
+                self.send_resume_token(id, &token);
+            }
+            if let Some(text) = registration.away {
+                let (connection, line) = (self.connections.get_mut(id), format!("AWAY :{text}"));
+                connection.input_bytes += line.len();
+                connection.input.push_front(line.into_bytes().into());
+            }
         }
         self.runnable.push(id);
         Some(id)
@@ -571,6 +603,9 @@ impl Worker {
             (registration.since_ms, registration.is_choosing_nick) = (now.monotonic_ms, true);
         }
         connection.phase = Phase::Registering(registration);
+        if self.replicas.directory.account(&nick).is_some() {
+            connection.refused_nick.get_or_insert_with(|| nick.as_str().into());
+        }
         match refusal {
             Refusal::NickInUse => self.numeric(id, numeric::ERR_NICKNAMEINUSE, &[&nick]),
             Refusal::NickOwned => {

@@ -134,6 +134,7 @@ fn defines_replies(command: &str) -> Option<Capability> {
     match command {
         "CHATHISTORY" => Some(Capability::ChatHistory),
         "MARKREAD" => Some(Capability::ReadMarker),
+        "REGISTER" => Some(Capability::AccountRegistration),
         "SETNAME" => Some(Capability::SetName),
         _ => None,
     }

@@ -43,6 +43,8 @@ pub(crate) enum Step {
 #[derive(Debug)]
 pub(crate) struct Scram {
     account: String,
+    /// The header of the client's first message in Base64, which its last one has to repeat.
+    binding: String,
     /// `client-first-message-bare`, then `server-first-message`.
     messages: String,
     nonce: String,
@@ -149,10 +151,12 @@ impl Worker {
             Step::Plain => {
                 let mut parts = message.split('\0');
                 let (for_account, account, password) = (parts.next()?, parts.next()?, parts.next()?);
-                if parts.next().is_some() || !(for_account.is_empty() || for_account == account) {
+                if parts.next().is_some() {
                     return None;
                 }
-                self.check_password(id, account, password, Purpose::SignIn(Via::Sasl));
+                if self.may_act_as(id, for_account, account) {
+                    self.check_password(id, account, password, Purpose::SignIn(Via::Sasl));
+                }
             }
             Step::ScramFirst => self.scram_first(id, message)?,
             Step::ScramFinal(scram) => self.scram_final(id, *scram, message)?,
@@ -161,13 +165,30 @@ impl Worker {
         Some(())
     }
 
+    /// Whether the authorization identity means the account itself; some clients send their nick as that. If not,
+    /// sends 904.
+    fn may_act_as(&mut self, id: ConnectionId, asked: &str, account: &str) -> bool {
+        let is_own =
+            asked.is_empty() || casemap::same(asked, account) || casemap::same(asked, &self.client_name(id));
+        if !is_own {
+            let text = "Nobody can sign in for somebody else: leave the authorization identity empty";
+            self.numeric_text(id, numeric::ERR_SASLFAIL, &[], text);
+        }
+        is_own
+    }
+
     fn scram_first(&mut self, id: ConnectionId, message: &str) -> Option<()> {
         // Without channel binding: `n` if the client does not support it, `y` if it thinks that the
         // server does not.
-        let bare = message.strip_prefix("n,,").or_else(|| message.strip_prefix("y,,"))?;
+        let (for_account, bare) =
+            message.strip_prefix("n,").or_else(|| message.strip_prefix("y,"))?.split_once(',')?;
+        let binding = STANDARD.encode(message.strip_suffix(bare)?);
         let (name, nonce) = bare.strip_prefix("n=")?.split_once(",r=")?;
         let nonce = nonce.split(',').next().filter(|nonce| !nonce.is_empty())?;
         let account = name.replace("=2C", ",").replace("=3D", "=");
+        if !self.may_act_as(id, for_account.strip_prefix("a=").unwrap_or(for_account), &account) {
+            return Some(());
+        }
         let host = &self.connections.get(id).client_info.host;
         if !self.sign_in_limits.allow(host, &account, self.now.monotonic_ms) {
             return None;
@@ -182,7 +203,7 @@ impl Worker {
             None => (self.made_up_salt(&account), self.config.password_iterations),
         };
         let answer = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
-        let scram = Scram { account, messages: format!("{bare},{answer}"), nonce, known };
+        let scram = Scram { account, binding, messages: format!("{bare},{answer}"), nonce, known };
         self.challenge(id, Step::ScramFinal(Box::new(scram)), &answer);
         Some(())
     }
@@ -190,8 +211,7 @@ impl Worker {
     fn scram_final(&mut self, id: ConnectionId, scram: Scram, message: &str) -> Option<()> {
         let (without_proof, proof) = message.rsplit_once(",p=")?;
         let (binding, rest) = without_proof.strip_prefix("c=")?.split_once(",r=")?;
-        let is_same_exchange =
-            matches!(binding, "biws" | "eSws") && rest.split(',').next() == Some(&scram.nonce);
+        let is_same_exchange = binding == scram.binding && rest.split(',').next() == Some(&scram.nonce);
         let proof = STANDARD.decode(proof).ok()?;
         let messages = format!("{},{without_proof}", scram.messages);
         let signature = scram.known.as_ref().and_then(|(keys, _)| verify_proof(keys, &messages, &proof));

@@ -50,6 +50,8 @@ impl Worker {
         let connection = self.connections.get_mut(id);
         let late = |since: u64, allowed: Span| now.monotonic_ms.saturating_sub(since) >= allowed.as_millis();
         let timeout = match &connection.phase {
+            // The client waits for this node, or for the identity provider.
+            Phase::Registering(_) if connection.credential_check.is_some() => None,
             Phase::Registering(registration) => {
                 let asked = if registration.is_choosing_nick { CHOOSING_NICK } else { Span::from_secs(0) };
                 late(registration.since_ms, limits.registration.max(asked))

@@ -1,18 +1,21 @@
 //! The first lines of a session: 001 to 005, LUSERS, MOTD.
 
-use chat_protocol::{isupport::Isupport, mode::Rank, numeric};
+use chat_protocol::{isupport::Isupport, mode::Rank, numeric, wire_sizes};
 use chat_state::{
     command::{ChannelFlag, MemberPrefix},
     settings::Limits,
 };
 
 use crate::{
-    commands::{MAX_HISTORY, MAX_JOIN_TARGETS, MAX_MODES, MAX_MONITORED, MAX_TARGETS},
+    commands::{MAX_HISTORY, MAX_MODES, MAX_MONITORED, MAX_TARGETS},
     connection::ConnectionId,
     registration::{REAL_NAME_LENGTH, USERNAME_LENGTH},
     replicas::Replicas,
     worker::Worker,
 };
+
+/// TARGMAX of the commands that accept any number of targets: more than fit into a line.
+const ANY: usize = wire_sizes::BODY_TEXT_BYTES / 2;
 
 impl Worker {
     pub(crate) fn welcome(&mut self, id: ConnectionId) {
@@ -44,7 +47,11 @@ impl Worker {
         };
         let limits = &self.replicas.directory.settings().limits;
         let tokens = isupport(&self.config.network, limits, flags, ranks);
-        let tokens = if self.offers_accounts() { tokens.token("EXTBAN", "~,aq") } else { tokens };
+        let tokens = if self.offers_accounts() {
+            tokens.token("EXTBAN", "~,aq").token("ACCOUNTEXTBAN", "a")
+        } else {
+            tokens
+        };
         let client = self.client_name(id);
         self.reply(id, |server, out| tokens.write(out, server, &client));
     }
@@ -125,11 +132,12 @@ fn isupport(network: &str, limits: &Limits, flags: &str, ranks: &[Rank]) -> Isup
         .token(
             "TARGMAX",
             format!(
-                "JOIN:{MAX_JOIN_TARGETS},KICK:{MAX_TARGETS},NAMES:{MAX_JOIN_TARGETS},NOTICE:{MAX_TARGETS},PART:{MAX_JOIN_TARGETS},PRIVMSG:{MAX_TARGETS},TAGMSG:{MAX_TARGETS},WHOIS:1"
+                "JOIN:{ANY},KICK:{ANY},NAMES:{ANY},NOTICE:{MAX_TARGETS},PART:{ANY},PRIVMSG:{MAX_TARGETS},TAGMSG:{MAX_TARGETS},WHOIS:1"
             ),
         )
         .token("TOPICLEN", limits.topic_length)
         .token("USERLEN", USERNAME_LENGTH)
         .flag("UTF8ONLY")
         .flag("WHOX")
+        .flag("SAFELIST")
 }

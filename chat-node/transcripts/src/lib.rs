@@ -33,7 +33,7 @@
 //! | `@refuse <reason>` | refuses the requests that wait in paused logs |
 //! | `@read-only <reason>` `@read-write` | sets whether the log accepts requests |
 //! | `@account <name> [<password>]` | creates an account as administrators do, or deletes it |
-//! | `@scram <name> <account> <password>` | answers the server's messages of SCRAM-SHA-256 |
+//! | `@scram <name> <account> <password> [<GS2 header>]` | answers the server's messages of SCRAM-SHA-256 |
 //! | `@token <name> <number>/<account> [<length>]` | signs in with the token of a person with this number |
 //! | `@leave` | everybody quits, and the next transcript begins in the same room (real nodes only) |
 //! | `@restart` | restarts the node with its state |
@@ -252,10 +252,10 @@ impl<S: Server> ScriptRunner<S> {
                 }
             }
             "scram" => {
-                let [name, account, password] = words[..] else {
-                    return Err("`@scram <name> <account> <password>`".into());
+                let [name, account, password, ref header @ ..] = words[..] else {
+                    return Err("`@scram <name> <account> <password> [<GS2 header>]`".into());
                 };
-                self.scram(name, account, password)?;
+                self.scram(name, header.first().unwrap_or(&"n,,"), account, password)?;
             }
             _ => {
                 let client = self.clients.get(first).map(|client| client.id);
@@ -310,12 +310,12 @@ impl<S: Server> ScriptRunner<S> {
     }
 
     /// Signs in; the last line that was sent is `AUTHENTICATE SCRAM-SHA-256`.
-    fn scram(&mut self, name: &str, account: &str, password: &str) -> Result<(), String> {
+    fn scram(&mut self, name: &str, header: &str, account: &str, password: &str) -> Result<(), String> {
         self.expect(name, "AUTHENTICATE +")?;
         let id = self.client(name)?.id;
-        self.server()?.send(id, format!("AUTHENTICATE {}", scram::first_message(account)).as_bytes());
+        self.server()?.send(id, format!("AUTHENTICATE {}", scram::first_message(header, account)).as_bytes());
         self.expect(name, "AUTHENTICATE {challenge:any}")?;
-        let (answer, proof) = scram::final_message(account, password, &self.names["challenge"])
+        let (answer, proof) = scram::final_message(header, account, password, &self.names["challenge"])
             .ok_or("the server's first message is invalid")?;
         self.server()?.send(id, format!("AUTHENTICATE {answer}").as_bytes());
         if self.read(name)?.unread.front().is_some_and(|line| *line == format!("AUTHENTICATE {proof}")) {

@@ -7,12 +7,17 @@ use ring::{digest, hmac, pbkdf2};
 
 const NONCE: &str = "fyko+d2lbbFgONRv9qkxdawL";
 
-pub(crate) fn first_message(account: &str) -> String {
-    STANDARD.encode(format!("n,,n={account},r={NONCE}"))
+pub(crate) fn first_message(header: &str, account: &str) -> String {
+    STANDARD.encode(format!("{header}n={account},r={NONCE}"))
 }
 
 /// The answer to the server's first message, and what the server has to prove.
-pub(crate) fn final_message(account: &str, password: &str, challenge: &str) -> Option<(String, String)> {
+pub(crate) fn final_message(
+    header: &str,
+    account: &str,
+    password: &str,
+    challenge: &str,
+) -> Option<(String, String)> {
     let challenge = String::from_utf8(STANDARD.decode(challenge).ok()?).ok()?;
     let mut parts = challenge.split(',').map(|part| &part[2..]);
     let (nonce, salt, iterations) = (parts.next()?, parts.next()?, parts.next()?);
@@ -20,7 +25,7 @@ pub(crate) fn final_message(account: &str, password: &str, challenge: &str) -> O
     let iterations: NonZeroU32 = iterations.parse().ok()?;
     let salt = STANDARD.decode(salt).ok()?;
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, password.as_bytes(), &mut salted);
-    let without_proof = format!("c=biws,r={nonce}");
+    let without_proof = format!("c={},r={nonce}", STANDARD.encode(header));
     let messages = format!("n={account},r={NONCE},{challenge},{without_proof}");
     let client_key = mac(&salted, "Client Key");
     let signature = mac(digest::digest(&digest::SHA256, &client_key).as_ref(), &messages);

@@ -16,7 +16,7 @@ const HELP: &[&str] = &[
     "REGISTER <password>: registers your current nick as an account",
     "IDENTIFY [<account>] <password>: signs you in",
     "REGAIN <nick> [<password>]: takes your nick back from whoever has it",
-    "PASSWD <new password>: changes your password",
+    "PASSWD <new password>: changes your password. SET PASSWORD also takes one with spaces",
     "SET ALWAYS-ON ON|OFF: whether you stay in your channels when you disconnect",
     "CERT ADD: the TLS certificate of your client signs you in from now on (SASL EXTERNAL). CERT DEL ends that",
     "INFO [<account>]: shows when an account was registered",
@@ -26,6 +26,9 @@ const HELP: &[&str] = &[
 
 const TOO_MANY_REGISTRATIONS: &str =
     "Too many accounts were registered from your address, please try again in a few minutes";
+
+const NO_SPACES: &str = "Nothing was registered: write REGISTER and a password without spaces. For one with spaces, \
+    type /quote REGISTER * * :your password";
 
 impl Worker {
     /// REGISTER of `draft/account-registration`.
@@ -75,6 +78,12 @@ impl Worker {
             return self.notice_from_service(id, text);
         }
         match (&*command.to_ascii_uppercase(), words) {
+            // Other networks want an email address after the password.
+            ("REGISTER", [_, rest @ ..])
+                if !matches!(rest, [] | ["*"]) && !matches!(rest, [email] if email.contains('@')) =>
+            {
+                self.notice_from_service(id, NO_SPACES);
+            }
             ("REGISTER", [password, ..]) => match self.refuse_account(identity, password) {
                 Some((_, text)) => self.notice_from_service(id, &format!("{text}.")),
                 None if !self.may_write(id, Service::NickServ.name()) => {}
@@ -84,19 +93,20 @@ impl Worker {
                     self.hash_new_password(id, password, Purpose::Register(via));
                 }
             },
-            ("IDENTIFY" | "LOGIN", [password]) => {
-                let nick = self.replicas.nick_or(identity.user, "");
-                self.identify(id, &nick, password, None);
+            ("IDENTIFY" | "LOGIN", [account, _, ..])
+                if self.replicas.directory.account(account).is_some() =>
+            {
+                self.identify(id, account, after_word(after_word(text)), None);
             }
-            ("IDENTIFY" | "LOGIN", [account, password]) => self.identify(id, account, password, None),
-            ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick, password]) => {
-                self.identify(id, nick, password, Some((*nick).to_owned()));
+            ("IDENTIFY" | "LOGIN", [_, ..]) => self.identify_by_nick(id, identity, after_word(text)),
+            ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick, _, ..]) => {
+                self.identify(id, nick, after_word(after_word(text)), Some((*nick).to_owned()));
             }
             ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick]) => self.regain(id, identity, nick),
             ("PASSWD", [password]) => self.change_password(id, identity, password),
             ("PASSWD", [account, password]) => self.reset_password(id, identity, account, password),
-            ("SET", [what, password]) if what.eq_ignore_ascii_case("PASSWORD") => {
-                self.change_password(id, identity, password);
+            ("SET", [what, _, ..]) if what.eq_ignore_ascii_case("PASSWORD") => {
+                self.change_password(id, identity, after_word(after_word(text)));
             }
             ("SET", [what, value]) if what.eq_ignore_ascii_case("ALWAYS-ON") => {
                 let is_on = value.eq_ignore_ascii_case("ON");
@@ -126,6 +136,20 @@ impl Worker {
                     self.notice_from_service(id, line);
                 }
             }
+        }
+    }
+
+    /// A client whose nick was refused takes another one, and still sends the password of the first.
+    fn identify_by_nick(&mut self, id: ConnectionId, identity: Identity, password: &str) {
+        let nick = self.replicas.nick_or(identity.user, "");
+        let refused = self.connections.get(id).refused_nick.clone();
+        match refused.filter(|_| self.replicas.directory.account(&nick).is_none()) {
+            Some(wanted) => {
+                // Another client of the account keeps the nick.
+                let then_nick = self.replicas.user_named(&wanted).is_none().then(|| wanted.to_string());
+                self.identify(id, &wanted, password, then_nick);
+            }
+            None => self.identify(id, &nick, password, None),
         }
     }
 
@@ -212,6 +236,11 @@ impl Worker {
         };
         self.propose_account(id, command, PendingKind::DeleteAccount { of });
     }
+}
+
+/// The text after its first word.
+fn after_word(text: &str) -> &str {
+    text.trim_matches(' ').split_once(' ').map_or("", |(_, rest)| rest.trim_start_matches(' '))
 }
 
 /// Why a new password is not accepted.

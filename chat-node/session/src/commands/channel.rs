@@ -18,8 +18,16 @@ use crate::{
     worker::Worker,
 };
 
-/// TARGMAX of JOIN and PART: maximum number of proposals from one line.
-pub(crate) const MAX_JOIN_TARGETS: usize = 20;
+/// The names of a list, each once: a line counts as one command, however much work it asks for.
+pub(super) fn distinct(list: &str) -> Vec<&str> {
+    let mut names: Vec<&str> = Vec::new();
+    for name in list.split(',') {
+        if !name.is_empty() && !names.iter().any(|known| casemap::same(known, name)) {
+            names.push(name);
+        }
+    }
+    names
+}
 
 impl Worker {
     pub(crate) fn join(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) -> Flow {
@@ -34,11 +42,9 @@ impl Worker {
             self.part_all(id, identity);
             return Flow::Done;
         }
-        let names: Vec<&str> = names.split(',').filter(|name| !name.is_empty()).collect();
-        if names.len() > MAX_JOIN_TARGETS {
-            self.numeric(id, numeric::ERR_TOOMANYTARGETS, &["JOIN"]);
-            return Flow::Done;
-        }
+        let mut keys = line.params.at(1).unwrap_or_default().split(',');
+        let keys: Vec<_> = names.split(',').map(|name| (name, keys.next().unwrap_or_default())).collect();
+        let names = distinct(names);
         let limits = self.replicas.directory.settings().limits;
         let valid = |name: &str| name::is_channel(name, usize::from(limits.channel_length));
         let shards: Vec<ShardId> =
@@ -46,10 +52,12 @@ impl Worker {
         if !self.reaches(id, identity, &shards) {
             return Flow::Wait;
         }
-        let mut keys = line.params.at(1).unwrap_or_default().split(',');
         let mut targets = JoinTargets::new();
         for name in names {
-            let key = keys.next().filter(|key| !key.is_empty()).map(str::to_owned);
+            let key = keys
+                .iter()
+                .find(|(of, key)| *of == name && !key.is_empty())
+                .map(|(_, key)| (*key).to_owned());
             if valid(name) {
                 targets.push_back((name.to_owned(), key));
             } else {
@@ -61,17 +69,24 @@ impl Worker {
     }
 
     /// Joins the first of these channels, and the others once that is answered: clients open their
-    /// windows in the order of the answers.
-    pub(crate) fn join_next(&mut self, id: ConnectionId, identity: Identity, mut targets: JoinTargets) {
-        let Some(user) = self.replicas.directory.user(identity.user) else { return };
+    /// windows in the order of the answers. Returns the number of those that were answered at once.
+    pub(crate) fn join_next(
+        &mut self,
+        id: ConnectionId,
+        identity: Identity,
+        mut targets: JoinTargets,
+    ) -> usize {
+        let Some(user) = self.replicas.directory.user(identity.user) else { return targets.len() };
         let (prefix, real_name) = (Arc::clone(&user.prefix), user.real_name.to_string());
         let limit = usize::from(self.replicas.directory.settings().limits.channels_per_user);
         let is_full = self.replicas.channels_of(identity.user).count() >= limit;
-        while let Some((name, key)) = targets.pop_front() {
-            if is_full {
-                self.numeric(id, numeric::ERR_TOOMANYCHANNELS, &[&name]);
-                continue;
+        if is_full {
+            for (name, _) in &targets {
+                self.numeric(id, numeric::ERR_TOOMANYCHANNELS, &[name]);
             }
+            return targets.len();
+        }
+        if let Some((name, key)) = targets.pop_front() {
             let shard = self.replicas.shard_of(&name);
             let join = ChannelCommand::Join { name: name.clone(), key, prefix, real_name };
             let directory = &self.replicas.directory;
@@ -88,8 +103,8 @@ impl Worker {
             let command = self.with_authority(identity, command);
             let kind = PendingKind::Join { name, rest: targets };
             self.propose(id, identity, shard, Command::Channel(command), kind);
-            return;
         }
+        0
     }
 
     pub(crate) fn part(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
@@ -101,7 +116,7 @@ impl Worker {
             return;
         }
         let reason = line.params.filled(1).map(str::to_owned);
-        for name in names.split(',').filter(|name| !name.is_empty()).take(MAX_JOIN_TARGETS) {
+        for name in distinct(names) {
             let Some(channel) = self.channel_or_403(id, identity, name) else { continue };
             if self.is_member(id, identity, &channel) {
                 self.leave(id, identity, &channel, reason.clone());
@@ -230,7 +245,10 @@ impl Worker {
         {
             self.send_read_marker(id, user, &channel_ref.name);
         }
-        self.names_of(id, Some(channel_ref), &channel_ref.name);
+        let connection = self.connections.get(id);
+        if !connection.has(Capability::NoImplicitNames) && !connection.has(Capability::DraftNoImplicitNames) {
+            self.names_of(id, Some(channel_ref), &channel_ref.name);
+        }
     }
 
     pub(crate) fn names(&mut self, id: ConnectionId, line: &Line<'_>) {
@@ -238,7 +256,7 @@ impl Worker {
             self.numeric(id, numeric::RPL_ENDOFNAMES, &["*"]);
             return;
         };
-        for name in names.split(',').filter(|name| !name.is_empty()).take(MAX_JOIN_TARGETS) {
+        for name in names.split(',').filter(|name| !name.is_empty()) {
             let channel_ref = self.replicas.channel(name);
             self.names_of(id, channel_ref.as_ref(), name);
         }

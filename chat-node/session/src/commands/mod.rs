@@ -21,7 +21,7 @@ mod session;
 mod users;
 mod who;
 
-pub(crate) use channel::{ChannelRef, MAX_JOIN_TARGETS};
+pub(crate) use channel::ChannelRef;
 pub(crate) use message::{ID_TAG, MAX_TARGETS};
 pub(crate) use mode::channel_flag;
 pub(crate) use monitor::{MAX_MONITORED, Monitors};
@@ -150,7 +150,7 @@ impl Worker {
             "INFO" => self.info(id),
             "LINKS" => self.links(id),
             "MOTD" | "VERSION" | "TIME" | "ADMIN" => self.about_server(id, verb, line),
-            "USER" | "PASS" => self.numeric(id, numeric::ERR_ALREADYREGISTERED, &[]),
+            "USER" | "PASS" | "RESUME" | "WEBIRC" => self.numeric(id, numeric::ERR_ALREADYREGISTERED, &[]),
             _ => self.numeric(id, numeric::ERR_UNKNOWNCOMMAND, &[verb]),
         }
         Flow::Done

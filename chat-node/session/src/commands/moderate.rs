@@ -6,7 +6,7 @@ use chat_state::{
     ids::UserId,
 };
 
-use super::{ChannelRef, MAX_TARGETS};
+use super::{ChannelRef, channel::distinct};
 use crate::{
     connection::{ConnectionId, Identity, PendingKind},
     worker::Worker,
@@ -28,7 +28,7 @@ impl Worker {
         let limit = usize::from(self.replicas.directory.settings().limits.kick_length);
         let by = self.client_name(id);
         let reason = name::cut(line.params.filled(2).unwrap_or(&by), limit).to_owned();
-        for nick in nicks.split(',').filter(|nick| !nick.is_empty()).take(MAX_TARGETS) {
+        for nick in distinct(nicks) {
             self.kick_one(id, identity, &channel_ref, nick, &reason);
         }
     }

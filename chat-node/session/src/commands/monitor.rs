@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use chat_protocol::{Folded, Line, Numeric, numeric, wire_sizes, write::pack_words};
+use chat_protocol::{Capability, Folded, Line, Numeric, numeric, wire_sizes, write::pack_words};
+use chat_state::ids::UserId;
 
 use crate::{connection::ConnectionId, worker::Worker};
 
@@ -106,6 +107,16 @@ impl Worker {
         for text in pack_words(nicks, capacity) {
             self.numeric_text(id, numeric, &[], &text.replace(' ', ","));
         }
+    }
+
+    /// Those who are told when the account, the status or the real name of a user changes: with
+    /// `extended-monitor`, also clients that share no channel with it.
+    pub(crate) fn told_of_details(&mut self, user: UserId) -> Vec<ConnectionId> {
+        let mut found = self.told_in_all_channels(user);
+        let nick = self.replicas.nick_or(user, "");
+        let watchers = self.monitors.watchers.get(Folded::new(&nick).as_str()).into_iter().flatten();
+        found.extend(watchers.filter(|id| self.connections.get(**id).has(Capability::ExtendedMonitor)));
+        found
     }
 
     /// Somebody got or lost a nick: tells those who monitor it.

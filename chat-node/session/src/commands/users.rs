@@ -169,6 +169,11 @@ impl Worker {
     }
 
     pub(crate) fn away(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+        // This client is there without its user, as in the background of a phone. Nothing would take the status back
+        // when it has left, and the user may be writing elsewhere.
+        if line.params.at(0) == Some("*") {
+            return self.numeric(id, numeric::RPL_NOWAWAY, &[]);
+        }
         if !self.may_write(id, "AWAY") {
             return;
         }

@@ -3,17 +3,20 @@
 
 import { Connection } from './connection.js';
 import { SERVER, keyOf } from './conversations.js';
-import { parseInput } from './commands.js';
+import { parseText } from './commands.js';
 import { fold, isChannel, parseSource, splitText, textCapacity } from './irc.js';
 import { LabeledRequests, historyLine, joinParameters } from './labeled-requests.js';
+import { hasRank } from './members.js';
 import { Outbox, ownMessageId, messageLine } from './outbox.js';
 import { lastMessageTime } from './read-markers.js';
+import { hasPassword, isService } from './services.js';
 import { gapKeys, initialState, reduce } from './state.js';
 import { MAX_LOADED_ITEMS } from './timeline.js';
-import { explainError, isRegisteredNick } from './error-texts.js';
+import { NO_PASSWORDS, explainError, isRegisteredNick } from './error-texts.js';
 
 const MAX_WHO_MEMBERS = 300;
 const MAX_INPUT_MESSAGES = 30;
+const OUTBOX_FULL = 'Too many messages are waiting to be sent. Wait for the connection, or discard some.';
 /** Read markers are stored by the room, so they are sent together, at most this often. */
 const MARK_READ_EVERY_MS = 3_000;
 
@@ -25,6 +28,8 @@ function banMask(members, nick) {
 }
 
 export class ChatClient {
+  /** False where passwords would travel in the clear, although they need not. */
+  takesPasswords = true;
   #environment;
   #store;
   #connection;
@@ -48,6 +53,7 @@ export class ChatClient {
     this.#environment = environment;
     this.#store = store;
     this.#outbox = new Outbox(store.record);
+    if (this.#outbox.all().length < store.record.outbox.length) this.#saveOutbox();
     this.#connection = new Connection({ ...environment, emit: (event) => this.#handleEvent(event) }, store);
     this.state = initialState();
   }
@@ -95,34 +101,41 @@ export class ChatClient {
     if (!visible) this.#markRead();
   }
 
-  /** Runs the input of the open conversation: text or a command. Returns false if that failed. */
+  /**
+   * Runs the input of the open conversation: text or a command. Returns false if that failed; then
+   * nothing of it was sent.
+   */
   submit(text) {
-    const { state } = this;
-    const buffer = state.buffers.get(state.active);
-    const target = buffer.kind === 'server' ? '' : buffer.name;
-    const lines = text
-      .split('\n')
-      .map((line) => line.trimEnd())
-      .filter((line) => line !== '');
-    if (lines.length === 0) return false;
-    if (
-      lines[0].startsWith('/') &&
-      !lines[0].startsWith('//') &&
-      lines.length > 1 &&
-      !/^\/(me|msg|notice)\b/i.test(lines[0])
-    ) {
-      this.#showError(
-        'A command must be a single line. Remove the line breaks, or start with “//” to send it as text.',
+    const actions = this.#parse(text);
+    if (actions.length === 0) return false;
+    if (!this.takesPasswords && actions.some(hasPassword)) return this.#showError(NO_PASSWORDS);
+    const count = actions.reduce((sum, action) => sum + this.#pieces(action).length, 0);
+    if (count > MAX_INPUT_MESSAGES) {
+      return this.#showError(
+        `This text is too long: ${count} messages, the limit is ${MAX_INPUT_MESSAGES}. Nothing was sent. Share it as a link instead.`,
       );
-      return false;
     }
-    return lines.every((line, index) =>
-      this.#runAction(
-        index === 0
-          ? parseInput(line, { target, kind: buffer.kind }, state.support)
-          : { do: 'message', target, kind: 'privmsg', text: line, open: false },
-      ),
-    );
+    if (count > this.#outbox.space) return this.#showError(OUTBOX_FULL);
+    return actions.every((action) => this.#runAction(action));
+  }
+
+  /** Whether this input of the open conversation has a password. */
+  isSecret(text) {
+    return this.#parse(text).some(hasPassword);
+  }
+
+  #parse(text) {
+    const { buffers, active, support } = this.state;
+    const { kind, name } = buffers.get(active);
+    return parseText(text, { target: kind === 'server' ? '' : name, kind }, support);
+  }
+
+  /** The texts that an action adds to the outbox. */
+  #pieces({ do: what, target, kind, text }) {
+    if (what !== 'message' || isService(target)) return [];
+    const { nick, support } = this.state;
+    const overhead = kind === 'action' ? 9 : 0;
+    return splitText(text, textCapacity({ target, nick, support }) - overhead);
   }
 
   select(key) {
@@ -153,6 +166,7 @@ export class ChatClient {
       const params = reason === '' ? [buffer.name] : [buffer.name, reason];
       if (!this.#sendCommand({ command: 'PART', params }, key)) return false;
     }
+    this.#connection.cancel(key);
     this.#dispatch({ type: 'closed', key });
     return true;
   }
@@ -161,10 +175,16 @@ export class ChatClient {
     return this.#sendCommand({ command: 'TOPIC', params: [this.state.buffers.get(key).name, topic] }, key);
   }
 
-  /** Whether the user is an operator of the open channel. */
+  /** Whether the user may remove people from the open channel, and give them voice. */
   get moderates() {
-    const { buffers, active, nick } = this.state;
-    return buffers.get(active).members.get(fold(nick))?.modes.includes('o') ?? false;
+    return this.hasRank('h') || this.hasRank('o');
+  }
+
+  /** Whether the user has this rank in the open channel, or a higher one. */
+  hasRank(mode) {
+    const { buffers, active, nick, support } = this.state;
+    const member = buffers.get(active).members.get(fold(nick));
+    return member !== undefined && hasRank(member, mode, support);
   }
 
   /** Gives a member of the open channel a rank, or takes it. */
@@ -208,7 +228,7 @@ export class ChatClient {
   /** Sends a failed message again, as a new message. */
   resend(id) {
     const entry = this.discard(id);
-    if (entry) this.#sendMessage(entry.target, entry.kind, entry.text);
+    if (entry) this.#sendMessage(entry.target, entry.kind, [entry.text]);
   }
 
   discard(id) {
@@ -224,7 +244,8 @@ export class ChatClient {
     switch (action.do) {
       case 'message':
         if (action.open) this.#openTarget(action.target);
-        return this.#sendMessage(action.target, action.kind, action.text);
+        if (!isService(action.target)) return this.#sendMessage(action.target, action.kind, this.#pieces(action));
+        return this.#sendCommand({ command: 'PRIVMSG', params: [action.target, action.text] }, this.state.active);
       case 'send':
         return this.#sendCommand(action.message, this.state.active);
       case 'open':
@@ -268,19 +289,8 @@ export class ChatClient {
     );
   }
 
-  #sendMessage(target, kind, text) {
-    const { nick, support } = this.state;
-    const overhead = kind === 'action' ? 9 : 0;
-    const pieces = splitText(text, textCapacity({ target, nick, support }) - overhead);
-    if (pieces.length > MAX_INPUT_MESSAGES) {
-      return this.#showError(
-        `This text is too long: ${pieces.length} messages, the limit is ${MAX_INPUT_MESSAGES}. Share it as a link instead.`,
-      );
-    }
+  #sendMessage(target, kind, pieces) {
     for (const piece of pieces) {
-      if (this.#outbox.full) {
-        return this.#showError('Too many messages are waiting to be sent. Wait for the connection, or discard some.');
-      }
       const entry = this.#outbox.add({ target, kind, text: piece, time: this.#environment.now() });
       this.#dispatch({ type: 'outgoing', entry });
       if (this.#connection.online && this.#retryTimer === null) this.#sendEntry(entry);
@@ -328,10 +338,10 @@ export class ChatClient {
       return;
     }
     if (buffer.kind === 'direct' && mode === 'latest' && this.#keepsReadMarkers()) {
-      this.#connection.send({ command: 'MARKREAD', params: [buffer.name] });
+      this.#connection.request({ command: 'MARKREAD', params: [buffer.name] }, key);
     }
     const line = historyLine(buffer.name, reference, this.state.support);
-    this.#connection.send(this.#withLabel(line, { history: { key, mode, gap } }));
+    this.#connection.request(this.#withLabel(line, { history: { key, mode, gap } }), key);
     this.#dispatch({ type: 'historyRequested', key, mode });
   }
 
@@ -409,8 +419,8 @@ export class ChatClient {
     for (const [key, buffer] of this.state.buffers) {
       // A gap of direct messages may also hide that the user has left a channel.
       if ((this.#reloaded || this.#conversationsWithGaps.has(SERVER)) && buffer.kind === 'channel' && buffer.joined) {
-        this.#connection.send({ command: 'NAMES', params: [buffer.name] });
-        this.#connection.send({ command: 'TOPIC', params: [buffer.name] });
+        this.#connection.request({ command: 'NAMES', params: [buffer.name] }, key);
+        this.#connection.request({ command: 'TOPIC', params: [buffer.name] }, key);
       }
       if (this.#reloaded || this.#conversationsWithGaps.has(key)) this.#requestHistory(key, 'latest', '*');
     }
@@ -512,7 +522,7 @@ export class ChatClient {
     } else if (command === '366') {
       const buffer = this.state.buffers.get(keyOf(params[1] ?? ''));
       if (buffer?.joined && buffer.members.size <= MAX_WHO_MEMBERS)
-        this.#connection.send({ command: 'WHO', params: [buffer.name] });
+        this.#connection.request({ command: 'WHO', params: [buffer.name] }, keyOf(buffer.name));
     } else if (command === 'NICK' && self) {
       this.#saveNick();
     } else if (command === '900' || command === '901') {
@@ -566,6 +576,7 @@ export class ChatClient {
     const next = reduce(this.state, event);
     if (next === this.state) return;
     this.state = next;
+    this.#connection.prefer(next.active);
     this.#saveConversations();
     this.#noteRead();
     this.#environment.stateChanged();

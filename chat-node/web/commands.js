@@ -1,6 +1,7 @@
 // Parses the input of the message field: text, or a command that starts with “/”. No I/O.
 
 import { isChannel } from './irc.js';
+import { hasPassword } from './services.js';
 
 /** Syntax and description of all commands, in the order in which /help shows them. */
 export const COMMANDS = {
@@ -25,6 +26,8 @@ export const COMMANDS = {
   quit: { syntax: '/quit [reason]', help: 'Leave the chat and end the session.' },
   help: { syntax: '/help [command]', help: 'Show this help.' },
 };
+/** Commands of other clients that take a password. */
+const SIGN_IN_ELSEWHERE = /^\s*\/(ns|nickserv|identify|login|oper|pass)\s/i;
 const ALIASES = { j: 'join', leave: 'part', raw: 'quote', q: 'query', w: 'whois', n: 'names', exit: 'quit' };
 
 /**
@@ -37,19 +40,49 @@ const ALIASES = { j: 'join', leave: 'part', raw: 'quote', q: 'query', w: 'whois'
  * - `{ do: 'list' }`, `{ do: 'close' }`, `{ do: 'quit', reason }`
  * - `{ do: 'info', lines }`, `{ do: 'error', text }`: show a text
  */
-export function parseInput(line, conversation, support) {
+export function parseInput(input, conversation, support) {
+  // A space before a command is a slip, which must not show a password to the channel.
+  const [, word] = /^\s+\/(\S+)/.exec(input) ?? [];
+  const isCommand = (word && Object.hasOwn(PARSERS, commandName(word))) || SIGN_IN_ELSEWHERE.test(input);
+  const line = isCommand ? input.trimStart() : input;
   if (!line.startsWith('/') || line.startsWith('//')) {
     return messageAction(conversation.target, 'message', line.startsWith('//') ? line.slice(1) : line, conversation);
   }
   const [, typed, rest] = /^\/(\S*)\s*(.*)$/s.exec(line);
-  const lower = typed.toLowerCase();
-  const name = ALIASES[lower] ?? lower;
+  const name = commandName(typed);
   if (!Object.hasOwn(PARSERS, name)) {
     return errorAction(
       `There is no command /${typed}. Type /help for a list. To send text that starts with “/”, type “//”.`,
     );
   }
   return PARSERS[name]({ rest: rest.trimEnd(), conversation, support });
+}
+
+/**
+ * Returns the actions for the text of the message field. Further lines are messages to whom the
+ * first one is for.
+ */
+export function parseText(text, conversation, support) {
+  const [line, ...further] = text
+    .split('\n')
+    .map((each) => each.trimEnd())
+    .filter((each) => each !== '');
+  if (line === undefined) return [];
+  const first = parseInput(line, conversation, support);
+  if (further.length === 0 || first.do === 'error') return [first];
+  const signsIn = (each) => SIGN_IN_ELSEWHERE.test(each) || hasPassword(parseInput(each, { target: '', kind: 'server' }, support));
+  if (first.do !== 'message' || further.some(signsIn)) {
+    return [
+      errorAction('A command must be a single line. Remove the line breaks, or start with “//” to send it as text.'),
+    ];
+  }
+  const kind = first.kind === 'notice' ? 'notice' : 'privmsg';
+  return [first, ...further.map((each) => ({ ...first, kind, text: each, open: false }))];
+}
+
+function commandName(typed) {
+  const lower = typed.toLowerCase();
+  return Object.hasOwn(ALIASES, lower) ? ALIASES[lower] : lower;
 }
 
 const PARSERS = {
@@ -90,7 +123,8 @@ const PARSERS = {
     return rest === '' || rest.includes(' ') ? usageError('nick') : sendAction('NICK', rest);
   },
   register({ rest }) {
-    return rest === '' || rest.includes(' ') ? usageError('register') : sendAction('REGISTER', '*', '*', rest);
+    // Other networks want an email address after the password.
+    return rest === '' || /\s\S+@\S+$/.test(rest) ? usageError('register') : sendAction('REGISTER', '*', '*', rest);
   },
   topic({ rest, conversation, support }) {
     const [target, text] = splitChannel(rest, conversation, support);
@@ -137,8 +171,7 @@ const PARSERS = {
   },
   quit: ({ rest }) => ({ do: 'quit', reason: rest }),
   help({ rest }) {
-    const name = rest.replace(/^\//, '').toLowerCase();
-    const known = ALIASES[name] ?? name;
+    const known = commandName(rest.replace(/^\//, ''));
     if (Object.hasOwn(COMMANDS, known))
       return { do: 'info', lines: [`${COMMANDS[known].syntax} – ${COMMANDS[known].help}`] };
     const all = Object.values(COMMANDS).map((command) => `${command.syntax} – ${command.help}`);

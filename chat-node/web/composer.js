@@ -63,8 +63,11 @@ export class Composer {
   #submit() {
     const text = this.#field.value;
     const key = this.#activeKey;
+    const isSecret = this.#chat.isSecret(text);
     if (text.trim() === '' || !this.#chat.submit(text)) return;
-    this.#inputHistory = [text, ...this.#inputHistory.filter((known) => known !== text)].slice(0, MAX_INPUT_HISTORY);
+    if (!isSecret) {
+      this.#inputHistory = [text, ...this.#inputHistory.filter((known) => known !== text)].slice(0, MAX_INPUT_HISTORY);
+    }
     this.#drafts.delete(key);
     this.#historyIndex = -1;
     // If sending has opened another conversation, its draft must stay.

@@ -20,6 +20,8 @@ const BACKOFF_RESET_MS = 10_000;
 const MAX_QUEUED_LINES = 500;
 const RATE_BURST = 15;
 const RATE_REFILL_MS = 220;
+/** The part of the burst that the page's own requests leave to the user. */
+const RATE_RESERVE = 5;
 const MAX_RECONNECT_DELAY_S = 600;
 /** Lines that concern the connection, and nobody wants to read. `903` ends a sign-in. */
 const PROTOCOL_LINES = new Set(['PING', 'RESUME', 'CAP', 'AUTHENTICATE', '903']);
@@ -47,6 +49,7 @@ export class Connection {
   #identity = null;
   #link = null;
   #failures = 0;
+  #preferred = '';
   #timers = new Map();
 
   /**
@@ -87,6 +90,26 @@ export class Connection {
     if (!this.online) return false;
     this.#enqueue(message);
     return true;
+  }
+
+  /**
+   * Like `send`, for a request of the page about the conversation `key`. It waits behind everything
+   * that the user sends.
+   */
+  request(message, key) {
+    if (!this.online) return;
+    this.#link.requests.push({ message, key });
+    this.#flush(this.#link);
+  }
+
+  /** Requests about this conversation come before others from now on. */
+  prefer(key) {
+    this.#preferred = key;
+  }
+
+  /** Drops the requests about this conversation that still wait. */
+  cancel(key) {
+    if (this.#link) this.#link.requests = this.#link.requests.filter((request) => request.key !== key);
   }
 
   /** Sets the nick for the next registration. */
@@ -134,6 +157,7 @@ export class Connection {
       handshake: new Handshake(this.#identity, resume),
       batches: new Batches(),
       queue: [],
+      requests: [],
       sendBudget: RATE_BURST,
       online: false,
       replaying: false,
@@ -328,6 +352,11 @@ export class Connection {
     while (link.queue.length > 0 && link.sendBudget > 0) {
       link.sendBudget -= 1;
       this.#write(link, link.queue.shift());
+    }
+    while (link.requests.length > 0 && link.sendBudget > RATE_RESERVE) {
+      link.sendBudget -= 1;
+      const preferred = link.requests.findIndex(({ key }) => key === this.#preferred);
+      this.#write(link, link.requests.splice(Math.max(preferred, 0), 1)[0].message);
     }
     if (link.sendBudget < RATE_BURST && !this.#timers.has('rate')) {
       this.#setTimer('rate', RATE_REFILL_MS, () =>

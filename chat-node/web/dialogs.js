@@ -113,7 +113,7 @@ export class Dialogs {
     setText(byId('person-title'), `${nick} in ${name}`);
     byId('person-ranks').replaceChildren(
       choice('Write a message', () => this.#chat.openDirect(nick), 'primary'),
-      rank('o', 'Make operator', 'Take operator rank'),
+      ...(this.#chat.hasRank('o') ? [rank('o', 'Make operator', 'Take operator rank')] : []),
       rank('v', 'Give voice', 'Take voice'),
     );
     byId('person-removals').replaceChildren(choice('Remove', remove(false)), choice('Remove and ban', remove(true)));

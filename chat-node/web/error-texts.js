@@ -75,9 +75,16 @@ const STANDARD_REPLIES = {
   INVALID_TARGET: 'The server cannot send messages to this name. Check the spelling, or join the channel first.',
   INVALID_TOKEN: 'Your previous session has ended. You are being signed in again.',
   ACCOUNT_REQUIRED: 'This server needs a password: that of your account, or the one that everybody here has.',
+  ACCOUNT_UNKNOWN: 'You are not signed in: this nick is not registered. Check its spelling, or type /register.',
   NEED_MORE_PARAMS: 'The command needs more parameters. See /help.',
   UNKNOWN_COMMAND: 'The server does not know this command. Type /help for a list of commands.',
 };
+
+export const NO_PASSWORDS =
+  'This address is not encrypted, so it takes no password. To sign in, open the chat’s address with https://.';
+
+export const PAGE_REFUSED =
+  'The server does not accept the address of this page. Its administrator has to let the proxy keep the header Host, or add the address to allowedOrigins.';
 
 /** Whether a nick was refused because it belongs to an account. */
 export function isRegisteredNick(text) {
@@ -121,7 +128,7 @@ const CHANNEL_MODES = {
   s: ['secret', 'no longer secret'],
   t: ['only operators may set the topic', 'everybody may set the topic'],
 };
-const MEMBER_MODES = { q: 'an owner', a: 'an admin', o: 'an operator', h: 'a half-operator' };
+const MEMBER_MODES = { q: 'a founder', a: 'an admin', o: 'an operator', h: 'a half-operator' };
 
 /** Describes a change of a mode as the rest of a sentence after a nick: “made bob an operator”. */
 export function explainMode({ add, mode, param, member }) {

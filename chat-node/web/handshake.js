@@ -1,6 +1,8 @@
 // Registers a connection or resumes a session: CAP, PASS, NICK, USER, RESUME. Takes received lines
 // and returns the lines to send; no socket, no clock.
 
+import { isRegisteredNick } from './error-texts.js';
+
 const CAPABILITIES = [
   'message-tags',
   'server-time',
@@ -195,7 +197,9 @@ export class Handshake {
   }
 
   #tryAlternateNick(code, text) {
-    if (!this.#identity.alternate || this.#alternatesTried >= MAX_ALTERNATE_NICKS) {
+    // The owner of an account does not want to return as a guest.
+    const needsPassword = this.#alternatesTried === 0 && !this.#signedIn && isRegisteredNick(text);
+    if (!this.#identity.alternate || needsPassword || this.#alternatesTried >= MAX_ALTERNATE_NICKS) {
       return { send: [], event: { type: 'nickRejected', code, nick: this.#nick, text } };
     }
     this.#alternatesTried += 1;

@@ -5,6 +5,7 @@ import { ChatClient } from './chat-client.js';
 import { Composer } from './composer.js';
 import { Dialogs } from './dialogs.js';
 import { icon } from './dom.js';
+import { NO_PASSWORDS, PAGE_REFUSED } from './error-texts.js';
 import { isChannel, defaultSupport } from './irc.js';
 import { Keyboard } from './keyboard.js';
 import { Drawers } from './drawers.js';
@@ -18,6 +19,9 @@ const FALLBACK_CHANNEL = '#lobby';
 const MAX_PROPOSED_CHANNELS = 3;
 const SAVE_EVERY_MS = 1_000;
 const RENDER_FALLBACK_MS = 150;
+const RETRY_MS = 2_000;
+/** `localhost` is the address of a tunnel, such as `kubectl port-forward`. */
+const IS_ENCRYPTED = location.protocol === 'https:' || location.hostname === 'localhost';
 const PREFERENCES = 'chatroom.preferences';
 
 const byId = (id) => document.getElementById(id);
@@ -34,11 +38,11 @@ function findStorage(name) {
 /** The room's own channels, and where people sign in; nothing if the server does not tell. */
 async function findRoom() {
   const unknown = { channels: [], identityProvider: null, accountRequired: false };
-  try {
-    const response = await fetch(new URL('room.json', document.baseURI));
-    return response.ok ? { ...unknown, ...(await response.json()) } : unknown;
-  } catch {
-    return unknown;
+  const request = { headers: { 'Page-Origin': location.origin } };
+  for (;;) {
+    const response = await fetch(new URL('room.json', document.baseURI), request).catch(() => null);
+    if (response && response.status < 500) return { ...unknown, ...(await response.json().catch(() => ({}))) };
+    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
   }
 }
 
@@ -52,6 +56,7 @@ function openSocket(subProtocol) {
 const store = new SessionStore(findStorage('sessionStorage'));
 let renderScheduled = false;
 let proposedChannels = FALLBACK_CHANNEL;
+let isRefused = false;
 const chat = new ChatClient(
   {
     open: openSocket,
@@ -65,6 +70,8 @@ const chat = new ChatClient(
   },
   store,
 );
+
+chat.takesPasswords = IS_ENCRYPTED;
 
 const drawers = new Drawers();
 const dialogs = new Dialogs(chat);
@@ -121,8 +128,9 @@ function enterWhenOnline({ phase, reason }) {
   }
   if (phase === 'waiting') {
     byId('door-error').hidden = false;
-    byId('door-error').textContent =
-      `Cannot reach the server${reason ? ` (${reason})` : ''}. Trying again automatically…`;
+    byId('door-error').textContent = isRefused
+      ? PAGE_REFUSED
+      : `Cannot reach the server${reason ? ` (${reason})` : ''}. Trying again automatically…`;
     byId('enter-button').disabled = false;
     byId('enter-button').textContent = 'Try now';
   }
@@ -162,8 +170,16 @@ function showLogin({ field, text }) {
 }
 
 /** Adapts the login form to the room. */
-function prepareLogin({ channels, identityProvider, accountRequired }) {
+function prepareLogin({ channels, identityProvider, accountRequired, hasTls, refusesPage }) {
+  isRefused = refusesPage;
   if (channels.length > 0) proposedChannels = channels.slice(0, MAX_PROPOSED_CHANNELS).join(', ');
+  chat.takesPasswords = IS_ENCRYPTED || !hasTls;
+  if (!chat.takesPasswords) {
+    for (const element of [byId('password'), ...byId('password').labels]) element.hidden = true;
+    byId('password-hint').textContent = NO_PASSWORDS;
+    byId('more').open = accountRequired;
+    return;
+  }
   byId('provider-button').hidden = !identityProvider;
   byId('provider-button').textContent = `Sign in with ${identityProvider}`;
   if (identityProvider && accountRequired) {
@@ -212,7 +228,7 @@ byId('enter').addEventListener('submit', (event) => {
   } catch {
     // The values are only suggestions for the next visit.
   }
-  startSession({ nick, password: byId('password').value });
+  startSession({ nick, password: chat.takesPasswords ? byId('password').value : '' });
 });
 
 /** Joins the channels of the login form. */

@@ -46,6 +46,11 @@ export function rankOf(member, support) {
   return at < 0 ? ranks.length : at;
 }
 
+/** Whether the member has this rank or a higher one. False if the server has no such rank. */
+export function hasRank(member, mode, support) {
+  return rankOf(member, support) <= memberRanks(support).findIndex((rank) => rank.mode === mode);
+}
+
 /** The prefix of a member's nick for its rank, such as `@`, or an empty string. */
 export function statusPrefix(member, support) {
   return memberRanks(support)[rankOf(member, support)]?.prefix ?? '';

@@ -1,6 +1,8 @@
 // Messages that the server has not acknowledged. Each has an id that the server remembers, so that
 // it can be sent again without appearing twice. No I/O.
 
+import { isService } from './services.js';
+
 const MAX_ENTRIES = 100;
 const RETRY_FIRST_MS = 2_000;
 const RETRY_MAX_MS = 30_000;
@@ -13,15 +15,17 @@ export class Outbox {
   /** Restores the messages that the `SessionStore` has kept. */
   constructor({ nextId = 1, outbox = [] } = {}) {
     this.#nextId = nextId;
-    for (const entry of outbox) this.#entries.set(entry.id, entry);
+    // Earlier versions of the page have stored commands to services as well.
+    for (const entry of outbox) if (!isService(entry.target)) this.#entries.set(entry.id, entry);
   }
 
   get nextId() {
     return this.#nextId;
   }
 
-  get full() {
-    return this.#entries.size >= MAX_ENTRIES;
+  /** The number of messages that can be added. */
+  get space() {
+    return MAX_ENTRIES - this.#entries.size;
   }
 
   all() {

@@ -5,7 +5,7 @@ import fs from 'node:fs';
 
 import { bounded, until } from './wait.mjs';
 
-const KEYS = { Enter: 13, Escape: 27, Tab: 9 };
+const KEYS = { ArrowUp: 38, Enter: 13, Escape: 27, Tab: 9 };
 const CONTROL = 2;
 const FAILED_WEBSOCKET = /^WebSocket connection to '[^']*' failed/;
 
@@ -121,7 +121,7 @@ export class Page {
     await this.#call('Input.insertText', { text });
   }
 
-  /** Presses a key: `Enter`, `Escape`, or a letter together with Ctrl. */
+  /** Presses a key: `Enter`, `Escape`, `ArrowUp`, or a letter together with Ctrl. */
   async press(key) {
     const named = KEYS[key];
     const event = {

@@ -365,3 +365,117 @@ test('an operator can remove and ban a member by its address, unless others have
   chat.removePerson('eve', { ban: true, reason: '' });
   assert.deepEqual(written(), ['MODE #c +b eve!*@*', 'KICK #c eve']);
 });
+
+test('a command to a service is sent once, is not stored, and all lines of its answer are shown', () => {
+  const { server, chat, items, storage } = joinedChannel();
+  chat.submit('/msg nickserv PASSWD second-secret');
+  chat.submit('IDENTIFY third-secret');
+  chat.submit('/notice ChanServ@chat.local HELP');
+  const sent = messages(server.socket.takeWritten());
+  assert.equal(sent.length, 3);
+  const { label } = parseLine(sent[0]).tags;
+  const notice = (text) => `@batch=L :NickServ!services@s NOTICE ann :${text}`;
+  server.socket.deliver(`@label=${label} :s BATCH +L labeled-response`, notice('one'), notice('two'), ':s BATCH -L');
+  assert.deepEqual(
+    items('nickserv').map(({ text }) => text),
+    ['one', 'two'],
+  );
+  assert.doesNotMatch(storage.getItem('chatroom.session'), /secret/);
+  server.socket.drop();
+  server.advance(1_000);
+  resume(server.socket, 'ann', 'T2');
+  assert.deepEqual(messages(server.socket.takeWritten()), []);
+});
+
+test('a command to a service that an earlier page has stored is forgotten', () => {
+  const { store, storage } = joinedChannel();
+  const entry = { id: 1, target: 'NickServ', kind: 'privmsg', text: 'PASSWD secret', state: 'pending', tried: true };
+  store.update({ nextId: 2, outbox: [entry] });
+  const page = open(storage);
+  page.chat.resumeSession();
+  resume(page.server.socket, 'ann', 'T2');
+  assert.deepEqual(messages(page.server.socket.takeWritten()), []);
+  assert.doesNotMatch(storage.getItem('chatroom.session'), /secret/);
+});
+
+test('no form of a password is sent where the page takes none', () => {
+  const { server, chat } = joinedChannel();
+  chat.takesPasswords = false;
+  const forms = ['/register a b', ' /register a', '/msg NickServ identify a', '/quote NS SET PASSWORD a'];
+  for (const text of [...forms, '/quote PRIVMSG NickServ :PASSWD a', '/quote OPER ann a']) {
+    assert.equal(chat.submit(text), false, text);
+  }
+  assert.deepEqual(server.socket.takeWritten(), []);
+  assert.ok(chat.submit('/msg NickServ HELP'));
+});
+
+test('a slip shows no password to anybody, and stores none', () => {
+  const { server, chat, storage } = joinedChannel();
+  for (const text of [' /ns identify secret', 'hello\n/msg NickServ IDENTIFY secret', '/register secret a@b.org']) {
+    assert.equal(chat.submit(text), false, text);
+  }
+  assert.deepEqual(server.socket.takeWritten(), []);
+  for (const text of ['/msg NickServ IDENTFY secret', '/msg NickServ: IDENTIFY secret']) {
+    assert.ok(chat.isSecret(text) && chat.submit(text), text);
+  }
+  assert.doesNotMatch(storage.getItem('chatroom.session'), /secret/);
+});
+
+test('pasted lines are sent all or not at all, to whom the first one is for', () => {
+  const { server, chat, items } = joinedChannel();
+  const lines = (count) => Array.from({ length: count }, (_, n) => `line ${n}`).join('\n');
+  assert.equal(chat.submit(lines(150)), false);
+  assert.deepEqual(server.socket.takeWritten(), []);
+  assert.match(items().at(-1).text, /150 messages, the limit is 30/);
+  chat.submit('/msg bob private\nprivate too');
+  assert.deepEqual(
+    messages(server.socket.takeWritten()).map((line) => parseLine(line).params[0]),
+    ['bob', 'bob'],
+  );
+  server.socket.drop();
+  for (let n = 0; n < 3; n += 1) assert.ok(chat.submit(lines(30)));
+  assert.equal(chat.submit(lines(30)), false);
+  assert.equal(items('bob').filter((item) => item.self).length, 92);
+});
+
+test('after a reload with many channels, a message is sent at once and the open channel is loaded first', () => {
+  const { store, storage } = joinedChannel();
+  store.update({ channels: Array.from({ length: 60 }, (_, n) => `#c${n}`), active: '#c0' });
+  const { server, chat } = open(storage);
+  chat.resumeSession();
+  resume(server.socket, 'ann', 'T2');
+  server.socket.takeWritten();
+  chat.select('#c50');
+  chat.submit('hello');
+  assert.deepEqual(server.socket.takeCommands(), ['PRIVMSG']);
+  server.advance(1_000);
+  assert.match(server.socket.takeWritten()[2], /CHATHISTORY LATEST #c50 /);
+  chat.close('#c59');
+  server.advance(50_000);
+  assert.equal(server.socket.takeCommands().filter((command) => command === 'CHATHISTORY').length, 55);
+});
+
+test('the owner of an account whose session has ended is asked for the password', () => {
+  const { server, chat, logins } = open(joinedChannel().storage);
+  chat.resumeSession();
+  const caps = 'message-tags batch chatroom.dev/resume';
+  server.socket.accept();
+  server.socket.deliver(`:s CAP * LS :${caps}`, `:s CAP * ACK :${caps}`, ':s FAIL RESUME INVALID_TOKEN :gone');
+  server.socket.takeWritten();
+  server.socket.deliver(':s 433 * ann :This nick belongs to an account: sign in to it, or choose another one');
+  assert.deepEqual(server.socket.takeWritten(), []);
+  assert.equal(logins.at(-1).field, 'password');
+});
+
+test('every rank from half-operator up moderates', () => {
+  for (const [mode, moderates, makesOperators] of [
+    ['q', true, true],
+    ['a', true, true],
+    ['h', true, false],
+    ['v', false, false],
+  ]) {
+    const { server, chat } = joinedChannel();
+    server.socket.deliver(':s 005 ann PREFIX=(qaohv)~&@%+ :are supported', `:s MODE #c +${mode} ann`);
+    assert.deepEqual([chat.moderates, chat.hasRank('o')], [moderates, makesOperators], mode);
+  }
+});

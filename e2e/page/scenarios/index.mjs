@@ -6,9 +6,12 @@ import * as accounts from './accounts.mjs';
 import * as history from './history.mjs';
 import * as identityProvider from './identity-provider.mjs';
 import * as lostEcho from './lost-echo.mjs';
+import * as manyChannels from './many-channels.mjs';
 import * as moderation from './moderation.mjs';
+import { services, withoutTls } from './passwords.mjs';
 import * as phone from './phone.mjs';
 import * as policy from './policy.mjs';
+import * as proxy from './proxy.mjs';
 import * as receipts from './receipts.mjs';
 import * as refusals from './refusals.mjs';
 import * as reload from './reload.mjs';
@@ -25,6 +28,10 @@ export const scenarios = [
   history,
   refusals,
   accounts,
+  services,
+  withoutTls,
+  manyChannels,
+  proxy,
   identityProvider,
   moderation,
   phone,

@@ -790,7 +790,8 @@ spec:
                       stsDuration:
                         description: |-
                           How long clients that support `sts` (strict transport security) connect only over TLS after
-                          they have done so once, such as 30d. If omitted, this applies to that one connection only.
+                          they have done so once, such as 30d; with 0s, only that connection moves to TLS. If omitted,
+                          `sts` is not offered.
                         maxLength: 10
                         type: string
                         x-kubernetes-validations:

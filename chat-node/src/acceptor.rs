@@ -32,10 +32,11 @@ use crate::{
     identity_provider::{IdentityProvider, sign_in},
     listen::{self, AcceptBackoff},
     listeners::{ClientListeners, IrcEndpoint, WebEndpoint},
+    origin::Origins,
     refusal_sender::RefusalSender,
     tcp::{self, IrcContext},
     trusted_proxies::{Client, TrustedProxies},
-    web::{self, Answer},
+    web::{self, Answer, RoomInfo},
     worker_pool::{Incoming, WorkerPool},
 };
 
@@ -206,8 +207,10 @@ async fn respond<C: Connection>(
         return response;
     }
     let provider = web.identity_provider.as_ref().map(|provider| provider.host());
-    let room_info = || web::room_info(&web.config.borrow(), provider);
-    let (response, framing) = match web::answer(&request, &web.allowed_origins, room_info) {
+    let room_info = || RoomInfo::of(&web.config.borrow(), provider);
+    let origins =
+        Origins { allowed: &web.allowed_origins, is_proxied: web.trusted_proxies.contains(peer.address) };
+    let (response, framing) = match web::answer(&request, origins, room_info) {
         Answer::Respond(response) => return response,
         Answer::Upgrade(response, framing) => (response, framing),
     };

@@ -202,11 +202,14 @@ impl Files {
         contents: &Contents,
         provider: &CryptoProvider,
     ) -> Result<(CertifiedKey, i64), CertificateError> {
-        let chain = self.certificates(FileKey::Certificate, &contents.certificate)?;
-        let of_certificate = |reason| self.error(FileKey::Certificate, reason);
-        let (_, first) = x509_parser::parse_x509_certificate(&chain[0])
-            .map_err(|error| of_certificate(format!("its first certificate cannot be read: {error}")))?;
-        let not_after = first.validity().not_after.timestamp();
+        let mut chain = self.certificates(FileKey::Certificate, &contents.certificate)?;
+        let expiry = |certificate: &CertificateDer<'_>| {
+            let (_, parsed) = x509_parser::parse_x509_certificate(certificate).map_err(|error| {
+                self.error(FileKey::Certificate, format!("its first certificate cannot be read: {error}"))
+            })?;
+            Ok(parsed.validity().not_after.timestamp())
+        };
+        expiry(&chain[0])?;
 
         let of_key = |reason| self.error(FileKey::Key, reason);
         let key = PrivateKeyDer::from_pem_slice(&contents.key)
@@ -215,11 +218,16 @@ impl Files {
             .key_provider
             .load_private_key(key)
             .map_err(|error| of_key(format!("its private key cannot be used: {error}")))?;
-        let identity = CertifiedKey::new(chain, key);
-        identity.keys_match().map_err(|_| {
+        let has_key = |certificate: &CertificateDer<'static>| {
+            CertifiedKey::new(vec![certificate.clone()], Arc::clone(&key)).keys_match().is_ok()
+        };
+        let own = chain.iter().position(has_key).ok_or_else(|| {
             of_key(format!("is not the key of the certificate in {}", self.certificate.display()))
         })?;
-        Ok((identity, not_after))
+        // People also put the authorities first. TLS wants them last.
+        chain[..=own].reverse();
+        let not_after = expiry(&chain[0])?;
+        Ok((CertifiedKey::new(chain, key), not_after))
     }
 
     fn client_verifier(

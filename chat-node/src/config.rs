@@ -131,7 +131,7 @@ fn read(path: &PathBuf) -> Result<String, String> {
 }
 
 fn parse(file: &str, text: &str) -> Result<NodeConfig, ConfigError> {
-    if text.lines().all(|line| line.trim().is_empty() || line.trim_start().starts_with('#')) {
+    if text.split(['\n', '\r']).all(|line| line.trim().is_empty() || line.trim_start().starts_with('#')) {
         return Ok(NodeConfig::default());
     }
     let mut path = None;
@@ -236,6 +236,23 @@ mod tests {
         assert_eq!(read("listeners: {irc: null}").irc, None);
         let error = parse("node.yaml", "listeners: {web: localhost}").expect_err("no address").to_string();
         assert!(error.contains("listeners.web: must be an IP address and a port"), "{error}");
+    }
+
+    #[test]
+    fn common_slips_are_understood_or_explained() {
+        for off in ["off", "false", "'off'"] {
+            let config = parse("node.yaml", &format!("listeners: {{irc: {off}}}")).expect(off);
+            assert_eq!(config.listeners.irc, None);
+        }
+        assert!(refused("listeners: {web: on}").contains("listeners.web: must be an IP address and a port"));
+        assert_eq!(parse("node.yaml", "# Old Mac\rnetwork: office\r").expect("valid").network, "office");
+        for channel in ["name: #lounge", "#lounge", "name: #lounge\n      topic: Hello"] {
+            let error = refused(&format!("chat:\n  channels:\n    - {channel}\n"));
+            assert!(
+                error.contains("chat.channels[0].name: is missing") && error.contains("quotes"),
+                "{error}"
+            );
+        }
     }
 
     #[test]

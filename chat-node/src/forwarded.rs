@@ -1,5 +1,5 @@
 //! Finds the client of an HTTP request in the headers of trusted proxies: `Forwarded` (RFC 7239),
-//! `X-Forwarded-For` and `X-Forwarded-Proto`.
+//! `X-Forwarded-For`, `X-Forwarded-Host` and `X-Forwarded-Proto`.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -8,6 +8,7 @@ use hyper::header::{FORWARDED, HeaderMap, HeaderName};
 use crate::trusted_proxies::{Client, TrustedProxies};
 
 const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,6 +46,16 @@ pub(crate) fn client(
     let schemes = values(headers, X_FORWARDED_PROTO).map(is_secure).chain(standard.secure);
     let secure = schemes.reduce(|one, other| one && other).unwrap_or(proxy.secure);
     Ok(Client { address, secure })
+}
+
+/// The hosts that the client and the proxies have asked for.
+pub(crate) fn hosts(headers: &HeaderMap) -> impl Iterator<Item = String> {
+    let standard = values(headers, FORWARDED).filter_map(|hop| {
+        let hop: String = hop.split_ascii_whitespace().collect();
+        let host = rfc7239::parse(&hop).next()?.ok()?.host?;
+        Some(host.trim_matches('"').to_owned())
+    });
+    values(headers, X_FORWARDED_HOST).map(str::to_owned).chain(standard)
 }
 
 /// Follows the hops from the nearest one, as long as they were written by trusted proxies. What

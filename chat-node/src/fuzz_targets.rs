@@ -7,7 +7,6 @@ use std::{
     net::IpAddr,
 };
 
-use bytes::Bytes;
 use chat_protocol::wire_sizes::CLIENT_LINE_BYTES;
 use hyper::{
     HeaderMap, StatusCode,
@@ -19,7 +18,9 @@ use tungstenite::{Message, WebSocket, protocol::Role};
 
 pub use crate::identity_provider::fuzz_target::identity_token;
 use crate::{
-    forwarded, http, password_text, proxy_protocol,
+    forwarded, http,
+    origin::Origins,
+    password_text, proxy_protocol,
     trusted_proxies::{Client, TrustedProxies},
     web::{self, Answer},
     websocket::{self, Decoder, Received, Violation},
@@ -102,13 +103,16 @@ pub async fn http_requests(input: &[u8]) {
     let serve = http::serve(server, |request| {
         let headers = request.headers();
         check_forwarded(headers);
-        future::ready(match web::answer(&request, &[], || Bytes::from_static(b"{}")) {
+        future::ready(match web::answer(&request, Origins::default(), web::RoomInfo::default) {
             Answer::Respond(response) => response,
             Answer::Upgrade(response, _) => {
                 assert_eq!(response.status(), StatusCode::SWITCHING_PROTOCOLS);
                 if let Some(origin) = headers.get(ORIGIN) {
                     let own = [b"://", headers[HOST].as_bytes()].concat().to_ascii_lowercase();
-                    assert!(origin.as_bytes().to_ascii_lowercase().ends_with(&own), "a foreign page got in");
+                    let is_own = |port: &[u8]| {
+                        [&origin.as_bytes().to_ascii_lowercase(), port].concat().ends_with(&own)
+                    };
+                    assert!(is_own(b"") || is_own(b":80") || is_own(b":443"), "a foreign page got in");
                 }
                 response
             }

@@ -35,6 +35,7 @@ mod managed_accounts;
 mod metrics;
 mod node;
 mod open;
+mod origin;
 mod password_hasher;
 mod password_text;
 mod proxy_protocol;

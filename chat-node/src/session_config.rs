@@ -47,8 +47,12 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
 
 /// The TLS policy that is announced to clients.
 pub(crate) fn strict_transport(config: &NodeConfig, addresses: &ListenerAddresses) -> StrictTransport {
-    let ircs = config.listeners.ircs.as_ref();
-    let port = ircs.and_then(|ircs| ircs.sts_port).map(NonZeroU16::get);
-    let duration = ircs.and_then(|ircs| ircs.sts_duration);
-    StrictTransport { port: port.or(addresses.ircs.port()), duration_s: duration.map(Span::as_secs) }
+    // Only if it is asked for: clients that follow it reject a certificate that they cannot verify, for good.
+    let Some(ircs) = config.listeners.ircs.as_ref().filter(|ircs| ircs.sts_duration.is_some()) else {
+        return StrictTransport::default();
+    };
+    StrictTransport {
+        port: ircs.sts_port.map(NonZeroU16::get).or(addresses.ircs.port()),
+        duration_s: ircs.sts_duration.map(Span::as_secs),
+    }
 }

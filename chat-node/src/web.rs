@@ -2,18 +2,22 @@
 
 use bytes::Bytes;
 use chat_session::Framing;
-use contract::config::NodeConfig;
+use contract::config::{DeclaredChannel, NodeConfig};
 use hyper::{
     Method, Request, Response, StatusCode, Version,
     header::{
-        CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HOST, HeaderMap, HeaderName,
+        CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderMap, HeaderName,
         HeaderValue, IF_NONE_MATCH, ORIGIN, REFERRER_POLICY, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
         SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
     },
 };
+use serde::Serialize;
 use tungstenite::handshake::derive_accept_key;
 
-use crate::http::{self, Body};
+use crate::{
+    http::{self, Body},
+    origin::Origins,
+};
 
 /// Path of the WebSocket endpoint.
 const WEBSOCKET_PATH: &str = "/irc";
@@ -35,17 +39,46 @@ const ASSETS: &[Asset] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 /// Path of what the page shows of the room before anybody has connected.
 const ROOM_PATH: &str = "/room.json";
 
-/// Data for the login form of the page, as JSON: the channels that it proposes, and the host of the identity
-/// provider.
-pub(crate) fn room_info(config: &NodeConfig, identity_provider: Option<&str>) -> Bytes {
-    let channels: Vec<&str> = config.chat.channels.iter().map(|channel| &*channel.name).collect();
-    let room = serde_json::json!({
-        "network": config.network,
-        "channels": channels,
-        "identityProvider": identity_provider,
-        "accountRequired": config.accounts.required,
-    });
-    room.to_string().into()
+/// In this header, the page asks whether it may connect: a browser does not tell it why a WebSocket has failed.
+const PAGE_ORIGIN: HeaderName = HeaderName::from_static("page-origin");
+
+/// What the login form of the page has to know. Everybody can read it.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RoomInfo {
+    account_required: bool,
+    /// The channels that the form proposes.
+    channels: Vec<String>,
+    /// The page is also served over TLS, so it takes no password without.
+    has_tls: bool,
+    /// The host of the identity provider.
+    identity_provider: Option<String>,
+    network: String,
+    refuses_page: bool,
+}
+
+impl RoomInfo {
+    pub(crate) fn of(config: &NodeConfig, identity_provider: Option<&str>) -> Self {
+        let is_open = |channel: &&DeclaredChannel| {
+            channel.key.is_none()
+                && !channel.modes.contains(['s', 'i'])
+                && (config.accounts.required || !channel.modes.contains('R'))
+        };
+        Self {
+            account_required: config.accounts.required,
+            channels: config
+                .chat
+                .channels
+                .iter()
+                .filter(is_open)
+                .map(|channel| channel.name.clone())
+                .collect(),
+            has_tls: config.listeners.webs.is_some(),
+            identity_provider: identity_provider.map(str::to_owned),
+            network: config.network.clone(),
+            refuses_page: false,
+        }
+    }
 }
 
 /// How to continue with a request.
@@ -55,27 +88,33 @@ pub(crate) enum Answer {
     Upgrade(Response<Body>, Framing),
 }
 
-/// Answers one request. `allowed_origins` are allowed in addition to the page's own origin;
-/// `room_info` returns that of [`room_info`].
+/// Answers one request.
 pub(crate) fn answer<B>(
     request: &Request<B>,
-    allowed_origins: &[String],
-    room_info: impl FnOnce() -> Bytes,
+    origins: Origins<'_>,
+    room_info: impl FnOnce() -> RoomInfo,
 ) -> Answer {
     // People also write `ws://HOST:8080/` into their clients.
     if request.uri().path() == WEBSOCKET_PATH || has_token(request.headers(), UPGRADE, "websocket") {
-        return match handshake(request, allowed_origins) {
+        return match handshake(request, origins) {
             Ok((response, framing)) => Answer::Upgrade(response, framing),
             Err(response) => Answer::Respond(*response),
         };
     }
-    Answer::Respond(page(request, room_info))
+    Answer::Respond(page(request, origins, room_info))
 }
 
-fn page<B>(request: &Request<B>, room_info: impl FnOnce() -> Bytes) -> Response<Body> {
+fn page<B>(
+    request: &Request<B>,
+    origins: Origins<'_>,
+    room_info: impl FnOnce() -> RoomInfo,
+) -> Response<Body> {
     let mut response = match ASSETS.iter().find(|asset| asset.path == request.uri().path()) {
         None if request.uri().path() == ROOM_PATH => {
-            let mut response = Response::new(http::full(room_info()));
+            let refuses_page = !may_open(request.headers(), PAGE_ORIGIN, origins);
+            let room =
+                serde_json::to_vec(&RoomInfo { refuses_page, ..room_info() }).expect("its keys are texts");
+            let mut response = Response::new(http::full(Bytes::from(room)));
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
             response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
             response
@@ -132,7 +171,7 @@ fn serve(asset: &'static Asset, asked: &HeaderMap) -> Response<Body> {
 /// specification.
 fn handshake<B>(
     request: &Request<B>,
-    allowed_origins: &[String],
+    origins: Origins<'_>,
 ) -> Result<(Response<Body>, Framing), Box<Response<Body>>> {
     let headers = request.headers();
     let refuse = |status, why: &'static str| Err(Box::new(http::text(status, why)));
@@ -155,7 +194,7 @@ fn handshake<B>(
     if request.version() != Version::HTTP_11 || key.len() != 24 || !key.ends_with(b"==") {
         return refuse(StatusCode::BAD_REQUEST, "This is not a WebSocket handshake.\n");
     }
-    if !may_open(headers, allowed_origins) {
+    if !may_open(headers, ORIGIN, origins) {
         return refuse(
             StatusCode::FORBIDDEN,
             "Pages of this origin may not connect here; the listener's allowedOrigins in the server's configuration does not list it.\n",
@@ -176,15 +215,9 @@ fn handshake<B>(
     Ok((response, framing))
 }
 
-/// Whether the request's origin may open a WebSocket. Browsers send the page's origin, which must
-/// be this server or a listed one. Other clients send none and are accepted.
-fn may_open(headers: &HeaderMap, allowed_origins: &[String]) -> bool {
-    let Some(origin) = headers.get(ORIGIN) else { return true };
-    let Ok(origin) = origin.to_str() else { return false };
-    let own = headers.get(HOST).and_then(|host| host.to_str().ok());
-    let from = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://"));
-    let is_own = matches!((from, own), (Some(from), Some(own)) if from.eq_ignore_ascii_case(own));
-    is_own || allowed_origins.iter().any(|allowed| allowed.eq_ignore_ascii_case(origin))
+/// Whether the origin in this header is accepted. Only browsers send one; other clients are accepted.
+fn may_open(headers: &HeaderMap, name: HeaderName, origins: Origins<'_>) -> bool {
+    headers.get(name).is_none_or(|origin| origin.to_str().is_ok_and(|origin| origins.accept(origin, headers)))
 }
 
 /// The first supported sub-protocol that the client offers. Without an offer, lines are sent as
@@ -241,19 +274,31 @@ mod tests {
             .filter(|(name, _)| changes.iter().all(|(changed, _)| changed != name))
             .collect();
         headers.extend(changes.iter().filter(|(_, value)| !value.is_empty()));
-        match answer(&request("GET", "/irc", &headers), &["https://app.example".to_owned()], Bytes::new) {
+        let allowed = &["https://app.example".to_owned()];
+        match answer(
+            &request("GET", "/irc", &headers),
+            Origins { allowed, is_proxied: false },
+            RoomInfo::default,
+        ) {
             Answer::Respond(response) => (response, None),
             Answer::Upgrade(response, framing) => (response, Some(framing)),
         }
     }
 
     fn config() -> NodeConfig {
-        serde_json::from_str(r##"{"network": "lounge", "chat": {"channels": [{"name": "#lounge"}]}}"##)
+        let channels = serde_json::json!([
+            {"name": "#layoffs", "modes": "ns"},
+            {"name": "#lounge", "modes": "nt"},
+            {"name": "#board", "modes": "i"},
+            {"name": "#vault", "key": "sesame"},
+            {"name": "#staff", "modes": "R"},
+        ]);
+        serde_json::from_value(serde_json::json!({"network": "lounge", "chat": {"channels": channels}}))
             .expect("valid")
     }
 
     fn get(path: &str, headers: &[(&str, &str)]) -> Response<Body> {
-        match answer(&request("GET", path, headers), &[], || room_info(&config(), None)) {
+        match answer(&request("GET", path, headers), Origins::default(), || RoomInfo::of(&config(), None)) {
             Answer::Respond(response) => response,
             Answer::Upgrade(..) => panic!("{path} is not a WebSocket"),
         }
@@ -323,14 +368,17 @@ mod tests {
 
     #[test]
     fn any_path_accepts_a_websocket() {
-        assert!(matches!(answer(&request("GET", "/", &OPENING), &[], Bytes::new), Answer::Upgrade(..)));
+        assert!(matches!(
+            answer(&request("GET", "/", &OPENING), Origins::default(), RoomInfo::default),
+            Answer::Upgrade(..)
+        ));
     }
 
     #[tokio::test]
-    async fn the_page_is_told_the_rooms_channels() {
+    async fn the_page_is_told_the_channels_that_everybody_can_join() {
         let body =
             http_body_util::BodyExt::collect(get("/room.json", &[]).into_body()).await.expect("a body");
-        let expected = r##"{"accountRequired":false,"channels":["#lounge"],"identityProvider":null,"network":"lounge"}"##;
+        let expected = r##"{"accountRequired":false,"channels":["#lounge"],"hasTls":false,"identityProvider":null,"network":"lounge","refusesPage":false}"##;
         assert_eq!(body.to_bytes(), expected);
     }
 
@@ -342,7 +390,9 @@ mod tests {
             assert_eq!(response.status(), StatusCode::NOT_FOUND, "{path}");
             assert!(response.headers().contains_key(CONTENT_SECURITY_POLICY));
         }
-        let Answer::Respond(response) = answer(&request("POST", "/", &[]), &[], Bytes::new) else {
+        let Answer::Respond(response) =
+            answer(&request("POST", "/", &[]), Origins::default(), RoomInfo::default)
+        else {
             panic!("not a WebSocket")
         };
         assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED);

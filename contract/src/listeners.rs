@@ -22,13 +22,13 @@ use crate::{duration::Span, ports};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Listeners {
-    /// IRC over TCP; `null` disables it.
+    /// IRC over TCP; `null` or `off` disables it.
     #[serde(deserialize_with = "address_or_keys")]
     pub irc: Option<TcpListener>,
     /// IRC over TLS; disabled unless set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ircs: Option<SecureTcpListener>,
-    /// Web page and WebSocket; `null` disables both.
+    /// Web page and WebSocket; `null` or `off` disables both.
     #[serde(deserialize_with = "address_or_keys")]
     pub web: Option<WebListener>,
     /// Web page and WebSocket over TLS; disabled unless set.
@@ -46,7 +46,7 @@ pub struct Listeners {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<PeerListener>,
     /// Networks of the proxies and load balancers that name the clients behind them: by the PROXY
-    /// protocol, or on `web` and `webs` by `Forwarded`, `X-Forwarded-For` and `X-Forwarded-Proto`.
+    /// protocol, or on `web` and `webs` by `Forwarded` and the `X-Forwarded-` headers.
     /// Nobody else is believed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub trusted_proxies: Vec<IpNet>,
@@ -71,7 +71,15 @@ where
             Ok(None)
         }
 
+        // YAML reads `off`, which the flags have, as false.
+        fn visit_bool<E: Error>(self, is_on: bool) -> Result<Self::Value, E> {
+            self.visit_str(if is_on { "on" } else { "off" })
+        }
+
         fn visit_str<E: Error>(self, address: &str) -> Result<Self::Value, E> {
+            if address == "off" {
+                return Ok(None);
+            }
             SocketAddr::deserialize(address.into_deserializer()).map(|address| Some(address.into()))
         }
 

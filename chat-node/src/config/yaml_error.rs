@@ -5,6 +5,9 @@ use serde_yaml::Error;
 
 use super::rules::range_of;
 
+const NO_CHANNEL_NAME: &str =
+    r##"is missing; `#` begins a comment in YAML, so write the name in quotes: `- name: "#lounge"`"##;
+
 /// A key and what is wrong with it.
 pub(super) struct KeyError {
     pub(super) key: String,
@@ -19,7 +22,14 @@ pub(super) fn explain(path: Option<&str>, error: &Error) -> KeyError {
     let path = path.unwrap_or_default();
     let path = path.strip_suffix('?').unwrap_or(path).trim_end_matches('.');
     let within = |key: &str| if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") };
+    let is_channel = path.starts_with("chat.channels[");
     let (key, reason) = match error {
+        Error::SerdeMissingField { field: "name", .. } if is_channel => {
+            (within("name"), NO_CHANNEL_NAME.to_owned())
+        }
+        Error::NullIntoString { .. } if is_channel && path.ends_with("].name") => {
+            (path.to_owned(), NO_CHANNEL_NAME.to_owned())
+        }
         Error::DuplicateMappingKey { key: Some(key), .. } => {
             (within(key), "is set twice: keep one of them".to_owned())
         }

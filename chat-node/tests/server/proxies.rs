@@ -200,3 +200,32 @@ fn the_header_comes_before_tls() {
         Client::secure_websocket(secure("webs", "192.0.2.2:1"), "text.ircv3.net").register("web", "");
     assert_eq!(whois(&mut client, "web"), ("192.0.2.2".to_owned(), true));
 }
+
+#[test]
+fn the_page_connects_behind_a_proxy_that_names_its_host() {
+    let (_data, node) = node("");
+    let status = |from, headers: &str| {
+        let request = format!(
+            "GET /irc HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+             Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nOrigin: https://chat.example\r\n{headers}\r\n\r\n"
+        );
+        let mut stream = connect_with(from, node.web, request.as_bytes());
+        stream.set_read_timeout(Some(crate::node::TIMEOUT)).expect("a timeout");
+        let mut head = [0; 12];
+        std::io::Read::read_exact(&mut stream, &mut head).expect("an answer");
+        String::from_utf8_lossy(&head[9..]).into_owned()
+    };
+    assert_eq!(status(TRUSTED, "Host: 10.0.0.5:8080"), "403");
+    eventually("the log names origin and remedy", || {
+        let log = node.log_output();
+        (log.contains("https://chat.example") && log.contains("allowedOrigins")).then_some(())
+    });
+    assert_eq!(status(TRUSTED, "Host: chat.example:443"), "101");
+    assert_eq!(status(TRUSTED, "Host: 10.0.0.5:8080\r\nX-Forwarded-Host: chat.example"), "101");
+    assert_eq!(
+        status(TRUSTED, "Host: 10.0.0.5:8080\r\nForwarded: proto=https; host=\"chat.example\""),
+        "101"
+    );
+    assert_eq!(status(TRUSTED, "Host: 10.0.0.5:8080\r\nX-Forwarded-Host: other.example"), "403");
+    assert_eq!(status(OTHER, "Host: 10.0.0.5:8080\r\nX-Forwarded-Host: chat.example"), "403");
+}

@@ -373,11 +373,23 @@ fn clients_are_offered_sts() {
     client.send("CAP REQ :sts");
     client.wait(" NAK :sts");
 
-    let behind = Fixture::with(2090, ", stsPort: 7000");
+    let behind = Fixture::with(2090, ", stsDuration: 0s, stsPort: 7000");
     assert_eq!(offered(Client::tcp(&behind.node), " 302"), Some("sts=port=7000".to_owned()));
 
-    let data = temp_dir();
-    let without = Node::start(&data.path().join("node"));
-    assert_eq!(offered(Client::tcp(&without), " 302"), None);
+    let without = Fixture::new();
+    assert_eq!(offered(Client::tcp(&without.node), " 302"), None);
+    assert_eq!(offered(without.irc(), " 302"), None);
     drop(fixture.data);
+}
+
+#[test]
+fn the_authority_may_stand_first_in_the_file() {
+    let (data, authority) = (temp_dir(), Authority::new());
+    let Pair { certificate, key } = authority.issue(NAME);
+    let certificate = format!("{}{certificate}", authority.certificate);
+    let mount = Mount::new(data.path().join("secret"), &Pair { certificate, key });
+    let yaml = format!("listeners: {{ircs: {{address: '{ANY_PORT}', {}}}}}", mount.keys());
+    let node = Node::start_with(&data.path().join("node"), &yaml);
+    let trusting = client_config(&authority.certificate, None);
+    Client::tls(pki::connect(node.address("ircs"), &trusting, NAME)).register("ann", "");
 }

@@ -83,7 +83,8 @@ pub struct SecureIrcListener {
     pub certificate_secret: String,
 
     /// How long clients that support `sts` (strict transport security) connect only over TLS after
-    /// they have done so once, such as 30d. If omitted, this applies to that one connection only.
+    /// they have done so once, such as 30d; with 0s, only that connection moves to TLS. If omitted,
+    /// `sts` is not offered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sts_duration: Option<DurationText>,
 }

@@ -45,7 +45,7 @@ pub(crate) fn recorded_load(input: &[u8]) {
     crate::irc::round_trip::<Span>(&text);
     match recorded::recorded(&text) {
         Ok((_, _, stages)) => {
-            assert!((1..text.lines().count()).contains(&stages.len()));
+            assert!((1..text.split(['\n', '\r']).count()).contains(&stages.len()));
             let duration: Duration = stages.iter().map(|(duration, _)| *duration).sum();
             assert!(u64::try_from(duration.as_millis()).is_ok());
         }

@@ -131,6 +131,47 @@ mod tests {
     }
 
     #[test]
+    fn numbers_of_dashboards_and_spreadsheets_are_read_as_people_read_them() {
+        for csv in [
+            "sep=,\nTime,Connections\n0,120\n10,\"1,250\"\n20,250.4\n,\n",
+            "Zeit;Anzahl\r0;120\r10;1.250\r20;250,4\r",
+            "0\t120\n10\t1,250\n20\t250",
+            "0;120\n10;1\u{202f}250,2\n20;250",
+            "0;120\n10;1'250\n20;250",
+            "0,120\n10,1.25 K\n20,250",
+            "1769882400000,120\n1769882410000,1250\n1769882420000,250",
+            "2026/01/31 18:00:20,250\n2026/01/31 18:00:10,1250\n2026/01/31 18:00:00,120",
+            "Timestamp,Requests/s,User Count,Name\n0,1.5,120,all\n10,2,1250,all\n20,3,250,all",
+            "2026-10-25T02:59:50+02:00,120\n2026-10-25T02:00:00+01:00,1250\n2026-10-25T02:00:10+01:00,250",
+        ] {
+            assert_eq!(numbers(csv, 1), [120, 1250, 750, 250], "{csv}");
+        }
+        assert_eq!(numbers("0,120.000\n10,199.750\n20,100.125", 1), [120, 200, 150, 100]);
+    }
+
+    #[test]
+    fn what_could_be_misread_is_refused() {
+        for (csv, cause) in [
+            ("Time,node-a,node-b\n0,100,100\n10,100,100", "export their sum"),
+            ("Time,clients\n0,120\n10,1,250", "needs quotes"),
+            ("0;120\n10;1.250", "line 2: the mark in `1.250`"),
+            ("0,120\n10,1.250", "line 2: the mark in `1.250`"),
+            ("0;120\n10;133,333", "line 2: the mark in `133,333`"),
+            ("Time,Online,CPU user %\n0,500,12\n10,900,20", "unclear which"),
+            ("Time,clients,cpu\n0,,5\n10,,7", "line 2: `0,,5` is not"),
+            ("Time,clients,note\n0,120,ok\n10,1,250,ok", "needs quotes"),
+            ("0;1,5\n10;2.5", "line 2: `10;2.5` is not"),
+            ("0,1\n10,2\nTotal,3", "remove titles and totals"),
+            ("t,n\n31.01.2026,1\n01.02.2026,2", "write dates as 2026-01-31"),
+            ("2026-10-25 02:00,3\n2026-10-25 02:30,2\n2026-10-25 02:00,1", "summer time"),
+            ("trace.csv", "not the name of a file"),
+        ] {
+            let error = format!("{:#}", load(serde_json::json!({"csv": csv})).unwrap_err());
+            assert!(error.contains(cause), "{csv}: {error}");
+        }
+    }
+
+    #[test]
     fn errors_name_the_line() {
         let error = |csv: &str| format!("{:#}", load(serde_json::json!({"csv": csv})).unwrap_err());
         assert!(error("0,1\n10,many").contains("line 2: `10,many` is not a time"));

@@ -88,3 +88,16 @@
 - sample: experiment-crd.yaml
   finding: 'v1alpha1 spec.load.resources.requests: default {"cpu":"50m","memory":"64Mi"} was removed'
   reason: as for rooms
+- sample: configuration/autoscaled.yaml
+  finding: &registration "limits.registration: \"10s\" changed to \"1m\""
+  reason: &longer every client that registered in time still does, and slow ones do as well
+- {sample: configuration/every-jetstream-field.yaml, finding: *registration, reason: *longer}
+- {sample: configuration/every-stateful-field.yaml, finding: *registration, reason: *longer}
+- {sample: configuration/every-stateless-field.yaml, finding: *registration, reason: *longer}
+- {sample: configuration/jetstream.yaml, finding: *registration, reason: *longer}
+- {sample: configuration/lounge.yaml, finding: *registration, reason: *longer}
+- {sample: configuration/postgres.yaml, finding: *registration, reason: *longer}
+- {sample: configuration/shared-store.yaml, finding: *registration, reason: *longer}
+- {sample: configuration/stateful.yaml, finding: *registration, reason: *longer}
+- {sample: configuration/stateless.yaml, finding: *registration, reason: *longer}
+- {sample: configuration/team.yaml, finding: *registration, reason: *longer}

@@ -20,9 +20,11 @@ pub(in crate::scenarios) async fn rollout_moves_each_client_once(world: &mut Wor
 
 /// Waits until all pods have this memory limit and are ready.
 async fn wait_rolled_out(world: &World, limit: &str) -> Result<()> {
+    // Pods start one after the other, and each may take half a minute while other tracks keep the host busy.
+    let within = WITHIN * u32::try_from(world.multi_node_room.nodes)?;
     world
         .cluster
-        .until("all pods have the new spec", WITHIN, || async {
+        .until("all pods have the new spec", within, || async {
             let pods = multi_node_room(world).pods().await?;
             let new = |pod: &&serde_json::Value| {
                 pod["spec"]["containers"][0]["resources"]["limits"]["memory"] == limit

@@ -36,6 +36,12 @@ impl Probes {
             client
         });
         let mut probes = Self { clients: clients.collect(), rounds: 0 };
+        // A node may apply a SETNAME before an earlier JOIN, which is in another shard, and then shows it to nobody.
+        for (later, client) in probes.clients.iter_mut().rev().enumerate() {
+            for _ in 0..later * channels().len() {
+                client.wait(" JOIN ");
+            }
+        }
         probes.round();
         probes
     }

@@ -181,11 +181,13 @@ fn object_store() -> Result<Option<PathBuf>> {
     Ok(Some(path.trim()).filter(|path| !path.is_empty()).map(PathBuf::from))
 }
 
-/// Runs the end-to-end program with these additional arguments, then removes the cluster.
+/// Runs the end-to-end program with these additional arguments in a new cluster, then removes that.
 fn end_to_end<S: AsRef<OsStr>>(programs: &Programs, arguments: &[S]) -> Result<()> {
     let store = requirements::store()?;
     let devcluster = build::program("devcluster");
     let xtask = env::current_exe().context("cannot find the path of this program")?;
+    // The scenarios begin with an empty cluster. A run that was killed has left its own, as does `xtask up`.
+    Step::new(&devcluster).args(["down"]).run()?;
     let ran = with_tools(Step::new(build::program("e2e")))?
         .args([OsStr::new("--operator"), programs.operator.as_os_str()])
         .args([OsStr::new("--chat-node"), programs.chat_node.as_os_str()])

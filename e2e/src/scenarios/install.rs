@@ -99,7 +99,7 @@ pub(super) async fn operator_is_installed_by_helm(world: &mut World) -> Result<S
     let crds = ["upgrade", "--install", "chatroom-operator-crds", "charts/chatroom-operator-crds", "--wait"];
     world.cluster.helm(&[&crds[..], &RELEASE].concat()).await?;
     install_operator(world, &["--wait"]).await?;
-    for track in super::tracks::SIDE_BY_SIDE {
+    for track in super::tracks::SIDE_BY_SIDE.concat() {
         let namespace = format!(
             "{{apiVersion: v1, kind: Namespace, metadata: {{name: {}, labels: {{pod-security.kubernetes.io/enforce: restricted}}}}}}",
             track.namespace()

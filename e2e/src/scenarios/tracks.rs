@@ -39,8 +39,9 @@ pub enum Track {
     Last,
 }
 
-pub(super) const SIDE_BY_SIDE: [Track; 6] =
-    [Track::Lounge, Track::Plaza, Track::Forum, Track::Others, Track::Team, Track::Backups];
+/// Each list runs beside the others. One more would use up two cores, and everything would take four times as long.
+pub(super) const SIDE_BY_SIDE: [&[Track]; 5] =
+    [&[Track::Lounge], &[Track::Plaza], &[Track::Forum], &[Track::Others], &[Track::Team, Track::Backups]];
 
 impl Track {
     pub fn namespace(self) -> &'static str {
@@ -111,10 +112,11 @@ pub async fn run(world: &mut World, only: &[String], full: bool) -> Result<(usiz
         has_failed: AtomicBool::new(false),
     };
     let mut times = run.track(Track::SetUp, world).await;
-    let mut worlds: Vec<_> = SIDE_BY_SIDE.map(|track| (track, world.beside(track.namespace()))).into();
-    let tracks = worlds.iter_mut().map(|(track, world)| run.track(*track, world));
-    times.extend(join_all(tracks).await.into_iter().flatten());
-    world.pauses.extend(worlds.into_iter().flat_map(|(_, world)| world.pauses));
+    let lanes = join_all(SIDE_BY_SIDE.map(|tracks| run.one_after_the_other(tracks, world))).await;
+    for (passed, ended) in lanes.into_iter().flatten() {
+        times.extend(passed);
+        world.pauses.extend(ended.pauses);
+    }
     times.extend(run.track(Track::Last, world).await);
 
     times.sort_by_key(|(_, took)| Reverse(*took));
@@ -126,9 +128,21 @@ pub async fn run(world: &mut World, only: &[String], full: bool) -> Result<(usiz
     Ok((times.len(), failed))
 }
 
+/// Names and durations of the scenarios that passed.
+type Passed = Vec<(&'static str, Duration)>;
+
 impl Run {
-    /// Runs the scenarios of a track. Returns those that passed, with their durations.
-    async fn track(&self, track: Track, world: &mut World) -> Vec<(&'static str, Duration)> {
+    /// Runs each track in a world of its own, and returns that too.
+    async fn one_after_the_other(&self, tracks: &[Track], world: &World) -> Vec<(Passed, World)> {
+        let mut ended = Vec::new();
+        for track in tracks {
+            let mut world = world.beside(track.namespace());
+            ended.push((self.track(*track, &mut world).await, world));
+        }
+        ended
+    }
+
+    async fn track(&self, track: Track, world: &mut World) -> Passed {
         let mut passed = Vec::new();
         for scenario in self.chosen.iter().filter(|scenario| scenario.track == track) {
             let (shared, exclusive) = if scenario.has(Flag::Alone) {

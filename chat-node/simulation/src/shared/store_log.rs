@@ -82,7 +82,7 @@ struct Call {
 enum CallKind {
     Append { shard: ShardId, number: u64 },
     Heartbeat(Incarnation),
-    Save,
+    Save(ShardId),
 }
 
 /// State of the reader's connection.
@@ -374,6 +374,12 @@ impl StoreNodeLog {
 
     /// Sends a snapshot of a worker's replica to the store.
     pub(crate) fn save(&mut self, worker: &Worker, shard: ShardId, env: &mut Env, store: &mut Store) {
+        // The real writer waits for each answer, which says what the next snapshot can build on.
+        let is_saving =
+            |call: &Call| !call.timed_out && matches!(call.what, CallKind::Save(of) if of == shard);
+        if self.calls.values().flatten().any(is_saving) {
+            return;
+        }
         let Some(new) = take_snapshot(worker, shard, &self.newest) else { return };
         let now = env.now_ms();
         if self.log.check_snapshot(&new).is_err() {
@@ -383,7 +389,7 @@ impl StoreNodeLog {
             let lineage = self.lineages[usize::from(shard.0)];
             self.call(
                 connection,
-                CallKind::Save,
+                CallKind::Save(shard),
                 StoreRequest::Save { lineage, new: Box::new(new) },
                 store,
                 now,
@@ -419,7 +425,7 @@ impl StoreNodeLog {
                 late.push(call.what);
             }
         }
-        if late.iter().any(|what| !matches!(what, CallKind::Save)) {
+        if late.iter().any(|what| !matches!(what, CallKind::Save(_))) {
             self.drop_writer(env, store);
         }
         for what in late {
@@ -488,7 +494,7 @@ impl StoreNodeLog {
                 });
                 self.log.on_heartbeat(heartbeat_result, now)
             }
-            CallKind::Save => {
+            CallKind::Save(_) => {
                 match result {
                     Ok(Reply::Saved(saved)) => {
                         self.saved += 1;

@@ -97,11 +97,11 @@ spec:
                     description: |-
                       Grow for the load that the room will have after this time, such as 1m; at most 1h. Choose the time that a
                       new node needs until it serves. A forecast is used only while earlier ones were right.
-                    maxLength: 10
+                    maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   maxDelayMilliseconds:
                     description: |-
                       The room grows while most of its nodes are later than this for what their clients send, 99 of 100 times,
@@ -127,21 +127,21 @@ spec:
                     description: >-
                       How long fewer nodes must have been enough before the room shrinks, such as 5m;
                       at most 1h.
-                    maxLength: 10
+                    maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   scaleUpAfter:
                     default: 0s
                     description: >-
                       How long more nodes must have been needed before the room grows, such as 30s;
                       at most 1h.
-                    maxLength: 10
+                    maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   schedule:
                     description: Times of the week at which the room has more nodes than `minReplicas`.
                     items:
@@ -211,11 +211,11 @@ spec:
                     type: integer
                   keepFor:
                     description: Backups that are younger than this, such as 30d, are kept as well.
-                    maxLength: 10
+                    maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   resources:
                     description: >-
                       CPU and memory of the pod that takes a backup. If omitted, it has the limits of
@@ -269,11 +269,11 @@ spec:
                   timeout:
                     default: 1h
                     description: A backup that takes longer has failed.
-                    maxLength: 10
+                    maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   to:
                     description: "Where the backups are stored: exactly one of the keys."
                     properties:
@@ -433,6 +433,11 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                      offlineMessages:
+                        description: |-
+                          Whether a direct message waits for the owner of an account who is not connected, as long as the history keeps
+                          it. If omitted, it does.
+                        type: boolean
                       oidc:
                         description: |-
                           Identity provider (OpenID Connect) that people sign in with. Their accounts are made at the first
@@ -568,6 +573,15 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                      staySignedIn:
+                        description: |-
+                          How long a browser stays signed in, from the sign-in on, such as 12h; with 0s, only as long as its tab is
+                          open. If omitted, 30d.
+                        maxLength: 12
+                        type: string
+                        x-kubernetes-validations:
+                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     type: object
                   channels:
                     default: []
@@ -608,7 +622,7 @@ spec:
                           maxLength: 200
                           type: string
                           x-kubernetes-validations:
-                          - message: "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character: write \"#lounge\""
+                          - message: "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character. Write \"#lounge\" with the quotes: without them, YAML takes it for a comment"
                             rule: self.matches('^#[^[:space:][:cntrl:],:]+$')
                         operators:
                           description: |-
@@ -628,8 +642,6 @@ spec:
                           x-kubernetes-validations:
                           - message: a topic is one line without control characters
                             rule: "!self.matches('[[:cntrl:]]')"
-                      required:
-                      - name
                       type: object
                     maxItems: 1000
                     type: array
@@ -661,11 +673,11 @@ spec:
                       maxAge:
                         default: 7d
                         description: Messages older than this are dropped, such as 7d.
-                        maxLength: 10
+                        maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                          rule: self.matches('^[0-9]{1,9}[smhd]$')
+                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          rule: self.matches('^([0-9]{1,9}[smhd])+$')
                       maxMessages:
                         default: 10000
                         description: Maximum number of messages in the history of each channel.
@@ -792,11 +804,11 @@ spec:
                           How long clients that support `sts` (strict transport security) connect only over TLS after
                           they have done so once, such as 30d; with 0s, only that connection moves to TLS. If omitted,
                           `sts` is not offered.
-                        maxLength: 10
+                        maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                          rule: self.matches('^[0-9]{1,9}[smhd]$')
+                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     required:
                     - certificateSecret
                     type: object
@@ -902,11 +914,11 @@ spec:
                           How long a node may be missing, because its Kubernetes node is lost or its pod finds no place,
                           before another node with a new volume replaces it. Write more than a new Kubernetes node
                           takes to start, if an autoscaler adds them.
-                        maxLength: 10
+                        maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                          rule: self.matches('^[0-9]{1,9}[smhd]$')
+                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          rule: self.matches('^([0-9]{1,9}[smhd])+$')
                       shards:
                         default: 4
                         description: >-
@@ -1718,11 +1730,11 @@ spec:
                     description: |-
                       How long a node that is being stopped may take to move its clients to other nodes, such as
                       30s; at most 10m.
-                    maxLength: 10
+                    maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   featureLevel:
                     description: |-
                       Holds the room's log at this feature level, so that an upgrade can be rolled back to the
@@ -1823,21 +1835,21 @@ spec:
                   resumeWindow:
                     default: 5m
                     description: How long a session is kept after its connection is lost, such as 5m.
-                    maxLength: 10
+                    maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   stopDelay:
                     description: |-
                       How long a node whose pod is deleted keeps accepting clients before it moves them, so that load
                       balancers can take it out first; at most 10m. If omitted: 30s for a Service of type LoadBalancer,
                       15s for a NodePort with externalTrafficPolicy Local, otherwise 0s.
-                    maxLength: 10
+                    maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                      rule: self.matches('^[0-9]{1,9}[smhd]$')
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   workers:
                     default: 1
                     description: >-
@@ -2631,11 +2643,11 @@ spec:
                           description: |-
                             How long fewer nodes must have been enough before the room shrinks, such as 5m; at most 1h. In a
                             HorizontalPodAutoscaler this is `behavior.scaleDown.stabilizationWindowSeconds`.
-                          maxLength: 10
+                          maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                            rule: self.matches('^[0-9]{1,9}[smhd]$')
+                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                            rule: self.matches('^([0-9]{1,9}[smhd])+$')
                       required:
                       - maxReplicas
                       type: object
@@ -2666,11 +2678,11 @@ spec:
                   properties:
                     at:
                       description: Time since the clients began to arrive, such as 30s.
-                      maxLength: 10
+                      maxLength: 12
                       type: string
                       x-kubernetes-validations:
-                      - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                        rule: self.matches('^[0-9]{1,9}[smhd]$')
+                      - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                        rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     killNodes:
                       description: So many nodes end without a warning. Kubernetes replaces them.
                       maximum: 100.0
@@ -2756,11 +2768,11 @@ spec:
                       properties:
                         duration:
                           description: How long it lasts, such as 90s.
-                          maxLength: 10
+                          maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                            rule: self.matches('^[0-9]{1,9}[smhd]$')
+                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                            rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         target:
                           description: Number of clients at its end.
                           minimum: 0.0

@@ -57,6 +57,8 @@ chat:
   #   required: false              # true: nobody connects without an account
   #   guests: everybody            # but for those who know the password of this account
   #   oidc: {issuer: "https://login.example.org", clientId: chat}  # people sign in with this identity provider
+  #   staySignedIn: 30d            # how long a browser stays signed in
+  #   offlineMessages: true        # direct messages wait for people with an account
   # hideAddresses: true            # people do not see each other's IP addresses
 
 listeners: {}

@@ -30,6 +30,8 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
         account_registration: config.accounts.registration,
         account_required: config.accounts.required,
         guest_account: config.accounts.guests.clone(),
+        stay_signed_in_ms: config.accounts.stay_signed_in.as_millis(),
+        offline_messages: config.accounts.offline_messages,
         server_operators: config.accounts.operators.clone(),
         channel_operators: (config.chat.channels.iter())
             .map(|channel| (Folded::new(&channel.name).as_str().to_owned(), channel.operators.clone()))

@@ -75,7 +75,8 @@
 - sample: crd.yaml
   finding: >-
     v1alpha1 spec.chat.channels[].name: new validation rule: self.matches('^#[^[:space:][:cntrl:],:]+$') (a channel's
-    name begins with '#' and cannot contain white space, ',', ':' or a control character: write "#lounge")
+    name begins with '#' and cannot contain white space, ',', ':' or a control character. Write "#lounge" with the
+    quotes: without them, YAML takes it for a comment)
   reason: the earlier rule, but it allows a further '#'
 - sample: crd.yaml
   finding: >-
@@ -101,3 +102,36 @@
 - {sample: configuration/stateful.yaml, finding: *registration, reason: *longer}
 - {sample: configuration/stateless.yaml, finding: *registration, reason: *longer}
 - {sample: configuration/team.yaml, finding: *registration, reason: *longer}
+- sample: crd.yaml
+  finding: "v1alpha1 spec.chat.history.maxAge: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: &units the earlier rule, but it allows several units
+- sample: crd.yaml
+  finding: "v1alpha1 spec.listeners.ircs.stsDuration: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: *units
+- sample: crd.yaml
+  finding: "v1alpha1 spec.node.drainDeadline: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: *units
+- sample: crd.yaml
+  finding: "v1alpha1 spec.node.resumeWindow: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: *units
+- sample: crd.yaml
+  finding: "v1alpha1 spec.autoscaling.lookAhead: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: *units
+- sample: crd.yaml
+  finding: "v1alpha1 spec.autoscaling.scaleDownAfter: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: *units
+- sample: crd.yaml
+  finding: "v1alpha1 spec.autoscaling.scaleUpAfter: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: *units
+- sample: crd.yaml
+  finding: "v1alpha1 spec.mode.stateful.replaceAfter: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: *units
+- sample: experiment-crd.yaml
+  finding: "v1alpha1 spec.arms[].hpa.scaleDownStabilization: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: *units
+- sample: experiment-crd.yaml
+  finding: "v1alpha1 spec.faults[].at: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: *units
+- sample: experiment-crd.yaml
+  finding: "v1alpha1 spec.load.stages[].duration: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  reason: *units

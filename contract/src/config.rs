@@ -218,6 +218,18 @@ pub struct Accounts {
     /// Managed accounts whose owners may moderate every channel and disconnect people, after `OPER`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub operators: Vec<String>,
+    /// How long a browser stays signed in, from the sign-in on; with 0s, only as long as its tab is open.
+    #[serde(skip_serializing_if = "is_default_stay")]
+    pub stay_signed_in: Span,
+    /// Whether a direct message waits for the owner of an account who is not connected.
+    #[serde(skip_serializing_if = "is_true")]
+    pub offline_messages: bool,
+}
+
+pub const DEFAULT_STAY_SIGNED_IN: Span = Span::from_secs(30 * 86_400);
+
+fn is_default_stay(span: &Span) -> bool {
+    *span == DEFAULT_STAY_SIGNED_IN
 }
 
 /// An identity provider that speaks OpenID Connect.
@@ -289,6 +301,8 @@ impl Default for Accounts {
             guests: None,
             oidc: None,
             operators: Vec::new(),
+            stay_signed_in: DEFAULT_STAY_SIGNED_IN,
+            offline_messages: true,
         }
     }
 }

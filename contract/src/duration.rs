@@ -1,4 +1,4 @@
-//! Durations in the notation `90s`, `5m`, `12h`, `7d`: a whole number and one unit.
+//! Durations in the notation `90s`, `5m`, `12h`, `7d`, `1m30s`: whole numbers, each with its unit.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -15,7 +15,7 @@ pub struct Span {
 pub const MAX_SECONDS: u64 = 10 * 365 * 86_400;
 
 /// A regular expression for the notation of [`Span`]; used in JSON schemas.
-pub const PATTERN: &str = "^[0-9]{1,9}[smhd]$";
+pub const PATTERN: &str = "^([0-9]{1,9}[smhd])+$";
 
 impl Span {
     pub const fn from_secs(seconds: u64) -> Self {
@@ -54,26 +54,29 @@ impl FromStr for Span {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "`{text}` is not a duration: write a whole number and one of s, m, h, d, such as 90s or 7d"
+                "`{text}` is not a duration: write a whole number and one of s, m, h, d, such as 90s, 1m30s or 7d"
             )
         };
-        let unit = match text.as_bytes().last() {
-            Some(b's') => 1,
-            Some(b'm') => 60,
-            Some(b'h') => 3_600,
-            Some(b'd') => 86_400,
-            _ => return Err(wrong()),
-        };
-        let digits = &text[..text.len() - 1];
-        if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
-            return Err(wrong());
-        }
-        let seconds = digits.parse::<u64>().ok().and_then(|n| n.checked_mul(unit)).ok_or_else(wrong)?;
+        let mut parts = text.split_inclusive(|char: char| !char.is_ascii_digit());
+        let seconds = parts.try_fold(0, |sum: u64, part| sum.checked_add(seconds_of(part)?));
+        let seconds = seconds.filter(|_| !text.is_empty()).ok_or_else(wrong)?;
         if seconds > MAX_SECONDS {
             return Err(format!("`{text}` is too long: at most 3650d"));
         }
         Ok(Self { seconds })
     }
+}
+
+/// Digits and a unit.
+fn seconds_of(part: &str) -> Option<u64> {
+    let unit = match part.as_bytes().last()? {
+        b's' => 1,
+        b'm' => 60,
+        b'h' => 3_600,
+        b'd' => 86_400,
+        _ => return None,
+    };
+    part[..part.len() - 1].parse::<u64>().ok()?.checked_mul(unit)
 }
 
 impl Serialize for Span {
@@ -97,12 +100,27 @@ mod tests {
         for text in ["0s", "90s", "5m", "12h", "7d"] {
             assert_eq!(text.parse::<Span>().unwrap().to_string(), text);
         }
-        assert_eq!("120s".parse::<Span>().unwrap().to_string(), "2m");
+        for (text, same) in [("120s", "2m"), ("1m30s", "90s"), ("1d12h", "36h"), ("1h0m0s", "1h")] {
+            assert_eq!(text.parse::<Span>().unwrap().to_string(), same);
+        }
     }
 
     #[test]
     fn invalid_durations_are_rejected_with_an_example() {
-        for text in ["", "5", "m", "-1s", "1.5h", "5 m", "5w", "99999999999999999999s", "9999d"] {
+        for text in [
+            "",
+            "5",
+            "m",
+            "-1s",
+            "1.5h",
+            "5 m",
+            "5w",
+            "1m30",
+            "500ms",
+            "5µ",
+            "99999999999999999999s",
+            "9999d",
+        ] {
             let message = text.parse::<Span>().unwrap_err();
             assert!(message.contains("7d") || message.contains("3650d"), "{text}: {message}");
         }

@@ -70,11 +70,11 @@ spec:
                           description: |-
                             How long fewer nodes must have been enough before the room shrinks, such as 5m; at most 1h. In a
                             HorizontalPodAutoscaler this is `behavior.scaleDown.stabilizationWindowSeconds`.
-                          maxLength: 10
+                          maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                            rule: self.matches('^[0-9]{1,9}[smhd]$')
+                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                            rule: self.matches('^([0-9]{1,9}[smhd])+$')
                       required:
                       - maxReplicas
                       type: object
@@ -105,11 +105,11 @@ spec:
                   properties:
                     at:
                       description: Time since the clients began to arrive, such as 30s.
-                      maxLength: 10
+                      maxLength: 12
                       type: string
                       x-kubernetes-validations:
-                      - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                        rule: self.matches('^[0-9]{1,9}[smhd]$')
+                      - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                        rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     killNodes:
                       description: So many nodes end without a warning. Kubernetes replaces them.
                       maximum: 100.0
@@ -195,11 +195,11 @@ spec:
                       properties:
                         duration:
                           description: How long it lasts, such as 90s.
-                          maxLength: 10
+                          maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d
-                            rule: self.matches('^[0-9]{1,9}[smhd]$')
+                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                            rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         target:
                           description: Number of clients at its end.
                           minimum: 0.0

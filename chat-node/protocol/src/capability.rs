@@ -45,6 +45,8 @@ capabilities! {
     MessageId = "chatroom.dev/id",
     /// Resuming after a lost connection, with the command `RESUME`.
     Resume = "chatroom.dev/resume",
+    /// Staying signed in, with a token for each device.
+    SignIn = "chatroom.dev/sign-in",
     AccountRegistration = "draft/account-registration",
     ChatHistory = "draft/chathistory",
     /// The former name of `no-implicit-names`.

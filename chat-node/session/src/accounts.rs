@@ -135,6 +135,12 @@ impl Worker {
 
     /// Continues with the lines that waited, or with the registration.
     pub(crate) fn finish_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
+        self.end_check(id, check);
+        self.run_waiting();
+    }
+
+    /// The same while an entry is applied: the lines run after that.
+    pub(crate) fn end_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
         self.context = None;
         if let Some(label) = check.label
             && self.connections.get(id).pending.len() == check.pending
@@ -143,7 +149,6 @@ impl Worker {
         }
         self.runnable.push(id);
         self.try_to_register(id);
-        self.run_waiting();
     }
 
     /// A password was hashed.
@@ -152,6 +157,7 @@ impl Worker {
         let HashedPassword { connection: id, number, keys } = hashed;
         let Some(check) = self.take_check(id, number) else { return };
         match check.purpose.clone() {
+            Purpose::Register(_) if self.is_registering(id) => self.request_early_account(id, keys),
             Purpose::Register(via) => {
                 let command = DirectoryCommand::RegisterAccount { password: keys };
                 self.propose_account(id, command, PendingKind::Register(via));
@@ -171,7 +177,7 @@ impl Worker {
                     account.filter(|account| account.password.as_ref() == Some(&keys)).map(signed_in_to);
                 match (verified, purpose) {
                     (Some(signed_in), Purpose::SignIn(via)) => self.signed_in(id, signed_in, via),
-                    (Some(_), Purpose::Enter) => self.let_in(id),
+                    (Some(guests), Purpose::Enter) => self.let_in(id, guests),
                     (Some(_), _) => {
                         let command = DirectoryCommand::ServerOperator { is_operator: true };
                         self.propose_account(id, command, PendingKind::ServerOperator);
@@ -186,7 +192,7 @@ impl Worker {
         self.finish_check(id, &check);
     }
 
-    fn is_guest_account(&self, account: &str) -> bool {
+    pub(crate) fn is_guest_account(&self, account: &str) -> bool {
         self.config.guest_account.as_ref().is_some_and(|guests| casemap::same(guests, account))
     }
 
@@ -202,7 +208,7 @@ impl Worker {
         // People who share an account would share its private conversations, too.
         if self.is_guest_account(&signed_in.account) {
             if let Phase::Registering(_) = self.connections.get(id).phase {
-                self.let_in(id);
+                self.let_in(id, signed_in.clone());
                 return self.reply_signed_in(id, &signed_in.account, &via);
             }
             let text = "Everybody has the password of this account, so nobody can sign in to it";
@@ -355,6 +361,9 @@ impl Worker {
         }
         if !self.offers_accounts() || !self.config.account_registration {
             offered = offered.without(Capability::AccountRegistration);
+        }
+        if !self.knows_devices() || self.config.stay_signed_in_ms == 0 {
+            offered = offered.without(Capability::SignIn);
         }
         offered
     }

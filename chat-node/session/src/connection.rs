@@ -134,6 +134,10 @@ pub(crate) enum PendingKind {
     DeleteAccount {
         of: Option<String>,
     },
+    RememberDevice(Token),
+    SignOut,
+    /// The message that needs it runs again afterwards.
+    OpenMailbox,
     ServerOperator,
     Kill {
         nick: String,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chat_protocol::{Capability, LineWriter, Source, casemap, numeric};
 use chat_state::{
     command::{Command, CommonCommand, DirectoryCommand, MemberPrefix, MessageKind, ModeChange, Target},
-    directory::User,
+    directory::{User, is_mailbox},
     entry::{Entry, Proposal},
     event::{Event, EventKind},
     ids::{ChannelId, FeatureLevel, SessionId, ShardId, UserId},
@@ -89,6 +89,9 @@ impl Worker {
                 {
                     self.attach_refused(attach.request);
                 }
+                (None, Command::Directory(DirectoryCommand::RegisterBeforeOpen { request, .. })) if ours => {
+                    self.early_account_done(*request, Err(Some(&refusal)));
+                }
                 (None, Command::Directory(command)) if ours => {
                     if let Some(open) = command.opens().filter(|open| self.is_own_request(open.request)) {
                         self.open_refused(open.request, &refusal);
@@ -153,7 +156,11 @@ impl Worker {
     fn notify_of_presence(&mut self, kind: &EventKind) {
         match kind {
             EventKind::Opened { nick, .. } => self.notify_monitors(nick),
-            EventKind::Closing { prefix, .. } => self.notify_monitors(nick_of(prefix)),
+            // A mailbox has become an ordinary user.
+            EventKind::SessionOpened { user, absent_since_ms: Some(0), .. } => {
+                self.notify_monitors(&self.replicas.nick_or(*user, ""));
+            }
+            EventKind::Closing { prefix, .. } if !is_mailbox(prefix) => self.notify_monitors(nick_of(prefix)),
             EventKind::NickChanged { prefix, nick, .. } => {
                 self.notify_monitors(nick_of(prefix));
                 if !casemap::same(nick_of(prefix), nick) {
@@ -174,6 +181,7 @@ impl Worker {
     ) {
         let own = requester.map(|requester| requester.id);
         self.context = requester.and_then(|requester| requester.pending.as_ref()?.label);
+        self.recent.note(event, &self.replicas.directory);
         match &event.kind {
             EventKind::NodeRegistered { incarnation, .. } => {
                 if let Command::Directory(DirectoryCommand::RegisterNode { member, nonce, .. }) =
@@ -202,8 +210,23 @@ impl Worker {
                 self.broadcast(shard, event, &receivers, None, &body);
                 if let (Some(requester), Some(account)) = (requester, account) {
                     self.account_changed(requester, account);
+                    match &proposal.command {
+                        Command::Directory(DirectoryCommand::SignIn(signed_in)) => {
+                            self.remember_sign_in(requester.id, signed_in);
+                        }
+                        _ => self.remember_device(requester.id, account),
+                    }
                 }
             }
+            EventKind::AccountRegistered { account, request } if ours => {
+                self.early_account_done(*request, Ok(account));
+            }
+            EventKind::DevicesChanged => {
+                if let Some(Requester { id, pending: Some(pending) }) = requester {
+                    self.devices_changed(*id, &pending.kind);
+                }
+            }
+            EventKind::SignedOut { sessions } => self.signed_out(sessions),
             EventKind::AccountDeleted { account, users } => {
                 for user in users {
                     let receivers = self.told_of_details(*user);
@@ -256,6 +279,7 @@ impl Worker {
                         self.notice_from_service(*id, &format!("The password of {account} is changed."));
                     } else {
                         self.notice_from_service(*id, "Your password is changed.");
+                        self.remember_device(*id, account);
                     }
                 }
             }
@@ -284,6 +308,9 @@ impl Worker {
                 let watchers = self.connections.take_quit_watchers(*user);
                 let body = Body::Quit { prefix, reason };
                 self.broadcast(shard, event, &watchers, None, &body);
+                if is_mailbox(prefix) {
+                    self.empty_mailbox(*user);
+                }
                 self.retry_nick_requests(*user);
             }
             EventKind::NickChanged { user, prefix, nick } => {
@@ -328,6 +355,8 @@ impl Worker {
             | EventKind::TokenConfirmed { .. }
             | EventKind::ToleranceChanged { .. }
             | EventKind::ServerBanChanged { .. }
+            | EventKind::MailboxOpened { .. }
+            | EventKind::AccountRegistered { .. }
             | EventKind::Copied { .. } => {}
         }
         self.context = None;

@@ -14,6 +14,9 @@ use crate::{
 /// Programs cut no line that has fewer bytes.
 const SHORTEST_CUT: usize = 250;
 
+const TOO_LONG: &str = "Input line was too long, and nothing of it was sent: \
+    write lines of up to 510 bytes, and 4094 more for tags";
+
 impl Worker {
     /// Handles one line, without its line ending.
     pub fn receive(&mut self, id: ConnectionId, line: &[u8], now: Now) {
@@ -66,7 +69,7 @@ impl Worker {
             connection.paused = true;
             self.throttled.push(id);
         }
-        self.numeric(id, numeric::ERR_INPUTTOOLONG, &[]);
+        self.numeric_text(id, numeric::ERR_INPUTTOOLONG, &[], TOO_LONG);
     }
 
     /// Runs the queued lines of connections that can continue.
@@ -128,10 +131,7 @@ impl Worker {
                 }
                 flow
             }
-            Err(error) => {
-                self.reject_line(id, error);
-                Flow::Done
-            }
+            Err(error) => self.answer_rejected(id, bytes, error),
         };
         if flow == Flow::Wait {
             let connection = self.connections.get_mut(id);
@@ -147,9 +147,24 @@ impl Worker {
         }
     }
 
+    /// Rejects a line in its turn, and with its label: the client waits for the answer to that.
+    fn answer_rejected(&mut self, id: ConnectionId, bytes: &[u8], error: LineError) -> Flow {
+        let connection = self.connections.get_mut(id);
+        if !connection.pending.is_empty() {
+            return Flow::Wait;
+        }
+        let label = label_of(bytes).filter(|_| connection.has(Capability::LabeledResponse));
+        self.context = label.map(|label| connection.labels.begin(&label));
+        self.reject_line(id, error);
+        if let Some(label) = self.context.take() {
+            self.end_of_labelled(id, label, Flow::Done, 0);
+        }
+        Flow::Done
+    }
+
     fn reject_line(&mut self, id: ConnectionId, error: LineError) {
         match error {
-            LineError::TooLong => self.numeric(id, numeric::ERR_INPUTTOOLONG, &[]),
+            LineError::TooLong => self.numeric_text(id, numeric::ERR_INPUTTOOLONG, &[], TOO_LONG),
             LineError::InvalidUtf8 => {
                 self.fail(id, "*", "INVALID_UTF8", &[], "Message rejected: it is not UTF-8");
             }
@@ -165,6 +180,13 @@ impl Worker {
             LineError::Empty | LineError::NoCommand => {}
         }
     }
+}
+
+/// The label of a line of which only the tags may be valid.
+fn label_of(bytes: &[u8]) -> Option<String> {
+    let tags = bytes.split(|byte| *byte == b' ').next().filter(|tags| tags.starts_with(b"@"))?;
+    let line = [tags, b" PING"].concat();
+    Line::parse(&line).ok()?.label().map(|label| label.to_string())
 }
 
 /// Removes what programs write around their lines: a byte order mark, the NUL that ends a string in C, and the CR

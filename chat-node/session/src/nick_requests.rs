@@ -19,7 +19,7 @@ pub(crate) struct NickRequest {
 }
 
 impl Worker {
-    /// Parks an Open or NICK that asks for the nick of a closing user, whether the user closes
+    /// Parks an Open, a NICK or a mailbox that asks for the nick of a closing user, whether the user closes
     /// because of this request or for another reason. Returns whether the request was parked.
     pub(crate) fn park_nick_request(
         &mut self,
@@ -32,7 +32,7 @@ impl Worker {
         let Some(owner) = self.replicas.closing_owner(command, outcome) else { return false };
         match command {
             command if command.opens().is_some_and(|open| ours && self.is_own_request(open.request)) => {}
-            DirectoryCommand::Nick { .. } => {
+            DirectoryCommand::Nick { .. } | DirectoryCommand::OpenMailbox { .. } => {
                 let Some(Requester { id, pending: Some(pending) }) = requester.take() else { return false };
                 self.connections.get_mut(id).pending.push_front(pending);
             }
@@ -70,7 +70,7 @@ impl Replicas {
     /// The owner of the requested nick, if the nick is about to be released.
     fn closing_owner(&self, command: &DirectoryCommand, outcome: &Outcome) -> Option<UserId> {
         let nick = match command {
-            DirectoryCommand::Nick { nick } => nick,
+            DirectoryCommand::Nick { nick } | DirectoryCommand::OpenMailbox { account: nick, .. } => nick,
             command => &command.opens()?.nick,
         };
         match outcome {

@@ -32,7 +32,10 @@ impl Worker {
                 self.context = None;
                 self.close(id, 4000, "Your session no longer exists");
             }
+            _ if matches!(kind, PendingKind::RememberDevice(_) | PendingKind::OpenMailbox) => {}
             Refusal::Gap { .. } | Refusal::UnknownNode => self.unknown_result(id, kind),
+            // The token was void already.
+            Refusal::NoChange if *kind == PendingKind::SignOut => self.devices_changed(id, kind),
             refusal if self.reply_account_refusal(id, kind, refusal) => {}
             _ => self.reply_rule_refusal(id, kind, refusal),
         }
@@ -164,6 +167,9 @@ impl Worker {
         let waiting = match (origin, command) {
             (Some(origin), _) => return self.fail_session_request(origin, refused),
             (None, Command::Directory(DirectoryCommand::Attach(attach))) => self.take_opening(attach.request),
+            (None, Command::Directory(DirectoryCommand::RegisterBeforeOpen { request, .. })) => {
+                return self.early_account_done(*request, Err(None));
+            }
             (None, Command::Directory(command)) => {
                 command.opens().and_then(|open| self.take_opening(open.request))
             }
@@ -193,6 +199,8 @@ impl Worker {
             }
             // The client did not request this; its next PONG confirms the token as well.
             PendingKind::ConfirmToken => self.connections.get_mut(id).token_unconfirmed = true,
+            // It signs in with its password again next time.
+            PendingKind::RememberDevice(_) => {}
             kind => match refused {
                 Some(reason) => {
                     let context = match kind {
@@ -224,7 +232,9 @@ impl PendingKind {
             Self::Nick { .. } => "NICK",
             Self::Away => "AWAY",
             Self::RealName => "SETNAME",
-            Self::Reach => "*",
+            Self::Reach | Self::OpenMailbox => "*",
+            Self::RememberDevice(_) => "SIGNIN",
+            Self::SignOut => "SIGNOUT",
             Self::ConfirmToken => "RESUME",
             Self::Quit => "QUIT",
             Self::SignIn(_) => "AUTHENTICATE",
@@ -262,6 +272,9 @@ impl PendingKind {
             | Self::RealName
             | Self::UserModes
             | Self::Reach
+            | Self::RememberDevice(_)
+            | Self::SignOut
+            | Self::OpenMailbox
             | Self::ConfirmToken
             | Self::Quit => "*",
         }

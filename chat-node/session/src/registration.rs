@@ -44,7 +44,7 @@ pub(crate) struct Registration {
     pass: Option<String>,
     away: Option<String>,
     /// The client knows the password for everybody.
-    is_let_in: bool,
+    let_in: Option<SignedIn>,
     pub(crate) signed_in: Option<SignedIn>,
 }
 
@@ -73,7 +73,7 @@ impl Registration {
             resume: None,
             pass: None,
             away: None,
-            is_let_in: false,
+            let_in: None,
             signed_in: None,
         }
     }
@@ -97,7 +97,7 @@ impl Connection {
         }
     }
 
-    fn registration(&mut self) -> &mut Registration {
+    pub(crate) fn registration(&mut self) -> &mut Registration {
         match &mut self.phase {
             Phase::Registering(registration) => registration,
             _ => unreachable!("registration commands run while registering"),
@@ -130,10 +130,7 @@ impl Worker {
             }
             "WEBIRC" => return self.name_client(id, line),
             "AUTHENTICATE" => self.authenticate(id, line),
-            "REGISTER" => {
-                let text = "Connect with the nick that you want to register, then register it";
-                self.fail(id, "REGISTER", "COMPLETE_CONNECTION_REQUIRED", &[], text);
-            }
+            "REGISTER" => self.register_early(id, line),
             "AWAY" => self.set_away(id, line),
             "RESUME" => self.set_resume(id, line),
             "PING" => self.handle_ping(id, line),
@@ -327,10 +324,12 @@ impl Worker {
             .then(|| self.strict_transport.capability_value(&self.connections.get(id).client_info))
             .flatten();
         let mechanisms = self.sasl_mechanisms(id);
+        let is_early = self.offers_early_registration();
         self.reply(id, |server, out| {
             let capacity = wire_sizes::BODY_TEXT_BYTES - server.len() - client.len() - subcommand.len() - 12;
             let words = capability::words(set, version, |capability| match capability {
                 Capability::Sasl if offers => Some(mechanisms.clone()),
+                Capability::AccountRegistration if offers && is_early => Some("before-connect".to_owned()),
                 _ => None,
             })
             .chain(sts);
@@ -385,12 +384,12 @@ impl Worker {
         true
     }
 
-    pub(crate) fn let_in(&mut self, id: ConnectionId) {
-        self.connections.get_mut(id).registration().is_let_in = true;
+    pub(crate) fn let_in(&mut self, id: ConnectionId, guests: SignedIn) {
+        self.connections.get_mut(id).registration().let_in = Some(guests);
     }
 
     /// A number for a request that has no session yet. Its upper 16 bits are the worker's number.
-    fn new_open_request(&mut self) -> u64 {
+    pub(crate) fn new_open_request(&mut self) -> u64 {
         self.next_open_request += 1;
         (u64::from(self.config.worker) << 48) | self.next_open_request
     }
@@ -423,9 +422,10 @@ impl Worker {
             self.close(id, 1013, "This server is full, try again later");
             return;
         }
-        let mut registration = self.take_registration(id);
-        let signed_in = registration.signed_in.take();
-        if signed_in.is_none() && !registration.is_let_in && self.config.account_required {
+        let registration = self.take_registration(id);
+        // It still holds if the nick is refused.
+        let signed_in = registration.signed_in.clone();
+        if signed_in.is_none() && registration.let_in.is_none() && self.config.account_required {
             self.connections.get_mut(id).phase = Phase::Registering(registration);
             let text = if self.config.guest_account.is_some() {
                 "This network has a password: send it with PASS, or sign in to your account"
@@ -539,6 +539,9 @@ impl Worker {
         if let Phase::Opening { token, registration, .. } = phase {
             if let Some(token) = token {
                 self.send_resume_token(id, &token);
+            }
+            if let Some(signed_in) = registration.signed_in.or(registration.let_in) {
+                self.remember_sign_in(id, &signed_in);
             }
             if let Some(text) = registration.away {
                 let (connection, line) = (self.connections.get_mut(id), format!("AWAY :{text}"));

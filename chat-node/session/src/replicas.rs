@@ -102,6 +102,12 @@ impl Replicas {
         Some((id, self.directory.user(id)?))
     }
 
+    /// The same, or the mailbox of the account with this name.
+    pub(crate) fn addressee(&self, nick: &str) -> Option<(UserId, &User)> {
+        let id = self.directory.addressee(Folded::new(nick).as_str())?;
+        Some((id, self.directory.user(id)?))
+    }
+
     /// The user's nick, or the given one if the user has left.
     pub(crate) fn nick_or(&self, user: UserId, otherwise: &str) -> String {
         self.directory.user(user).map_or_else(|| otherwise.to_owned(), |user| user.nick.to_string())

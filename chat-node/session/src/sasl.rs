@@ -1,13 +1,14 @@
-//! AUTHENTICATE: SASL with PLAIN, SCRAM-SHA-256, EXTERNAL for TLS certificates, and OAUTHBEARER for the
-//! tokens of an identity provider (IRCv3 sasl 3.2).
+//! AUTHENTICATE: SASL with PLAIN, SCRAM-SHA-256, EXTERNAL for TLS certificates, OAUTHBEARER for the
+//! tokens of an identity provider, and the tokens of devices (IRCv3 sasl 3.2).
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use chat_protocol::{Line, LineWriter, casemap, numeric};
+use chat_protocol::{Capability, Line, LineWriter, casemap, numeric};
 use chat_state::command::{PasswordKeys, SignedIn};
 
 use crate::{
     accounts::{Purpose, Via, signed_in_to},
     connection::ConnectionId,
+    devices,
     passwords::{derived_salt, verify_proof},
     worker::Worker,
 };
@@ -30,6 +31,7 @@ pub(crate) struct Exchange {
 #[derive(Debug)]
 pub(crate) enum Step {
     External,
+    Device,
     Bearer,
     /// The client acknowledges this error.
     TokenRejected(String),
@@ -92,6 +94,7 @@ impl Worker {
     pub(crate) fn sasl_mechanisms(&self, id: ConnectionId) -> String {
         let certificate = self.connections.get(id).client_info.certificate;
         let all = [
+            (devices::MECHANISM, self.connections.get(id).has(Capability::SignIn)),
             ("EXTERNAL", certificate.is_some()),
             ("OAUTHBEARER", self.config.identity_provider.is_some()),
             ("PLAIN", true),
@@ -109,6 +112,7 @@ impl Worker {
         let next = match &*mechanism {
             "EXTERNAL" if is_offered => Step::External,
             "OAUTHBEARER" if is_offered => Step::Bearer,
+            devices::MECHANISM if is_offered => Step::Device,
             "PLAIN" => Step::Plain,
             "SCRAM-SHA-256" => Step::ScramFirst,
             "*" => return self.numeric(id, numeric::ERR_SASLABORTED, &[]),
@@ -146,6 +150,7 @@ impl Worker {
                 let signed_in = signed_in_to(account);
                 self.signed_in(id, signed_in, Via::Sasl);
             }
+            Step::Device => self.sign_in_by_token(id, message),
             Step::Bearer => self.verify_token(id, message),
             Step::TokenRejected(text) => self.numeric_text(id, numeric::ERR_SASLFAIL, &[], &text),
             Step::Plain => {

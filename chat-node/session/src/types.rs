@@ -78,6 +78,10 @@ pub struct SessionConfig {
     pub account_required: bool,
     /// Account whose password lets people in without an account of their own.
     pub guest_account: Option<String>,
+    /// Time for which a device stays signed in; 0 if none does.
+    pub stay_signed_in_ms: u64,
+    /// Whether direct messages wait for the owner of an account who is not here.
+    pub offline_messages: bool,
     /// Accounts whose owners may become server operators.
     pub server_operators: Vec<String>,
     /// Accounts whose owners become operators of declared channels, by the folded names of these.

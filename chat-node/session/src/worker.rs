@@ -26,6 +26,7 @@ use crate::{
     nick_requests::NickRequest,
     outbox::Outbox,
     passwords::PasswordJob,
+    recent::Recent,
     relocation::Relocation,
     reorder_buffer::ReorderBuffer,
     replicas::Replicas,
@@ -68,6 +69,8 @@ pub struct Worker {
     pub(crate) nick_requests: BTreeMap<UserId, Vec<NickRequest>>,
     /// Connections that wait to be opened or attached, by request number.
     pub(crate) opening: HashMap<u64, ConnectionId>,
+    /// Connections that wait for their new account, with the number of their check, by request number.
+    pub(crate) early_registrations: HashMap<u64, (ConnectionId, u64)>,
     /// Resumes that wait until this worker has applied what the client saw on other nodes.
     pub(crate) catching_up: VecDeque<ConnectionId>,
     pub(crate) next_open_request: u64,
@@ -75,6 +78,7 @@ pub struct Worker {
     pub(crate) invisible: BTreeSet<UserId>,
     /// Highest number of users since the node started, for LUSERS.
     pub(crate) max_users: usize,
+    pub(crate) recent: Recent,
     /// Label of the command whose replies are being written.
     pub(crate) context: Option<u32>,
 
@@ -113,6 +117,7 @@ impl Worker {
             config,
             random,
             now: Now::default(),
+            recent: Recent::new(&directory),
             replicas: Replicas { directory, channels },
             reorder_buffer: ReorderBuffer::default(),
             has_local_log: false,
@@ -125,6 +130,7 @@ impl Worker {
             allowance: Allowance::default(),
             nick_requests: BTreeMap::new(),
             opening: HashMap::new(),
+            early_registrations: HashMap::new(),
             catching_up: VecDeque::new(),
             next_open_request: 0,
             invisible,

@@ -501,6 +501,8 @@ pub(crate) fn session_config(shards: u16, worker: u16) -> SessionConfig {
         limits: ConnectionLimits::default(),
         contact: None,
         hide_addresses: true,
+        stay_signed_in_ms: 0,
+        offline_messages: true,
         reconnect_to: "*".to_owned(),
         password_iterations: 1,
         identity_provider: None,

@@ -112,6 +112,12 @@ impl ReferenceReplica {
         username.strip_prefix("~c")?.split('l').next()?.parse().ok()
     }
 
+    /// Whether the user began as a mailbox.
+    pub(crate) fn is_mailbox(&self, user: UserId) -> bool {
+        let opened = self.event(ShardId::DIRECTORY, Position(user.0));
+        opened.is_some_and(|event| event.kind == EventKind::MailboxOpened { user })
+    }
+
     /// Whether the user is leaving or has left.
     pub(crate) fn is_leaving(&self, username: &str) -> bool {
         self.user(username).is_some_and(|user| self.directory.user(user).is_none())

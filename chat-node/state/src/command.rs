@@ -41,6 +41,13 @@ impl Command {
     pub fn since(&self) -> FeatureLevel {
         let is_first = match self {
             Self::Common(_) => true,
+            Self::Directory(
+                DirectoryCommand::RememberDevice { .. }
+                | DirectoryCommand::ForgetDevice { .. }
+                | DirectoryCommand::SignOutEverywhere
+                | DirectoryCommand::OpenMailbox { .. }
+                | DirectoryCommand::RegisterBeforeOpen { .. },
+            ) => return DirectoryCommand::DEVICES_SINCE,
             Self::Directory(command) => matches!(
                 command,
                 DirectoryCommand::RegisterNode { .. }
@@ -261,12 +268,40 @@ pub enum DirectoryCommand {
         certificate: Fingerprint,
         signs_in: bool,
     },
+    /// A token signs in to the account from now on. Of more than `most`, the oldest go.
+    RememberDevice {
+        signed_in: SignedIn,
+        token: TokenHash,
+        most: u16,
+    },
+    ForgetDevice {
+        account: String,
+        token: TokenHash,
+    },
+    /// Ends all sessions of the origin's account, and makes its tokens void.
+    SignOutEverywhere,
+    /// Opens a user that keeps direct messages for the owner of an account, whose nick nobody has. If its last owner
+    /// is closing, the proposer waits as for an `Open`.
+    OpenMailbox {
+        account: String,
+        /// As in [`OpenSession`].
+        shards: u16,
+    },
+    /// Registers an account for a client that has no session yet. The node finds the outcome by `request`.
+    RegisterBeforeOpen {
+        request: u64,
+        account: String,
+        password: PasswordKeys,
+    },
 }
 
 impl DirectoryCommand {
     /// The lowest feature level at which the log may contain `SendAway`, and everything about
     /// accounts and server operators.
     pub const SEND_AWAY_SINCE: FeatureLevel = FeatureLevel(3);
+
+    /// The same for the commands from `RememberDevice` on.
+    pub const DEVICES_SINCE: FeatureLevel = FeatureLevel(4);
 
     /// The client that wants to be registered, if the command asks for that.
     pub fn opens(&self) -> Option<&OpenSession> {
@@ -305,7 +340,7 @@ pub struct AttachSession {
     pub secure: bool,
 }
 
-/// SHA-256 of a resume token. The log never contains the token itself.
+/// SHA-256 of a token that resumes a session or signs in. The log never contains the token itself.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TokenHash(pub [u8; 32]);
 

@@ -238,6 +238,20 @@ pub enum EventKind {
         prefix: Arc<str>,
         text: String,
     },
+    /// A token signs in to an account from now on, or not any more.
+    DevicesChanged,
+    /// The owner of an account has signed out everywhere. These sessions have ended.
+    SignedOut {
+        sessions: Vec<SessionId>,
+    },
+    MailboxOpened {
+        user: UserId,
+    },
+    /// A client without a session has registered an account.
+    AccountRegistered {
+        account: String,
+        request: u64,
+    },
 }
 
 impl EventKind {

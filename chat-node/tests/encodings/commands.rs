@@ -155,6 +155,11 @@ fn directory() -> Vec<DirectoryCommand> {
         DirectoryCommand::Announce { text: "restart at noon".into() },
         DirectoryCommand::Erased { users: [UserId(1)].into() },
         DirectoryCommand::SetCertificate { certificate: Fingerprint([6; 32]), signs_in: true },
+        DirectoryCommand::RememberDevice { signed_in: signed_in(), token: TokenHash([7; 32]), most: 20 },
+        DirectoryCommand::ForgetDevice { account: "ann".into(), token: TokenHash([7; 32]) },
+        DirectoryCommand::SignOutEverywhere,
+        DirectoryCommand::OpenMailbox { account: "ann".into(), shards: 8 },
+        DirectoryCommand::RegisterBeforeOpen { request: 1, account: "ann".into(), password: password() },
     ]
 }
 

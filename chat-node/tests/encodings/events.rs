@@ -84,6 +84,10 @@ fn kinds() -> Vec<EventKind> {
         EventKind::CertificateChanged { account: "ann".into(), signs_in: true },
         EventKind::Erased,
         EventKind::Announced { prefix: "ann!~a@host".into(), text: "restart at noon".into() },
+        EventKind::DevicesChanged,
+        EventKind::SignedOut { sessions: vec![SessionId(1)] },
+        EventKind::MailboxOpened { user },
+        EventKind::AccountRegistered { account: "ann".into(), request: 1 },
     ]
 }
 

@@ -86,6 +86,8 @@ fn configurations() -> Vec<NodeConfig> {
             client_secret_file: Some("client-secret".into()),
         }),
         operators: vec!["ann".into()],
+        stay_signed_in: contract::duration::Span::from_secs(3600),
+        offline_messages: false,
     };
     let store =
         StoreLog { shards: 4, room: "lounge".into(), url_file: "url".into(), ca_file: Some("ca.crt".into()) };

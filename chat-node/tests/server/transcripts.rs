@@ -18,11 +18,12 @@ mod server;
 mod settings;
 
 /// Steps that need nothing but clients. The others act on a node from inside.
-const STEPS: [&str; 11] = [
+const STEPS: [&str; 12] = [
     "@account",
     "@clear",
     "@closed",
     "@connect",
+    "@device",
     "@disconnect",
     "@register",
     "@scram",

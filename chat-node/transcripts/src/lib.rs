@@ -35,6 +35,7 @@
 //! | `@account <name> [<password>]` | creates an account as administrators do, or deletes it |
 //! | `@scram <name> <account> <password> [<GS2 header>]` | answers the server's messages of SCRAM-SHA-256 |
 //! | `@token <name> <number>/<account> [<length>]` | signs in with the token of a person with this number |
+//! | `@device <name> <token>` | signs in with the token of a device |
 //! | `@leave` | everybody quits, and the next transcript begins in the same room (real nodes only) |
 //! | `@restart` | restarts the node with its state |
 //! | `@upgrade` | the same, and the node supports its highest feature level |
@@ -239,6 +240,13 @@ impl<S: Server> ScriptRunner<S> {
                 for name in all.iter().filter(|name| words.is_empty() || words.contains(&&***name)) {
                     self.read(name)?.unread.clear();
                 }
+            }
+            "device" => {
+                let id = self.client(first)?.id;
+                let token = substitute(words.get(1).unwrap_or(&""), &self.names)?;
+                self.server()?.send(id, b"AUTHENTICATE CHATROOM-TOKEN");
+                self.expect(first, "AUTHENTICATE +")?;
+                self.server()?.send(id, format!("AUTHENTICATE {}", STANDARD.encode(token)).as_bytes());
             }
             "token" => {
                 let id = self.client(first)?.id;

@@ -15,6 +15,10 @@ const INVALID_SPECS: &[(&str, &[&str])] = &[
     ("{mode: {stateful: {tolerate: {nodeFailures: 4}}}}", &["nodeFailures"]),
     ("{replicas: -1, mode: {stateful: {}}}", &["replicas"]),
     ("{mode: {stateful: {}}, chat: {channels: [{name: lounge}]}}", &["channels", "#"]),
+    (
+        "\n  mode: {stateful: {}}\n  chat:\n    channels:\n    - name: #lounge",
+        &["channels[0].name", "comment"],
+    ),
     ("{mode: {stateful: {}}, chat: {history: {maxAge: a week}}}", &["maxAge"]),
     ("{mode: {stateful: {}}, node: {resumeWindow: '5'}}", &["resumeWindow"]),
     ("{mode: {stateful: {}}, service: {nodePorts: {irc: 30667}}}", &["nodePorts", "NodePort"]),

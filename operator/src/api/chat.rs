@@ -48,10 +48,12 @@ pub struct Chat {
 #[serde(rename_all = "camelCase")]
 pub struct Channel {
     /// Name including the `#`, such as "#lounge"; YAML requires the quotes.
+    // Without them the value is null. The default takes that to the rule, whose message names the cause.
+    #[serde(default)]
     #[schemars(length(max = config::ChatLimits::MAX.channel_length))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.matches('^#[^[:space:][:cntrl:],:]+$')",
-        "message": "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character: write \"#lounge\""
+        "message": "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character. Write \"#lounge\" with the quotes: without them, YAML takes it for a comment"
     }]))]
     pub name: String,
 
@@ -135,6 +137,16 @@ pub struct Accounts {
     #[schemars(length(max = 100))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub operators: Vec<String>,
+
+    /// How long a browser stays signed in, from the sign-in on, such as 12h; with 0s, only as long as its tab is
+    /// open. If omitted, 30d.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stay_signed_in: Option<DurationText>,
+
+    /// Whether a direct message waits for the owner of an account who is not connected, as long as the history keeps
+    /// it. If omitted, it does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offline_messages: Option<bool>,
 }
 
 /// An identity provider that speaks OpenID Connect, such as Keycloak, Okta or Microsoft Entra.
@@ -248,6 +260,8 @@ impl Default for Accounts {
             guests: None,
             oidc: None,
             operators: Vec::new(),
+            stay_signed_in: None,
+            offline_messages: None,
         }
     }
 }

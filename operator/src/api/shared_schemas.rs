@@ -32,10 +32,10 @@ impl JsonSchema for DurationText {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
             "type": "string",
-            "maxLength": 10,
+            "maxLength": 12,
             "x-kubernetes-validations": [{
                 "rule": format!("self.matches('{}')", contract::duration::PATTERN),
-                "message": "write a whole number and a unit (s, m, h or d), such as 90s, 5m, 12h or 7d",
+                "message": "write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d",
             }],
         })
     }

@@ -85,7 +85,16 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
 
 /// Who may have an account, from `spec.chat.accounts`.
 pub(super) fn accounts(chat: &api::Chat, errors: &mut Errors) -> config::Accounts {
-    let api::Accounts { registration, required, secret_name, guests, oidc, operators } = &chat.accounts;
+    let api::Accounts {
+        registration,
+        required,
+        secret_name,
+        guests,
+        oidc,
+        operators,
+        stay_signed_in,
+        offline_messages,
+    } = &chat.accounts;
     if *required && secret_name.is_none() && oidc.is_none() {
         let problem = "nobody could connect: people register when they are connected. Create accounts in a Secret, and set secretName, or set oidc";
         errors.spec("spec.chat.accounts.required", problem.into());
@@ -118,6 +127,10 @@ pub(super) fn accounts(chat: &api::Chat, errors: &mut Errors) -> config::Account
         guests: guests.clone(),
         oidc: oidc.as_ref().map(|oidc| identity_provider(oidc, errors)),
         operators: operators.clone(),
+        stay_signed_in: stay_signed_in.as_ref().map_or(config::DEFAULT_STAY_SIGNED_IN, |text| {
+            errors.span("spec.chat.accounts.staySignedIn", text)
+        }),
+        offline_messages: offline_messages.unwrap_or(true),
     }
 }
 

@@ -19,6 +19,7 @@ const HELP: &[&str] = &[
     "PASSWD <new password>: changes your password. SET PASSWORD also takes one with spaces",
     "SET ALWAYS-ON ON|OFF: whether you stay in your channels when you disconnect",
     "CERT ADD: the TLS certificate of your client signs you in from now on (SASL EXTERNAL). CERT DEL ends that",
+    "LOGOUT EVERYWHERE: disconnects all your clients, and signs out all browsers",
     "INFO [<account>]: shows when an account was registered",
     "DROP <account> [EVERYTHING]: deletes your account, and what it wrote",
     "PASSWD <account> <new password>, DROP <account>: the same for others, as a server operator",
@@ -32,20 +33,19 @@ const NO_SPACES: &str = "Nothing was registered: write REGISTER and a password w
 
 impl Worker {
     /// REGISTER of `draft/account-registration`.
-    pub(crate) fn register_account(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+    pub(crate) fn register_account(&mut self, id: ConnectionId, nick: &str, line: &Line<'_>) {
         let (Some(account), Some(password)) = (line.params.filled(0), line.params.filled(2)) else {
             return self.need_more_params(id, "REGISTER");
         };
-        let nick = self.replicas.nick_or(identity.user, "");
-        if account != "*" && !casemap::same(account, &nick) {
+        if account != "*" && !casemap::same(account, nick) {
             let text = "An account has the name of your nick: change that first";
             return self.fail(id, "REGISTER", "ACCOUNT_NAME_MUST_BE_NICK", &[account], text);
         }
-        match self.refuse_account(identity, password) {
-            Some((code, text)) => self.fail(id, "REGISTER", code, &[&nick], &text),
+        match self.refuse_account(nick, password) {
+            Some((code, text)) => self.fail(id, "REGISTER", code, &[nick], &text),
             None if !self.may_write(id, "REGISTER") => {}
             None if !self.may_register_more(id) => {
-                self.fail(id, "REGISTER", "TEMPORARILY_UNAVAILABLE", &[&nick], TOO_MANY_REGISTRATIONS);
+                self.fail(id, "REGISTER", "TEMPORARILY_UNAVAILABLE", &[nick], TOO_MANY_REGISTRATIONS);
             }
             None => self.hash_new_password(id, password, Purpose::Register(Via::Command)),
         }
@@ -57,13 +57,12 @@ impl Worker {
     }
 
     /// Why the user may not register its nick with this password.
-    fn refuse_account(&self, identity: Identity, password: &str) -> Option<(&'static str, String)> {
-        let nick = self.replicas.nick_or(identity.user, "");
-        if !self.offers_accounts() || !self.config.account_registration || self.is_reserved(&nick) {
+    fn refuse_account(&self, nick: &str, password: &str) -> Option<(&'static str, String)> {
+        if !self.offers_accounts() || !self.config.account_registration || self.is_reserved(nick) {
             let text = "Only administrators can create this account".to_owned();
             return Some(("TEMPORARILY_UNAVAILABLE", text));
         }
-        if self.replicas.directory.account(&nick).is_some() {
+        if self.replicas.directory.account(nick).is_some() {
             return Some(("ACCOUNT_EXISTS", format!("{nick} is registered already")));
         }
         unacceptable(password).map(|text| ("UNACCEPTABLE_PASSWORD", text))
@@ -84,7 +83,9 @@ impl Worker {
             {
                 self.notice_from_service(id, NO_SPACES);
             }
-            ("REGISTER", [password, ..]) => match self.refuse_account(identity, password) {
+            ("REGISTER", [password, ..]) => match self
+                .refuse_account(&self.replicas.nick_or(identity.user, ""), password)
+            {
                 Some((_, text)) => self.notice_from_service(id, &format!("{text}.")),
                 None if !self.may_write(id, Service::NickServ.name()) => {}
                 None if !self.may_register_more(id) => self.notice_from_service(id, TOO_MANY_REGISTRATIONS),
@@ -122,6 +123,9 @@ impl Worker {
             }
             ("CERT", [what]) if what.eq_ignore_ascii_case("ADD") => self.certify(id, true),
             ("CERT", [what]) if what.eq_ignore_ascii_case("DEL") => self.certify(id, false),
+            ("LOGOUT" | "SIGNOUT", [what]) if what.eq_ignore_ascii_case("EVERYWHERE") => {
+                self.sign_out_everywhere(id, identity);
+            }
             ("INFO", [account]) => self.account_info(id, account),
             ("INFO", []) => {
                 let nick = self.replicas.nick_or(identity.user, "");

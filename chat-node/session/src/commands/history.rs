@@ -106,20 +106,37 @@ impl Worker {
 
     /// Sends what the user missed while it had no client, to a client that cannot ask for it.
     pub(crate) fn play_back(&mut self, id: ConnectionId, user: UserId, since_ms: u64) {
-        let home = self.replicas.shard(self.replicas.home_shard(user));
-        let people = home.direct_peers(user).filter_map(|peer| {
+        let home = self.replicas.home_shard(user);
+        let people = self.replicas.shard(home).direct_peers(user).filter_map(|peer| {
             let nick = self.replicas.nick_of_peer(user, peer)?.to_owned();
             Some(Buffer::Direct { peers: vec![peer], nick })
         });
         let channels = self.replicas.joined_channels(user).into_iter().map(Buffer::Channel);
         let buffers: Vec<Buffer> = channels.chain(people).collect();
         for buffer in buffers {
-            let conversation = self.replicas.conversation(user, &buffer);
+            // Not what the account's earlier users have seen.
+            let conversation = match &buffer {
+                Buffer::Channel(known) => self.replicas.shard(known.id.shard).history(known.id),
+                Buffer::Direct { peers, .. } => self.replicas.shard(home).direct_history(user, peers[0]),
+            };
+            let since = Some(Anchor::Time(since_ms));
             let records: Vec<&Record> =
-                conversation.latest(Some(Anchor::Time(since_ms)), PLAYED_BACK).collect();
+                conversation.into_iter().flat_map(|found| found.latest(since, PLAYED_BACK)).collect();
             let lines = self.history_lines(id, &buffer, &records, Keep::Newest).unwrap_or_default();
             if !lines.is_empty() {
                 self.history_batch(id, "chathistory", Some(buffer.name()), &lines);
+            }
+        }
+    }
+
+    /// A mailbox has closed, because its owner has come as another user. Clients that ask for history have done so
+    /// already, so all get its messages.
+    pub(crate) fn empty_mailbox(&mut self, mailbox: UserId) {
+        let directory = &self.replicas.directory;
+        let Some(account) = directory.account_of_former(mailbox) else { return };
+        for user in directory.users_of_account(&account.name) {
+            for id in self.connections.of_user(user).to_vec() {
+                self.play_back(id, mailbox, 0);
             }
         }
     }
@@ -235,7 +252,7 @@ impl Replicas {
     /// has left after a conversation with this user.
     fn buffer(&self, identity: Identity, target: &str) -> Option<Buffer> {
         if !name::names_channel(target) {
-            if let Some((peer, user)) = self.user_named(target) {
+            if let Some((peer, user)) = self.addressee(target) {
                 return Some(Buffer::Direct { peers: self.person(peer), nick: user.nick.to_string() });
             }
             return self
@@ -306,7 +323,7 @@ impl Replicas {
             return Some((user, found));
         }
         let account = self.directory.account_of_former(user)?;
-        let found = self.user_named(&account.name)?;
+        let found = self.addressee(&account.name)?;
         self.directory.account_of(found.0).is_some_and(|other| other.name == account.name).then_some(found)
     }
 
@@ -381,7 +398,7 @@ impl Replicas {
             };
             // The name of somebody who has left may have a new owner.
             let present = self.present_user(peer).map(|(user, _)| user);
-            if self.user_named(nick).is_none_or(|(owner, _)| Some(owner) == present) {
+            if self.addressee(nick).is_none_or(|(owner, _)| Some(owner) == present) {
                 let entry = people.entry(Folded::new(nick)).or_insert((last.at_ms, nick));
                 *entry = (*entry).max((last.at_ms, nick));
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chat_protocol::{Capability, Line, name, numeric};
 use chat_state::{
-    command::{ChannelCommand, Command, MemberPrefix, Message, MessageKind, Target},
+    command::{ChannelCommand, Command, DirectoryCommand, MemberPrefix, Message, MessageKind, Target},
     ids::ShardId,
 };
 
@@ -120,11 +120,23 @@ impl Worker {
         verb: &'static str,
         draft: &Draft<'_>,
     ) -> Flow {
-        let found: Vec<Result<Recipient, &str>> =
-            written.iter().map(|target| self.replicas.recipient(target).ok_or(*target)).collect();
+        let has_mailboxes = self.config.offline_messages && self.knows_devices();
+        let found: Vec<Result<Recipient, &str>> = written
+            .iter()
+            .map(|target| self.replicas.recipient(target, has_mailboxes).ok_or(*target))
+            .collect();
         let pending = !self.connections.get(id).pending.is_empty();
         if pending && found.iter().any(Result::is_err) {
             // An error must not overtake the replies to earlier messages.
+            return Flow::Wait;
+        }
+        // What is typed, or a reaction, is not kept.
+        let mut unknown = found.iter().filter_map(|recipient| recipient.as_ref().err());
+        if has_mailboxes
+            && draft.kind != MessageKind::Tagmsg
+            && let Some(account) = unknown.find(|nick| self.has_owner(nick))
+        {
+            self.open_mailbox(id, account);
             return Flow::Wait;
         }
         let shards: Vec<ShardId> = found.iter().flatten().map(|recipient| recipient.shard).collect();
@@ -155,6 +167,20 @@ impl Worker {
         Flow::Done
     }
 
+    /// Whether the nick is the name of one person's account.
+    fn has_owner(&self, nick: &str) -> bool {
+        self.replicas.directory.account(nick).is_some() && !self.is_guest_account(nick)
+    }
+
+    fn open_mailbox(&mut self, id: ConnectionId, account: &str) {
+        // The label belongs to the line, which will run again.
+        let context = self.context.take();
+        let command =
+            DirectoryCommand::OpenMailbox { account: account.to_owned(), shards: self.config.shards };
+        self.propose_account(id, command, PendingKind::OpenMailbox);
+        self.context = context;
+    }
+
     fn no_recipient(&mut self, id: ConnectionId, verb: &str) {
         if verb != "NOTICE" {
             let text = format!("No recipient given ({verb})");
@@ -176,7 +202,7 @@ impl Worker {
 }
 
 impl Replicas {
-    fn recipient(&self, written: &str) -> Option<Recipient> {
+    fn recipient(&self, written: &str, has_mailboxes: bool) -> Option<Recipient> {
         let (status, plain) = name::split_status_target(written, "~&@%+");
         let is_known = |rank: &MemberPrefix| rank.since() <= self.level();
         let of = |symbol| MemberPrefix::ALL.into_iter().find(|rank| shown_rank(*rank).prefix() == symbol);
@@ -194,7 +220,8 @@ impl Replicas {
                 away: None,
             });
         }
-        let (user, known) = self.user_named(written)?;
+        let (user, known) =
+            self.addressee(written).filter(|(_, user)| has_mailboxes || !user.is_mailbox())?;
         Some(Recipient {
             shard: self.home_shard(user),
             target: Target::User { user },

@@ -88,7 +88,7 @@ impl Worker {
         pending.is_empty() || (is_message && pending.len() < MAX_PENDING && behind_messages())
     }
 
-    fn end_of_labelled(&mut self, id: ConnectionId, label: u32, flow: Flow, before: usize) {
+    pub(crate) fn end_of_labelled(&mut self, id: ConnectionId, label: u32, flow: Flow, before: usize) {
         let Some(connection) = self.connections.find_mut(id) else { return };
         if flow == Flow::Wait || connection.is_closed() {
             connection.labels.abort(label);
@@ -124,7 +124,8 @@ impl Worker {
             "CAP" => self.cap(id, line),
             "MODE" => self.mode(id, identity, line),
             "AUTHENTICATE" => self.authenticate(id, line),
-            "REGISTER" => self.register_account(id, identity, line),
+            "REGISTER" => self.register_account(id, &self.replicas.nick_or(identity.user, ""), line),
+            "SIGNOUT" => self.sign_out(id, identity, line),
             "NICKSERV" | "NS" => self.nick_serv(id, identity, &line.params.join(" ")),
             "OPER" => self.oper(id, identity, line),
             "KILL" => self.kill(id, identity, line),

@@ -44,6 +44,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("REGISTER", "<nick or *> <email or *> <password>"),
     ("RESUME", "<token or +> <msgid>{,<msgid>}|*"),
     ("SETNAME", "<real name>"),
+    ("SIGNOUT", "<token>|*"),
     ("STATS", "u|k"),
     ("TAGMSG", "<target>{,<target>}"),
     ("TIME", ""),

@@ -7,7 +7,7 @@ use chat_protocol::{
 };
 use chat_state::{
     command::{Command, DirectoryCommand},
-    directory::User,
+    directory::{User, is_mailbox},
     event::EventKind,
     ids::{Position, ShardId, UserId},
 };
@@ -28,6 +28,8 @@ struct FormerUser {
     nick: String,
     username: String,
     host: String,
+    /// Position of the event by which it gave up the nick.
+    at: Position,
     left: UnixMillis,
 }
 
@@ -90,6 +92,9 @@ impl Worker {
             let address = self.replicas.directory.address_of(target, user).to_owned();
             self.numeric(id, numeric::RPL_WHOISACTUALLY, &[nick, &address]);
         }
+        let idle_ms = self.now.unix_ms.saturating_sub(self.recent.idle_since_ms(target, user));
+        let [idle, since] = [idle_ms, user.opened_at_ms].map(|ms| (ms / 1000).to_string());
+        self.numeric(id, numeric::RPL_WHOISIDLE, &[nick, &idle, &since]);
         self.numeric(id, numeric::RPL_ENDOFWHOIS, &[nick]);
     }
 
@@ -131,8 +136,9 @@ impl Worker {
             self.numeric(id, numeric::ERR_WASNOSUCHNICK, &[nick]);
         }
         let server = self.config.server_name.clone();
-        for FormerUser { nick, username, host, left } in former {
-            self.numeric_text(id, numeric::RPL_WHOWASUSER, &[&nick, &username, &host, "*"], "");
+        for FormerUser { nick, username, host, at, left } in former {
+            let real_name = self.recent.real_name_at(at).to_owned();
+            self.numeric_text(id, numeric::RPL_WHOWASUSER, &[&nick, &username, &host, "*"], &real_name);
             self.numeric_text(id, numeric::RPL_WHOISSERVER, &[&nick, &server], &left.to_string());
         }
         self.numeric(id, numeric::RPL_ENDOFWHOWAS, &[nick]);
@@ -220,9 +226,9 @@ impl Replicas {
                     return None;
                 };
                 let (was, rest) = prefix.split_once('!').filter(|(was, _)| casemap::same(was, nick))?;
-                let (username, host) = rest.split_once('@')?;
+                let (username, host) = rest.split_once('@').filter(|_| !is_mailbox(prefix))?;
                 let [nick, username, host] = [was, username, host].map(str::to_owned);
-                Some(FormerUser { nick, username, host, left: UnixMillis(event.time_ms) })
+                Some(FormerUser { nick, username, host, at: event.position, left: UnixMillis(event.time_ms) })
             })
             .collect();
         former.reverse();

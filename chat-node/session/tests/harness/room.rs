@@ -82,6 +82,8 @@ impl Room {
             limits,
             contact: Some("chat@example.org".into()),
             hide_addresses: false,
+            stay_signed_in_ms: 0,
+            offline_messages: true,
             reconnect_to: "*".into(),
             password_iterations: 1,
             identity_provider: None,

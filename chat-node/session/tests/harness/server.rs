@@ -10,7 +10,7 @@ use chat_state::{
     settings::{DeclaredChannel, Settings},
 };
 use chat_transcripts::Server;
-use contract::config::ConnectionLimits;
+use contract::config::{ConnectionLimits, DEFAULT_STAY_SIGNED_IN};
 
 use super::room::Room;
 
@@ -26,6 +26,8 @@ struct Options {
     guest_account: Option<String>,
     identity_provider: Option<String>,
     hide_addresses: bool,
+    stay_signed_in_ms: u64,
+    offline_messages: bool,
     account_registration: bool,
     server_operators: Vec<String>,
     channel_operators: BTreeMap<String, Vec<String>>,
@@ -45,6 +47,8 @@ impl Options {
             guest_account: None,
             identity_provider: None,
             hide_addresses: false,
+            stay_signed_in_ms: DEFAULT_STAY_SIGNED_IN.as_millis(),
+            offline_messages: true,
             account_registration: true,
             server_operators: Vec::new(),
             channel_operators: BTreeMap::new(),
@@ -76,6 +80,8 @@ impl Options {
             "kick-length" => self.settings.limits.kick_length = short()?,
             "away-length" => self.settings.limits.away_length = short()?,
             "hide-addresses" => self.hide_addresses = value == "yes",
+            "stay-signed-in" => self.stay_signed_in_ms = number()? * 1000,
+            "offline-messages" => self.offline_messages = value == "yes",
             "account-required" => self.account_required = value == "yes",
             "account-registration" => self.account_registration = value == "yes",
             "identity-provider" => self.identity_provider = Some(value.into()),
@@ -118,6 +124,8 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
             config.account_required = options.account_required;
             config.guest_account = options.guest_account;
             config.identity_provider = options.identity_provider;
+            config.stay_signed_in_ms = options.stay_signed_in_ms;
+            config.offline_messages = options.offline_messages;
             config.hide_addresses = options.hide_addresses;
             config.account_registration = options.account_registration;
             config.server_operators = options.server_operators;

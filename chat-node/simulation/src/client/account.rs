@@ -55,8 +55,16 @@ impl Client {
         Ok(())
     }
 
+    /// Whether this message waited for the client, which has another nick than its account's. Like history, it names
+    /// its sender as it was then.
+    pub(super) fn has_waited(&self, line: &Line) -> bool {
+        let is_to = |nick: &str| line.param(0).eq_ignore_ascii_case(nick);
+        let is_own = line.source_user().is_some_and(|(nick, _)| nick == self.view.nick);
+        self.phase != Phase::Resuming && !is_own && is_to(&account_of(self.number)) && !is_to(&self.view.nick)
+    }
+
     /// Checks that the history of a conversation with somebody who has an account has only messages
-    /// between the two.
+    /// between the two. Messages that waited come unasked, and may be from anybody.
     pub(super) fn check_conversation(
         &self,
         batch: &Batch,
@@ -64,7 +72,13 @@ impl Client {
     ) -> Result<(), Violation> {
         for &(shard, position) in &batch.history {
             let Some(event) = reference.event(ShardId(shard), Position(position)) else { continue };
-            let EventKind::Message { target: Target::User { user }, .. } = &event.kind else { continue };
+            let EventKind::Message { target: Target::User { user }, message, .. } = &event.kind else {
+                continue;
+            };
+            let is_own = message.to_nick.eq_ignore_ascii_case(&account_of(self.number));
+            if is_own && reference.is_mailbox(*user) {
+                continue;
+            }
             for party in event.actor.into_iter().chain([*user]) {
                 let party = reference.client_of(party);
                 let is_either =

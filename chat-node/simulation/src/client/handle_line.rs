@@ -62,6 +62,7 @@ impl Client {
             }
             "366" => return self.handle_names_end(line.param(1), reference),
             "401" | "403" | "404" | "442" => self.refused(line),
+            "PRIVMSG" | "NOTICE" if self.has_waited(line) => {}
             "JOIN" | "PART" | "KICK" | "NICK" | "QUIT" | "TOPIC" | "MODE" | "PRIVMSG" | "NOTICE" | "AWAY"
             | "SETNAME" | "TAGMSG" | "INVITE" => return self.handle_event(line, reference),
             _ => {}

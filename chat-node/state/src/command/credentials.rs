@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::Position;
+use crate::{command::TokenHash, ids::Position};
 
 /// What the room stores of a password: the keys of SCRAM-SHA-256 (RFC 5802). They verify a password
 /// and do not reveal it.
@@ -45,6 +45,8 @@ pub enum Proof {
     /// By the identity provider. If the identity has no account yet, it gets the one of the given
     /// name.
     Identity(IdentityHash),
+    /// By the token that a device got when it signed in in one of the other ways.
+    Device(TokenHash),
 }
 
 /// SHA-256 of an issuer and of the subject by which it knows somebody (OpenID Connect).

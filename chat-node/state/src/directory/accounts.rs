@@ -13,7 +13,7 @@ use crate::{
         SignedIn,
     },
     directory::{
-        Directory, apply::Effect, former_users::FormerUsers, identities::Identities,
+        Directory, apply::Effect, devices::Devices, former_users::FormerUsers, identities::Identities,
         read_markers::ReadMarkers,
     },
     event::EventKind,
@@ -47,6 +47,9 @@ pub struct Accounts {
     identities: Identities,
     /// Users of deleted accounts whose messages are to be removed from history.
     to_erase: BTreeSet<UserId>,
+    /// Of a later feature level, and so encoded after everything else.
+    #[serde(skip)]
+    pub(super) devices: Devices,
 }
 
 /// A user is signed in.
@@ -124,6 +127,22 @@ impl Accounts {
         self.read_markers.forget_user(user);
     }
 
+    /// Without an end, a mailbox stays until its owner comes.
+    pub(super) fn add_mailbox(&mut self, user: UserId, account: String, at: Position, ends_ms: Option<u64>) {
+        self.signed_in.insert(user, UserSignIn { account, at });
+        self.absent_since
+            .insert(user, ends_ms.map_or(u64::MAX, |ends_ms| ends_ms.saturating_sub(MAX_ABSENCE_MS)));
+    }
+
+    pub(super) fn renew_sign_in(&mut self, user: UserId, at: Position) {
+        self.signed_in.entry(user).and_modify(|signed_in| signed_in.at = at);
+    }
+
+    /// Has a background job close this user, which has no session.
+    pub(super) fn end_soon(&mut self, user: UserId) {
+        self.absent_since.insert(user, 0);
+    }
+
     /// The users of an account may not be absent any more.
     fn end_absences_of(&mut self, name: &str) {
         for (user, since_ms) in &mut self.absent_since {
@@ -149,6 +168,9 @@ impl Accounts {
                 .filter(|account| account.password_set_at == position)
                 .map(|_| name)
                 .ok_or(Refusal::SignInOutdated),
+            Proof::Device(token) => {
+                self.devices.signed_in_at_ms(&name, &token).map(|_| name).ok_or(Refusal::SignInOutdated)
+            }
             Proof::Identity(identity) => match (self.identities.account_of(&identity), account) {
                 (Some(account), _) => Ok(account.to_owned()),
                 (None, None) if self.accounts.len() >= MAX_ACCOUNTS => Err(Refusal::ListFull),
@@ -166,6 +188,7 @@ impl Accounts {
         self.former_users.forget_account(name);
         self.certificates.retain(|_, account| account != name);
         self.identities.forget_account(name);
+        self.devices.forget_account(name);
         let users: Vec<UserId> = self.users_of(name).collect();
         self.end_absences_of(name);
         for user in &users {
@@ -185,6 +208,11 @@ impl Directory {
     pub fn account_of_former(&self, user: UserId) -> Option<&Account> {
         let name = self.accounts.former_users.account_of(user)?;
         self.accounts.accounts.get(name).map(|account| &**account)
+    }
+
+    /// The users who are signed in to an account.
+    pub fn users_of_account(&self, account: &str) -> Vec<UserId> {
+        self.accounts.users_of(&folded(account)).collect()
     }
 
     pub fn account(&self, name: &str) -> Option<&Account> {
@@ -222,14 +250,35 @@ impl Directory {
         password: &PasswordKeys,
     ) -> Result<Effect, Refusal> {
         let name = self.user(user).ok_or(Refusal::UnknownUser)?.nick.clone();
-        if self.account(&name).is_some() {
+        self.create_account(&name, password)?;
+        Ok(self.set_account(user, folded(&name)))
+    }
+
+    pub(super) fn register_before_open(
+        &mut self,
+        request: u64,
+        name: &str,
+        password: &PasswordKeys,
+    ) -> Result<Effect, Refusal> {
+        if !is_nick(name, usize::from(self.settings().limits.nick_length)) {
+            return Err(Refusal::InvalidNick);
+        }
+        if self.account(name).is_none() && self.user_by_nick(&folded(name)).is_some() {
+            return Err(Refusal::NickInUse);
+        }
+        self.create_account(name, password)?;
+        Ok((None, EventKind::AccountRegistered { account: name.to_owned(), request }))
+    }
+
+    fn create_account(&mut self, name: &str, password: &PasswordKeys) -> Result<(), Refusal> {
+        if self.account(name).is_some() {
             return Err(Refusal::AccountExists);
         }
         if self.accounts.accounts.len() >= MAX_ACCOUNTS {
             return Err(Refusal::ListFull);
         }
-        self.save_account(&name, Some(password), AccountKind::Registered);
-        Ok(self.set_account(user, folded(&name)))
+        self.save_account(name, Some(password), AccountKind::Registered);
+        Ok(())
     }
 
     pub(super) fn sign_in(&mut self, user: UserId, signed_in: &SignedIn) -> Result<Effect, Refusal> {
@@ -242,6 +291,7 @@ impl Directory {
     fn set_account(&mut self, user: UserId, account: String) -> Effect {
         let name = self.account(&account).map(|account| account.name.clone());
         let at = self.state.common.next_position();
+        self.end_mailbox_of(&account);
         self.accounts.signed_in.insert(user, UserSignIn { account, at });
         let prefix = self.prefix(user).cloned().unwrap_or_default();
         (Some(user), EventKind::AccountChanged { user, prefix, account: name.map(|name| name.to_string()) })
@@ -257,14 +307,17 @@ impl Directory {
     ) -> Result<Effect, Refusal> {
         let Some(signed_in) = signed_in else { return self.open(node, open, None, host_key) };
         let account = self.verified(signed_in, None)?;
-        if let Some(user) = self.user_by_nick(&folded(&open.nick))
+        if let Some(user) = self.addressee(&folded(&open.nick))
             && self.accounts.of(user) == Some(&account)
         {
-            return self.open_session(node, user, open, host_key);
+            let opened = self.open_session(node, user, open, host_key)?;
+            self.end_mailbox_of(&account);
+            return Ok(opened);
         }
         let (user, kind) = self.open(node, open, Some(&account), host_key)?;
         if let EventKind::Opened { user, .. } = &kind {
             self.identify(signed_in, &account);
+            self.end_mailbox_of(&account);
             let at = self.state.common.next_position();
             self.accounts.signed_in.insert(*user, UserSignIn { account, at });
         }
@@ -272,7 +325,7 @@ impl Directory {
     }
 
     /// The folded name of the account that somebody may sign in to, as this user or as a new one.
-    fn verified(&self, signed_in: &SignedIn, user: Option<UserId>) -> Result<String, Refusal> {
+    pub(super) fn verified(&self, signed_in: &SignedIn, user: Option<UserId>) -> Result<String, Refusal> {
         let present = user.and_then(|user| self.accounts.of(user));
         let name = self.accounts.verified(signed_in, present)?;
         let limit = usize::from(self.settings().limits.nick_length);
@@ -354,6 +407,8 @@ impl Directory {
             self.accounts.certificates.insert(certificate, folded(&account));
         } else if self.accounts.certificates.get(&certificate) == Some(&folded(&account)) {
             self.accounts.certificates.remove(&certificate);
+            // Whoever has its key may have a device that is signed in.
+            self.accounts.devices.forget_account(&folded(&account));
         } else {
             return Err(Refusal::NoChange);
         }
@@ -494,6 +549,8 @@ impl Directory {
             kind,
             is_always_on: present.is_some_and(|account| account.is_always_on),
         };
+        // Whoever knew the earlier password may have a device that is signed in.
+        self.accounts.devices.forget_account(&folded(name));
         self.accounts.accounts.insert(folded(name), Arc::new(account));
     }
 

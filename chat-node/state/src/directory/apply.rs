@@ -160,6 +160,21 @@ impl Directory {
                 DirectoryCommand::SetCertificate { certificate, signs_in } => {
                     self.set_certificate(self.requesting_user(proposal)?, *certificate, *signs_in)
                 }
+                DirectoryCommand::RememberDevice { signed_in, token, most } => {
+                    self.remember_device(self.requesting_user(proposal)?, signed_in, *token, *most)
+                }
+                DirectoryCommand::ForgetDevice { account, token } => {
+                    self.forget_device(self.requesting_user(proposal)?, account, token)
+                }
+                DirectoryCommand::SignOutEverywhere => {
+                    self.sign_out_everywhere(self.requesting_user(proposal)?)
+                }
+                DirectoryCommand::OpenMailbox { account, shards } => {
+                    self.open_mailbox(self.requesting_user(proposal)?, account, *shards)
+                }
+                DirectoryCommand::RegisterBeforeOpen { request, account, password } => {
+                    self.register_before_open(*request, account, password)
+                }
                 DirectoryCommand::EndAbsence { user } => self.end_absence(*user),
                 DirectoryCommand::UnbanFromServer { mask } => {
                     self.unban_from_server(self.requesting_user(proposal)?, mask)

@@ -3,9 +3,11 @@
 mod accounts;
 mod apply;
 mod detached;
+mod devices;
 mod former_users;
 mod hidden_hosts;
 mod identities;
+mod mailboxes;
 mod nodes;
 mod read_markers;
 mod server_bans;
@@ -26,6 +28,7 @@ use self::detached::Detached;
 pub use self::{
     accounts::{Account, AccountKind, Accounts},
     hidden_hosts::HiddenHosts,
+    mailboxes::is_mailbox,
     server_bans::{ServerBan, ServerBans},
     snapshot::Snapshot,
     tolerance::Tolerance,
@@ -58,6 +61,8 @@ pub struct Directory {
     tokens: BTreeMap<TokenHash, SessionId>,
     /// Derived from the state.
     detached: Detached,
+    /// Derived from the state.
+    mailboxes: BTreeSet<UserId>,
 }
 
 /// The state that a snapshot contains, in addition to the replay buffer.
@@ -189,6 +194,7 @@ impl Directory {
             nicks: BTreeMap::new(),
             tokens: BTreeMap::new(),
             detached: Detached::default(),
+            mailboxes: BTreeSet::new(),
         }
     }
 
@@ -198,8 +204,13 @@ impl Directory {
     }
 
     /// The user that receives messages to this nick. None if the owner is closing.
-    pub fn user_by_nick(&self, folded: &str) -> Option<UserId> {
+    pub fn addressee(&self, folded: &str) -> Option<UserId> {
         self.nick_owner(folded).filter(|user| self.state.users.contains_key(user))
+    }
+
+    /// The same, unless it is a mailbox.
+    pub fn user_by_nick(&self, folded: &str) -> Option<UserId> {
+        self.addressee(folded).filter(|user| !self.mailboxes.contains(user))
     }
 
     /// The owner of this nick, including closing users.
@@ -220,12 +231,13 @@ impl Directory {
         self.tolerance
     }
 
+    /// Without mailboxes, as in [`Self::user_count`].
     pub fn users(&self) -> impl Iterator<Item = (UserId, &User)> {
-        self.state.users.iter().map(|(id, user)| (*id, &**user))
+        self.state.users.iter().filter(|(_, user)| !user.is_mailbox()).map(|(id, user)| (*id, &**user))
     }
 
     pub fn user_count(&self) -> usize {
-        self.state.users.len()
+        self.state.users.len() - self.mailboxes.len()
     }
 
     pub fn session_count(&self) -> usize {

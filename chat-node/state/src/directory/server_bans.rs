@@ -52,11 +52,21 @@ impl Directory {
         account: Option<&str>,
     ) -> Result<(), Refusal> {
         let prefixes = [&open.host, shown_host].map(|host| format!("{}!{}@{host}", open.nick, open.username));
-        let prefixes = || prefixes.iter().map(String::as_str);
-        match self.server_bans().find(|ban| names(&ban.mask, prefixes(), account)) {
+        match self.ban_of(&prefixes, account) {
             Some(ban) => Err(Refusal::BannedFromServer { reason: ban.reason.clone() }),
             None => Ok(()),
         }
+    }
+
+    /// The ban of a client that has no user yet, whatever its user name will be.
+    pub fn ban_of_client(&self, nick: &str, address: &str) -> Option<&ServerBan> {
+        let shown = self.host_key().map(|key| self.hidden_hosts.shown(address, key));
+        let prefixes = [address, shown.as_deref().unwrap_or(address)].map(|host| format!("{nick}!*@{host}"));
+        self.ban_of(&prefixes, None)
+    }
+
+    fn ban_of(&self, prefixes: &[String; 2], account: Option<&str>) -> Option<&ServerBan> {
+        self.server_bans().find(|ban| names(&ban.mask, prefixes.iter().map(String::as_str), account))
     }
 
     pub(super) fn ban_from_server(

@@ -8,6 +8,7 @@ use crate::{
     directory::{
         Directory, Session, Token, User,
         apply::Effect,
+        mailboxes::NOBODY,
         users::{NickAvailability, is_real_name},
     },
     event::EventKind,
@@ -26,9 +27,7 @@ impl Directory {
         account: Option<&str>,
         host_key: Option<&HostKey>,
     ) -> Result<Effect, Refusal> {
-        let good =
-            is_prefix_part(&open.username) && is_prefix_part(&open.host) && is_real_name(&open.real_name);
-        if !good || open.shards == 0 || open.token.is_some_and(|token| self.tokens.contains_key(&token)) {
+        if !is_well_formed(open) || open.token.is_some_and(|token| self.tokens.contains_key(&token)) {
             return Err(Refusal::Malformed);
         }
         let host = self.shown_host(open, host_key);
@@ -72,7 +71,10 @@ impl Directory {
         open: &OpenSession,
         host_key: Option<&HostKey>,
     ) -> Result<Effect, Refusal> {
-        if open.token.is_some_and(|token| self.tokens.contains_key(&token)) {
+        let is_mailbox = self.mailboxes.contains(&user);
+        if (is_mailbox && !is_well_formed(open))
+            || open.token.is_some_and(|token| self.tokens.contains_key(&token))
+        {
             return Err(Refusal::Malformed);
         }
         self.check_server_bans(open, &self.shown_host(open, host_key), self.accounts.of(user))?;
@@ -81,9 +83,35 @@ impl Directory {
         }
         let session = SessionId(self.state.common.next_position().0);
         self.user_mut(user)?.sessions.insert(session);
-        let absent_since_ms = self.return_from_absence(user);
+        let mut absent_since_ms = self.return_from_absence(user);
+        if is_mailbox {
+            self.continue_mailbox(user, open, host_key)?;
+            absent_since_ms = Some(0);
+        }
         self.attach_new(node, session, user, open);
         Ok((Some(user), EventKind::SessionOpened { user, session, request: open.request, absent_since_ms }))
+    }
+
+    /// Makes a mailbox the user of the client that has come for it.
+    fn continue_mailbox(
+        &mut self,
+        user: UserId,
+        open: &OpenSession,
+        host_key: Option<&HostKey>,
+    ) -> Result<(), Refusal> {
+        let (host, now_ms) = (self.shown_host(open, host_key), self.time_ms());
+        let found = self.user_mut(user)?;
+        found.nick.clone_from(&open.nick);
+        found.username.clone_from(&open.username);
+        found.real_name.clone_from(&open.real_name);
+        (found.host, found.opened_at_ms) = (host, now_ms);
+        found.render_prefix();
+        if let Some(key) = host_key {
+            self.hidden_hosts.insert(user, &open.host, key);
+        }
+        self.mailboxes.remove(&user);
+        self.accounts.renew_sign_in(user, self.state.common.next_position());
+        Ok(())
     }
 
     fn shown_host(&self, open: &OpenSession, host_key: Option<&HostKey>) -> String {
@@ -226,6 +254,11 @@ impl Directory {
         self.detached.remove(id);
         Some(Arc::unwrap_or_clone(session))
     }
+}
+
+fn is_well_formed(open: &OpenSession) -> bool {
+    let has_prefix = is_prefix_part(&open.username) && is_prefix_part(&open.host) && open.host != NOBODY;
+    has_prefix && is_real_name(&open.real_name) && open.shards > 0
 }
 
 /// Replaces the session's tokens. The presented one stays valid until the new one is known to have

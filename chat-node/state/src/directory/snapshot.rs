@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     clock::DoubtedJump,
+    command::DirectoryCommand,
     directory::{Accounts, Directory, HiddenHosts, ServerBans, State, Tolerance, detached::Detached},
     event::Event,
     ids::{Index, Position},
@@ -45,6 +46,9 @@ impl Snapshot {
         if self.state.common.level >= DoubtedJump::SINCE {
             encode_added(&mut bytes, &self.state.common.doubted_jump);
         }
+        if self.state.common.level >= DirectoryCommand::DEVICES_SINCE {
+            encode_added(&mut bytes, &self.accounts.devices);
+        }
         bytes
     }
 }
@@ -69,9 +73,10 @@ impl Directory {
     pub fn restore(bytes: &[u8]) -> Result<Self, RestoreError> {
         let ((mut state, oldest, events), mut added): ((State, Position, Vec<Arc<Event>>), _) =
             decode_state(Content::Directory, bytes)?;
-        let (tolerance, accounts, server_bans, hidden_hosts): (_, _, _, HiddenHosts) =
+        let (tolerance, mut accounts, server_bans, hidden_hosts): (_, Accounts, _, HiddenHosts) =
             take_added(state.common.level >= Tolerance::SINCE, &mut added)?;
         state.common.doubted_jump = take_added(state.common.level >= DoubtedJump::SINCE, &mut added)?;
+        accounts.devices = take_added(state.common.level >= DirectoryCommand::DEVICES_SINCE, &mut added)?;
         let replay_buffer = ReplayBuffer::refill(oldest, events, state.common.position)?;
         let open = state.users.iter().map(|(id, user)| (folded(&user.nick), *id));
         let closing = state.closing.iter().map(|(id, closing)| (folded(&closing.user.nick), *id));
@@ -85,6 +90,7 @@ impl Directory {
             .flat_map(|(id, session)| session.tokens().map(|token| (token.hash, *id)))
             .collect();
         let detached = Detached::of(&state, &hidden_hosts);
+        let mailboxes = state.users.iter().filter(|(_, user)| user.is_mailbox()).map(|(id, _)| *id).collect();
         Ok(Self {
             state,
             tolerance,
@@ -95,6 +101,7 @@ impl Directory {
             nicks,
             tokens,
             detached,
+            mailboxes,
         })
     }
 }

@@ -143,6 +143,7 @@ impl Directory {
         let max_age_ms = self.settings().history_max_age_ms;
         self.accounts.forget_user(user, self.state.common.age_ms(), max_age_ms);
         self.hidden_hosts.forget_user(user);
+        self.mailboxes.remove(&user);
         let mut found = Arc::unwrap_or_clone(found);
         found.sessions.clear();
         let kind = EventKind::Closing {

@@ -3,7 +3,7 @@
 use chat_state::{
     command::{
         ChannelCommand, Command, Credentials, DirectoryCommand, HostKey, IdentityHash, MemberPrefix,
-        OpenSession, PasswordKeys, Proof, SignedIn,
+        OpenSession, PasswordKeys, Proof, SignedIn, TokenHash,
     },
     directory::Account,
     event::EventKind,
@@ -14,7 +14,7 @@ use chat_state::{
 use super::{ClientSession, KnownClient, NICKS, Scenario};
 
 /// Number of different steps.
-pub const KINDS: u8 = 15;
+pub const KINDS: u8 = 19;
 
 fn password(n: usize) -> PasswordKeys {
     let byte = n as u8;
@@ -59,6 +59,21 @@ impl Scenario {
                 account: NICKS[n / 2].into(),
                 proof: Proof::Identity(IdentityHash([n as u8; 32])),
             }),
+            15 => match self.room.directory.account(NICKS[n]) {
+                Some(account) => DirectoryCommand::RememberDevice {
+                    signed_in: signed_in_to(account),
+                    token: TokenHash([n as u8; 32]),
+                    most: 2,
+                },
+                None => return,
+            },
+            16 => DirectoryCommand::SignOutEverywhere,
+            17 => DirectoryCommand::OpenMailbox { account: NICKS[n].into(), shards: self.room.shard_count() },
+            18 => DirectoryCommand::RegisterBeforeOpen {
+                request: 1,
+                account: NICKS[n].into(),
+                password: password(n),
+            },
             11 => return self.end_what_has_no_account(client),
             _ => return self.change_registration(client, kind, n),
         };

@@ -23,6 +23,8 @@ fn place(name: &str) -> Option<(&'static str, &'static str)> {
         "away-length" => ("chat.limits", "awayLength"),
         "hide-addresses" => ("", "hideAddresses"),
         "account-registration" => ("accounts", "registration"),
+        "stay-signed-in" => ("accounts", "staySignedIn"),
+        "offline-messages" => ("accounts", "offlineMessages"),
         _ => return None,
     })
 }
@@ -68,7 +70,7 @@ pub(super) fn lines(settings: &[(String, String)], accounts: &Path) -> String {
                 let value = match &**value {
                     "yes" => json!(true),
                     "no" => json!(false),
-                    _ if key == "resumeWindow" => json!(format!("{value}s")),
+                    _ if matches!(key, "resumeWindow" | "staySignedIn") => json!(format!("{value}s")),
                     number => json!(number.parse::<u64>().expect("a number")),
                 };
                 let of = parent.split('.').filter(|part| !part.is_empty());

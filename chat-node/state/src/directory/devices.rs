@@ -1,0 +1,98 @@
+//! Devices that stay signed in: the tokens that sign in to each account, and signing out.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    command::{SignedIn, TokenHash},
+    directory::{Directory, apply::Effect},
+    event::EventKind,
+    ids::UserId,
+    names::folded,
+    outcome::Refusal,
+};
+
+/// By the folded name of the account, oldest first. Part of the state from feature level
+/// [`DEVICES_SINCE`](crate::command::DirectoryCommand::DEVICES_SINCE) on.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Devices(BTreeMap<String, Arc<Vec<Device>>>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+struct Device {
+    token: TokenHash,
+    signed_in_at_ms: u64,
+}
+
+impl Devices {
+    /// When the device with this token signed in.
+    pub(super) fn signed_in_at_ms(&self, account: &str, token: &TokenHash) -> Option<u64> {
+        Some(self.0.get(account)?.iter().find(|device| device.token == *token)?.signed_in_at_ms)
+    }
+
+    pub(super) fn forget_account(&mut self, account: &str) {
+        self.0.remove(account);
+    }
+}
+
+impl Directory {
+    /// Time since the device with this token signed in to the account; none if the token is void.
+    pub fn device_age_ms(&self, account: &str, token: &TokenHash, now_ms: u64) -> Option<u64> {
+        let signed_in_at_ms = self.accounts.devices.signed_in_at_ms(&folded(account), token)?;
+        Some(self.state.common.doubted_jump.age_ms(now_ms).saturating_sub(signed_in_at_ms))
+    }
+
+    pub(super) fn remember_device(
+        &mut self,
+        by: UserId,
+        signed_in: &SignedIn,
+        token: TokenHash,
+        most: u16,
+    ) -> Result<Effect, Refusal> {
+        let account = self.verified(signed_in, Some(by))?;
+        if most == 0 || self.account(&account).is_none() {
+            return Err(Refusal::Malformed);
+        }
+        let device = Device { token, signed_in_at_ms: self.age_ms() };
+        let devices = Arc::make_mut(self.accounts.devices.0.entry(account).or_default());
+        devices.push(device);
+        devices.drain(..devices.len().saturating_sub(most.into()));
+        Ok((Some(by), EventKind::DevicesChanged))
+    }
+
+    pub(super) fn forget_device(
+        &mut self,
+        by: UserId,
+        account: &str,
+        token: &TokenHash,
+    ) -> Result<Effect, Refusal> {
+        let devices = self.accounts.devices.0.get_mut(&folded(account)).ok_or(Refusal::NoChange)?;
+        let at = devices.iter().position(|device| device.token == *token).ok_or(Refusal::NoChange)?;
+        Arc::make_mut(devices).remove(at);
+        Ok((Some(by), EventKind::DevicesChanged))
+    }
+
+    /// An event closes one user at most. So the users are left without sessions, and a background job closes those
+    /// that do not stay.
+    pub(super) fn sign_out_everywhere(&mut self, by: UserId) -> Result<Effect, Refusal> {
+        let account = self.accounts.of(by).ok_or(Refusal::NotSignedIn)?.to_owned();
+        self.accounts.devices.forget_account(&account);
+        let mut ended = Vec::new();
+        for user in self.users_of_account(&account) {
+            let sessions = std::mem::take(&mut self.user_mut(user)?.sessions);
+            if sessions.is_empty() {
+                continue;
+            }
+            for session in sessions {
+                self.remove_session(session);
+                ended.push(session);
+            }
+            if self.may_be_absent(user) {
+                self.begin_absence(user);
+            } else {
+                self.accounts.end_soon(user);
+            }
+        }
+        Ok((Some(by), EventKind::SignedOut { sessions: ended }))
+    }
+}

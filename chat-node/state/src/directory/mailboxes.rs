@@ -1,0 +1,82 @@
+//! Mailboxes: users that keep direct messages for the owner of an account who is not here.
+//!
+//! A mailbox has the account's nick, no session and no channel, and only messages can be addressed to it. The next
+//! client that signs in with this nick continues it as an ordinary user. If the owner comes with another nick, it closes,
+//! and its conversations stay with the account.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use crate::{
+    directory::{Directory, User, apply::Effect},
+    event::EventKind,
+    ids::{Position, UserId, home_shard},
+    names::folded,
+    outcome::Refusal,
+};
+
+/// User name and host of a mailbox. The host of a client is an address.
+pub(super) const NOBODY: &str = "*";
+
+/// Time after which a mailbox closes whose owner is here with another nick: enough for the message that it was opened for.
+const HANDED_OVER_AFTER_MS: u64 = 2_000;
+
+impl User {
+    pub fn is_mailbox(&self) -> bool {
+        self.host == NOBODY
+    }
+}
+
+/// Whether `nick!user@host` is that of a mailbox.
+pub fn is_mailbox(prefix: &str) -> bool {
+    prefix.rsplit_once('@').is_some_and(|(_, host)| host == NOBODY)
+}
+
+impl Directory {
+    pub(super) fn open_mailbox(&mut self, by: UserId, account: &str, shards: u16) -> Result<Effect, Refusal> {
+        let nick = self.account(account).ok_or(Refusal::NoSuchAccount)?.name.to_string();
+        let name = folded(&nick);
+        if shards == 0 {
+            return Err(Refusal::Malformed);
+        }
+        if self.nick_owner(&name).is_some() {
+            return Err(Refusal::NickInUse);
+        }
+        let position = self.state.common.next_position();
+        let user = UserId(position.0);
+        let mut mailbox = User {
+            nick,
+            username: NOBODY.to_owned(),
+            host: NOBODY.to_owned(),
+            real_name: String::new(),
+            away: None,
+            modes: Default::default(),
+            prefix: "".into(),
+            sessions: BTreeSet::new(),
+            reach: BTreeSet::from([home_shard(user, shards)]),
+            opened_at_ms: self.time_ms(),
+            last_evicted_change: Position(0),
+        };
+        mailbox.render_prefix();
+        self.state.users.insert(user, Arc::new(mailbox));
+        self.nicks.insert(name.clone(), user);
+        self.mailboxes.insert(user);
+        let ends_ms = self.is_connected(&name).then(|| self.age_ms() + HANDED_OVER_AFTER_MS);
+        self.accounts.add_mailbox(user, name, position, ends_ms);
+        Ok((Some(by), EventKind::MailboxOpened { user }))
+    }
+
+    fn is_connected(&self, account: &str) -> bool {
+        let users = self.users_of_account(account).into_iter().filter_map(|user| self.user(user));
+        users
+            .flat_map(|user| &user.sessions)
+            .filter_map(|id| self.session(*id))
+            .any(|found| !found.is_detached())
+    }
+
+    /// The owner of the account with this folded name has signed in as another user.
+    pub(super) fn end_mailbox_of(&mut self, account: &str) {
+        if let Some(mailbox) = self.nick_owner(account).filter(|user| self.mailboxes.contains(user)) {
+            self.accounts.end_soon(mailbox);
+        }
+    }
+}

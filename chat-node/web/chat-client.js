@@ -7,6 +7,7 @@ import { parseText } from './commands.js';
 import { fold, isChannel, parseSource, splitText, textCapacity } from './irc.js';
 import { LabeledRequests, historyLine, joinParameters } from './labeled-requests.js';
 import { hasRank } from './members.js';
+import { MissedConversations, TARGETS_REQUEST } from './missed-conversations.js';
 import { Outbox, ownMessageId, messageLine } from './outbox.js';
 import { lastMessageTime } from './read-markers.js';
 import { hasPassword, isService } from './services.js';
@@ -14,6 +15,9 @@ import { gapKeys, initialState, reduce } from './state.js';
 import { MAX_LOADED_ITEMS } from './timeline.js';
 import { NO_PASSWORDS, explainError, isRegisteredNick } from './error-texts.js';
 
+/** Close codes: another tab has continued the session; the user has signed out everywhere. */
+const REPLACED = 4501;
+const SIGNED_OUT = 4502;
 const MAX_WHO_MEMBERS = 300;
 const MAX_INPUT_MESSAGES = 30;
 const OUTBOX_FULL = 'Too many messages are waiting to be sent. Wait for the connection, or discard some.';
@@ -35,6 +39,7 @@ export class ChatClient {
   #connection;
   #outbox;
   #requests = new LabeledRequests();
+  #missed = new MissedConversations();
   #reloaded = false;
   #conversationsWithGaps = new Set();
   #resumedNick = '';
@@ -58,26 +63,53 @@ export class ChatClient {
     this.state = initialState();
   }
 
-  /** Starts a new session with the values of the login form, or a token of the identity provider. */
-  startSession({ nick, channels, password, token }) {
+  /**
+   * Starts a new session with the values of the login form, or a token of the identity provider. With
+   * `stays`, the next tab continues it.
+   */
+  startSession({ nick, channels, password, token, stays = false }) {
+    const { record } = this.#store;
+    // Somebody else does not get the conversations and unsent messages of the last user.
+    if (record.nick !== '' && !(token ? record.signedIn : fold(nick) === fold(record.nick))) this.#forgetUser();
     this.#reloaded = false;
-    this.#store.update({ signedIn: false });
+    this.#store.setStaying(stays);
+    this.#store.update({ signedIn: false, signInToken: '', signedInAt: this.#environment.now() });
     this.#dispatch({ type: 'joinsPending', channels });
     this.#connection.start({ nick, password, token, alternate: Boolean(token) });
   }
 
-  /** Resumes the session that this tab had before it was reloaded. */
-  resumeSession() {
+  /**
+   * Continues as the user in the store: in the same session if that still exists, else in a new one. `invitedTo`
+   * are the channels of the link that opened the page.
+   */
+  resumeSession(invitedTo = []) {
     const { record } = this.#store;
+    this.#outbox = new Outbox(record);
     this.#reloaded = true;
     this.#dispatch({ type: 'restored', ...record, outbox: this.#outbox.all() });
+    this.#dispatch({ type: 'joinsPending', channels: invitedTo });
     this.#connection.start({ nick: record.nick, password: '', alternate: true });
   }
 
-  /** Ends the session: other users see the user leave, and its data is deleted from this tab. */
+  /** Ends the session: other users see the user leave, and its data is deleted from this browser. */
   endSession(reason = 'Left the page') {
     this.#markRead();
     this.#connection.quit(reason);
+    this.#forgetUser();
+  }
+
+  /** Whether the user is signed in to an account. */
+  get hasAccount() {
+    return this.#store.record.signedIn;
+  }
+
+  /** The server answers by closing all connections of the account. */
+  signOutEverywhere() {
+    this.#markRead();
+    return this.#sendCommand({ command: 'SIGNOUT', params: ['*'] }, this.state.active);
+  }
+
+  #forgetUser() {
     this.#store.clear();
     this.#outbox = new Outbox();
     this.#requests.clear();
@@ -88,12 +120,17 @@ export class ChatClient {
   }
 
   retryNow() {
+    if (this.#store.reclaim()) {
+      this.#reloaded = true;
+      this.#outbox = new Outbox(this.#store.record);
+    }
     this.#connection.retryNow();
   }
 
   /** To be called when the page becomes visible or the network changes. */
   checkConnection() {
-    this.#connection.probe();
+    if (this.state.status.code === REPLACED) this.retryNow();
+    else this.#connection.probe();
   }
 
   setVisible(visible) {
@@ -359,6 +396,11 @@ export class ChatClient {
         const { type, ...status } = event;
         this.#dispatch({ type: 'status', status });
         if (status.phase === 'waiting' || status.phase === 'connecting') this.#requests.clear();
+        if (status.code === REPLACED) this.#store.markReplaced();
+        if (status.code === SIGNED_OUT) {
+          this.endSession();
+          this.#environment.showLogin({ field: '', text: 'You have signed out on all devices.' });
+        }
         return;
       }
       case 'registered':
@@ -400,13 +442,21 @@ export class ChatClient {
     this.#dispatch({ type: 'identity', nick, caps: this.#connection.caps });
     this.#loseSession();
     this.#reloaded = false;
-    for (const names of joinParameters(this.#store.record.channels)) {
-      this.#connection.send({ command: 'JOIN', params: [names] });
-    }
+    this.#join(this.#store.record.channels);
     for (const [key, buffer] of this.state.buffers) {
       if (buffer.kind === 'direct') this.#requestHistory(key, 'latest', '*');
     }
     this.#flushOutbox();
+    this.#findMissedConversations();
+  }
+
+  #join(channels) {
+    for (const names of joinParameters(channels)) this.#connection.send({ command: 'JOIN', params: [names] });
+  }
+
+  #findMissedConversations() {
+    if (!this.#keepsReadMarkers() || !this.#connection.caps.has('labeled-response')) return;
+    this.#connection.request(this.#withLabel(TARGETS_REQUEST, { findsMissed: true }), SERVER);
   }
 
   #saveNick() {
@@ -424,6 +474,8 @@ export class ChatClient {
       }
       if (this.#reloaded || this.#conversationsWithGaps.has(key)) this.#requestHistory(key, 'latest', '*');
     }
+    const pending = [...this.state.buffers.values()].filter((buffer) => buffer.pendingJoin);
+    if (this.#reloaded) this.#join(pending.map(({ name }) => name));
     this.#reloaded = false;
     this.#conversationsWithGaps.clear();
     this.#flushOutbox();
@@ -438,6 +490,11 @@ export class ChatClient {
   }
 
   #showLoginError({ type, code, nick, text }) {
+    if (code === 'SIGNED_OUT') {
+      this.#store.update({ signInToken: '', signedInAt: this.#environment.now() });
+      this.#environment.showLogin({ field: 'password', text });
+      return;
+    }
     const error = explainError({ command: code, params: ['*', nick ?? '', text] });
     const needsPassword = code === '464' || code === 'ACCOUNT_REQUIRED' || isRegisteredNick(text);
     const field = needsPassword ? 'password' : type === 'nickRejected' ? 'nick' : '';
@@ -447,14 +504,27 @@ export class ChatClient {
   #handleHistory({ target, messages, label }) {
     const request = this.#requests.take(label).history;
     const key = request?.key ?? keyOf(target);
+    // Messages that have waited for the user.
+    if (!request && !isChannel(target, this.state.support)) this.#dispatch({ type: 'found', name: target });
     const mode = request?.mode ?? (this.state.buffers.get(key)?.loading || 'latest');
     this.#dispatch({ type: 'history', key, messages, mode, gap: request?.gap, now: this.#environment.now() });
   }
 
   #handleLine({ message, label, replay }) {
+    // That yesterday's session has ended is no news to somebody who has just opened the page.
+    if (this.#reloaded && message.command === 'FAIL' && message.params[0] === 'RESUME') return;
     const ownId = ownMessageId(message, label);
     const request = this.#requests.get(label);
     const now = this.#environment.now();
+    if (request.findsMissed) {
+      const nick = this.#missed.noteTarget(message, this.state);
+      if (nick !== '') this.#connection.request({ command: 'MARKREAD', params: [nick] }, SERVER);
+      return;
+    }
+    if (this.#missed.isUnread(message)) {
+      this.#dispatch({ type: 'found', name: message.params[0] });
+      this.#requestHistory(keyOf(message.params[0]), 'latest', '*');
+    }
     const error = explainError(message);
     if (request.history && (error || message.command === 'ACK')) {
       this.#requests.take(label);
@@ -465,9 +535,10 @@ export class ChatClient {
     const before = this.state.buffers.get(keyOf(message.params[0] ?? ''));
     this.#dispatch({ type: 'line', message, now, ownId, origin: request.origin ?? '', replay });
     this.#acknowledgeFrom(message, ownId);
-    // Opens a channel that the user joined. One that was joined again automatically is opened only
-    // if no other conversation is open.
-    const opens = !before?.joined && ((!replay && !before?.pendingJoin) || this.state.active === SERVER);
+    // Opens a channel that the user joined here. One that was joined again automatically, or on another
+    // device, is opened only if no other conversation is open.
+    const isWanted = !replay && !before?.pendingJoin && (request.origin !== undefined || !this.hasAccount);
+    const opens = !before?.joined && (isWanted || this.state.active === SERVER);
     this.#followUp(message, opens);
   }
 
@@ -526,7 +597,9 @@ export class ChatClient {
     } else if (command === 'NICK' && self) {
       this.#saveNick();
     } else if (command === '900' || command === '901') {
-      this.#store.update({ signedIn: command === '900' });
+      const isDeleted = command === '901' && { signInToken: '', signedInAt: this.#environment.now() };
+      this.#store.update({ signedIn: command === '900', ...isDeleted });
+      this.#findMissedConversations();
     } else if (command === '005') {
       this.#store.update({ support: this.state.support });
     }

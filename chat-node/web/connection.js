@@ -24,7 +24,7 @@ const RATE_REFILL_MS = 220;
 const RATE_RESERVE = 5;
 const MAX_RECONNECT_DELAY_S = 600;
 /** Lines that concern the connection, and nobody wants to read. `903` ends a sign-in. */
-const PROTOCOL_LINES = new Set(['PING', 'RESUME', 'CAP', 'AUTHENTICATE', '903']);
+const PROTOCOL_LINES = new Set(['PING', 'RESUME', 'CAP', 'AUTHENTICATE', 'SIGNOUT', '903']);
 /** Errors that the login form or the banner shows, so they are not shown in a conversation. */
 const HANDSHAKE_ERRORS = new Set(['tryLater', 'nickRejected', 'registrationRejected']);
 
@@ -60,7 +60,7 @@ export class Connection {
    * `registrationRejected`, `line`, `history`, `gap`.
    *
    * Phases of `status`: `connecting`, `registering`, `resuming`, `online`, `moving` (the server
-   * asked to reconnect), `waiting` (until `retryAt`), `stopped`.
+   * asked to reconnect), `waiting` (until `retryAt`), `stopped` (with the server's close `code`).
    */
   constructor(environment, store) {
     this.#environment = environment;
@@ -128,12 +128,14 @@ export class Connection {
     else this.retryNow();
   }
 
-  /** Ends the session with QUIT, and does not reconnect. */
+  /** Makes the sign-in token void, ends the session with QUIT, and does not reconnect. */
   quit(reason) {
     const link = this.#link;
     this.#identity = null;
     this.#detachSocket();
     if (link?.socket.readyState === 1) {
+      const { signInToken } = this.#store;
+      if (signInToken !== '') link.socket.send(formatLine({ command: 'SIGNOUT', params: [signInToken] }));
       link.socket.send(formatLine({ command: 'QUIT', params: [reason] }));
       link.socket.close(1000);
     }
@@ -154,7 +156,7 @@ export class Connection {
     }
     const link = {
       socket,
-      handshake: new Handshake(this.#identity, resume),
+      handshake: new Handshake({ ...this.#identity, signInToken: this.#store.signInToken }, resume),
       batches: new Batches(),
       queue: [],
       requests: [],
@@ -210,6 +212,10 @@ export class Connection {
       const [, target = '', oldest = ''] = params;
       if (!target.startsWith('#')) this.#store.rewindPosition(oldest);
       this.#environment.emit({ type: 'gap', target, oldest });
+    } else if (command === 'SIGNIN' && params[0] === 'TOKEN') {
+      this.#store.update({ signInToken: params[1] ?? '', signedInAt: this.#environment.now() });
+      // With the password, this tab would come back after the user has signed out everywhere.
+      this.#identity = { ...this.#identity, password: '', token: '' };
     } else if (command === 'RECONNECT') {
       this.#scheduleReconnect(Number(params[1]));
     } else if (command === 'PONG') {
@@ -317,7 +323,7 @@ export class Connection {
     this.#detachSocket();
     if (!this.#identity) return;
     if (reconnectPolicy(code) === 'stop') {
-      this.#stop(cause || 'The server closed this session.');
+      this.#stop(cause || 'The server closed this session.', code);
       return;
     }
     const delay =
@@ -327,9 +333,9 @@ export class Connection {
     this.#setTimer('retry', delay, () => this.#connect());
   }
 
-  #stop(reason) {
+  #stop(reason, code) {
     this.#detachSocket();
-    this.#status('stopped', { reason });
+    this.#status('stopped', { reason, ...(code && { code }) });
   }
 
   /** Detaches the current socket without closing it: its later events are ignored. */

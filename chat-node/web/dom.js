@@ -16,6 +16,7 @@ const ICONS = {
   alert: 'M12 8v5M12 16.5v.1M12 3.5l9.5 16.5h-19z',
   down: 'M12 5v14M6 13l6 6 6-6',
   search: 'M11 18a7 7 0 1 0 0-14 7 7 0 0 0 0 14M20 20l-4-4',
+  devices: 'M13 17H3V5h16v3M6 20h7M16 11h5v9h-5z',
   leave: 'M14 4h5v16h-5M4 12h11M11 8l4 4-4 4',
 };
 
@@ -64,9 +65,10 @@ export function tint(nick) {
 /**
  * Updates the children of `parent` to `wanted`, a list of `{ key, stamp, … }`. `build(entry)` is
  * called for new entries and for those whose stamp has changed. `known` is a Map that keeps the
- * elements between calls. Elements that are in order already are not moved.
+ * elements between calls. Elements that are in order already are not moved. With `update(element, entry)`,
+ * a changed one stays, and so does its focus, or a click on it that is under way.
  */
-export function reconcile(parent, known, wanted, build) {
+export function reconcile(parent, known, wanted, build, update) {
   const keys = new Set(wanted.map((entry) => entry.key));
   for (const [key, { element }] of known) {
     if (keys.has(key)) continue;
@@ -76,7 +78,10 @@ export function reconcile(parent, known, wanted, build) {
   let cursor = parent.firstElementChild;
   for (const entry of wanted) {
     let drawn = known.get(entry.key);
-    if (drawn && drawn.stamp !== entry.stamp) {
+    if (drawn && drawn.stamp !== entry.stamp && update) {
+      update(drawn.element, entry);
+      drawn.stamp = entry.stamp;
+    } else if (drawn && drawn.stamp !== entry.stamp) {
       const element = build(entry);
       if (cursor === drawn.element) cursor = element;
       drawn.element.replaceWith(element);

@@ -80,6 +80,7 @@ const STANDARD_REPLIES = {
   UNKNOWN_COMMAND: 'The server does not know this command. Type /help for a list of commands.',
 };
 
+export const SIGN_IN_ENDED = 'Your sign-in has ended. Sign in again to continue where you were.';
 export const NO_PASSWORDS =
   'This address is not encrypted, so it takes no password. To sign in, open the chat’s address with https://.';
 

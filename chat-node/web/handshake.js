@@ -1,7 +1,7 @@
 // Registers a connection or resumes a session: CAP, PASS, NICK, USER, RESUME. Takes received lines
 // and returns the lines to send; no socket, no clock.
 
-import { isRegisteredNick } from './error-texts.js';
+import { SIGN_IN_ENDED, isRegisteredNick } from './error-texts.js';
 
 const CAPABILITIES = [
   'message-tags',
@@ -22,6 +22,7 @@ const CAPABILITIES = [
   'draft/read-marker',
   'chatroom.dev/id',
   'chatroom.dev/resume',
+  'chatroom.dev/sign-in',
 ];
 const RESUME = 'chatroom.dev/resume';
 const MAX_LINE_BYTES = 400;
@@ -45,8 +46,9 @@ export class Handshake {
   caps = new Set();
 
   /**
-   * - `identity`: `{ nick, password, token, alternate }`. With `alternate`, `nick_` is tried if the nick is
-   *   taken. With a `token` of an identity provider, the nick is that of the account.
+   * - `identity`: `{ nick, password, token, signInToken, alternate }`. With `alternate`, `nick_` is tried if
+   *   the nick is taken. With a `token` of an identity provider, the nick is that of the account. The
+   *   `signInToken` is one that the server has given this browser.
    * - `resume`: `{ tokens, positions }`, or null for a new session. The tokens are tried in order
    *   until the server accepts one. `positions` are the last received msgids, one for each stream.
    */
@@ -79,7 +81,7 @@ export class Handshake {
    * - `{ type: 'tokenRejected' }`: the session is lost, and a new one is being registered
    * - `{ type: 'tryLater', text }`
    * - `{ type: 'nickRejected', code, nick, text }`
-   * - `{ type: 'registrationRejected', code, text }`
+   * - `{ type: 'registrationRejected', code, text }`: with the code `SIGNED_OUT` if the `signInToken` is void
    */
   receive({ command, params }) {
     if (this.#stage === 'done') return noStep();
@@ -100,7 +102,7 @@ export class Handshake {
       case 'AUTHENTICATE':
         return { send: this.#authenticate(params[0]), event: null };
       case '900':
-        this.#nick = params[2] ?? this.#nick;
+        if (!this.#identity.signInToken) this.#nick = params[2] ?? this.#nick;
         return noStep();
       case '903':
         this.#signedIn = true;
@@ -109,6 +111,8 @@ export class Handshake {
         return params[1]?.toUpperCase() === 'CAP' ? { send: this.#register(), event: null } : noStep();
       default:
         if (NICK_ERRORS.has(command)) return this.#tryAlternateNick(command, text);
+        if (this.#stage === 'signIn' && this.#identity.signInToken && SIGN_IN_ERRORS.has(command))
+          return { send: [], event: { type: 'registrationRejected', code: 'SIGNED_OUT', text: SIGN_IN_ENDED } };
         if (REGISTRATION_ERRORS.has(command) || (this.#stage === 'signIn' && SIGN_IN_ERRORS.has(command)))
           return { send: [], event: { type: 'registrationRejected', code: command, text } };
         return noStep();
@@ -160,9 +164,10 @@ export class Handshake {
 
   #register() {
     this.#tokens = [];
-    if (this.#identity.token && !this.#signedIn) {
+    const { token, signInToken } = this.#identity;
+    if ((token || signInToken) && !this.#signedIn) {
       this.#stage = 'signIn';
-      return [{ command: 'AUTHENTICATE', params: ['OAUTHBEARER'] }];
+      return [{ command: 'AUTHENTICATE', params: [signInToken ? 'CHATROOM-TOKEN' : 'OAUTHBEARER'] }];
     }
     this.#stage = 'register';
     const name = this.#identity.nick || this.#nick;
@@ -174,7 +179,8 @@ export class Handshake {
 
   /** Sends the token, or acknowledges the reason why it was refused (RFC 7628). */
   #authenticate(challenge) {
-    const message = challenge === '+' ? `n,,\x01auth=Bearer ${this.#identity.token}\x01\x01` : '\x01';
+    const { token, signInToken } = this.#identity;
+    const message = challenge === '+' ? signInToken || `n,,\x01auth=Bearer ${token}\x01\x01` : '\x01';
     const text = btoa(message);
     const chunks = text.match(new RegExp(`.{1,${SASL_CHUNK}}`, 'g'));
     if (text.length % SASL_CHUNK === 0) chunks.push('+');

@@ -209,6 +209,8 @@ const REDUCERS = {
     const key = keyOf(target);
     const isShown = key === state.active && state.visible;
     return withBuffer(state, key, (buffer) => {
+      // All that somebody wrote to the user is new until it is read.
+      if (readUpTo === null && buffer.kind === 'direct') return { ...buffer, readUpTo: buffer.readUpTo ?? 0 };
       if (readUpTo === null || readUpTo <= (buffer.readUpTo ?? 0)) return buffer;
       return isShown ? { ...buffer, readUpTo } : countUnread({ ...buffer, readUpTo });
     });

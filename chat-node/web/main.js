@@ -6,7 +6,7 @@ import { Composer } from './composer.js';
 import { Dialogs } from './dialogs.js';
 import { icon } from './dom.js';
 import { NO_PASSWORDS, PAGE_REFUSED } from './error-texts.js';
-import { isChannel, defaultSupport } from './irc.js';
+import { fold, isChannel, defaultSupport } from './irc.js';
 import { Keyboard } from './keyboard.js';
 import { Drawers } from './drawers.js';
 import { LogView } from './log-view.js';
@@ -53,10 +53,12 @@ function openSocket(subProtocol) {
   return new WebSocket(address, [subProtocol]);
 }
 
-const store = new SessionStore(findStorage('sessionStorage'));
+const store = new SessionStore(findStorage('sessionStorage'), findStorage('localStorage'));
 let renderScheduled = false;
 let proposedChannels = FALLBACK_CHANNEL;
 let isRefused = false;
+/** The guest that another tab is; empty if there is none. */
+let guestOfOtherTab = '';
 const chat = new ChatClient(
   {
     open: openSocket,
@@ -141,6 +143,8 @@ function showChat() {
   byId('door').hidden = true;
   byId('room').hidden = false;
   byId('enter-button').disabled = false;
+  // The next person at this browser finds the form again.
+  byId('password').value = '';
   drawers.updateLayout();
   if (!drawers.narrow) composer.focus();
 }
@@ -228,25 +232,53 @@ byId('enter').addEventListener('submit', (event) => {
   } catch {
     // The values are only suggestions for the next visit.
   }
-  startSession({ nick, password: chat.takesPasswords ? byId('password').value : '' });
+  const password = chat.takesPasswords ? byId('password').value : '';
+  if (password === '' && fold(nick) === fold(guestOfOtherTab) && store.rememberedNick === guestOfOtherTab) {
+    store.takeOver();
+    continueSession();
+  } else {
+    startSession({ nick, password });
+  }
+  guestOfOtherTab = '';
 });
+
+function continueSession() {
+  byId('stay').checked = store.record.staysAs !== '';
+  showChat();
+  // After a reload, the user may have left the channels of the address.
+  const isReload = performance.getEntriesByType('navigation')[0]?.type === 'reload';
+  chat.resumeSession(isReload ? [] : channelsOfAddress());
+}
 
 /** Joins the channels of the login form. */
 function startSession(identity) {
   byId('door-error').hidden = true;
   byId('enter-button').disabled = true;
   byId('enter-button').textContent = 'Joining…';
-  chat.startSession({ ...identity, channels: readChannels(byId('channels').value) });
+  chat.startSession({ ...identity, channels: readChannels(byId('channels').value), stays: byId('stay').checked });
 }
 
 byId('provider-button').addEventListener('click', async () => {
-  const problem = await signIn.begin(findStorage('sessionStorage'), byId('channels').value);
+  const form = { channels: byId('channels').value, stays: byId('stay').checked };
+  const problem = await signIn.begin(findStorage('sessionStorage'), form);
   if (problem) showLogin({ field: '', text: problem });
 });
 
-byId('leave').addEventListener('click', () => {
+function leave() {
   chat.endSession();
   showLogin({ field: '', text: '' });
+}
+
+byId('leave').addEventListener('click', leave);
+byId('open-sign-out').addEventListener('click', () => byId('sign-out-dialog').showModal());
+byId('sign-out-form').addEventListener('submit', (event) => {
+  event.preventDefault();
+  byId('sign-out-dialog').close();
+  drawers.close();
+  chat.signOutEverywhere();
+});
+window.addEventListener('storage', (event) => {
+  if (store.noteOtherTab(event)) leave();
 });
 byId('open-switcher').addEventListener('click', () => dialogs.openSwitcher());
 byId('open-browse').addEventListener('click', () => dialogs.openChannelList());
@@ -274,13 +306,15 @@ setInterval(() => store.saveIfChanged(), SAVE_EVERY_MS);
 
 const owned = await acquireTabLock(store);
 const signedIn = await signIn.finish(findStorage('sessionStorage'));
-if (owned && store.resumable && !signedIn) {
-  showChat();
-  chat.resumeSession();
+if (store.knowsUser && !signedIn) {
+  continueSession();
   prepareLogin(await findRoom());
 } else {
   prepareLogin(await findRoom());
-  if (signedIn) byId('channels').value = signedIn.channels;
+  if (!owned) guestOfOtherTab = store.rememberedNick;
+  // Somebody who tries a second nick does not replace the first one.
+  byId('stay').checked = signedIn?.form.stays ?? guestOfOtherTab === '';
+  if (signedIn) byId('channels').value = signedIn.form.channels;
   showLogin({ field: '', text: signedIn?.error ?? '' });
   if (signedIn?.token) startSession({ nick: '', password: '', token: signedIn.token });
 }

@@ -1,6 +1,6 @@
-// The data of this tab that survives a reload: the resume token, the position in each stream, the
-// open conversations and the unacknowledged messages. Stored in sessionStorage only, so it is
-// deleted with the tab.
+// The data of this tab that survives a reload: the tokens, the position in each stream, the open
+// conversations and the unacknowledged messages. It is in sessionStorage. If the user stays signed in,
+// localStorage has a copy, with which the next tab begins.
 
 const KEY = 'chatroom.session';
 const MAX_STREAMS = 256;
@@ -11,6 +11,10 @@ function emptyRecord() {
     tab: '',
     nick: '',
     signedIn: false,
+    /** Empty unless the user stays signed in; the same in all tabs that have begun with one login. */
+    staysAs: '',
+    signInToken: '',
+    signedInAt: 0,
     token: '',
     previousToken: '',
     positions: {},
@@ -23,14 +27,85 @@ function emptyRecord() {
   };
 }
 
+/** The part of a record that belongs to one session. */
+function noSession() {
+  const { token, previousToken, positions, nextId, outbox } = emptyRecord();
+  return { token, previousToken, positions, nextId, outbox };
+}
+
 export class SessionStore {
   #storage;
+  #device;
   #changed = false;
+  #isReplaced = false;
 
-  /** `storage` is null if the browser provides none; then a reload starts a new session. */
-  constructor(storage) {
+  /** `storage` is the tab's, `device` the browser's. Each is null if the browser provides none. */
+  constructor(storage, device = null) {
     this.#storage = storage;
-    this.record = { ...emptyRecord(), ...this.#read() };
+    this.#device = device;
+    const [own, shared] = [read(storage), read(device)];
+    // While this tab was closed, its user may have signed out. A guest's only session may have gone on elsewhere.
+    const isOutdated = own.staysAs && (own.staysAs !== shared.staysAs || !own.signedIn);
+    this.record = { ...emptyRecord(), ...(isOutdated || (!own.nick && shared.nick) ? shared : own) };
+  }
+
+  /** Whether somebody can continue without the login form. */
+  get knowsUser() {
+    const { nick, staysAs } = this.record;
+    return this.resumable || (nick !== '' && (staysAs !== '' || this.signInToken !== ''));
+  }
+
+  /** The user's newest token: another tab may have signed in again, or changed the password. */
+  get signInToken() {
+    const { signInToken, signedIn, signedInAt } = this.#ownCopy() ?? {};
+    if (signedInAt > this.record.signedInAt) Object.assign(this.record, { signInToken, signedIn, signedInAt });
+    return this.record.signInToken;
+  }
+
+  /** The nick with which the next tab would begin, if any. */
+  get rememberedNick() {
+    return read(this.#device).nick ?? '';
+  }
+
+  /** The browser's copy, if it is that of this user. */
+  #ownCopy() {
+    const shared = this.record.staysAs === '' ? {} : read(this.#device);
+    return shared.staysAs === this.record.staysAs ? shared : null;
+  }
+
+  /** Another tab uses this record. With an account, this one gets a further session. */
+  yieldToOtherTab() {
+    const { signedIn, signInToken } = this.record;
+    this.record = signedIn && signInToken !== '' ? { ...this.record, ...noSession() } : emptyRecord();
+  }
+
+  /** Begins with the record of another tab, which loses its session to this one. */
+  takeOver() {
+    this.update({ ...read(this.#device), tab: this.record.tab });
+  }
+
+  /** Another tab has continued the session, and keeps the browser's copy from now on. */
+  markReplaced() {
+    this.#isReplaced = true;
+  }
+
+  /** Undoes `markReplaced`. Returns whether the record has the session of the other tab now. */
+  reclaim() {
+    const copy = this.#isReplaced && !this.record.signedIn ? this.#ownCopy() : null;
+    this.#isReplaced = false;
+    if (!copy) return false;
+    const { token, previousToken, positions, nextId } = copy;
+    this.update({ token, previousToken, positions, nextId: Math.max(nextId, this.record.nextId) });
+    return true;
+  }
+
+  /** Takes a `storage` event. Returns whether the user has signed out in another tab. */
+  noteOtherTab({ key, oldValue, newValue }) {
+    const { staysAs } = this.record;
+    if (key !== KEY || staysAs === '' || parse(oldValue).staysAs !== staysAs || this.#ownCopy()) return false;
+    // If somebody else stays signed in now, this user goes on for as long as the tab is open.
+    this.update({ staysAs: '' });
+    return newValue === null;
   }
 
   /** Whether there is a session that a new connection can resume. */
@@ -93,11 +168,11 @@ export class SessionStore {
 
   save() {
     this.#changed = false;
-    try {
-      this.#storage?.setItem(KEY, JSON.stringify(this.record));
-    } catch {
-      // Without storage, only the resume after a reload is lost.
-    }
+    // Without a token, the room does not want an account to stay signed in.
+    const needsPassword = this.signInToken === '' && this.record.signedIn;
+    write(this.#storage, this.record);
+    if (this.#ownCopy() && !this.#isReplaced)
+      write(this.#device, { ...this.record, ...(needsPassword && noSession()) });
   }
 
   /** Forgets a session that the server has ended. The channels stay, to be joined again. */
@@ -107,16 +182,39 @@ export class SessionStore {
 
   /** Deletes everything but the tab's id, after the user left the chat. */
   clear() {
+    this.setStaying(false);
     this.record = { ...emptyRecord(), tab: this.record.tab };
+    this.#isReplaced = false;
     this.save();
   }
 
-  #read() {
-    try {
-      const stored = JSON.parse(this.#storage?.getItem(KEY) ?? '{}');
-      return stored !== null && typeof stored === 'object' ? stored : {};
-    } catch {
-      return {};
-    }
+  /** Sets whether the user stays signed in when the tab is closed. */
+  setStaying(stays) {
+    if (!stays && this.#ownCopy()) write(this.#device, null);
+    this.record.staysAs = stays ? this.record.staysAs || Math.random().toString(36).slice(2) : '';
+    if (stays && !this.#ownCopy()) write(this.#device, this.record);
+    this.save();
+  }
+}
+
+function parse(text) {
+  try {
+    const stored = JSON.parse(text ?? '{}');
+    return stored !== null && typeof stored === 'object' ? stored : {};
+  } catch {
+    return {};
+  }
+}
+
+function read(storage) {
+  return parse(storage?.getItem(KEY));
+}
+
+function write(storage, record) {
+  try {
+    if (record === null) storage?.removeItem(KEY);
+    else storage?.setItem(KEY, JSON.stringify(record));
+  } catch {
+    // If the storage is full, the user has to sign in again next time.
   }
 }

@@ -21,12 +21,12 @@ function toText(bytes) {
     .replaceAll('=', '');
 }
 
-/** Leaves the page for the provider. Returns why that is not possible, or nothing. */
-export async function begin(storage, channels) {
+/** Leaves the page for the provider, and keeps the form's values. Returns why that is not possible, or nothing. */
+export async function begin(storage, { channels, stays }) {
   if (!crypto.subtle || !storage) return 'This needs an https address, and a browser that may store data.';
   const [state, verifier] = [randomText(), randomText()];
   const challenge = toText(new Uint8Array(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(verifier))));
-  storage.setItem(KEY, JSON.stringify({ state, verifier, channels }));
+  storage.setItem(KEY, JSON.stringify({ state, verifier, channels, stays }));
   const address = new URL('sign-in', document.baseURI);
   address.search = new URLSearchParams({ redirect_uri: returnAddress(), state, code_challenge: challenge });
   location.assign(address);
@@ -35,17 +35,18 @@ export async function begin(storage, channels) {
 
 /**
  * Finishes a sign-in if the browser has just come back from the provider. Returns null if it has not,
- * else `{ token, channels }` or `{ error, channels }`.
+ * else `{ token, form }` or `{ error, form }`, with the form's values.
  */
 export async function finish(storage) {
   const answer = new URLSearchParams(location.search);
   if (!answer.has('state') || !(answer.has('code') || answer.has('error'))) return null;
   history.replaceState(null, '', returnAddress());
-  const { state, verifier, channels = '' } = JSON.parse(storage?.getItem(KEY) ?? '{}');
+  const { state, verifier, channels = '', stays = true } = JSON.parse(storage?.getItem(KEY) ?? '{}');
+  const form = { channels, stays };
   storage?.removeItem(KEY);
-  if (answer.get('state') !== state) return { error: 'The sign-in was begun in another tab. Try again.', channels };
+  if (answer.get('state') !== state) return { error: 'The sign-in was begun in another tab. Try again.', form };
   if (answer.has('error')) {
-    return { error: `You were not signed in: ${answer.get('error_description') ?? answer.get('error')}`, channels };
+    return { error: `You were not signed in: ${answer.get('error_description') ?? answer.get('error')}`, form };
   }
   const body = new URLSearchParams({
     redirect_uri: returnAddress(),
@@ -55,8 +56,8 @@ export async function finish(storage) {
   try {
     const response = await fetch(new URL('sign-in', document.baseURI), { method: 'POST', body });
     const text = await response.text();
-    return response.ok ? { token: text, channels } : { error: text.trim(), channels };
+    return response.ok ? { token: text, form } : { error: text.trim(), form };
   } catch {
-    return { error: 'Cannot reach the server. Try again.', channels };
+    return { error: 'Cannot reach the server. Try again.', form };
   }
 }

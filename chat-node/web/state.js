@@ -74,6 +74,11 @@ export function reduce(state, event) {
       return { ...state, list: { loading: true, channels: [] } };
     case 'opened':
       return select(ensureBuffer(state, event.name), keyOf(event.name));
+    case 'found':
+      return withBuffer(ensureBuffer(state, event.name), keyOf(event.name), (buffer) => ({
+        ...buffer,
+        readUpTo: buffer.readUpTo ?? 0,
+      }));
     case 'selected':
       return select(state, event.key);
     case 'closed':

@@ -1,19 +1,19 @@
-// Ensures that only one tab uses a stored session: duplicating a tab in the browser copies its
-// sessionStorage.
+// Ensures that only one tab uses a stored session: a new tab begins with the record of the last one,
+// and duplicating a tab copies its sessionStorage.
 
 const CHANNEL = 'chatroom.tabs';
 const ANSWER_TIMEOUT_MS = 120;
 
 /**
- * Takes the stored session for this tab. If another tab is using it, returns false and deletes this
- * tab's copy.
+ * Takes the stored session for this tab. If another tab is using it, returns false and leaves it to
+ * that one.
  */
 export async function acquireTabLock(store) {
   if (typeof BroadcastChannel !== 'function') return true;
   const channel = new BroadcastChannel(CHANNEL);
   const { tab } = store.record;
   const locked = tab !== '' && (await isInUse(channel, tab));
-  if (locked) store.clear();
+  if (locked) store.yieldToOtherTab();
   const id = locked || tab === '' ? newTabId() : tab;
   store.update({ tab: id });
   channel.onmessage = ({ data }) => {

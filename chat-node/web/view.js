@@ -51,6 +51,7 @@ export class View {
     }
     if (state.support !== last?.support) setText(byId('network'), networkName(state));
     setText(byId('me-nick'), state.away ? `${state.nick} (away)` : state.nick);
+    byId('open-sign-out').hidden = !this.#chat.hasAccount;
     if (state.status !== last?.status) this.#drawStatus(state.status);
   }
 
@@ -70,9 +71,8 @@ export class View {
       const stamp = [label, current, buffer.unread, buffer.mentions, buffer.joined, buffer.away !== ''].join(' ');
       wanted.push({ key, stamp, buffer, label, current });
     }
-    reconcile(byId('conversations'), this.#tabs, wanted, (entry) =>
-      entry.title ? h('h2', {}, entry.title) : this.#buildTab(entry),
-    );
+    const build = (entry) => (entry.title ? h('h2', {}, entry.title) : this.#buildTab(entry));
+    reconcile(byId('conversations'), this.#tabs, wanted, build, (tab, entry) => copyTab(build(entry), tab));
   }
 
   #buildTab({ key, buffer, label, current }) {
@@ -213,6 +213,16 @@ export class View {
     action.hidden = status.phase !== 'waiting' && status.phase !== 'stopped';
     setText(action, status.phase === 'stopped' ? 'Connect again' : 'Try now');
   }
+}
+
+/** Makes `tab` look like `changed`, and keeps its buttons and its label. */
+function copyTab(changed, tab) {
+  const [from, to] = [changed, tab].map((element) => element.querySelector('.tab-name'));
+  tab.className = changed.className;
+  to.ariaCurrent = from.ariaCurrent;
+  setText(to.children[1], from.children[1].textContent);
+  [...to.children].slice(2).forEach((badge) => badge.remove());
+  to.append(...[...from.children].slice(2));
 }
 
 function bannerText({ phase, retryAt, reason }) {

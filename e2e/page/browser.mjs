@@ -55,6 +55,7 @@ export class Browser {
   #unread = '';
   #waiting = new Map();
   #pages = new Map();
+  #contexts = new Map();
   #gone = null;
 
   static async launch(program) {
@@ -90,6 +91,17 @@ export class Browser {
   /** Opens a page in a browser context of its own, which shares no storage with other pages. */
   async open(display = {}) {
     const { browserContextId } = await this.send('Target.createBrowserContext');
+    return this.#openIn(browserContextId, display, () =>
+      this.send('Target.disposeBrowserContext', { browserContextId }),
+    );
+  }
+
+  /** Opens another tab of the browser that has this page. */
+  openBeside(page) {
+    return this.#openIn(this.#contexts.get(page), {}, async () => {});
+  }
+
+  async #openIn(browserContextId, display, dispose) {
     const { targetId } = await this.send('Target.createTarget', {
       url: 'about:blank',
       browserContextId,
@@ -97,7 +109,8 @@ export class Browser {
     });
     const { sessionId } = await this.send('Target.attachToTarget', { targetId, flatten: true });
     const call = (method, params) => this.send(method, params, sessionId);
-    const page = new Page(call, () => this.send('Target.disposeBrowserContext', { browserContextId }));
+    const page = new Page(call, dispose);
+    this.#contexts.set(page, browserContextId);
     this.#pages.set(sessionId, page);
     await page.prepare(display);
     return page;

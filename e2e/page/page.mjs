@@ -95,11 +95,12 @@ export class Page {
   }
 
   /** Clicks on an element with the mouse, once it is in view and not covered by another one. */
-  async click(selector) {
+  async click(selector, whilePressed = async () => {}) {
     const { x, y } = await this.until(`“${selector}” can be clicked`, placeToClick, selector);
     const mouse = (type) =>
       this.#call('Input.dispatchMouseEvent', { type, x, y, button: 'left', buttons: 1, clickCount: 1 });
     await mouse('mousePressed');
+    await whilePressed();
     await mouse('mouseReleased');
   }
 
@@ -138,6 +139,11 @@ export class Page {
   async screenshot(file) {
     const { data } = await this.#call('Page.captureScreenshot', { format: 'png' });
     fs.writeFileSync(file, Buffer.from(data, 'base64'));
+  }
+
+  /** Closes the tab as a user does: the browser keeps its storage. */
+  closeTab() {
+    return this.#call('Page.close');
   }
 
   close() {

@@ -14,7 +14,17 @@ export class Person {
   /** Opens the page and waits for the login form. */
   async visit(address) {
     await this.page.go(address);
-    await this.page.until('the login form is shown', () => !document.getElementById('door').hidden);
+    await this.isAtDoor();
+  }
+
+  /** Waits for the login form, with this text in its error. */
+  isAtDoor(error = '') {
+    return this.page.until(
+      `the login form is shown${error && ` with “${error}”`}`,
+      (text) =>
+        !document.getElementById('door').hidden && document.getElementById('door-error').textContent.includes(text),
+      error,
+    );
   }
 
   /** Fills in the login form and submits it. */

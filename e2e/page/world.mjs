@@ -31,6 +31,14 @@ export class World {
     return person;
   }
 
+  /** The same user in a new tab of the same browser, which has opened the page. */
+  async newTab({ page, nick }) {
+    const person = new Person(await this.#browser.openBeside(page), nick);
+    this.#people.push(person);
+    await person.page.go(this.node.address);
+    return person;
+  }
+
   /** A user who has joined a channel through the page. */
   async joined(nick, channel, display = {}) {
     const person = await this.person(nick, display);
@@ -64,7 +72,7 @@ export class World {
   }
 
   async pictureAll(name) {
-    for (const person of this.#people) await this.picture(person, `${name}-${person.nick}`);
+    for (const person of this.#people) await this.picture(person, `${name}-${person.nick}`).catch(() => {});
   }
 
   /** The errors and warnings on the consoles of all pages, each with the user's nick. */

@@ -2,6 +2,7 @@
 
 import fs from 'node:fs';
 import path from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 
 import { CLIENT, IdentityProvider } from '../identity-provider.mjs';
 
@@ -9,6 +10,8 @@ export const name = 'identity-provider';
 export const title = 'an identity provider signs people in on the page';
 
 const CHANNEL = '#company';
+/** Longer than the room keeps a session. */
+const NIGHT_MS = 5_000;
 
 export async function play(world) {
   const provider = await IdentityProvider.start(world.node.address);
@@ -24,7 +27,7 @@ async function signIn(world, { issuer }) {
   const secret = path.join(world.node.folder, 'client-secret');
   fs.writeFileSync(secret, `${CLIENT.secret}\n`);
   const oidc = { issuer, clientId: CLIENT.id, clientSecretFile: secret };
-  await world.node.start({ accounts: { oidc, required: true } });
+  await world.node.start({ accounts: { oidc, required: true }, resumeWindow: '3s' });
 
   const anna = await world.person('annika');
   await anna.visit(world.node.address);
@@ -41,6 +44,14 @@ async function signIn(world, { issuer }) {
   await anna.page.reload();
   await anna.online();
   await anna.sees('signed in');
+
+  // Her session ends overnight, and she does not need the provider to return.
+  await anna.page.closeTab();
+  await setTimeout(NIGHT_MS);
+  const tomorrow = await world.newTab(anna);
+  await tomorrow.isIn(CHANNEL);
+  await tomorrow.say('the same person');
+  await tomorrow.allAcknowledged();
 
   // The provider still knows her, but the code of somebody else is worth nothing.
   const other = await world.person('other');

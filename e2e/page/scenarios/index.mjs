@@ -17,6 +17,7 @@ import * as refusals from './refusals.mjs';
 import * as reload from './reload.mjs';
 import { killed, stopped } from './restart.mjs';
 import * as talk from './talk.mjs';
+import * as tomorrow from './tomorrow.mjs';
 
 export const scenarios = [
   talk,
@@ -28,6 +29,8 @@ export const scenarios = [
   history,
   refusals,
   accounts,
+  tomorrow.guests,
+  tomorrow.accounts,
   services,
   withoutTls,
   manyChannels,

@@ -29,4 +29,12 @@ export async function play(world) {
   }
   await anna.online();
   assert.equal(await anna.page.ask(() => document.querySelectorAll('.tab-name[data-key^="#"]').length), 60);
+
+  // A message that arrives between pressing and releasing the mouse does not cost the click.
+  await anna.openConversation('#c0');
+  await anna.page.click('.tab-name[data-key="#c59"]', async () => {
+    bert.send('PRIVMSG #c59 :during the click');
+    await anna.page.until('it is counted', () => document.querySelector('.tab-name[data-key="#c59"] .badge') !== null);
+  });
+  await anna.sees('during the click');
 }

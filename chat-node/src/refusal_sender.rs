@@ -9,7 +9,7 @@ use tokio::{
     time,
 };
 
-/// Maximum number of concurrent refusals with a text; other connections are just closed.
+/// Maximum number of refused connections that stay open until the client has closed them.
 const MAX_CONCURRENT: usize = 64;
 /// Time limit for sending the text.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,13 +26,17 @@ impl RefusalSender {
 
     /// Sends the text and closes the connection in a background task.
     pub(crate) fn send_and_close(&self, stream: TcpStream, text: String) {
-        if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
-            tokio::spawn(async move {
-                // A client that does not read misses the text.
-                let _ = time::timeout(TIMEOUT, send_and_close(stream, &text)).await;
-                drop(permit);
-            });
-        }
+        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+            // The empty buffer of a new socket takes the text at once. A reset may follow it.
+            let _ =
+                stream.into_std().and_then(|mut stream| io::Write::write_all(&mut stream, text.as_bytes()));
+            return;
+        };
+        tokio::spawn(async move {
+            // A client that does not read misses the text.
+            let _ = time::timeout(TIMEOUT, send_and_close(stream, &text)).await;
+            drop(permit);
+        });
     }
 }
 

@@ -27,6 +27,13 @@ fn a_full_node_refuses_clients_until_one_leaves() {
     newcomer.send("USER x 0 * :x");
     assert!(newcomer.wait("ERROR :").contains("full"));
 
+    let mut crowd: Vec<Client> = (0..150).map(|_| Client::tcp(&node)).collect();
+    // The first ones may get the last place.
+    for client in crowd.iter_mut().skip(2) {
+        assert!(client.wait("ERROR :").contains("full"), "each of a crowd is told");
+    }
+    drop(crowd);
+
     drop(first);
     eventually("the node accepts a client again", || {
         let mut third = Client::tcp(&node);

@@ -1,5 +1,7 @@
 //! Clients that leave at once, and those that leave before it is their turn.
 
+use std::process::Command;
+
 use crate::{
     client::Client,
     node::{Node, eventually, temp_dir},
@@ -28,6 +30,26 @@ fn what_a_client_wrote_before_it_left_is_carried_out() {
         node.signal("-CONT");
         assert!(bob.wait("Build 7 has failed").starts_with(&format!(":{name}!")));
         bob.wait(" QUIT ");
+    }
+}
+
+#[test]
+fn one_liners_of_build_servers_arrive_every_time() {
+    let data = temp_dir();
+    let node = Node::start_with(&data.path().join("node"), "");
+    let mut bob = Client::registered(&node, "bob");
+    bob.join("#builds");
+    let port = node.irc.port();
+    let ways = [format!("> /dev/tcp/127.0.0.1/{port}"), format!("| busybox nc -w 5 127.0.0.1 {port}")];
+    let ends = ["QUIT\\r\\n", ""];
+    for (n, (way, end)) in ways.iter().flat_map(|way| ends.map(|end| [(way, end); 10])).flatten().enumerate()
+    {
+        let lines = format!(
+            "NICK ci{n}\\r\\nUSER ci 0 * :ci\\r\\nJOIN #builds\\r\\nPRIVMSG #builds :build {n}\\r\\n"
+        );
+        let line = format!("printf '{lines}{end}' {way}");
+        Command::new("bash").args(["-c", &line]).output().expect("bash runs");
+        bob.wait(&format!("PRIVMSG #builds :build {n}"));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Programs that people have: they sign in, talk, lose their connection and return by themselves.
+//! Programs that people have: they sign in, join 60 channels, talk, lose their connection and return by themselves.
 
 use std::{
     fs,
@@ -57,11 +57,22 @@ fn run(command: &mut Command, package: &str) -> Running {
     Running(quiet.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}. Install {package}")))
 }
 
+/// The programs are in all of these. They talk in the last one.
+fn channels() -> Vec<String> {
+    (1..60).map(|n| format!("#team-{n}")).chain(["#lounge".to_owned()]).collect()
+}
+
 /// irssi has no mode without a terminal; `script` provides one.
 fn irssi(home: &Path, port: u16) -> Running {
     fs::create_dir(home).expect("created");
     let (path, port) = (home.display().to_string(), port.to_string());
-    let config = include_str!("programs/irssi.config").replace("PORT", &port).replace("HOME", &path);
+    let joins: Vec<String> = channels()
+        .iter()
+        .map(|name| format!(r#"{{ name = "{name}"; chatnet = "chat"; autojoin = "yes"; }}"#))
+        .collect();
+    let config =
+        include_str!("programs/irssi.config").replace("PORT", &port).replace("CHANNELS", &joins.join(", "));
+    let config = config.replace("HOME", &path);
     fs::write(home.join("config"), config).expect("written");
     let mut command = Command::new("script");
     command.env("TERM", "xterm").args(["--quiet", "--command", &format!("exec irssi --home={path}")]);
@@ -71,8 +82,9 @@ fn irssi(home: &Path, port: u16) -> Running {
 fn weechat(home: &Path, port: u16) -> Running {
     let log = format!("/set logger.file.path {}/log; /set logger.file.flush_delay 0", home.display());
     let server = format!(
-        "/server add chat 127.0.0.1/{port} -notls -nicks=ben -username=ben -autojoin=#lounge \
-         -sasl_mechanism=scram-sha-256 -sasl_username=ben -sasl_password=correct-horse -autoreconnect_delay=1"
+        "/server add chat 127.0.0.1/{port} -notls -nicks=ben -username=ben -autojoin={} \
+         -sasl_mechanism=scram-sha-256 -sasl_username=ben -sasl_password=correct-horse -autoreconnect_delay=1",
+        channels().join(",")
     );
     let mut command = Command::new("weechat-headless");
     command.args(["--dir", &home.display().to_string()]);
@@ -107,7 +119,8 @@ fn register_accounts(node: &Node) {
 /// Somebody who is in the channel before the programs are.
 fn witness(node: &Node) -> Client {
     let mut witness = Client::tcp(node).register("witness", "account-tag");
-    witness.join("#lounge");
+    // The programs are invisible in channels that they do not share with it.
+    channels().iter().for_each(|channel| witness.join(channel));
     witness
 }
 
@@ -116,7 +129,9 @@ fn talk(witness: &mut Client, irssi: &mut Running, dir: &Path, nth: usize) {
     let (ann, ben) = (dir.join("irssi/log"), dir.join("weechat/log"));
     // Others do not see this if the room has not noticed yet that the connection was lost.
     let joined = |log: &Path, nick: &str| {
-        eventually(&format!("{nick} joins"), || (count(log, &format!("{nick} [")) >= nth).then_some(()));
+        eventually(&format!("{nick} joins"), || {
+            (count(log, &[&format!("{nick} ["), "#lounge"]) >= nth).then_some(())
+        });
     };
     joined(&ann, "ann");
     joined(&ben, "ben");
@@ -129,17 +144,29 @@ fn talk(witness: &mut Client, irssi: &mut Running, dir: &Path, nth: usize) {
     eventually("the bot answers", || {
         witness.send("PRIVMSG #lounge :!ping");
         thread::sleep(Duration::from_secs(1));
-        [&ann, &ben].iter().all(|log| count(log, "pong") >= nth).then_some(())
+        [&ann, &ben].iter().all(|log| count(log, &["pong"]) >= nth).then_some(())
     });
     let line = witness.wait("PRIVMSG #lounge :pong");
     assert_eq!(tag(&line, "account"), Some("bot"));
+    for nick in ["ann", "ben", "bot"] {
+        eventually(&format!("{nick} is in all channels"), || {
+            (channels_of(witness, nick) == channels().len()).then_some(())
+        });
+    }
 }
 
-/// How often a file, or all files in a folder, have the text.
-fn count(path: &Path, text: &str) -> usize {
+fn channels_of(witness: &mut Client, nick: &str) -> usize {
+    witness.send(&format!("WHOIS {nick}"));
+    let lines = std::iter::repeat_with(|| witness.wait_any(&[" 319 ", " 318 "]));
+    lines.take_while(|line| line.contains(" 319 ")).map(|line| line.matches('#').count()).sum()
+}
+
+/// How many lines of a file, or of all files in a folder, have all these texts.
+fn count(path: &Path, texts: &[&str]) -> usize {
+    let has_all = |line: &&str| texts.iter().all(|text| line.contains(text));
     match fs::read_dir(path) {
-        Ok(entries) => entries.map_while(Result::ok).map(|entry| count(&entry.path(), text)).sum(),
-        Err(_) => fs::read_to_string(path).map_or(0, |found| found.matches(text).count()),
+        Ok(entries) => entries.map_while(Result::ok).map(|entry| count(&entry.path(), texts)).sum(),
+        Err(_) => fs::read_to_string(path).map_or(0, |found| found.lines().filter(has_all).count()),
     }
 }
 
@@ -156,7 +183,10 @@ impl Programs {
         Self {
             irssi: irssi(&dir.join("irssi"), port),
             _weechat: weechat(&dir.join("weechat"), port),
-            _bot: run(Command::new("/usr/bin/python3").args([bot, &port.to_string()]), "python3-irc"),
+            _bot: run(
+                Command::new("/usr/bin/python3").args([bot, &port.to_string(), &channels().join(",")]),
+                "python3-irc",
+            ),
         }
     }
 }
@@ -165,7 +195,7 @@ impl Programs {
 fn people_and_bots_return_after_a_crash() {
     let dir = temp_dir();
     let data = dir.path().join("data");
-    let node = Node::start(&data);
+    let node = Node::start_with(&data, "");
     register_accounts(&node);
     let service = Service::of(node.irc);
     let mut early = witness(&node);
@@ -174,7 +204,7 @@ fn people_and_bots_return_after_a_crash() {
 
     node.kill();
     thread::sleep(Duration::from_millis(100));
-    let node = Node::start(&data);
+    let node = Node::start_with(&data, "");
     let mut early = witness(&node);
     *service.node.lock().expect("not poisoned") = node.irc;
     talk(&mut early, &mut programs.irssi, dir.path(), 2);

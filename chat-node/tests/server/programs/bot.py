@@ -11,7 +11,8 @@ class Bot(irc.bot.SingleServerIRCBot):
         super().__init__([server], "bot", "A bot", reconnection_interval=1)
 
     def on_welcome(self, connection, event):
-        connection.join("#lounge")
+        for channel in sys.argv[2].split(","):
+            connection.join(channel)
 
     def on_pubmsg(self, connection, event):
         if event.arguments[0] == "!ping":

@@ -10,7 +10,8 @@ use std::{
 use bytes::Bytes;
 use contract::{
     backup::BACKUP,
-    status::{LIVEZ, METRICS, MOVE_CLIENTS, READYZ, STATUS},
+    process::MAY_CRASH_VARIABLE,
+    status::{CRASH, LIVEZ, METRICS, MOVE_CLIENTS, READYZ, STATUS},
 };
 use futures::StreamExt;
 use http_body_util::{BodyExt, StreamBody};
@@ -44,6 +45,9 @@ const LOG_EVERY: Duration = Duration::from_secs(60);
 const WATCH_MAX_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum time between two status lines of a watch.
 const WATCH_MIN_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The exit code that a shell reports for SIGKILL.
+const KILLED: i32 = 137;
 
 /// The routes that a port serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,6 +167,9 @@ async fn answer(
     }
     if path == MOVE_CLIENTS {
         return control_api::move_clients(shared_state, request).await;
+    }
+    if path == CRASH && request.method() == Method::POST && std::env::var_os(MAY_CRASH_VARIABLE).is_some() {
+        std::process::exit(KILLED);
     }
     if ![LIVEZ, READYZ, METRICS, STATUS].contains(&path) {
         return http::text(StatusCode::NOT_FOUND, "This page does not exist.\n");

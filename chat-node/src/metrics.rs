@@ -3,14 +3,14 @@
 use std::{fmt, sync::Arc, sync::atomic::Ordering};
 
 use contract::metrics::{
-    ACKNOWLEDGE_SECONDS, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS, CONNECTIONS_CLOSED, DELIVERIES,
+    ACKNOWLEDGE_SECONDS, BUILD, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS, CONNECTIONS_CLOSED, DELIVERIES,
     EVENTS_READ, FLUSH_SECONDS, LEFT_EARLY, LOG_BYTES, MESSAGES, NEWCOMERS, READ_ONLY, RESUMES_AFTER_LOSS,
     SHARD_POSITION, TURN_SECONDS,
 };
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet, text},
-    metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
+    metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge, info::Info},
     registry::Registry,
 };
 
@@ -24,6 +24,9 @@ pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0
 
 pub(crate) fn registry(shared_state: Arc<SharedState>) -> Registry {
     let mut registry = Registry::default();
+    let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
+    let build = Info::new(vec![("version", env!("CARGO_PKG_VERSION")), ("profile", profile)]);
+    registry.register(BUILD, "Version of the program", build);
     registry.register_collector(Box::new(NodeCollector(shared_state)));
     registry
 }

@@ -5,13 +5,13 @@ metadata: {name: short}
 spec:
   room: {node: {maxConnections: 60}}
   load:
-    start: 40
+    start: 7
     stages:
-      - {duration: 3s, target: 40}
-      - {duration: 2s, target: 160}
-      - {duration: 10s, target: 160}
-      - {duration: 2s, target: 40}
-      - {duration: 8s, target: 40}
+      - {duration: 3s, target: 33}
+      - {duration: 2s, target: 151}
+      - {duration: 10s, target: 151}
+      - {duration: 2s, target: 45}
+      - {duration: 0m8s, target: 33}
   arms:
     - name: built-in autoscaler
       room:

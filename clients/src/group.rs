@@ -89,6 +89,12 @@ impl ClientGroup {
         self.clients.extend(clients);
     }
 
+    /// Moves all but the first clients to a group of their own.
+    pub fn split_off(&mut self, staying: usize) -> Self {
+        let clients = self.clients.split_off(staying.min(self.clients.len()));
+        Self { clients, ..Self::in_channel(&self.channel, self.endpoints.clone()) }
+    }
+
     /// Waits until every writer has got further acknowledgements.
     pub async fn wait_progress(&self, within: Duration) -> Result<()> {
         self.wait_progress_of(within, |_| true).await
@@ -236,9 +242,8 @@ impl ClientGroup {
         self.clients.iter().filter(named).for_each(Client::reconnect);
     }
 
-    /// Makes so many of 100 clients reconnect to the next endpoint.
-    pub fn reconnect_part(&self, percent: u32) {
-        let count = (self.clients.len() * percent as usize).div_ceil(100);
+    /// Makes so many clients reconnect to the next endpoint.
+    pub fn reconnect_first(&self, count: usize) {
         self.clients.iter().take(count).for_each(Client::reconnect);
     }
 

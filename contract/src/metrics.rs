@@ -1,5 +1,7 @@
 //! Names of the node's Prometheus metrics. No label ever contains a user's name.
 
+/// Info; labels `version`, and `profile`: `release` or `debug`.
+pub const BUILD: &str = "chat_build";
 /// Gauge; label `kind`: `tcp` or `websocket`.
 pub const CONNECTIONS: &str = "chat_connections";
 /// Counter; connections refused or closed by the server; label `reason`.

@@ -8,6 +8,9 @@ pub const LIVEZ: &str = "/livez";
 pub const READYZ: &str = "/readyz";
 /// Prometheus text format.
 pub const METRICS: &str = "/metrics";
+/// POST: the process ends at once, without an answer, as if it was killed. For experiments: Kubernetes cannot end a
+/// container without a SIGTERM. Exists only with [`MAY_CRASH_VARIABLE`](crate::process::MAY_CRASH_VARIABLE).
+pub const CRASH: &str = "/crash";
 /// [`NodeStatus`] as JSON. With `?watch`, one JSON document per line: immediately, after every
 /// change, and at least every second.
 pub const STATUS: &str = "/v1/status";

@@ -9,7 +9,7 @@ use contract::status::{Durability, NodeState, NodeStatus};
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, TIMEOUT, eventually, http, temp_dir},
+    node::{NO_RATE_LIMIT, Node, TIMEOUT, eventually, http, program, temp_dir, try_http},
 };
 
 fn status(node: &Node) -> NodeStatus {
@@ -81,4 +81,21 @@ fn metrics_count_messages_and_deliveries() {
         !text.contains("speaker") && !text.contains("#lounge"),
         "the metrics contain the name of a user or a channel"
     );
+}
+
+#[test]
+fn only_a_node_of_an_experiment_can_be_made_to_crash() {
+    let request = "POST /crash HTTP/1.1\r\nHost: node\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+    let data = temp_dir();
+    let ordinary = Node::start(data.path());
+    assert_eq!(http(ordinary.address("admin"), request).0, 404);
+    assert!(ordinary.ask("/metrics").1.contains("chat_build_info{version=\"0."));
+    ordinary.kill();
+
+    let mut command = program();
+    command.env(contract::process::MAY_CRASH_VARIABLE, "true");
+    let mut node = Node::spawn(command, data.path(), "");
+    assert!(try_http(node.address("admin"), request).is_err(), "it does not answer");
+    assert_eq!(node.wait().code(), Some(137));
+    assert!(!node.log_output().contains("draining"), "{}", node.log_output());
 }

@@ -6,6 +6,7 @@ use anyhow::Result;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{
+    conditions::Watch,
     file::{Arm, Experiment, Fault},
     place::{Place, Room},
     population::Population,
@@ -19,6 +20,8 @@ const REPORT_EVERY: usize = 5;
 
 pub(crate) async fn run(experiment: &Experiment, arm: &Arm, repeat: u32, place: &impl Place) -> Result<Run> {
     let mut room = place.start_room(arm).await?;
+    let watch = Watch::begin(room.programs().await).await;
+    let mut were_kills_stops = false;
     let mut population = Population::new(room.endpoints(), &experiment.load);
     let mut faults = experiment.faults.iter().peekable();
     let mut samples = Vec::new();
@@ -33,7 +36,7 @@ pub(crate) async fn run(experiment: &Experiment, arm: &Arm, repeat: u32, place: 
         while let Some((_, fault)) = faults.next_if(|(at, _)| start.elapsed() >= *at) {
             match fault {
                 Fault::ReconnectPercent(percent) => population.reconnect(*percent),
-                Fault::KillNodes(nodes) => room.kill(*nodes).await?,
+                Fault::KillNodes(nodes) => were_kills_stops |= !room.kill(*nodes).await?,
             }
         }
         ticks.tick().await;
@@ -47,7 +50,8 @@ pub(crate) async fn run(experiment: &Experiment, arm: &Arm, repeat: u32, place: 
         samples.push(sample);
         room.scale(start.elapsed()).await?;
     }
+    let conditions = Some(watch.end(were_kills_stops));
     let checked = population.check().await?;
     room.end().await?;
-    Ok(Run::new(arm, experiment.spec.slo.as_ref(), repeat, samples, checked))
+    Ok(Run { conditions, ..Run::new(arm, experiment.spec.slo.as_ref(), repeat, samples, checked) })
 }

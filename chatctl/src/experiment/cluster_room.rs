@@ -8,7 +8,11 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clients::endpoints::Endpoints;
-use contract::{config, metrics, ports, status::METRICS};
+use contract::{
+    config, metrics, ports,
+    process::MAY_CRASH_VARIABLE,
+    status::{CRASH, METRICS},
+};
 use futures::future::join_all;
 use k8s_openapi::{
     api::{
@@ -26,14 +30,15 @@ use kube::{
     api::{DeleteParams, ListParams, Patch, PatchParams, PostParams},
 };
 use operator::{
-    api::{ChatRoom, Mode, Retain},
+    api::{ChatRoom, ChatRoomSpec, Mode, Retain},
     names, pods,
     report::condition_types::{self, find},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::{net::lookup_host, time::sleep};
 
 use super::{
+    conditions,
     file::{Arm, Hpa, HpaTarget, Scaler},
     hpa::EmulatedHpa,
     http,
@@ -71,6 +76,9 @@ fn chat_room(arm: &Arm, name: &str, experiment: &str, owner: &OwnerReference) ->
     if let Mode::Stateful(stateful) = &mut spec.mode {
         stateful.storage.retain = Retain::Delete;
     }
+    if arm.has_kills {
+        allow_crashes(&mut spec);
+    }
     let clients = LabelSelector {
         match_labels: Some(names::experiment_labels(experiment)),
         ..LabelSelector::default()
@@ -88,6 +96,20 @@ fn chat_room(arm: &Arm, name: &str, experiment: &str, owner: &OwnerReference) ->
     room.metadata.labels = Some([(names::EXPERIMENT_LABEL.into(), experiment.into())].into());
     room.metadata.owner_references = Some(vec![owner.clone()]);
     room
+}
+
+/// Adds the variable to the node's container. A template of the wrong shape is left for the operator to report.
+fn allow_crashes(spec: &mut ChatRoomSpec) -> Option<()> {
+    let pod = &mut spec.pod_template.get_or_insert_default().spec;
+    let containers = pod.entry("containers").or_insert_with(|| json!([])).as_array_mut()?;
+    let is_node = |container: &Value| container["name"] == names::NODE_CONTAINER;
+    if !containers.iter().any(is_node) {
+        containers.push(json!({"name": names::NODE_CONTAINER}));
+    }
+    let container = containers.iter_mut().find(|container| is_node(container))?.as_object_mut()?;
+    let variables = container.entry("env").or_insert_with(|| json!([])).as_array_mut()?;
+    variables.push(json!({"name": MAY_CRASH_VARIABLE, "value": "true"}));
+    Some(())
 }
 
 impl ClusterRoom {
@@ -228,16 +250,36 @@ impl Room for ClusterRoom {
         Ok(())
     }
 
-    async fn kill(&mut self, nodes: u32) -> Result<()> {
+    async fn programs(&self) -> Vec<String> {
+        let pods = self.pods().await.unwrap_or_default();
+        let pod = pods.iter().find(|pod| pods::is_ready(pod));
+        let node = conditions::node_program(pod.and_then(admin_address)).await;
+        let containers = pod.and_then(|pod| pod.spec.as_ref()).into_iter().flat_map(|spec| &spec.containers);
+        let own = containers.filter(|container| container.name == names::NODE_CONTAINER);
+        let images = own.filter_map(|container| Some(format!("image {}", container.image.as_ref()?)));
+        let kubernetes = self.client.apiserver_version().await.ok();
+        let kubernetes = kubernetes.map(|version| format!("Kubernetes {}", version.git_version));
+        // This program is in the operator's image.
+        let operator = concat!("operator ", env!("CARGO_PKG_VERSION")).to_owned();
+        [node].into_iter().chain(images).chain([operator]).chain(kubernetes).collect()
+    }
+
+    async fn kill(&mut self, nodes: u32) -> Result<bool> {
+        let chosen: Vec<&Node> = self.nodes.iter().filter(|node| node.serves).take(nodes as usize).collect();
+        let all = self.pods().await?;
+        let doomed = all.iter().filter(|pod| chosen.iter().any(|node| node.name == pod.name_any()));
+        // A node that ends does not answer. Older ones do not know the route.
+        let crashes = doomed.filter_map(admin_address).map(|admin| http::request(admin, "POST", CRASH, ""));
+        let have_crashed = join_all(crashes).await.iter().all(Option::is_none);
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
         let at_once = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
-        for node in self.nodes.iter().filter(|node| node.serves).take(nodes as usize) {
+        for node in chosen {
             pods.delete(&node.name, &at_once)
                 .await
                 .map_err(plain)
                 .with_context(|| format!("cannot kill {}", node.name))?;
         }
-        Ok(())
+        Ok(have_crashed)
     }
 
     async fn end(self) -> Result<()> {
@@ -324,9 +366,13 @@ async fn wait_for_autoscaler(
 
 /// Asks a node for the number of its connections.
 async fn connections(pod: &Pod) -> Option<u32> {
-    let address: IpAddr = pod.status.as_ref()?.pod_ip.as_deref()?.parse().ok()?;
-    let text = http::request(SocketAddr::new(address, ports::ADMIN), "GET", METRICS, "").await?;
+    let text = http::request(admin_address(pod)?, "GET", METRICS, "").await?;
     Some(count_connections(&text))
+}
+
+fn admin_address(pod: &Pod) -> Option<SocketAddr> {
+    let address: IpAddr = pod.status.as_ref()?.pod_ip.as_deref()?.parse().ok()?;
+    Some(SocketAddr::new(address, ports::ADMIN))
 }
 
 fn count_connections(text: &str) -> u32 {

@@ -11,10 +11,12 @@ use operator::{
     autoscaling, quantity,
     schedule::Schedule,
 };
-use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::load::{Clock, Load};
+use super::{
+    load::{Clock, Load},
+    yaml::{self, strict},
+};
 
 /// More nodes than that do not fit on one host.
 const MAX_NODES: u32 = 20;
@@ -66,6 +68,8 @@ pub(crate) struct Arm {
     /// CPU that a node may use, in thousandths of a core.
     pub(crate) cpu_limit: Option<u32>,
     pub(crate) clock: Clock,
+    /// Whether a fault kills some of its nodes.
+    pub(crate) has_kills: bool,
 }
 
 /// The program that sets the number of nodes.
@@ -94,7 +98,7 @@ pub(crate) enum HpaTarget {
 
 /// Parses the manifest of an experiment, and checks it.
 pub(crate) fn parse(text: &str) -> Result<Experiment> {
-    let mut manifest: Value = serde_yaml::from_str(text)?;
+    let mut manifest = yaml::parse(text)?;
     let text_at = |path| manifest.pointer(path).and_then(Value::as_str).unwrap_or_default();
     let (version, kind) = (text_at("/apiVersion"), text_at("/kind"));
     let (known_version, known_kind) = (ChatExperiment::api_version(&()), ChatExperiment::kind(&()));
@@ -105,21 +109,6 @@ pub(crate) fn parse(text: &str) -> Result<Experiment> {
     let name = text_at("/metadata/name").to_owned();
     ensure!(!name.is_empty(), "metadata.name is missing");
     Experiment::of(name, strict(manifest["spec"].take(), "spec.")?)
-}
-
-/// Deserializes a value of which every field must be known. `place` is the path to it.
-fn strict<T: DeserializeOwned>(value: Value, place: &str) -> Result<T> {
-    let (mut track, mut unknown) = (serde_path_to_error::Track::new(), None);
-    let path = |path: &str| format!("{place}{}", path.replace(".?", ""));
-    let parsed =
-        serde_ignored::deserialize(serde_path_to_error::Deserializer::new(value, &mut track), |ignored| {
-            unknown.get_or_insert_with(|| ignored.to_string());
-        });
-    let parsed = parsed.map_err(|error| anyhow!("{}: {error}", path(&track.path().to_string())))?;
-    match unknown {
-        Some(unknown) => bail!("{}: there is no such field", path(&unknown)),
-        None => Ok(parsed),
-    }
 }
 
 /// Adds the fields of an arm to those that all arms have in common. A mode replaces the other one.
@@ -264,7 +253,8 @@ impl Arm {
                 quantity::millicores(cpu).context("room.node.resources.limits.cpu is no amount of CPU")?,
             ),
         };
-        Ok(Self { name: arm.name.clone(), room, written, scaler, capacity, cpu_limit, clock })
+        let has_kills = spec.faults.iter().any(|fault| fault.kill_nodes.is_some());
+        Ok(Self { name: arm.name.clone(), room, written, scaler, capacity, cpu_limit, clock, has_kills })
     }
 
     /// Whether clients move to new nodes.
@@ -390,7 +380,15 @@ pub(crate) mod tests {
     fn wrong_files_get_a_message_that_names_the_place() {
         for (from, to, expected) in [
             ("duration: 10s", "duration: 10x", "spec.load.stages[0].duration"),
-            ("duration: 10s", "duration: 10", "spec.load.stages[0].duration"),
+            ("duration: 10s", "duration: 10", "spec.load.stages[0].duration: is 10, and must be a duration"),
+            ("start: 10", "start: many", "spec.load.start: is \"many\", and must be a whole number"),
+            ("start: 10", "start: -1", "spec.load.start: is -1, and must be a whole number"),
+            ("start: 10", "start: 1.5", "spec.load.start: is 1.5, and must be a whole number"),
+            ("name: auto", "name: 5", "spec.arms[1].name: is 5, and must be a text"),
+            (", target: 0}", "}", "spec.load.stages[2]: target is missing"),
+            ("  arms", "  faults: {at: 2s}\n  arms", "spec.faults: is keys with values, and must be a list"),
+            ("  arms", "  slo: 100\n  arms", "spec.slo: is 100, and must be keys with values"),
+            ("  arms", "\tarms", "line 7: a tab indents it"),
             (
                 "replicas: 1",
                 "replicas: 1, autoscaling: {maxReplicas: 2, connectionsPerNode: 1}",

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use tokio::{sync::watch, time::sleep};
 
 use super::{
-    cpu_limit,
+    conditions, cpu_limit,
     file::Arm,
     http,
     place::{Node, Room},
@@ -281,7 +281,11 @@ impl Room for LocalRoom {
         Ok(())
     }
 
-    async fn kill(&mut self, nodes: u32) -> Result<()> {
+    async fn programs(&self) -> Vec<String> {
+        vec![conditions::node_program(self.nodes.first().map(|node| node.admin)).await]
+    }
+
+    async fn kill(&mut self, nodes: u32) -> Result<bool> {
         for _ in 0..nodes {
             let Some(node) = self.nodes.iter_mut().find(|node| node.serves()) else { break };
             node.process.kill()?;
@@ -289,7 +293,7 @@ impl Room for LocalRoom {
             self.start_node()?;
         }
         self.publish();
-        Ok(())
+        Ok(true)
     }
 
     async fn end(self) -> Result<()> {

@@ -6,6 +6,7 @@ mod charts;
 mod cluster_room;
 #[cfg(test)]
 mod compatibility_tests;
+mod conditions;
 mod cpu_limit;
 mod file;
 mod host;
@@ -22,9 +23,11 @@ mod scaling;
 mod simulation;
 mod store;
 mod table;
+mod yaml;
 
 use std::{
-    fs,
+    fs::{self, File},
+    io::Read,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -77,11 +80,21 @@ pub(crate) struct SimulateOptions {
 
 /// Simulations that are further off than this are refused for large experiments.
 const MAX_ERROR_PERCENT: f64 = 15.0;
+/// About a million lines of a recorded load.
+const MAX_FILE_BYTES: u64 = 32 << 20;
 /// Start time of a node if nothing was measured.
 const ASSUMED_START: Duration = Duration::from_secs(2);
 
 fn read(file: &Path) -> Result<Experiment> {
-    let bytes = fs::read(file).with_context(|| format!("cannot read the experiment {}", file.display()))?;
+    let mut bytes = Vec::new();
+    let read = File::open(file).and_then(|opened| opened.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
+    read.with_context(|| format!("cannot read the experiment {}", file.display()))?;
+    ensure!(
+        bytes.len() as u64 <= MAX_FILE_BYTES,
+        "{} is larger than {} MiB: export the load with fewer lines, such as one per minute",
+        file.display(),
+        MAX_FILE_BYTES >> 20
+    );
     let text = contract::text::decode(&bytes);
     let text =
         text.with_context(|| format!("{} is not UTF-8 text: save it in that encoding", file.display()))?;

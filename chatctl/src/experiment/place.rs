@@ -34,8 +34,11 @@ pub(crate) trait Room {
     /// Lets the room scale, unless something else does that. `now` is the time since the start.
     async fn scale(&mut self, now: Duration) -> Result<()>;
 
-    /// Ends so many nodes without a warning. Others replace them.
-    async fn kill(&mut self, nodes: u32) -> Result<()>;
+    /// Names and versions of the programs that run it.
+    async fn programs(&self) -> Vec<String>;
+
+    /// Ends so many nodes without a warning. Others replace them. Returns false if one could only be stopped.
+    async fn kill(&mut self, nodes: u32) -> Result<bool>;
 
     /// Ends the room, and waits until its nodes are gone.
     async fn end(self) -> Result<()>;

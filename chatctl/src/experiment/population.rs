@@ -1,5 +1,5 @@
-//! The clients of an experiment: real IRC clients that check every message. They come and go in
-//! channels, of which each has one writer.
+//! The clients of an experiment: real IRC clients that check every message. They fill one channel
+//! after the other, and the first client of each is its writer.
 
 use std::{
     collections::BTreeMap,
@@ -40,7 +40,8 @@ pub(crate) struct Population {
     channels: Vec<Channel>,
     /// Channels whose clients have left, or are about to.
     left: Vec<JoinHandle<LeftChannel>>,
-    created: u32,
+    /// Number of times that clients have come; makes their names unique.
+    arrivals: u32,
     /// CPU time of this process when it was last asked for.
     cpu_time: Duration,
 }
@@ -48,6 +49,11 @@ pub(crate) struct Population {
 struct Channel {
     name: String,
     clients: ClientGroup,
+    size: u32,
+    /// What readers had seen when they left before the others.
+    former: Vec<Record>,
+    /// Their reconnects.
+    former_reconnects: usize,
     /// Number of messages that were acknowledged when each client was first seen in the channel.
     joined_after: BTreeMap<String, usize>,
 }
@@ -92,6 +98,20 @@ fn acknowledged(records: &[Record]) -> usize {
 }
 
 impl Channel {
+    /// Lets the last readers go.
+    fn shrink(&mut self, size: u32) {
+        let leaving = self.clients.split_off(size as usize);
+        self.size = size;
+        for mut record in leaving.records() {
+            self.former_reconnects += record.reconnects();
+            if let Some(connection) = record.connection_records.last_mut() {
+                connection.ended.get_or_insert_with(|| "left".to_owned());
+            }
+            self.former.push(record);
+        }
+        tokio::spawn(leaving.quit(LEAVE_WITHIN));
+    }
+
     /// Ends the clients after the last messages have arrived, and compares what they saw with the history.
     async fn leave(self, endpoints: Endpoints) -> LeftChannel {
         self.clients.pause(true);
@@ -101,7 +121,9 @@ impl Channel {
             sleep(Duration::from_millis(100)).await;
         }
         sleep(Duration::from_millis(500)).await;
-        let records = self.clients.records();
+        let mut records = self.clients.records();
+        let reconnects = self.former_reconnects + records.iter().map(Record::reconnects).sum::<usize>();
+        records.extend(self.former.iter().cloned());
         // A channel and its history end with the last member.
         let last = self.clients.connected().into_iter().next().unwrap_or_default();
         self.clients.quit_all_but(&last);
@@ -109,7 +131,6 @@ impl Channel {
             true => Some(Vec::new()),
             false => self.compare(&records, &endpoints).await,
         };
-        let reconnects = records.iter().map(Record::reconnects).sum();
         // Those without a connection cannot say that they leave.
         let _ = self.clients.quit(LEAVE_WITHIN).await;
         LeftChannel { reconnects, violations }
@@ -158,37 +179,61 @@ impl Population {
             writer,
             channels: Vec::new(),
             left: Vec::new(),
-            created: 0,
+            arrivals: 0,
             cpu_time: cpu_time(),
         }
     }
 
     /// Number of clients that want to chat.
     pub(crate) fn len(&self) -> u32 {
-        u32::try_from(self.channels.len()).unwrap_or(u32::MAX) * self.channel_size
+        self.channels.iter().map(|channel| channel.size).sum()
     }
 
-    /// Lets whole channels come or go, so that about this number of clients is there.
+    /// Lets clients come or go, so that this number is there.
     pub(crate) fn resize(&mut self, clients: u32) {
-        let channels = ((clients + self.channel_size / 2) / self.channel_size) as usize;
-        while self.channels.len() < channels {
-            self.created += 1;
-            let name = format!("#channel-{}", self.created);
-            let mut group = ClientGroup::in_channel(&name, self.endpoints.clone());
-            let (writer, reader) = (format!("writer{}-", self.created), format!("reader{}-", self.created));
-            group.join(&writer, 1, &self.endpoints, self.writer);
-            group.join(&reader, self.channel_size as usize - 1, &self.endpoints, READER);
-            self.channels.push(Channel { name, clients: group, joined_after: BTreeMap::new() });
-        }
+        let channels = clients.div_ceil(self.channel_size) as usize;
         let leaving = self.channels.split_off(channels.min(self.channels.len()));
         let endpoints = &self.endpoints;
         self.left.extend(leaving.into_iter().map(|channel| tokio::spawn(channel.leave(endpoints.clone()))));
+        while self.channels.len() < channels {
+            self.arrivals += 1;
+            let name = format!("#channel-{}", self.arrivals);
+            let mut clients = ClientGroup::in_channel(&name, endpoints.clone());
+            clients.join(&format!("writer{}-", self.arrivals), 1, endpoints, self.writer);
+            let (former, joined_after) = (Vec::new(), BTreeMap::new());
+            self.channels.push(Channel {
+                name,
+                clients,
+                size: 1,
+                former,
+                former_reconnects: 0,
+                joined_after,
+            });
+        }
+        let mut rest = clients;
+        for channel in &mut self.channels {
+            let size = rest.min(self.channel_size);
+            rest -= size;
+            if size < channel.size {
+                channel.shrink(size);
+            } else if size > channel.size {
+                self.arrivals += 1;
+                let more = (size - channel.size) as usize;
+                channel.clients.join(&format!("reader{}-", self.arrivals), more, endpoints, READER);
+                channel.size = size;
+            }
+        }
     }
 
     /// Ends the connections of so many of 100 clients, who connect again.
     pub(crate) fn reconnect(&self, percent: u32) {
+        // Rounded once, not for each channel.
+        let (mut clients, mut done) = (0, 0);
         for channel in &self.channels {
-            channel.clients.reconnect_part(percent);
+            clients += channel.size;
+            let due = (clients * percent).div_ceil(100);
+            channel.clients.reconnect_first((due - done) as usize);
+            done = due;
         }
     }
 
@@ -245,4 +290,22 @@ fn comparable(record: &Record, history: &[SeenMessage], was_there: bool) -> Opti
         session.extend(rest.cloned());
     }
     Some(record)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::file::tests::experiment, *};
+
+    #[tokio::test]
+    async fn there_are_as_many_clients_as_the_load_says() {
+        let load =
+            experiment(10, "{stages: [{duration: 1s, target: 1}]}", "[{name: a, room: {replicas: 1}}]").load;
+        let mut population = Population::new(Endpoints::fixed(Vec::new()), &load);
+        for clients in [10, 1, 90, 41, 40, 47, 3] {
+            population.resize(clients);
+            let started: usize =
+                population.channels.iter().map(|channel| channel.clients.records().len()).sum();
+            assert_eq!((population.len(), started), (clients, clients as usize));
+        }
+    }
 }

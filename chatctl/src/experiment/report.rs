@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use super::{
     charts::{self, Scale},
+    conditions::Conditions,
     results::Results,
     table::{self, Column, LOST, by_arm, lost},
 };
@@ -21,6 +22,9 @@ pub(crate) fn html(results: &Results) -> String {
          <title>{name}</title>\n<style>{STYLE}</style>\n<h1>{name}</h1>\n<p>{}</p>\n",
         conditions(results)
     );
+    for fact in facts(results) {
+        writeln!(text, "<p>{}</p>", escaped(&fact)).expect(FITS);
+    }
     text += "<table><tr><th>Arm</th>";
     for Column { heading, meaning, .. } in Column::all(results) {
         write!(text, "<th title=\"{meaning}\">{heading}</th>").expect(FITS);
@@ -85,6 +89,34 @@ fn conditions(results: &Results) -> String {
     )
 }
 
+/// What somebody needs to cite the runs, or to repeat them.
+fn facts(results: &Results) -> Vec<String> {
+    let all = || results.runs.iter().filter_map(|run| run.conditions.as_ref());
+    let Some(first) = all().next() else { return Vec::new() };
+    let mut programs: Vec<&str> = Vec::new();
+    for program in all().flat_map(|conditions| &conditions.programs) {
+        if !programs.contains(&&**program) {
+            programs.push(program);
+        }
+    }
+    let samples = || results.runs.iter().flat_map(|run| &run.samples);
+    let clients = samples().map(|sample| sample.clients).max().unwrap_or_default();
+    let connected = samples().map(|sample| sample.connected).max().unwrap_or_default();
+    let most = |value: fn(&Conditions) -> Option<f64>| {
+        let most = all().filter_map(value).reduce(f64::max);
+        most.map_or_else(|| "an unknown part".to_owned(), |percent| format!("up to {percent:.0}%"))
+    };
+    vec![
+        format!("Begun at {}, with {}.", first.started, programs.join(", ")),
+        format!(
+            "Up to {clients} clients wanted to chat, and up to {connected} were connected. Before a run, other work \
+             used {} of the CPU of the clients' host. Processes there waited for a CPU for {} of a run.",
+            most(|of| of.other_work_percent),
+            most(|of| of.cpu_pressure_percent)
+        ),
+    ]
+}
+
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
@@ -116,6 +148,23 @@ pub(crate) mod tests {
         let html = html(&results("<script>alert(1)</script> & \"x\""));
         assert!(!html.contains("<script>alert"));
         assert!(html.contains("&lt;script&gt;alert(1)&lt;/script&gt; &amp; &quot;x&quot;"));
+    }
+
+    #[test]
+    fn a_report_names_its_conditions_and_warns_of_a_busy_host() {
+        let mut results = results("one");
+        results.runs[0].conditions = Some(Conditions {
+            started: "2026-01-31T12:00:00Z".into(),
+            programs: vec!["chat-node 0.3.0 (optimised)".into()],
+            other_work_percent: Some(3.0),
+            cpu_pressure_percent: Some(95.0),
+            were_kills_stops: false,
+        });
+        let html = html(&results);
+        for fact in ["2026-01-31", "chat-node 0.3.0 (optimised)", "Up to 30 clients", "up to 95%", "was busy"]
+        {
+            assert!(html.contains(fact), "{fact}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use operator::api::{ChatExperimentSpec, Slo};
 
 use super::{
+    conditions::Conditions,
     file::{Arm, Experiment},
     place::Node,
     population::{Checked, Experience},
@@ -18,6 +19,8 @@ const MIN_FAIRNESS: f64 = 0.95;
 /// A room has collapsed if, for so many seconds, less than this part of the possible clients was connected.
 const COLLAPSED_FOR: f64 = 10.0;
 const MIN_CONNECTED: f64 = 0.9;
+/// Seconds that clients need to enter a new node, and to send what they wrote while they waited.
+const ENTERED_WITHIN: f64 = 2.5;
 /// Samples of a run that the results contain at most. The summary takes all of them into account.
 const MAX_SAMPLES: usize = 1_000;
 
@@ -45,6 +48,9 @@ pub(crate) struct Run {
     pub(crate) repeat: u32,
     /// Clients that a node accepted.
     pub(crate) capacity: u32,
+    /// None for a simulation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) conditions: Option<Conditions>,
     pub(crate) summary: Summary,
     /// Messages that were lost, duplicated or reordered.
     pub(crate) violations: Vec<String>,
@@ -84,8 +90,9 @@ pub(crate) struct SloSummary {
     pub(crate) missed_percent: f64,
     /// Most connections of a node while it was kept.
     pub(crate) kept_with: u32,
-    /// Part of the time with enough nodes in which it was missed all the same, in percent. If that is much, a
-    /// node cannot serve as many clients as it accepts, and nobody knows how many nodes were needed.
+    /// Part of the time with enough nodes in which messages were too slow all the same, in percent. If that is much,
+    /// a node cannot serve as many clients as it accepts, and nobody knows how many nodes were needed. The first
+    /// seconds of a new node do not count, nor do clients who are on their way in.
     pub(crate) missed_with_enough_nodes_percent: f64,
 }
 
@@ -253,6 +260,7 @@ impl Run {
             arm: arm.name.clone(),
             repeat,
             capacity: arm.capacity,
+            conditions: None,
             summary,
             violations,
             unread_channels,
@@ -332,25 +340,34 @@ impl Summary {
 /// Whether the clients had the promised service in the time before a sample.
 pub(crate) fn is_kept(slo: &Slo, sample: &Sample) -> bool {
     let waiting = u64::from(sample.clients - sample.connected);
-    sample.p99_ms <= f64::from(slo.acknowledged_within_milliseconds) && waiting * 100 <= sample.clients.into()
+    !is_slow(slo, sample) && waiting * 100 <= sample.clients.into()
+}
+
+fn is_slow(slo: &Slo, sample: &Sample) -> bool {
+    sample.p99_ms > f64::from(slo.acknowledged_within_milliseconds)
 }
 
 impl SloSummary {
     fn of(slo: &Slo, capacity: u32, samples: &[Sample]) -> Self {
         let (mut time, mut missed, mut time_with_enough, mut missed_with_enough) = (0.0, 0.0, 0.0, 0.0);
         let (mut before, mut kept_with) = (0.0, 0);
+        let (mut serving, mut settled_at) = (u32::MAX, 0.0);
         for sample in samples {
             let step = sample.seconds - before;
             before = sample.seconds;
-            let (is_kept, has_enough) =
-                (is_kept(slo, sample), sample.serving >= needed(capacity, sample.clients));
+            if sample.serving > serving {
+                settled_at = sample.seconds + ENTERED_WITHIN;
+            }
+            serving = sample.serving;
             time += step;
-            time_with_enough += if has_enough { step } else { 0.0 };
-            if is_kept {
+            if sample.serving >= needed(capacity, sample.clients) && sample.seconds >= settled_at {
+                time_with_enough += step;
+                missed_with_enough += if is_slow(slo, sample) { step } else { 0.0 };
+            }
+            if is_kept(slo, sample) {
                 kept_with = sample.nodes.values().copied().fold(kept_with, u32::max);
             } else {
                 missed += step;
-                missed_with_enough += if has_enough { step } else { 0.0 };
             }
         }
         let percent = |part: f64, of: f64| if of > 0.0 { 100.0 * part / of } else { 0.0 };
@@ -428,7 +445,7 @@ pub(crate) mod tests {
             ..sample(seconds, clients, connected, serving)
         };
         let samples =
-            [sample(1.0, 10, 10, 1), sample(2.0, 30, 10, 1), slow(4.0, 30, 30, 3), sample(8.0, 30, 30, 2)];
+            [sample(1.0, 10, 10, 3), sample(2.0, 40, 30, 3), slow(4.0, 30, 30, 3), sample(8.0, 30, 30, 2)];
         let slo = SloSummary::of(&Slo { acknowledged_within_milliseconds: 100 }, 10, &samples);
         let expected = SloSummary {
             missed_percent: 100.0 * 3.0 / 8.0,
@@ -437,5 +454,21 @@ pub(crate) mod tests {
             missed_with_enough_nodes_percent: 100.0 * 2.0 / 3.0,
         };
         assert_eq!(slo, expected);
+    }
+
+    #[test]
+    fn clients_that_enter_a_new_node_do_not_make_it_slow() {
+        let late = |seconds, connected| Sample { p99_ms: 900.0, ..sample(seconds, 60, connected, 2) };
+        let samples = [
+            sample(1.0, 60, 40, 1),
+            late(2.0, 40),
+            late(3.0, 60),
+            sample(4.0, 60, 60, 2),
+            sample(5.0, 80, 79, 2),
+            sample(6.0, 80, 80, 2),
+        ];
+        let slo = SloSummary::of(&Slo { acknowledged_within_milliseconds: 100 }, 40, &samples);
+        assert_eq!(slo.missed_with_enough_nodes_percent, 0.0);
+        assert_eq!(slo.missed_percent, 100.0 * 4.0 / 6.0);
     }
 }

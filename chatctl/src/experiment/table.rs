@@ -1,6 +1,9 @@
 //! The summary of an experiment as a table, and how each of its columns is made.
 
-use super::results::{Results, Run, Summary};
+use super::{
+    conditions::Conditions,
+    results::{Results, Run, Summary},
+};
 
 /// With a larger part of the time in which enough nodes missed the objective, in percent, the number of nodes
 /// that the clients needed is unknown.
@@ -57,7 +60,7 @@ const COLUMNS: [Column; 12] = [
     ),
     column(
         "SLO missed",
-        "Part of the time in which the service level objective was missed",
+        "Part of the time in which messages were too slow, or more than 1 of 100 clients had no connection",
         About::Slo,
         |of| of.slo.map_or(0.0, |slo| slo.missed_percent),
         (1, "%"),
@@ -193,15 +196,41 @@ pub(crate) fn warnings(results: &Results) -> Vec<String> {
             run.capacity.saturating_mul(end.serving)
         )
     });
-    collapsed.into_iter().chain(missing_columns(results)).collect()
+    let stops = results.runs.iter().find(|run| run.conditions.as_ref().is_some_and(|of| of.were_kills_stops));
+    let stops = stops.map(|run| {
+        format!(
+            "The nodes of the arm {} were stopped in order, not killed: that needs chat-node 0.3.0.",
+            run.arm
+        )
+    });
+    [collapsed, stops, busy_host(results), missing_columns(results)].into_iter().flatten().collect()
+}
+
+fn is_disturbed(run: &Run) -> bool {
+    run.conditions.as_ref().is_some_and(Conditions::is_disturbed)
+}
+
+fn busy_host(results: &Results) -> Option<String> {
+    let run = results.runs.iter().find(|run| is_disturbed(run))?;
+    Some(format!(
+        "The host of the clients was busy while the arm {} ran, so delays may be its own: repeat on a \
+         quiet or larger one.",
+        run.arm
+    ))
 }
 
 /// Why some columns are empty.
 fn missing_columns(results: &Results) -> Option<String> {
     let run = results.runs.iter().find(|run| capacity_is_refuted(run))?;
+    // On a busy host, it would measure the other work.
+    let remedy = if is_disturbed(run) {
+        ""
+    } else {
+        " `chatctl experiment calibrate` finds how many clients a node can serve."
+    };
     Some(format!(
-        "A node that accepts {} clients missed the objective although there were enough nodes, so it is unknown how many \
-         the clients needed. `chatctl experiment calibrate` finds how many clients a node can serve.",
+        "A node that accepts {} clients was too slow although there were enough nodes, so it is unknown how many the \
+         clients needed.{remedy}",
         run.capacity
     ))
 }

@@ -17,7 +17,8 @@ kind: ChatExperiment
 metadata: {name: compared}
 spec:
   room: {node: {FIELD: 100}}
-  load: {start: 40, stages: [{duration: 5s, target: 40}, {duration: 2s, target: 80}, {duration: 8s, target: 80}]}
+  load: {start: 40, stages: [{duration: 5s, target: 40}, {duration: 2s, target: 80}, {duration: 23s, target: 80}]}
+  faults: [{at: 4s, killNodes: 1}]
   arms:
     - {name: stateless, hpa: {minReplicas: 2, maxReplicas: 3, cpuPercent: 500}}
     - {name: stateful, room: {replicas: 1, mode: {stateful: {tolerate: {nodeFailures: 0}}}}}
@@ -64,6 +65,7 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
         ensure!(waiting.is_some_and(|waiting| waiting < 50.0), "clients did not get in: {summary}");
         ensure!(values.last() == Some(&"0"), "messages were lost: {summary}");
     }
+    ensure!(!summary.contains("not killed"), "{summary}");
     let objects =
         async || kubectl(&["get", "chatrooms,horizontalpodautoscalers,pvc", "--output", "name"]).await;
     let are_gone =

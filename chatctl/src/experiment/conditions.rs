@@ -1,0 +1,121 @@
+//! Under which conditions a run was measured: the programs, and what else the host had to do.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
+
+use contract::{metrics, status::METRICS};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::http;
+
+/// Time for which the host is watched before the clients come.
+const QUIET_FOR: Duration = Duration::from_secs(1);
+/// With more pressure or other work than this, in percent, delays say more about the host than about the room.
+const MAX_DISTURBANCE_PERCENT: f64 = 25.0;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Conditions {
+    /// When the clients began to come, in RFC 3339.
+    pub(crate) started: String,
+    /// Names and versions.
+    pub(crate) programs: Vec<String>,
+    /// Part of the host's CPU that was in use just before, in percent.
+    pub(crate) other_work_percent: Option<f64>,
+    /// Part of the run in which some process of the host waited for a CPU, in percent.
+    pub(crate) cpu_pressure_percent: Option<f64>,
+    /// Whether nodes that were to be killed could only be stopped.
+    pub(crate) were_kills_stops: bool,
+}
+
+impl Conditions {
+    pub(crate) fn is_disturbed(&self) -> bool {
+        [self.other_work_percent, self.cpu_pressure_percent]
+            .into_iter()
+            .flatten()
+            .any(|percent| percent > MAX_DISTURBANCE_PERCENT)
+    }
+}
+
+/// Watches the host during a run.
+pub(crate) struct Watch {
+    conditions: Conditions,
+    since: Instant,
+    waited_before: Option<Duration>,
+}
+
+impl Watch {
+    /// Takes a second, in which the room has no clients yet.
+    pub(crate) async fn begin(mut programs: Vec<String>) -> Self {
+        let read = || cpu_ticks(&fs::read_to_string("/proc/stat").ok()?);
+        let before = read();
+        sleep(QUIET_FOR).await;
+        let other_work_percent = before.zip(read()).map(|((busy, all), (busy_after, all_after))| {
+            100.0 * busy_after.saturating_sub(busy) as f64 / all_after.saturating_sub(all).max(1) as f64
+        });
+        programs.push(program("chatctl", env!("CARGO_PKG_VERSION"), cfg!(debug_assertions)));
+        let started = format!("{:.0}", jiff::Timestamp::now());
+        let conditions = Conditions { started, programs, other_work_percent, ..Conditions::default() };
+        Self { conditions, since: Instant::now(), waited_before: waited() }
+    }
+
+    pub(crate) fn end(self, were_kills_stops: bool) -> Conditions {
+        let cpu_pressure_percent = (self.waited_before.zip(waited())).map(|(before, after)| {
+            100.0 * after.saturating_sub(before).div_duration_f64(self.since.elapsed())
+        });
+        Conditions { cpu_pressure_percent, were_kills_stops, ..self.conditions }
+    }
+}
+
+/// The version and build of the chat node with this admin address.
+pub(crate) async fn node_program(admin: Option<SocketAddr>) -> String {
+    let text = match admin {
+        Some(admin) => http::request(admin, "GET", METRICS, "").await,
+        None => None,
+    };
+    text.as_deref().and_then(program_in).unwrap_or_else(|| "chat-node of an unknown version".to_owned())
+}
+
+fn program_in(metrics_text: &str) -> Option<String> {
+    let line = metrics_text.lines().find(|line| line.starts_with(metrics::BUILD))?;
+    let label = |name: &str| line.split_once(&format!("{name}=\""))?.1.split('"').next();
+    Some(program("chat-node", label("version")?, label("profile")? == "debug"))
+}
+
+fn program(name: &str, version: &str, is_debug: bool) -> String {
+    format!("{name} {version} ({})", if is_debug { "not optimised" } else { "optimised" })
+}
+
+/// The ticks in which the host's CPUs were busy, and all.
+fn cpu_ticks(stat: &str) -> Option<(u64, u64)> {
+    let numbers = stat.lines().next()?.split_whitespace().skip(1).take(8).map(|ticks| ticks.parse().ok());
+    let ticks: Vec<u64> = numbers.collect::<Option<_>>()?;
+    let (all, idle) = (ticks.iter().sum::<u64>(), ticks.get(3)? + ticks.get(4)?);
+    Some((all - idle, all))
+}
+
+/// The time for which some process has waited for a CPU, if the kernel counts it.
+fn waited() -> Option<Duration> {
+    let text = fs::read_to_string("/proc/pressure/cpu").ok()?;
+    Some(Duration::from_micros(text.lines().next()?.rsplit_once("total=")?.1.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_time_and_waiting_for_disks_are_no_work() {
+        assert_eq!(cpu_ticks("cpu  10 1 4 70 5 0 2 8 9 0\ncpu0 1 1 1 1"), Some((25, 100)));
+    }
+
+    #[test]
+    fn a_node_names_its_build() {
+        let text = "# TYPE chat_build info\nchat_build_info{version=\"0.3.0\",profile=\"debug\"} 1\n";
+        assert_eq!(program_in(text).unwrap(), "chat-node 0.3.0 (not optimised)");
+    }
+}

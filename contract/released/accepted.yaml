@@ -74,10 +74,14 @@
   reason: proxies close a connection that was silent for a minute
 - sample: crd.yaml
   finding: >-
-    v1alpha1 spec.chat.channels[].name: new validation rule: self.matches('^#[^[:space:][:cntrl:],:]+$') (a channel's
-    name begins with '#' and cannot contain white space, ',', ':' or a control character. Write "#lounge" with the
-    quotes: without them, YAML takes it for a comment)
+    v1alpha1 spec.chat.channels[].name: new validation rule: self == '' || self.matches('^#[^[:space:][:cntrl:],:]+$')
+    (a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character: write "#lounge")
   reason: the earlier rule, but it allows a further '#'
+- sample: crd.yaml
+  finding: >-
+    v1alpha1 spec.chat.channels[]: new validation rule: self.name != '' (the name is missing: '#' begins a comment in
+    YAML, so write it in quotes: "#lounge")
+  reason: the name was required, and could not be empty
 - sample: crd.yaml
   finding: >-
     v1alpha1 spec.service: new validation rule: !has(self.nodePorts) || self.type != 'ClusterIP' (nodePorts needs the

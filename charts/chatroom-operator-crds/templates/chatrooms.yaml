@@ -620,12 +620,13 @@ spec:
                           - message: "write the letters of modes without a parameter: C, R, i, m, n, s and t"
                             rule: self.matches('^[CRimnst]*$')
                         name:
+                          default: ""
                           description: Name including the `#`, such as "#lounge"; YAML requires the quotes.
                           maxLength: 200
                           type: string
                           x-kubernetes-validations:
-                          - message: "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character. Write \"#lounge\" with the quotes: without them, YAML takes it for a comment"
-                            rule: self.matches('^#[^[:space:][:cntrl:],:]+$')
+                          - message: "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character: write \"#lounge\""
+                            rule: self == '' || self.matches('^#[^[:space:][:cntrl:],:]+$')
                         operators:
                           description: |-
                             Accounts in `accounts.secretName`, or of the identity provider, whose owners become operators of the
@@ -645,6 +646,10 @@ spec:
                           - message: a topic is one line without control characters
                             rule: "!self.matches('[[:cntrl:]]')"
                       type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .name
+                        message: "the name is missing: '#' begins a comment in YAML, so write it in quotes: \"#lounge\""
+                        rule: self.name != ''
                     maxItems: 1000
                     type: array
                     x-kubernetes-list-map-keys:

@@ -46,14 +46,19 @@ pub struct Chat {
 /// A channel that exists even when nobody is in it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = [{
+    "rule": "self.name != ''",
+    "fieldPath": ".name",
+    "message": "the name is missing: '#' begins a comment in YAML, so write it in quotes: \"#lounge\""
+}]))]
 pub struct Channel {
     /// Name including the `#`, such as "#lounge"; YAML requires the quotes.
-    // Without them the value is null. The default takes that to the rule, whose message names the cause.
+    // Without them the value is null. The default takes that to the rule above, whose message names the cause.
     #[serde(default)]
     #[schemars(length(max = config::ChatLimits::MAX.channel_length))]
     #[schemars(extend("x-kubernetes-validations" = [{
-        "rule": "self.matches('^#[^[:space:][:cntrl:],:]+$')",
-        "message": "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character. Write \"#lounge\" with the quotes: without them, YAML takes it for a comment"
+        "rule": "self == '' || self.matches('^#[^[:space:][:cntrl:],:]+$')",
+        "message": "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character: write \"#lounge\""
     }]))]
     pub name: String,
 

@@ -86,7 +86,10 @@ fn tidy(schema: &mut JSONSchemaProps) {
     schema.properties.iter_mut().flat_map(|properties| properties.values_mut()).for_each(tidy);
     if let Some(JSONSchemaPropsOrArray::Schema(items)) = &mut schema.items {
         tidy(items);
-        remove_defaults(items);
+        // The key of an item needs its default if it is not required. No valid item gets it.
+        let keys = schema.x_kubernetes_list_map_keys.clone().unwrap_or_default();
+        let fields = items.properties.iter_mut().flatten();
+        fields.filter(|(name, _)| !keys.contains(name)).for_each(|(_, field)| remove_defaults(field));
     }
 }
 

@@ -70,7 +70,8 @@ fn items_of_lists_have_no_defaults() {
 fn items_have_defaults(schema: &serde_json::Value) -> bool {
     let fields = |schema: &serde_json::Value| schema["properties"].as_object().cloned().unwrap_or_default();
     let items = &schema["items"];
-    fields(items).values().any(|field| !field["default"].is_null())
+    let is_key = |name: &str| schema["x-kubernetes-list-map-keys"][0] == name;
+    fields(items).iter().any(|(name, field)| !field["default"].is_null() && !is_key(name))
         || fields(schema).values().any(items_have_defaults)
         || items.is_object() && items_have_defaults(items)
 }

@@ -15,10 +15,12 @@ use contract::{
 };
 
 use crate::{
+    accounts::password_text,
     backup::{BackupError, restore, take},
     check::{self, Check, Tls},
     config::{self, FileWatch, ListenerFlag, Overrides, RaftNodeFlags},
-    logging, node, password_text, unsafe_recovery,
+    logging,
+    startup::{node, unsafe_recovery},
 };
 
 /// Exit code for a failure at run time. The reason is on stderr.

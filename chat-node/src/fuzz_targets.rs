@@ -16,14 +16,17 @@ use proxy_protocol_rs::ParseError;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tungstenite::{Message, WebSocket, protocol::Role};
 
-pub use crate::identity_provider::fuzz_target::identity_token;
+pub use crate::accounts::identity_provider::fuzz_target::identity_token;
 use crate::{
-    forwarded, http,
-    origin::Origins,
-    password_text, proxy_protocol,
-    trusted_proxies::{Client, TrustedProxies},
-    web::{self, Answer},
-    websocket::{self, Decoder, Received, Violation},
+    accounts::password_text,
+    listeners::{
+        forwarded, http,
+        origin::Origins,
+        proxy_protocol,
+        trusted_proxies::{Client, TrustedProxies},
+        web::{self, Answer},
+    },
+    worker::websocket::{self, Decoder, Received, Violation},
 };
 
 /// The frames of a client mean the same however they are cut into reads, and the same as to `tungstenite`.

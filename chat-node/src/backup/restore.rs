@@ -29,7 +29,7 @@ use contract::{
 use tokio::{runtime, time::Instant};
 
 use super::{BackupError, write_report};
-use crate::{open, snapshots::PendingSnapshot};
+use crate::{startup::open, worker::snapshots::PendingSnapshot};
 
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 

@@ -23,9 +23,11 @@ use tokio::{
 };
 
 use crate::{
-    admin::Routes,
-    http::{self, Body},
-    shared_state::{Phase, SharedState},
+    admin::{
+        Routes,
+        shared_state::{Phase, SharedState},
+    },
+    listeners::http::{self, Body},
 };
 
 const PIECE_BYTES: usize = 64 << 10;

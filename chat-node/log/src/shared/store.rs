@@ -1,7 +1,7 @@
 //! The trait that a shared store implements to hold a log. One implementation per kind of store.
 //!
 //! A new kind also needs its place in `LogConfig` (`contract/src/config.rs`), in
-//! `chat-node/src/open.rs`, and in `operator/src/api/mode.rs`.
+//! `chat-node/src/startup/open.rs`, and in `operator/src/api/mode.rs`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,0 +1,49 @@
+//! Hashes of passwords as text, in the form that PostgreSQL and other servers use (RFC 5803):
+//! `SCRAM-SHA-256$<iterations>:<salt>$<stored key>:<server key>`.
+
+use std::io::{self, BufRead, IsTerminal};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use chat_session::password_keys;
+use chat_state::command::PasswordKeys;
+
+use crate::worker::password_hasher::ITERATIONS;
+
+pub(crate) const PREFIX: &str = "SCRAM-SHA-256$";
+
+/// Reads a password from the terminal, which does not show it, or from standard input. Returns its hash.
+pub(crate) fn run() -> io::Result<String> {
+    let password = if io::stdin().is_terminal() {
+        rpassword::prompt_password("Password: ")?
+    } else {
+        let mut line = String::new();
+        io::stdin().lock().read_line(&mut line)?;
+        line.trim_end_matches(['\r', '\n']).to_owned()
+    };
+    if password.is_empty() {
+        return Err(io::Error::other("the password is empty: type it, or write it to standard input"));
+    }
+    let mut salt = [0; 16];
+    getrandom::fill(&mut salt).map_err(io::Error::other)?;
+    Ok(hash(&password, salt))
+}
+
+pub(crate) fn hash(password: &str, salt: [u8; 16]) -> String {
+    let PasswordKeys { salt, iterations, stored_key, server_key } = password_keys(password, salt, ITERATIONS);
+    let [salt, stored_key, server_key] =
+        [&salt[..], &stored_key, &server_key].map(|part| STANDARD.encode(part));
+    format!("{PREFIX}{iterations}:{salt}${stored_key}:{server_key}")
+}
+
+pub(crate) fn parse(text: &str) -> Option<PasswordKeys> {
+    let (salted, keys) = text.strip_prefix(PREFIX)?.split_once('$')?;
+    let (iterations, salt) = salted.split_once(':')?;
+    let (stored_key, server_key) = keys.split_once(':')?;
+    let decode = |part: &str| STANDARD.decode(part).ok();
+    Some(PasswordKeys {
+        salt: decode(salt)?.try_into().ok()?,
+        iterations: iterations.parse().ok().filter(|iterations| *iterations > 0)?,
+        stored_key: decode(stored_key)?.try_into().ok()?,
+        server_key: decode(server_key)?.try_into().ok()?,
+    })
+}

@@ -1,0 +1,126 @@
+//! Administrative requests: moving clients to other nodes, and for nodes that replicate a log
+//! bootstrap, unsafe recovery, leadership transfer and removal of members.
+
+use chat_log::identity::ClusterId;
+use chat_raft::{
+    admin::{AdminError, AdminOutcome},
+    control::Control,
+};
+use chat_state::ids::MemberId;
+use contract::status::{
+    BOOTSTRAP, BootstrapRequest, MEMBERS, MoveClientsRequest, TRANSFER_LEADER, UNSAFE_RECOVERY,
+    UnsafeRecoveryRequest,
+};
+use http_body_util::{BodyExt, Limited};
+use hyper::{Method, Request, Response, StatusCode, body::Incoming};
+use serde::de::DeserializeOwned;
+
+use crate::{
+    admin::shared_state::{Phase, SharedState},
+    listeners::http::{self, Body},
+};
+
+/// Maximum size of a request body.
+const MAX_BODY_BYTES: usize = 4096;
+
+pub(crate) fn is_control_path(path: &str) -> bool {
+    path == BOOTSTRAP || path == UNSAFE_RECOVERY || path == TRANSFER_LEADER || path.starts_with(MEMBERS)
+}
+
+pub(crate) async fn answer(cluster: &Control, request: Request<Incoming>) -> Response<Body> {
+    let path = request.uri().path().to_owned();
+    let wanted = if path.starts_with(MEMBERS) { Method::DELETE } else { Method::POST };
+    if *request.method() != wanted {
+        return http::method_not_allowed(if wanted == Method::DELETE { "DELETE" } else { "POST" });
+    }
+    if path == BOOTSTRAP {
+        return match bootstrap(request).await {
+            Ok(member) => outcome(cluster.bootstrap(member).await.map(code)),
+            Err(reason) => http::text(StatusCode::BAD_REQUEST, format!("{reason}\n")),
+        };
+    }
+    if path == UNSAFE_RECOVERY {
+        return match unsafe_recovery(request).await {
+            Ok((member, abandoned_cluster)) => {
+                outcome(cluster.start_unsafe_recovery(member, abandoned_cluster).map(code))
+            }
+            Err(reason) => http::text(StatusCode::BAD_REQUEST, format!("{reason}\n")),
+        };
+    }
+    if path == TRANSFER_LEADER {
+        return outcome(cluster.transfer_leadership().await.map(|()| StatusCode::OK));
+    }
+    match member(path.trim_start_matches(MEMBERS)) {
+        Some(member) => outcome(cluster.remove_member(member).await.map(code)),
+        None => {
+            http::text(StatusCode::BAD_REQUEST, "Put the member's id after the last slash, in hexadecimal.\n")
+        }
+    }
+}
+
+/// Sends clients to other nodes, if this node serves.
+pub(crate) async fn move_clients(shared_state: &SharedState, request: Request<Incoming>) -> Response<Body> {
+    if *request.method() != Method::POST {
+        return http::method_not_allowed("POST");
+    }
+    let wanted = "{\"keep\": CLIENTS, \"perSecond\": CLIENTS}, with at least one per second";
+    let MoveClientsRequest { keep, per_second } = match body(request, wanted).await {
+        Ok(request @ MoveClientsRequest { per_second: 1.., .. }) => request,
+        Ok(_) => return http::text(StatusCode::BAD_REQUEST, format!("The body must be {wanted}.\n")),
+        Err(reason) => return http::text(StatusCode::BAD_REQUEST, format!("{reason}\n")),
+    };
+    if shared_state.phase() != Phase::Serving {
+        return http::text(StatusCode::CONFLICT, "This node does not serve clients at the moment.\n");
+    }
+    shared_state.worker_pool.move_clients(keep, per_second);
+    http::text(StatusCode::ACCEPTED, "ok\n")
+}
+
+async fn bootstrap(request: Request<Incoming>) -> Result<MemberId, String> {
+    let bootstrap: BootstrapRequest =
+        body(request, "{\"member\": ID}, the member's id as shown in its status").await?;
+    parse_member(&bootstrap.member)
+}
+
+async fn unsafe_recovery(request: Request<Incoming>) -> Result<(MemberId, ClusterId), String> {
+    let wanted = "{\"member\": ID, \"givesUp\": ID}, the ids of member and cluster as shown in the status";
+    let recovery: UnsafeRecoveryRequest = body(request, wanted).await?;
+    let abandoned_cluster = u64::from_str_radix(&recovery.abandoned_cluster, 16).map_err(|_| {
+        format!(
+            "{:?} is not a cluster's id: use hexadecimal digits, as shown in the status",
+            recovery.abandoned_cluster
+        )
+    })?;
+    Ok((parse_member(&recovery.member)?, ClusterId(abandoned_cluster)))
+}
+
+async fn body<T: DeserializeOwned>(request: Request<Incoming>, wanted: &str) -> Result<T, String> {
+    let body = Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await;
+    let body = body.map_err(|error| format!("The body cannot be read: {error}"))?.to_bytes();
+    serde_json::from_slice(&body).map_err(|error| format!("The body must be {wanted}: {error}"))
+}
+
+fn parse_member(id: &str) -> Result<MemberId, String> {
+    member(id)
+        .ok_or_else(|| format!("{id:?} is not a member's id: use hexadecimal digits, as shown in its status"))
+}
+
+fn member(text: &str) -> Option<MemberId> {
+    u64::from_str_radix(text, 16).ok().map(MemberId)
+}
+
+fn code(taken: AdminOutcome) -> StatusCode {
+    match taken {
+        AdminOutcome::Accepted => StatusCode::ACCEPTED,
+        AdminOutcome::AlreadyDone => StatusCode::OK,
+    }
+}
+
+fn outcome(done: Result<StatusCode, AdminError>) -> Response<Body> {
+    match done {
+        Ok(well) => http::text(well, "ok\n"),
+        Err(AdminError::NoSuchMember(reason)) => http::text(StatusCode::NOT_FOUND, format!("{reason}\n")),
+        Err(AdminError::Refused(reason)) => http::text(StatusCode::CONFLICT, format!("{reason}\n")),
+        Err(AdminError::Failed(reason)) => http::text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+    }
+}

@@ -1,0 +1,263 @@
+//! The admin port: probes, metrics and status. It runs on the main thread, away from the workers,
+//! so that it answers even under load.
+
+pub(crate) mod control_api;
+pub(crate) mod flushes;
+pub(crate) mod metrics;
+pub(crate) mod shared_state;
+pub(crate) mod state_summary;
+
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use contract::{
+    backup::BACKUP,
+    process::MAY_CRASH_VARIABLE,
+    status::{CRASH, LIVEZ, METRICS, MOVE_CLIENTS, READYZ, STATUS},
+};
+use futures::StreamExt;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::{
+    Method, Request, Response, StatusCode,
+    body::{Frame, Incoming},
+    header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
+};
+use prometheus_client::registry::Registry;
+use tokio::{net::TcpListener, sync::Semaphore, time};
+
+use crate::{
+    admin::shared_state::SharedState,
+    backup,
+    certificates::Certificate,
+    listeners::{
+        AdminListeners,
+        http::{self, Body},
+        https,
+        listen::AcceptBackoff,
+        refusal_sender::RefusalSender,
+    },
+};
+
+/// Enough for probes, a few scrapers and the operator's watch; more connections indicate a mistake.
+const MAX_CONNECTIONS: usize = 64;
+/// Time between log messages about refused connections, so that a client that keeps trying does not
+/// fill the log.
+const LOG_EVERY: Duration = Duration::from_secs(60);
+/// Maximum time between two status lines of a watch.
+const WATCH_MAX_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum time between two status lines of a watch.
+const WATCH_MIN_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The exit code that a shell reports for SIGKILL.
+const KILLED: i32 = 137;
+
+/// The routes that a port serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Routes {
+    All,
+    /// Probes and metrics; the control port serves the rest.
+    Probes,
+    /// `/v1/*`.
+    Control,
+}
+
+/// The response to a request for a route that another port serves. Returns `None` for all other
+/// requests, including unknown routes.
+pub(crate) fn wrong_port(routes: Routes, path: &str) -> Option<Response<Body>> {
+    let of_control = path.starts_with("/v1/");
+    let text = match routes {
+        Routes::Probes if of_control => {
+            "This path is served at the port of listeners.control, which requires a client certificate.\n"
+        }
+        Routes::Control if !of_control => "This path is served at the port of listeners.admin.\n",
+        _ => return None,
+    };
+    Some(http::text(StatusCode::NOT_FOUND, text))
+}
+
+/// Serves requests until it is dropped.
+pub(crate) async fn serve(admin_listeners: AdminListeners, shared_state: Arc<SharedState>) {
+    let AdminListeners { admin, admin_routes, control } = admin_listeners;
+    let admin = serve_port(admin, None, admin_routes, Arc::clone(&shared_state));
+    match control {
+        None => admin.await,
+        Some((listener, certificate)) => {
+            let control = serve_port(listener, Some(certificate), Routes::Control, shared_state);
+            tokio::join!(admin, control);
+        }
+    }
+}
+
+async fn serve_port(
+    listener: TcpListener,
+    certificate: Option<Arc<Certificate>>,
+    routes: Routes,
+    shared_state: Arc<SharedState>,
+) {
+    let registry = Arc::new(metrics::registry(Arc::clone(&shared_state)));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let refusal_sender = RefusalSender::new();
+    let mut backoff = AcceptBackoff::new();
+    let mut refused = RefusedConnections::default();
+    loop {
+        let Some((stream, _)) = backoff.after(listener.accept().await).await else { continue };
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
+            if let Some(closed) = refused.record(Instant::now()) {
+                let port = if routes == Routes::Control { "control" } else { "admin" };
+                tracing::warn!(
+                    closed,
+                    "the {port} port accepts {MAX_CONNECTIONS} connections at a time; others were closed"
+                );
+            }
+            continue;
+        };
+        let (shared_state, registry) = (Arc::clone(&shared_state), Arc::clone(&registry));
+        let (config, refusal_sender) =
+            (certificate.as_ref().map(|certificate| certificate.config()), refusal_sender.clone());
+        tokio::spawn(async move {
+            let answer = |request: Request<Incoming>| answer(request, routes, &shared_state, &registry);
+            match config {
+                None => http::serve(stream, answer).await,
+                Some(config) => {
+                    if let Some(stream) = https::handshake(stream, config, &refusal_sender).await {
+                        http::serve(stream, answer).await;
+                    }
+                }
+            }
+            drop(permit);
+        });
+    }
+}
+
+/// Counts connections that were refused because the port was full.
+#[derive(Default)]
+struct RefusedConnections {
+    since_logged: u64,
+    last_logged: Option<Instant>,
+}
+
+impl RefusedConnections {
+    /// Counts a refused connection. Returns the number since the last log message if it is time for
+    /// another one.
+    fn record(&mut self, now: Instant) -> Option<u64> {
+        self.since_logged += 1;
+        if self.last_logged.is_some_and(|last_logged| now.duration_since(last_logged) < LOG_EVERY) {
+            return None;
+        }
+        self.last_logged = Some(now);
+        Some(std::mem::take(&mut self.since_logged))
+    }
+}
+
+async fn answer(
+    request: Request<Incoming>,
+    routes: Routes,
+    shared_state: &Arc<SharedState>,
+    registry: &Registry,
+) -> Response<Body> {
+    let path = request.uri().path();
+    if path == BACKUP {
+        return backup::route::answer(request.method(), routes, shared_state).await;
+    }
+    if let Some(wrong_port) = wrong_port(routes, path) {
+        return wrong_port;
+    }
+    if let Some(cluster) = &shared_state.cluster
+        && control_api::is_control_path(path)
+    {
+        return control_api::answer(cluster, request).await;
+    }
+    if path == MOVE_CLIENTS {
+        return control_api::move_clients(shared_state, request).await;
+    }
+    if path == CRASH && request.method() == Method::POST && std::env::var_os(MAY_CRASH_VARIABLE).is_some() {
+        std::process::exit(KILLED);
+    }
+    if ![LIVEZ, READYZ, METRICS, STATUS].contains(&path) {
+        return http::text(StatusCode::NOT_FOUND, "This page does not exist.\n");
+    }
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        return http::method_not_allowed("GET, HEAD");
+    }
+    let mut response = match path {
+        LIVEZ => probe(shared_state.liveness_failure()),
+        READYZ => probe(shared_state.readiness_failure()),
+        METRICS => match metrics::render(registry) {
+            Ok(text) => typed(metrics::CONTENT_TYPE, http::full(text)),
+            Err(_) => http::text(StatusCode::INTERNAL_SERVER_ERROR, "The metrics cannot be written.\n"),
+        },
+        _ if watches(request.uri().query()) => typed("application/x-ndjson", watch(Arc::clone(shared_state))),
+        _ => typed("application/json", http::full(status_line(shared_state))),
+    };
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+fn probe(failure: Option<String>) -> Response<Body> {
+    match failure {
+        None => http::text(StatusCode::OK, "ok\n"),
+        Some(reason) => http::text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+    }
+}
+
+fn typed(content_type: &'static str, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+fn watches(query: Option<&str>) -> bool {
+    query.is_some_and(|query| query.split('&').any(|pair| pair == "watch" || pair.starts_with("watch=")))
+}
+
+fn status_line(shared_state: &SharedState) -> String {
+    let mut line = serde_json::to_string(&shared_state.status()).expect("a status is plain data");
+    line.push('\n');
+    line
+}
+
+/// Streams status lines: one immediately, one after each change, and at least one per second.
+fn watch(shared_state: Arc<SharedState>) -> Body {
+    let mut changes = shared_state.changes();
+    changes.mark_unchanged();
+    let lines = futures::stream::unfold(
+        (shared_state, changes, true),
+        |(shared_state, mut changes, first)| async move {
+            if !first {
+                time::sleep(WATCH_MIN_INTERVAL).await;
+                // An error would mean that the shared state is gone, but this function holds it.
+                let _ = time::timeout(WATCH_MAX_INTERVAL - WATCH_MIN_INTERVAL, changes.changed()).await;
+                changes.mark_unchanged();
+            }
+            let line = Bytes::from(status_line(&shared_state));
+            Some((line, (shared_state, changes, false)))
+        },
+    );
+    StreamBody::new(lines.map(|line| Ok::<_, Infallible>(Frame::data(line)))).boxed_unsync()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refused_connections_are_logged_once_a_minute() {
+        let start = Instant::now();
+        let mut refused = RefusedConnections::default();
+        assert_eq!(refused.record(start), Some(1));
+        for second in 1..60 {
+            assert_eq!(refused.record(start + Duration::from_secs(second)), None);
+        }
+        assert_eq!(refused.record(start + LOG_EVERY), Some(60));
+    }
+
+    #[test]
+    fn the_watch_parameter_is_recognized() {
+        assert!(watches(Some("watch")) && watches(Some("a=b&watch=1")));
+        assert!(!watches(None) && !watches(Some("unwatch")));
+    }
+}

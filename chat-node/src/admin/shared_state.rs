@@ -1,0 +1,230 @@
+//! State that the node's threads share, and the status computed from it on request.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering};
+
+use chat_log::{
+    clock::{Clock, SystemClock},
+    log::{Log, LogStatus},
+};
+use chat_raft::control::Control;
+use chat_state::ids::{Index, MemberId, ShardId};
+use contract::{
+    config::NodeConfig,
+    status::{NodeState, NodeStatus, ShardStatus},
+};
+use tokio::sync::watch;
+
+use crate::{
+    admin::{flushes::Flushes, state_summary::StateSummary},
+    certificates::Certificates,
+    listeners::admission::Admission,
+    logging,
+    startup::descriptors,
+    worker::{
+        pool::{WorkerCommand, WorkerPool},
+        stats::DurationHistogram,
+    },
+};
+
+/// A worker whose loop has not run for this time is stuck.
+const STUCK_MS: u64 = 10_000;
+/// A disk operation that takes longer is considered stuck.
+const DISK_STUCK_MS: u64 = 120_000;
+
+/// Lifecycle phase of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Recovering,
+    Serving,
+    Draining,
+}
+
+pub(crate) struct SharedState {
+    pub(crate) clock: Arc<SystemClock>,
+    pub(crate) member: MemberId,
+    pub(crate) worker_pool: Arc<WorkerPool>,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) certificates: Certificates,
+    pub(crate) log: Arc<dyn Log>,
+    /// Controls this node's part in the cluster, if the nodes replicate the log themselves.
+    pub(crate) cluster: Option<Control>,
+    pub(crate) flushes: Arc<Flushes>,
+    pub(crate) published: Published,
+    /// The configuration that the node runs with.
+    pub(crate) config: watch::Sender<Arc<NodeConfig>>,
+}
+
+/// State that changes while the node runs.
+pub(crate) struct Published {
+    state: Mutex<(Phase, StateSummary)>,
+    /// Counts changes that watchers should receive immediately.
+    changes: watch::Sender<u64>,
+}
+
+impl Published {
+    pub(crate) fn new() -> Self {
+        Self {
+            state: Mutex::new((Phase::Recovering, StateSummary::default())),
+            changes: watch::Sender::new(0),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (Phase, StateSummary)> {
+        // The values are only replaced as a whole, so they are consistent even after a panic.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl SharedState {
+    pub(crate) fn set_phase(&self, phase: Phase) {
+        self.published.lock().0 = phase;
+        self.changed();
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        self.published.lock().0
+    }
+
+    /// Takes over a configuration with the same fixed part.
+    pub(crate) fn reconfigure(&self, config: NodeConfig) {
+        let config = Arc::new(config);
+        logging::set_level(config.telemetry.level);
+        descriptors::raise_limit(config.limits.max_connections);
+        self.admission.set_limits(config.limits.max_connections, config.limits.max_connections_per_address);
+        self.worker_pool.broadcast(|| WorkerCommand::Reconfigure(Arc::clone(&config)));
+        tracing::info!(revision = config.revision, "took over the changed configuration file");
+        self.config.send_replace(config);
+        self.changed();
+    }
+
+    pub(crate) fn publish(&self, state_summary: StateSummary) {
+        if let (Some(cluster), Some(failures)) = (&self.cluster, state_summary.tolerated_failures) {
+            cluster.set_tolerated_failures(failures);
+        }
+        let notable = {
+            let mut state = self.published.lock();
+            let notable = state.1.differs_notably(&state_summary);
+            state.1 = state_summary;
+            notable
+        };
+        if notable {
+            self.changed();
+        }
+    }
+
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
+        self.published.changes.subscribe()
+    }
+
+    fn changed(&self) {
+        self.published.changes.send_modify(|count| *count += 1);
+    }
+
+    pub(crate) fn state_summary(&self) -> StateSummary {
+        self.published.lock().1.clone()
+    }
+
+    pub(crate) fn status(&self) -> NodeStatus {
+        let (phase, state_summary) = self.published.lock().clone();
+        let log = self.log.status();
+        let (state, reason) = state(phase, self.read_only(&log));
+        let connections = self.worker_pool.connections();
+        NodeStatus {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            member: format!("{:016x}", self.member.0),
+            state,
+            reason,
+            connections,
+            is_overrun: self.admission.is_overrun(),
+            movable: self.worker_pool.movable(),
+            deliveries_per_second: Some(self.worker_pool.deliveries_per_second()),
+            cpu_millicores: Some(self.worker_pool.cpu_millicores()),
+            delay_milliseconds: Some(self.worker_pool.late_ms()),
+            sessions: state_summary.sessions,
+            detached: state_summary.detached,
+            users: state_summary.users,
+            channels: state_summary.channels,
+            settings_revision: state_summary.settings_revision,
+            config_revision: Some(self.config.borrow().revision.unwrap_or(0)),
+            feature_level: state_summary.feature_level,
+            durability: self.log.durability(),
+            durability_caveat: self.log.durability_caveat(),
+            shards: state_summary
+                .shards
+                .iter()
+                .map(|(shard, index, position)| ShardStatus {
+                    shard: shard.0,
+                    index: index.0,
+                    position: position.0,
+                    snapshot_index: snapshot_index(&log, *shard).0,
+                })
+                .collect(),
+            draining_remaining: if phase == Phase::Draining { connections } else { 0 },
+            cluster: self.cluster.as_ref().map(Control::cluster),
+        }
+    }
+
+    /// Why clients cannot join and chat on this node; `None` if they can.
+    pub(crate) fn readiness_failure(&self) -> Option<String> {
+        let (state, reason) = state(self.phase(), self.read_only(&self.log.status()));
+        (state != NodeState::Serving).then_some(reason)
+    }
+
+    /// Why a client would be refused: the log is read-only, or some worker does not know yet that
+    /// it no longer is.
+    fn read_only(&self, log: &LogStatus) -> Option<String> {
+        let still =
+            || self.worker_pool.workers().iter().any(|worker| worker.stats.refusing.load(Ordering::Relaxed));
+        match log.read_only {
+            Some(reason) => Some(reason.to_string()),
+            None => still().then(|| "the log will accept requests again in a moment".to_owned()),
+        }
+    }
+
+    /// The component that is permanently stuck; `None` if none is.
+    pub(crate) fn liveness_failure(&self) -> Option<String> {
+        let now_ms = u64::try_from(self.clock.monotonic().as_millis()).unwrap_or(u64::MAX);
+        let log = self.log.status();
+        if let Some(reason) = log.fatal {
+            return Some(format!("the log has failed: {reason}"));
+        }
+        if log.disk_busy_since_ms.is_some_and(|since| now_ms.saturating_sub(since) > DISK_STUCK_MS) {
+            return Some(format!("the disk has not answered for {} s", DISK_STUCK_MS / 1000));
+        }
+        self.worker_pool
+            .workers()
+            .iter()
+            .position(|worker| now_ms.saturating_sub(worker.stats.last_turn_ms()) > STUCK_MS)
+            .map(|stuck| format!("worker {stuck} has not responded for {} s", STUCK_MS / 1000))
+    }
+
+    /// The totals of all workers.
+    pub(crate) fn totals(&self) -> crate::worker::stats::Totals {
+        self.worker_pool.workers().iter().map(|worker| worker.stats.totals()).fold(
+            Default::default(),
+            |mut sum, more| {
+                sum.add(&more);
+                sum
+            },
+        )
+    }
+
+    pub(crate) fn flush_durations(&self) -> DurationHistogram {
+        self.flushes.durations()
+    }
+}
+
+fn state(phase: Phase, read_only: Option<String>) -> (NodeState, String) {
+    match phase {
+        Phase::Recovering => (NodeState::Recovering, "reading its log; no client can connect yet".to_owned()),
+        Phase::Draining => (NodeState::Draining, "shutting down; clients are being disconnected".to_owned()),
+        Phase::Serving => match read_only {
+            Some(reason) => (NodeState::ReadOnly, reason),
+            None => (NodeState::Serving, String::new()),
+        },
+    }
+}
+
+fn snapshot_index(log: &LogStatus, shard: ShardId) -> Index {
+    log.shards.get(&shard).map_or(Index(0), |status| status.snapshot)
+}

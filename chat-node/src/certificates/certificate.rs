@@ -1,0 +1,377 @@
+//! Loads the certificate of a listener from its files and builds the TLS configuration.
+
+use std::{
+    fmt,
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use contract::config::{ControlListener, PeerTls, SecureTcpListener, SecureWebListener};
+use rustls::{
+    ClientConfig, RootCertStore, ServerConfig,
+    client::{ResolvesClientCert, Resumption},
+    crypto::{CryptoProvider, ring},
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
+    sign::{CertifiedKey, SingleCertAndKey},
+};
+
+use crate::{certificates::client_certificate::AnyClientCertificate, config::MAX_FILE_BYTES};
+
+/// A listener that has a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TlsListener {
+    Ircs,
+    Webs,
+    Control,
+    Peer,
+}
+
+impl TlsListener {
+    /// The listener's key below `listeners` in the configuration.
+    pub(crate) fn key(self) -> &'static str {
+        match self {
+            Self::Ircs => "ircs",
+            Self::Webs => "webs",
+            Self::Control => "control",
+            Self::Peer => "peer.tls",
+        }
+    }
+
+    /// The ALPN protocol, for clients that want it confirmed.
+    fn protocol(self) -> &'static [u8] {
+        match self {
+            Self::Ircs => b"irc",
+            Self::Webs | Self::Control => b"http/1.1",
+            Self::Peer => b"chat-peer",
+        }
+    }
+}
+
+/// The files of a listener's certificate.
+#[derive(Clone, Debug)]
+pub(crate) struct Files {
+    pub(crate) listener: TlsListener,
+    certificate: PathBuf,
+    key: PathBuf,
+    /// Authority that must have signed the clients' certificates, if they need one.
+    client_ca: Option<PathBuf>,
+}
+
+/// An error in one of the files. The text names the configuration key and the file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("listeners.{}.{key}: {}: {reason}", listener.key(), file.display())]
+pub(crate) struct CertificateError {
+    listener: TlsListener,
+    key: FileKey,
+    file: PathBuf,
+    reason: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FileKey {
+    Certificate,
+    Key,
+    ClientCa,
+    Ca,
+}
+
+impl fmt::Display for FileKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Certificate => "certificateFile",
+            Self::Key => "keyFile",
+            Self::ClientCa => "clientCaFile",
+            Self::Ca => "caFile",
+        })
+    }
+}
+
+/// Contents of the files. They include a private key, so there is no `Debug`.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Contents {
+    certificate: Vec<u8>,
+    key: Vec<u8>,
+    client_ca: Option<Vec<u8>>,
+}
+
+/// TLS configuration built from the files.
+#[derive(Clone, Debug)]
+pub(crate) struct Loaded {
+    pub(crate) config: Arc<ServerConfig>,
+    /// Configuration for connections that this node opens to other nodes.
+    pub(crate) client: Option<Arc<ClientConfig>>,
+    /// Expiry of the certificate, as a Unix time in seconds.
+    pub(crate) not_after: i64,
+}
+
+impl From<&SecureTcpListener> for Files {
+    fn from(listener: &SecureTcpListener) -> Self {
+        let SecureTcpListener { certificate_file, key_file, .. } = listener;
+        Self {
+            listener: TlsListener::Ircs,
+            certificate: certificate_file.clone(),
+            key: key_file.clone(),
+            client_ca: None,
+        }
+    }
+}
+
+impl From<&SecureWebListener> for Files {
+    fn from(listener: &SecureWebListener) -> Self {
+        let SecureWebListener { certificate_file, key_file, .. } = listener;
+        Self {
+            listener: TlsListener::Webs,
+            certificate: certificate_file.clone(),
+            key: key_file.clone(),
+            client_ca: None,
+        }
+    }
+}
+
+impl From<&ControlListener> for Files {
+    fn from(listener: &ControlListener) -> Self {
+        let ControlListener { certificate_file, key_file, client_ca_file, .. } = listener;
+        Self {
+            listener: TlsListener::Control,
+            certificate: certificate_file.clone(),
+            key: key_file.clone(),
+            client_ca: Some(client_ca_file.clone()),
+        }
+    }
+}
+
+impl From<&PeerTls> for Files {
+    fn from(tls: &PeerTls) -> Self {
+        let PeerTls { certificate_file, key_file, ca_file } = tls;
+        Self {
+            listener: TlsListener::Peer,
+            certificate: certificate_file.clone(),
+            key: key_file.clone(),
+            client_ca: Some(ca_file.clone()),
+        }
+    }
+}
+
+impl Files {
+    pub(crate) fn certificate(&self) -> &Path {
+        &self.certificate
+    }
+
+    pub(crate) fn read(&self) -> Result<Contents, CertificateError> {
+        let read = |key, path| read(path).map_err(|reason| self.error(key, reason));
+        Ok(Contents {
+            certificate: read(FileKey::Certificate, &self.certificate)?,
+            key: read(FileKey::Key, &self.key)?,
+            client_ca: self.client_ca.as_ref().map(|path| read(self.ca_key(), path)).transpose()?,
+        })
+    }
+
+    /// Parses and validates the certificate, its key and the CA.
+    pub(crate) fn load(&self, contents: &Contents) -> Result<Loaded, CertificateError> {
+        let provider = Arc::new(ring::default_provider());
+        let (identity, not_after) = self.identity(contents, &provider)?;
+        let identity = Arc::new(SingleCertAndKey::from(identity));
+        let client = match &contents.client_ca {
+            Some(ca) if self.listener == TlsListener::Peer => Some(self.client(ca, &identity, &provider)?),
+            _ => None,
+        };
+        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions()
+            .expect("the provider has suites for both versions");
+        let builder = match &contents.client_ca {
+            Some(ca) => builder.with_client_cert_verifier(self.client_verifier(ca, provider)?),
+            None if self.listener == TlsListener::Ircs => {
+                builder.with_client_cert_verifier(Arc::new(AnyClientCertificate { provider }))
+            }
+            None => builder.with_no_client_auth(),
+        };
+        let mut config = builder.with_cert_resolver(identity);
+        config.alpn_protocols = vec![self.listener.protocol().to_vec()];
+        // Clients usually return to another node or after a restart, so no TLS sessions are kept
+        // for resumption.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(Loaded { config: Arc::new(config), client, not_after })
+    }
+
+    fn identity(
+        &self,
+        contents: &Contents,
+        provider: &CryptoProvider,
+    ) -> Result<(CertifiedKey, i64), CertificateError> {
+        let mut chain = self.certificates(FileKey::Certificate, &contents.certificate)?;
+        let expiry = |certificate: &CertificateDer<'_>| {
+            let (_, parsed) = x509_parser::parse_x509_certificate(certificate).map_err(|error| {
+                self.error(FileKey::Certificate, format!("its first certificate cannot be read: {error}"))
+            })?;
+            Ok(parsed.validity().not_after.timestamp())
+        };
+        expiry(&chain[0])?;
+
+        let of_key = |reason| self.error(FileKey::Key, reason);
+        let key = PrivateKeyDer::from_pem_slice(&contents.key)
+            .map_err(|_| of_key("holds no private key in PEM (-----BEGIN PRIVATE KEY-----)".to_owned()))?;
+        let key = provider
+            .key_provider
+            .load_private_key(key)
+            .map_err(|error| of_key(format!("its private key cannot be used: {error}")))?;
+        let has_key = |certificate: &CertificateDer<'static>| {
+            CertifiedKey::new(vec![certificate.clone()], Arc::clone(&key)).keys_match().is_ok()
+        };
+        let own = chain.iter().position(has_key).ok_or_else(|| {
+            of_key(format!("is not the key of the certificate in {}", self.certificate.display()))
+        })?;
+        // People also put the authorities first. TLS wants them last.
+        chain[..=own].reverse();
+        let not_after = expiry(&chain[0])?;
+        Ok((CertifiedKey::new(chain, key), not_after))
+    }
+
+    fn client_verifier(
+        &self,
+        ca: &[u8],
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Arc<dyn ClientCertVerifier>, CertificateError> {
+        WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots(ca)?), provider)
+            .build()
+            .map_err(|error| self.error(self.ca_key(), format!("cannot be used: {error}")))
+    }
+
+    fn roots(&self, ca: &[u8]) -> Result<RootCertStore, CertificateError> {
+        let mut roots = RootCertStore::empty();
+        for certificate in self.certificates(self.ca_key(), ca)? {
+            roots.add(certificate).map_err(|error| {
+                self.error(self.ca_key(), format!("a certificate in it cannot be used: {error}"))
+            })?;
+        }
+        Ok(roots)
+    }
+
+    /// Uses the same certificate for outgoing connections.
+    fn client(
+        &self,
+        ca: &[u8],
+        identity: &Arc<SingleCertAndKey>,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<Arc<ClientConfig>, CertificateError> {
+        let mut config = ClientConfig::builder_with_provider(Arc::clone(provider))
+            .with_safe_default_protocol_versions()
+            .expect("the provider has suites for both versions")
+            .with_root_certificates(self.roots(ca)?)
+            .with_client_cert_resolver(Arc::clone(identity) as Arc<dyn ResolvesClientCert>);
+        config.alpn_protocols = vec![self.listener.protocol().to_vec()];
+        config.resumption = Resumption::disabled();
+        Ok(Arc::new(config))
+    }
+
+    fn ca_key(&self) -> FileKey {
+        if self.listener == TlsListener::Peer { FileKey::Ca } else { FileKey::ClientCa }
+    }
+
+    /// Parses PEM certificates; there must be at least one.
+    fn certificates(
+        &self,
+        key: FileKey,
+        pem: &[u8],
+    ) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
+        let found: Vec<_> = CertificateDer::pem_slice_iter(pem)
+            .collect::<Result<_, _>>()
+            .map_err(|error| self.error(key, format!("is not PEM: {error}")))?;
+        if found.is_empty() {
+            let reason = "holds no certificate in PEM (-----BEGIN CERTIFICATE-----)".to_owned();
+            return Err(self.error(key, reason));
+        }
+        Ok(found)
+    }
+
+    fn error(&self, key: FileKey, reason: String) -> CertificateError {
+        let file = match key {
+            FileKey::Certificate => self.certificate.clone(),
+            FileKey::Key => self.key.clone(),
+            FileKey::ClientCa | FileKey::Ca => self.client_ca.clone().unwrap_or_default(),
+        };
+        CertificateError { listener: self.listener, key, file, reason }
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
+        .map_err(|error| format!("cannot be read: {error}"))?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        return Err(format!("is larger than {MAX_FILE_BYTES} bytes"));
+    }
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    struct CertificateDir(tempfile::TempDir);
+
+    impl CertificateDir {
+        fn new() -> Self {
+            let made = rcgen::generate_simple_self_signed(["chat.test".to_owned()]).expect("made");
+            let dir = Self(tempfile::tempdir().expect("a directory"));
+            dir.put("tls.crt", &made.cert.pem());
+            dir.put("tls.key", &made.signing_key.serialize_pem());
+            dir.put("ca.crt", &made.cert.pem());
+            dir
+        }
+
+        fn put(&self, name: &str, text: &str) {
+            fs::write(self.0.path().join(name), text).expect("written");
+        }
+
+        fn load(&self) -> Result<Loaded, String> {
+            let path = |name| self.0.path().join(name);
+            let files = Files {
+                listener: TlsListener::Control,
+                certificate: path("tls.crt"),
+                key: path("tls.key"),
+                client_ca: Some(path("ca.crt")),
+            };
+            files.read().and_then(|contents| files.load(&contents)).map_err(|error| error.to_string())
+        }
+    }
+
+    #[test]
+    fn a_certificate_is_loaded_with_its_expiry() {
+        let loaded = CertificateDir::new().load().expect("a pair");
+        // The default of rcgen: the year 4096.
+        assert_eq!(loaded.not_after, 67_090_118_400);
+    }
+
+    #[test]
+    fn certificate_errors_name_key_and_file() {
+        let other = rcgen::generate_simple_self_signed(["other.test".to_owned()]).expect("made");
+        let other_key = other.signing_key.serialize_pem();
+        let garbage = "-----BEGIN CERTIFICATE-----\naGVsbG8=\n-----END CERTIFICATE-----\n";
+        for (file, text, key, expected) in [
+            ("tls.crt", "", "certificateFile", "holds no certificate"),
+            ("tls.crt", "-----BEGIN CERTIFICATE-----\nMIIB", "certificateFile", "is not PEM"),
+            ("tls.crt", garbage, "certificateFile", "its first certificate cannot be read"),
+            ("tls.key", "hello", "keyFile", "holds no private key"),
+            ("tls.key", &*other_key, "keyFile", "is not the key of the certificate in"),
+            ("ca.crt", "", "clientCaFile", "holds no certificate"),
+            ("ca.crt", garbage, "clientCaFile", "a certificate in it cannot be used"),
+        ] {
+            let dir = CertificateDir::new();
+            dir.put(file, text);
+            let error = dir.load().expect_err(expected);
+            assert!(error.starts_with(&format!("listeners.control.{key}: ")), "{error}");
+            assert!(error.contains(&format!("{file}: ")) && error.contains(expected), "{error}");
+        }
+        let dir = CertificateDir::new();
+        fs::remove_file(dir.0.path().join("tls.key")).expect("removed");
+        let error = dir.load().expect_err("missing");
+        assert!(error.contains("listeners.control.keyFile") && error.contains("No such file"), "{error}");
+    }
+}

@@ -1,0 +1,92 @@
+//! Accepts IRC connections over TCP and TLS.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use chat_session::Framing;
+use rustls::ServerConnection;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::{
+    certificates::Certificate,
+    listeners::{
+        admission::{Admission, Permit, Refusal},
+        listen::AcceptBackoff,
+        refusal_sender::RefusalSender,
+        trusted_proxies::{Client, TrustedProxies},
+    },
+    worker::pool::{Incoming, WorkerPool},
+};
+
+/// TCP keepalive time. PING detects dead clients; this covers connections that only the kernel
+/// still knows, such as lingering ones.
+const KEEPALIVE: Duration = Duration::from_secs(120);
+
+/// Data shared by the connections of one listener.
+pub(crate) struct IrcContext {
+    /// With a certificate, the connections use TLS and the workers perform the handshakes.
+    pub(crate) certificate: Option<Arc<Certificate>>,
+    pub(crate) trusted_proxies: Arc<TrustedProxies>,
+    pub(crate) worker_pool: Arc<WorkerPool>,
+    pub(crate) refusal_sender: RefusalSender,
+}
+
+/// Accepts connections and passes them to workers until it is dropped.
+pub(crate) async fn accept(listener: TcpListener, admission: Arc<Admission>, irc: Arc<IrcContext>) {
+    let mut backoff = AcceptBackoff::new();
+    loop {
+        let Some((stream, peer)) = backoff.after(listener.accept().await).await else { continue };
+        match admission.admit(irc.worker_pool.expected_wait()) {
+            Ok(permit) => {
+                // A task, because a proxy may take its time to name the client.
+                tokio::spawn(handle_connection(stream, peer.ip(), permit, Arc::clone(&irc)));
+            }
+            Err(refusal) => irc.refuse(stream, refusal),
+        }
+    }
+}
+
+async fn handle_connection(mut stream: TcpStream, peer: IpAddr, mut permit: Permit, irc: Arc<IrcContext>) {
+    let Some(client) = irc.trusted_proxies.client_of(&mut stream, peer).await else { return };
+    match irc.trusted_proxies.count(&mut permit, client) {
+        Ok(()) => irc.assign(stream, client, permit),
+        Err(refusal) => irc.refuse(stream, refusal),
+    }
+}
+
+impl IrcContext {
+    fn assign(&self, stream: TcpStream, client: Client, permit: Permit) {
+        match prepare(stream) {
+            Ok(stream) => self.worker_pool.assign(Incoming {
+                stream,
+                tls: self.certificate.as_deref().map(begin),
+                is_gateway: self.trusted_proxies.contains(client.address),
+                client: Client { secure: client.secure || self.certificate.is_some(), ..client },
+                framing: Framing::Tcp,
+                received: Vec::new(),
+                permit,
+            }),
+            Err(error) => tracing::debug!(%error, "a connection closed immediately"),
+        }
+    }
+
+    fn refuse(&self, stream: TcpStream, refusal: Refusal) {
+        // With TLS, a refusal would first need a handshake, which is too expensive for a full node.
+        if self.certificate.is_none() {
+            self.refusal_sender.send_and_close(stream, format!("ERROR :{}\r\n", refusal.text()));
+        }
+    }
+}
+
+/// Server side of a new TLS connection, before the client's handshake.
+fn begin(certificate: &Certificate) -> Box<ServerConnection> {
+    let connection = ServerConnection::new(certificate.config());
+    Box::new(connection.expect("the configuration was made from defaults that are valid"))
+}
+
+/// Sets the options of a client socket and detaches it from this runtime.
+pub(crate) fn prepare(stream: TcpStream) -> std::io::Result<std::net::TcpStream> {
+    stream.set_nodelay(true)?;
+    SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
+    stream.into_std()
+}

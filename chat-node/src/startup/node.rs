@@ -1,0 +1,605 @@
+//! A node: starts and supervises the log, workers and listeners, and stops them after the last
+//! snapshot.
+
+use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
+
+use chat_log::{
+    clock::{Clock, SystemClock},
+    identity::IdentityError,
+    local::OpenError,
+    log::{Log, SubscribeError},
+    log_thread::OnFatal,
+    subscriber::Subscriber,
+};
+use chat_raft::control::Control;
+use chat_session::{BackgroundJobs, Random, SessionConfig, StrictTransport, Worker};
+use chat_state::{
+    directory::{Accounts, Tolerance},
+    ids::FeatureLevel,
+};
+use contract::config::{LogConfig, NodeConfig};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::mpsc,
+    time,
+};
+
+use crate::{
+    accounts::{
+        identity_provider::{IdentityProvider, TokenVerifier},
+        managed_accounts::{self, ManagedAccounts},
+    },
+    admin::{
+        self,
+        flushes::Flushes,
+        shared_state::{Phase, Published, SharedState},
+    },
+    certificates::{Certificates, certificate::CertificateError},
+    config::FileWatch,
+    listeners::{
+        self, AdminListeners, BindError, ClientListeners, ListenerAddresses, PeerEndpoint,
+        acceptor::Acceptor, admission::Admission,
+    },
+    startup::{
+        descriptors, drain,
+        open::{self, OpenLog},
+        recover::{RecoverError, RecoveryPoint},
+        session_config::{session_config, strict_transport},
+        settings,
+        startup_admin::StartupAdmin,
+    },
+    worker::{
+        WorkerContext, WorkerInbox, WorkerThread,
+        job_runner::JobRunner,
+        password_hasher::PasswordHasher,
+        pool::{WorkerCommand, WorkerPool},
+        snapshots::{self, SnapshotQueue},
+    },
+};
+
+/// Time between checks whether the room has drained this member.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Why a node could not start, or had to stop.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NodeError {
+    #[error("cannot open the data directory {place}: {source}")]
+    Data { place: String, source: io::Error },
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    #[error("cannot restore the state: {0}")]
+    Recover(#[source] Box<dyn std::error::Error + Send + Sync>),
+    #[error("{0}")]
+    Listen(#[source] Box<dyn std::error::Error + Send + Sync>),
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+    #[error(transparent)]
+    Raft(chat_raft::open::OpenError),
+    /// The store cannot hold this room's log. The text tells the administrator what to change.
+    #[error("{0}")]
+    Store(String),
+    #[error("cannot subscribe to the log: {0}")]
+    Subscribe(#[from] SubscribeError),
+    #[error("the system cannot provide {what}: {source}")]
+    System { what: &'static str, source: io::Error },
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl NodeError {
+    /// Whether another configuration would solve the problem.
+    pub(crate) fn is_configuration_error(&self) -> bool {
+        matches!(
+            self,
+            Self::Store(_)
+                | Self::Certificate(_)
+                | Self::Open(OpenError::Identity(
+                    IdentityError::OtherRoom { .. }
+                        | IdentityError::OtherShards { .. }
+                        | IdentityError::RoomName
+                ))
+        )
+    }
+}
+
+impl From<BindError> for NodeError {
+    fn from(error: BindError) -> Self {
+        Self::Listen(Box::new(error))
+    }
+}
+
+impl From<RecoverError> for NodeError {
+    fn from(error: RecoverError) -> Self {
+        Self::Recover(Box::new(error))
+    }
+}
+
+pub(crate) fn system_error(what: &'static str) -> impl FnOnce(io::Error) -> NodeError {
+    move |source| NodeError::System { what, source }
+}
+
+/// Messages from other threads to the main thread.
+enum Notice {
+    /// A worker has applied all entries that were in the log at the start.
+    CaughtUp,
+    /// The node is registered and its settings are in effect.
+    Initialized,
+    Failed(String),
+}
+
+type Notices = mpsc::UnboundedSender<Notice>;
+
+/// Random bytes from the operating system.
+struct SystemRandom;
+
+impl Random for SystemRandom {
+    fn fill(&mut self, bytes: &mut [u8]) {
+        getrandom::fill(bytes).expect("the system has random bytes");
+    }
+}
+
+pub(crate) fn random_number() -> u64 {
+    let mut bytes = [0; 8];
+    SystemRandom.fill(&mut bytes);
+    u64::from_le_bytes(bytes)
+}
+
+/// Runs a node until it receives a signal to stop. Returns `Ok` after a drain.
+pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), NodeError> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(system_error("the runtime of the main thread"))?;
+    descriptors::raise_limit(config.limits.max_connections);
+    let (certificates, watch) = Certificates::load(&config.listeners)?;
+    let (notices, mut notice_receiver) = mpsc::unbounded_channel();
+    let outcome: Result<_, NodeError> = runtime.block_on(async {
+        let (listeners, admin_listeners, peer_endpoint, addresses) =
+            listeners::bind(&config.listeners, &certificates)?;
+        let mut stop_signals = StopSignals::new()?;
+        tokio::spawn(watch.run());
+        let clock = Arc::new(SystemClock::new());
+        let flushes = Arc::new(Flushes::default());
+        let opened = tokio::select! {
+            opened = open_log(config, &clock, &flushes, &notices, &admin_listeners, peer_endpoint) => opened?,
+            () = stop_signals.next() => return Ok(None),
+        };
+        let strict_transport = strict_transport(config, &addresses);
+        let node = Node::start(config, strict_transport, opened, certificates, &clock, flushes, &notices)?;
+        drop(notices);
+        let bound_listeners = BoundListeners { listeners, admin_listeners, addresses };
+        node.supervise(config, file_watch, bound_listeners, &mut stop_signals, &mut notice_receiver).await?;
+        Ok(Some(node))
+    });
+    // After a failure there is nothing to clean up: acknowledged messages are already durable.
+    let Some(node) = outcome? else { return Ok(()) };
+    node.close(drain::snapshot_time(config.drain_deadline.as_duration()));
+    Ok(())
+}
+
+/// Opens the log. While a store cannot be reached, the admin port reports what the node waits for.
+async fn open_log(
+    config: &NodeConfig,
+    clock: &Arc<SystemClock>,
+    flushes: &Arc<Flushes>,
+    notices: &Notices,
+    admin_listeners: &AdminListeners,
+    peer_endpoint: Option<PeerEndpoint>,
+) -> Result<OpenLog, NodeError> {
+    let notices = notices.clone();
+    let on_fatal: OnFatal = Box::new(move |reason: &str| {
+        // The receiver exists as long as the process.
+        let _ = notices.send(Notice::Failed(format!("the log has failed: {reason}")));
+    });
+    let of_store = StartupAdmin::new(None);
+    let status = of_store.clone();
+    let on_wait = move |reason| status.set_reason(format!("waiting for the store: {reason}"));
+    match &config.log {
+        LogConfig::Local { shards } => open::local(config, *shards, clock, flushes, on_fatal),
+        LogConfig::Valkey(log) => {
+            of_store.serve_until(admin_listeners, open::valkey(log, on_fatal, on_wait)).await
+        }
+        LogConfig::Postgres(log) => {
+            of_store.serve_until(admin_listeners, open::postgres(log, on_fatal, on_wait)).await
+        }
+        LogConfig::JetStream(log) => {
+            of_store.serve_until(admin_listeners, open::jetstream(log, on_fatal, on_wait)).await
+        }
+        LogConfig::Raft(log) => {
+            let peer_endpoint = peer_endpoint.expect("the configuration rules require one");
+            let (control, bootstrap_requests) = Control::new();
+            let startup_admin = StartupAdmin::new(Some(control.clone()));
+            let status = startup_admin.clone();
+            let on_wait = Box::new(move |reason| status.set_reason(reason));
+            let control = (control, bootstrap_requests);
+            let opening = open::raft(config, log, peer_endpoint, flushes, control, on_fatal, on_wait);
+            startup_admin.serve_until(admin_listeners, opening).await
+        }
+    }
+}
+
+/// All bound listeners, and their addresses.
+struct BoundListeners {
+    listeners: ClientListeners,
+    admin_listeners: AdminListeners,
+    addresses: ListenerAddresses,
+}
+
+struct Node {
+    shared_state: Arc<SharedState>,
+    log: Arc<dyn Log>,
+    workers: Vec<JoinHandle<()>>,
+    snapshot_writer: JoinHandle<()>,
+    identity_provider: Option<Arc<IdentityProvider>>,
+}
+
+impl Node {
+    /// Starts the log's threads, the workers and the snapshot writer.
+    fn start(
+        config: &NodeConfig,
+        strict_transport: StrictTransport,
+        opened: OpenLog,
+        certificates: Certificates,
+        clock: &Arc<SystemClock>,
+        flushes: Arc<Flushes>,
+        notices: &Notices,
+    ) -> Result<Self, NodeError> {
+        let OpenLog { log, member, start, cluster } = opened;
+        let (snapshot_queue, snapshot_writer) =
+            snapshots::start(Arc::clone(&log), start.snapshots()).map_err(system_error("a thread"))?;
+
+        let inboxes: Vec<_> = (0..config.workers)
+            .map(|_| WorkerInbox::new())
+            .collect::<Result<_, _>>()
+            .map_err(system_error("an epoll instance"))?;
+        let (inboxes, handles): (Vec<_>, Vec<_>) = inboxes.into_iter().unzip();
+        let shared_state = Arc::new(SharedState {
+            clock: Arc::clone(clock),
+            member,
+            worker_pool: WorkerPool::new(handles),
+            admission: Admission::new(
+                config.limits.max_connections,
+                config.limits.max_connections_per_address,
+            ),
+            certificates,
+            log: Arc::clone(&log),
+            cluster,
+            flushes,
+            published: Published::new(),
+            config: tokio::sync::watch::Sender::new(Arc::new(config.clone())),
+        });
+
+        let identity_provider = IdentityProvider::new(config);
+        let password_hasher = PasswordHasher::start().map_err(system_error("a thread"))?;
+        let token_verifier =
+            TokenVerifier::start(identity_provider.clone()).map_err(system_error("a thread"))?;
+        let managed = managed_accounts::watch(config.accounts.directory.clone(), config.network.clone());
+        let mut managed = Some(managed.map_err(system_error("a thread"))?);
+        let nonce = random_number();
+        let start = Arc::new(start);
+        let mut workers = Vec::new();
+        for (number, inbox) in (0_u16..).zip(inboxes) {
+            let subscriber = log.subscribe(start.follow_from())?;
+            let worker_setup = WorkerSetup {
+                number,
+                workers: u16::try_from(config.workers).expect("the configuration rules limit it"),
+                nonce,
+                session: session_config(config, number, clock),
+                strict_transport,
+                job_runner: managed
+                    .take()
+                    .map(|managed| job_runner(config, nonce, &shared_state, notices, managed)),
+                password_hasher: password_hasher.clone(),
+                token_verifier: token_verifier.clone(),
+                log: Arc::clone(&log),
+                subscriber,
+                clock: Arc::clone(clock),
+                snapshot_queue: snapshot_queue.clone(),
+                start: Arc::clone(&start),
+                notices: notices.clone(),
+            };
+            let thread = std::thread::Builder::new()
+                .name(format!("worker-{number}"))
+                .spawn(move || worker_setup.run(inbox))
+                .map_err(system_error("a thread"))?;
+            workers.push(thread);
+        }
+        Ok(Self { shared_state, log, workers, snapshot_writer, identity_provider })
+    }
+
+    /// Serves admin requests immediately, and clients once the node has caught up. Returns after a
+    /// requested stop and drain, or when something failed.
+    async fn supervise(
+        &self,
+        config: &NodeConfig,
+        mut file_watch: FileWatch,
+        bound_listeners: BoundListeners,
+        stop_signals: &mut StopSignals,
+        notice_receiver: &mut mpsc::UnboundedReceiver<Notice>,
+    ) -> Result<(), NodeError> {
+        let BoundListeners { listeners, admin_listeners, addresses } = bound_listeners;
+        let admin = tokio::spawn(admin::serve(admin_listeners, Arc::clone(&self.shared_state)));
+        let mut startup_progress = StartupProgress { workers: self.workers.len(), initialized: false };
+        let mut listeners = Some(listeners);
+        let mut acceptor = None;
+        let stop_result = loop {
+            let current = Arc::clone(&self.shared_state.config.borrow());
+            tokio::select! {
+                changed = file_watch.changed(&current) => {
+                    if let Some(provider) = &self.identity_provider {
+                        provider.set_nick_length(changed.chat.limits.nick_length.into());
+                    }
+                    self.shared_state.reconfigure(changed);
+                }
+                () = stop_signals.next() => break Ok(()),
+                () = wait_for_removal(self.shared_state.cluster.as_ref()) => {
+                    tracing::info!("the room is removing this member: its clients move to the other nodes");
+                    break Ok(());
+                }
+                notice = notice_receiver.recv() => match notice {
+                    Some(Notice::Failed(reason)) => break Err(NodeError::Failed(reason)),
+                    Some(notice) => startup_progress.record(&notice),
+                    None => break Err(NodeError::Failed("all workers ended".to_owned())),
+                },
+            }
+            if startup_progress.is_complete()
+                && let Some(listeners) = listeners.take()
+            {
+                let SharedState { admission, worker_pool, .. } = &*self.shared_state;
+                let provider = self.identity_provider.as_ref();
+                let configs = self.shared_state.config.subscribe();
+                let opened = Acceptor::open(listeners, admission, worker_pool, &configs, provider);
+                acceptor = Some(opened.map_err(system_error("the acceptor thread"))?);
+                self.shared_state.set_phase(Phase::Serving);
+                let ListenerAddresses { irc, ircs, web, webs, admin, control, peer } = addresses;
+                tracing::info!(
+                    %irc,
+                    %ircs,
+                    %web,
+                    %webs,
+                    %admin,
+                    %control,
+                    %peer,
+                    log = open::log_summary(config),
+                    started_in_ms = self.shared_state.clock.monotonic().as_millis() as u64,
+                    "ready"
+                );
+            }
+        };
+        if stop_result.is_ok() {
+            let deadline = config.drain_deadline.as_duration();
+            let draining = async {
+                // Both at once: nobody who waits for an acknowledgement should also have to wait
+                // for an election.
+                tokio::join!(
+                    drain::drain(&self.shared_state, deadline, stop_signals.next()),
+                    prepare_shutdown(&self.shared_state)
+                );
+            };
+            tokio::select! {
+                () = draining => {}
+                Some(Notice::Failed(reason)) = notice_receiver.recv() => return Err(NodeError::Failed(reason)),
+            }
+        }
+        drop(acceptor);
+        admin.abort();
+        stop_result
+    }
+
+    /// Stops the threads in the order of their dependencies.
+    fn close(self, time: Duration) {
+        let (done, finished) = std::sync::mpsc::channel();
+        let closing = std::thread::spawn(move || {
+            self.shared_state.worker_pool.broadcast(|| WorkerCommand::Stop);
+            for worker in self.workers {
+                // A worker that panicked has already reported it.
+                let _ = worker.join();
+            }
+            // The workers held the only senders, so the snapshot writer ends now.
+            let _ = self.snapshot_writer.join();
+            self.log.stop();
+            // Nobody receives this after the deadline.
+            let _ = done.send(());
+        });
+        match finished.recv_timeout(time) {
+            Ok(()) => tracing::info!("stopped"),
+            // Snapshots only speed up the next start, so they do not justify missing the deadline.
+            Err(_) if !closing.is_finished() => {
+                tracing::warn!("the disk is slow; stopped without the last snapshots");
+            }
+            Err(_) => tracing::error!("stopped, but a thread panicked"),
+        }
+    }
+}
+
+/// Conditions that must be met before clients may connect.
+struct StartupProgress {
+    workers: usize,
+    initialized: bool,
+}
+
+impl StartupProgress {
+    fn record(&mut self, notice: &Notice) {
+        match notice {
+            Notice::CaughtUp => self.workers -= 1,
+            Notice::Initialized => self.initialized = true,
+            Notice::Failed(_) => {}
+        }
+    }
+
+    fn is_complete(&self) -> bool {
+        self.workers == 0 && self.initialized
+    }
+}
+
+/// Returns when the room has drained this member; never, without a cluster.
+async fn wait_for_removal(cluster: Option<&Control>) {
+    let Some(cluster) = cluster else { return std::future::pending().await };
+    while !cluster.is_drained() {
+        time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Permanently transfers leadership of this node's shards to other nodes.
+async fn prepare_shutdown(shared_state: &SharedState) {
+    if let Some(cluster) = &shared_state.cluster {
+        cluster.prepare_shutdown().await;
+    }
+}
+
+struct StopSignals {
+    terminate: tokio::signal::unix::Signal,
+    interrupt: tokio::signal::unix::Signal,
+}
+
+impl StopSignals {
+    fn new() -> Result<Self, NodeError> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate()).map_err(system_error("a signal handler"))?,
+            interrupt: signal(SignalKind::interrupt()).map_err(system_error("a signal handler"))?,
+        })
+    }
+
+    async fn next(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+}
+
+// The operator knows these from the contract.
+const _: () = {
+    assert!(FeatureLevel::SUPPORTED.0 == contract::feature_level::SUPPORTED);
+    assert!(Tolerance::SINCE.0 == contract::feature_level::AGREED_TOLERANCE);
+    assert!(Accounts::SINCE.0 == contract::feature_level::ACCOUNTS);
+};
+
+fn job_runner(
+    config: &NodeConfig,
+    nonce: u64,
+    shared_state: &Arc<SharedState>,
+    notices: &Notices,
+    managed_accounts: std::sync::mpsc::Receiver<ManagedAccounts>,
+) -> JobRunner {
+    let level = config.feature_level.map_or(FeatureLevel::SUPPORTED, FeatureLevel);
+    let mut background_jobs = BackgroundJobs::new(
+        shared_state.member,
+        nonce,
+        settings::settings(config),
+        settings::revision(config),
+    )
+    .with_max_level(level);
+    if let LogConfig::Raft(raft) = &config.log {
+        background_jobs = background_jobs.with_tolerance(config.revision.unwrap_or(0), raft.tolerate);
+    }
+    let (publisher, notices) = (Arc::clone(shared_state), notices.clone());
+    JobRunner::new(
+        background_jobs,
+        Arc::clone(&shared_state.log),
+        managed_accounts,
+        Box::new(move || {
+            // The receiver exists as long as the process.
+            let _ = notices.send(Notice::Initialized);
+        }),
+        Box::new(move |state_summary| publisher.publish(state_summary)),
+    )
+}
+
+/// Everything that a worker's thread needs to start.
+struct WorkerSetup {
+    number: u16,
+    workers: u16,
+    nonce: u64,
+    session: SessionConfig,
+    strict_transport: StrictTransport,
+    job_runner: Option<JobRunner>,
+    password_hasher: PasswordHasher,
+    token_verifier: TokenVerifier,
+    log: Arc<dyn Log>,
+    subscriber: Subscriber,
+    clock: Arc<SystemClock>,
+    snapshot_queue: SnapshotQueue,
+    start: Arc<RecoveryPoint>,
+    notices: Notices,
+}
+
+impl WorkerSetup {
+    fn run(self, inbox: WorkerInbox) {
+        let exit_guard = ExitGuard { number: self.number, notices: self.notices.clone(), reported: false };
+        let outcome = self.try_run(inbox);
+        exit_guard.report(outcome);
+    }
+
+    fn try_run(self, inbox: WorkerInbox) -> Result<(), String> {
+        let Self {
+            number,
+            workers,
+            nonce,
+            session,
+            strict_transport,
+            job_runner,
+            password_hasher,
+            token_verifier,
+            log,
+            subscriber,
+            clock,
+            snapshot_queue,
+            start,
+            notices,
+        } = self;
+        let replicas = start.replicas().map_err(|error| error.to_string())?;
+        // The snapshots can be freed once every worker has its own copy.
+        drop(start);
+        let mut core =
+            Worker::new(session, nonce, Box::new(SystemRandom), replicas.directory, replicas.channels);
+        core.set_strict_transport(strict_transport);
+        let on_caught_up = Box::new(move || {
+            // The receiver exists as long as the process.
+            let _ = notices.send(Notice::CaughtUp);
+        });
+        let worker_context = WorkerContext {
+            core,
+            log,
+            subscriber,
+            clock,
+            snapshot_queue,
+            number,
+            workers,
+            job_runner,
+            password_hasher,
+            token_verifier,
+            on_caught_up,
+        };
+        WorkerThread::new(inbox, worker_context).run().map_err(|error| error.to_string())
+    }
+}
+
+/// Reports how a worker ended, even if it panicked.
+struct ExitGuard {
+    number: u16,
+    notices: Notices,
+    reported: bool,
+}
+
+impl ExitGuard {
+    fn report(mut self, outcome: Result<(), String>) {
+        self.reported = true;
+        if let Err(reason) = outcome {
+            self.send(reason);
+        }
+    }
+
+    fn send(&self, reason: String) {
+        // The receiver exists as long as the process.
+        let _ = self.notices.send(Notice::Failed(reason));
+    }
+}
+
+impl Drop for ExitGuard {
+    fn drop(&mut self) {
+        if !self.reported {
+            self.send(format!("worker {} panicked", self.number));
+        }
+    }
+}

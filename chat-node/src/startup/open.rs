@@ -1,0 +1,313 @@
+//! Opens the log that the configuration selects.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use chat_jetstream::JetStreamStore;
+use chat_log::{
+    clock::{Clock, SystemClock},
+    disk::FileDisk,
+    identity::Identity,
+    local::{LocalLog, LocalOptions},
+    log::Log,
+    log_thread::{HandleOptions, LocalLogHandle, OnFatal},
+    restore::{Content, content_of_store, may_be_part_of_backup},
+    shared::{
+        log_thread::{SharedLogHandle, SharedOptions},
+        opening::{CredentialFiles, OpenError, Opened},
+        store::Store,
+    },
+    wal::WalOptions,
+};
+use chat_postgres::PostgresStore;
+use chat_raft::{
+    admin::BootstrapRequest,
+    control::Control,
+    open::Environment,
+    peers::{PeerOptions, Tcp, Tls},
+    threads::SystemThreads,
+    types::PeerNode,
+};
+use chat_state::ids::{Lineage, MemberId};
+use chat_valkey::ValkeyStore;
+use contract::config::{JetStreamLog, LogConfig, NodeConfig, PEER_NAME, RaftLog, StoreLog};
+use tokio::{
+    net::TcpListener,
+    runtime,
+    sync::{mpsc, oneshot},
+    time,
+};
+
+use crate::{
+    admin::flushes::{Flushes, MeasuredDisk},
+    certificates::Certificate,
+    listeners::PeerEndpoint,
+    startup::{
+        node::{NodeError, random_number, system_error},
+        recover::{self, RecoveryPoint},
+    },
+};
+
+/// Time between attempts to reach a store.
+const RETRY_EVERY: Duration = Duration::from_secs(1);
+/// An unreachable store is logged at the first attempt, then at every n-th.
+const LOG_EVERY: u32 = 30;
+
+/// An open log, and the state that a node starts with.
+pub(crate) struct OpenLog {
+    pub(crate) log: Arc<dyn Log>,
+    pub(crate) member: MemberId,
+    pub(crate) start: RecoveryPoint,
+    /// Controls this node's part in the cluster, if the nodes replicate the log themselves.
+    pub(crate) cluster: Option<Control>,
+}
+
+pub(crate) fn local(
+    config: &NodeConfig,
+    shards: u16,
+    clock: &Arc<SystemClock>,
+    flushes: &Arc<Flushes>,
+    on_fatal: OnFatal,
+) -> Result<OpenLog, NodeError> {
+    let disk = FileDisk::open(&config.data)
+        .map_err(|source| NodeError::Data { place: config.data.display().to_string(), source })?;
+    let disk = Arc::new(MeasuredDisk::new(disk, Arc::clone(flushes)));
+    let (mut log, recovered) = LocalLog::open(disk, &LocalOptions::new(new_identity(config, shards)))?;
+    log.begin_lineages(clock.now_ms()).map_err(|error| NodeError::Failed(error.to_string()))?;
+    let member = recovered.identity.member;
+    let store = log.snapshots().clone();
+    let clock = Arc::clone(clock) as Arc<dyn Clock>;
+    let log = LocalLogHandle::start(log, clock, &HandleOptions::default(), on_fatal)
+        .map_err(system_error("a thread"))?;
+    let start = RecoveryPoint::new(recovered, store);
+    Ok(OpenLog { log: Arc::new(log), member, start, cluster: None })
+}
+
+/// The identity for a new data directory.
+pub(crate) fn new_identity(config: &NodeConfig, shards: u16) -> Identity {
+    Identity {
+        member: MemberId(random_number()),
+        room: config.network.clone(),
+        shards,
+        lineage: Lineage::default(),
+        cluster: None,
+        successor: None,
+    }
+}
+
+/// Opens a log in a store. Waits as long as the store cannot be reached; `on_wait` is given the
+/// reason.
+pub(crate) async fn valkey(
+    config: &StoreLog,
+    on_fatal: OnFatal,
+    on_wait: impl Fn(String) + Send + 'static,
+) -> Result<OpenLog, NodeError> {
+    let options = valkey_options(config);
+    open_store(move || ValkeyStore::open(options.clone()), config.shards, on_fatal, on_wait).await
+}
+
+pub(crate) async fn postgres(
+    config: &StoreLog,
+    on_fatal: OnFatal,
+    on_wait: impl Fn(String) + Send + 'static,
+) -> Result<OpenLog, NodeError> {
+    let options = postgres_options(config);
+    open_store(move || PostgresStore::open(options.clone()), config.shards, on_fatal, on_wait).await
+}
+
+pub(crate) async fn jetstream(
+    config: &JetStreamLog,
+    on_fatal: OnFatal,
+    on_wait: impl Fn(String) + Send + 'static,
+) -> Result<OpenLog, NodeError> {
+    let options = jetstream_options(config);
+    open_store(move || JetStreamStore::open(options.clone()), config.shards, on_fatal, on_wait).await
+}
+
+pub(crate) fn valkey_options(config: &StoreLog) -> chat_valkey::Options {
+    chat_valkey::Options::new(files(config), config.room.clone(), config.shards)
+}
+
+pub(crate) fn postgres_options(config: &StoreLog) -> chat_postgres::Options {
+    chat_postgres::Options::new(files(config), config.room.clone(), config.shards)
+}
+
+pub(crate) fn jetstream_options(config: &JetStreamLog) -> chat_jetstream::Options {
+    let JetStreamLog { shards, room, url_file, ca_file, credentials_file, replicas } = config.clone();
+    let files = CredentialFiles { url: url_file, ca: ca_file };
+    chat_jetstream::Options::new(files, credentials_file, room, shards, replicas)
+}
+
+fn files(config: &StoreLog) -> CredentialFiles {
+    CredentialFiles { url: config.url_file.clone(), ca: config.ca_file.clone() }
+}
+
+/// Opens a log in a store of any kind.
+async fn open_store<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
+    open: impl Fn() -> O + Send + 'static,
+    shards: u16,
+    on_fatal: OnFatal,
+    on_wait: impl Fn(String) + Send + 'static,
+) -> Result<OpenLog, NodeError> {
+    open_on_own_thread(move |runtime| {
+        let opened = runtime.block_on(open_with_retry(open, on_wait)).map_err(NodeError::Store)?;
+        let log = SharedLogHandle::start(
+            Arc::new(opened.store),
+            opened.extents,
+            runtime,
+            SharedOptions::default(),
+            on_fatal,
+        )
+        .map_err(system_error("a thread"))?;
+        let start = RecoveryPoint::from_store(opened.snapshots, shards, Lineage::default());
+        let member = MemberId(random_number());
+        Ok(OpenLog { log: Arc::new(log) as Arc<dyn Log>, member, start, cluster: None })
+    })
+    .await
+}
+
+async fn open_with_retry<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
+    open: impl Fn() -> O,
+    on_wait: impl Fn(String),
+) -> Result<Opened<S>, String> {
+    let mut tries = 0;
+    loop {
+        match open_whole(&open).await {
+            Ok(opened) => return Ok(opened),
+            Err(OpenError::Unusable(reason)) => return Err(reason),
+            Err(OpenError::Unavailable(reason)) => {
+                if tries % LOG_EVERY == 0 {
+                    tracing::warn!(error = reason, "waiting for the store");
+                }
+                tries += 1;
+                on_wait(reason);
+                time::sleep(RETRY_EVERY).await;
+            }
+        }
+    }
+}
+
+/// Refuses what an interrupted restore has left, which a node would take for a room without users.
+async fn open_whole<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
+    open: impl Fn() -> O,
+) -> Result<Opened<S>, OpenError> {
+    let opened = open().await?;
+    if !may_be_part_of_backup(&opened.snapshots) {
+        return Ok(opened);
+    }
+    if content_of_store(&opened).await? == Content::Backup {
+        let reason =
+            "the store has only a part of a backup. If `chat-node restore` was interrupted, run it again";
+        return Err(OpenError::Unavailable(reason.to_owned()));
+    }
+    open().await
+}
+
+/// Opens a replicated log. Waits until this node is a member of its room and has caught up;
+/// `on_wait` is given the reason.
+pub(crate) async fn raft(
+    config: &NodeConfig,
+    raft: &RaftLog,
+    peer_endpoint: PeerEndpoint,
+    flushes: &Arc<Flushes>,
+    (control, bootstrap_requests): (Control, mpsc::Receiver<BootstrapRequest>),
+    on_fatal: OnFatal,
+    on_wait: chat_raft::open::OnWait,
+) -> Result<OpenLog, NodeError> {
+    let disk = FileDisk::open(&config.data)
+        .map_err(|source| NodeError::Data { place: config.data.display().to_string(), source })?;
+    let disk = Arc::new(MeasuredDisk::new(disk, Arc::clone(flushes)));
+    let options = chat_raft::open::Options {
+        room: config.network.clone(),
+        shards: raft.shards,
+        node: PeerNode {
+            name: raft.name.clone(),
+            address: raft.advertise.clone(),
+            host: raft.domains.host.clone(),
+            zone: raft.domains.zone.clone(),
+            leaving: false,
+        },
+        peers: raft.peers.clone(),
+        wal: WalOptions::new(0),
+        peer_options: PeerOptions::default(),
+    };
+    let PeerEndpoint { listener, certificate } = peer_endpoint;
+    let on_fatal = Arc::new(Mutex::new(Some(on_fatal)));
+    let shards = raft.shards;
+    open_on_own_thread(move |runtime| {
+        let cluster = control.clone();
+        let of_log = Arc::clone(&on_fatal);
+        let opened = runtime.block_on(async {
+            let environment = Environment {
+                disk,
+                clock: Arc::new(SystemClock::new()),
+                threads: Arc::new(SystemThreads),
+                net: Arc::new(Tcp),
+                listener: Arc::new(
+                    TcpListener::from_std(listener).map_err(system_error("the peer listener"))?,
+                ),
+                tls: certificate.map(peer_tls),
+                random: Arc::new(random_number),
+                consistent_cut: Arc::new(move |snapshots, entries| {
+                    recover::consistent_cut(snapshots, shards, entries)
+                }),
+                on_fatal,
+            };
+            let opened =
+                chat_raft::open::open(options, environment, control, bootstrap_requests, on_wait).await;
+            opened.map_err(NodeError::Raft)
+        })?;
+        let chat_raft::open::Opened { store, member, lineage, extents, snapshots } = opened;
+        let options = SharedOptions::for_replicated_log();
+        let on_fatal: OnFatal = Box::new(move |reason| chat_raft::open::report_fatal(&of_log, reason));
+        let log = chat_raft::open::start_log(store, extents, runtime, options, on_fatal)
+            .map_err(system_error("a thread"))?;
+        let start = RecoveryPoint::from_store(snapshots, shards, lineage);
+        Ok(OpenLog { log, member, start, cluster: Some(cluster) })
+    })
+    .await
+}
+
+/// Opens a log on a new thread, with the runtime that the log's thread will use afterwards:
+/// connections stay on the runtime that created them.
+async fn open_on_own_thread<F>(open: F) -> Result<OpenLog, NodeError>
+where
+    F: FnOnce(runtime::Runtime) -> Result<OpenLog, NodeError> + Send + 'static,
+{
+    let (answer, opened) = oneshot::channel();
+    std::thread::Builder::new()
+        .name("open".to_owned())
+        .spawn(move || {
+            // One thread: on several, the pinned openraft can write two entries at one index (openraft#2245).
+            let runtime = runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .map_err(system_error("the runtime of the log's thread"));
+            // The receiver is gone if the node received a signal to stop in the meantime.
+            let _ = answer.send(runtime.and_then(open));
+        })
+        .map_err(system_error("a thread"))?;
+    opened.await.unwrap_or_else(|_| Err(NodeError::Failed("opening the log panicked".to_owned())))
+}
+
+fn peer_tls(certificate: Arc<Certificate>) -> Tls {
+    let server = Arc::clone(&certificate);
+    Tls {
+        server: Arc::new(move || server.config()),
+        client: Arc::new(move || certificate.client_config()),
+        name: PEER_NAME,
+    }
+}
+
+/// A short description of the log for the "ready" log line.
+pub(crate) fn log_summary(config: &NodeConfig) -> String {
+    match &config.log {
+        LogConfig::Local { .. } => config.data.display().to_string(),
+        LogConfig::Valkey(log) => format!("valkey, room {}", log.room),
+        LogConfig::Postgres(log) => format!("postgres, room {}", log.room),
+        LogConfig::JetStream(log) => format!("jetstream, room {}", log.room),
+        LogConfig::Raft(log) => format!("raft, {}, {}", log.name, config.data.display()),
+    }
+}

@@ -1,0 +1,60 @@
+//! Derives the configuration of the session layer from that of the node.
+
+use std::num::NonZeroU16;
+
+use chat_log::clock::{Clock, SystemClock};
+use chat_protocol::{Folded, UnixMillis, mode::parse_flood};
+use chat_session::{DeclaredModes, SessionConfig, StrictTransport};
+use chat_state::command::FloodLimit;
+use contract::{
+    config::{IdentityProvider, NodeConfig},
+    duration::Span,
+};
+
+use crate::{listeners::ListenerAddresses, worker::password_hasher::ITERATIONS};
+
+pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClock) -> SessionConfig {
+    SessionConfig {
+        worker,
+        server_name: config.server_name.clone(),
+        network: config.network.clone(),
+        version: concat!("chat-node-", env!("CARGO_PKG_VERSION")).to_owned(),
+        created: UnixMillis(clock.now_ms()).to_string(),
+        shards: config.log.shards(),
+        limits: config.limits,
+        contact: config.contact.clone(),
+        hide_addresses: config.hide_addresses,
+        reconnect_to: "*".to_owned(),
+        password_iterations: ITERATIONS,
+        identity_provider: config.accounts.oidc.as_ref().map(IdentityProvider::configuration_url),
+        account_registration: config.accounts.registration,
+        account_required: config.accounts.required,
+        guest_account: config.accounts.guests.clone(),
+        stay_signed_in_ms: config.accounts.stay_signed_in.as_millis(),
+        offline_messages: config.accounts.offline_messages,
+        server_operators: config.accounts.operators.clone(),
+        channel_operators: (config.chat.channels.iter())
+            .map(|channel| (Folded::new(&channel.name).as_str().to_owned(), channel.operators.clone()))
+            .collect(),
+        channel_modes: (config.chat.channels.iter())
+            .map(|channel| {
+                let flood = channel.flood.as_ref().and_then(|flood| parse_flood(flood));
+                let flood = flood.map(|(messages, seconds)| FloodLimit { messages, seconds });
+                let modes = DeclaredModes { letters: channel.modes.clone(), key: channel.key.clone(), flood };
+                (Folded::new(&channel.name).as_str().to_owned(), modes)
+            })
+            .collect(),
+    }
+}
+
+/// The TLS policy that is announced to clients.
+pub(crate) fn strict_transport(config: &NodeConfig, addresses: &ListenerAddresses) -> StrictTransport {
+    // Only if it is asked for: clients that follow it reject a certificate that they cannot verify, for good.
+    let Some(ircs) = config.listeners.ircs.as_ref().filter(|ircs| ircs.sts_duration.is_some()) else {
+        return StrictTransport::default();
+    };
+    StrictTransport {
+        port: ircs.sts_port.map(NonZeroU16::get).or(addresses.ircs.port()),
+        duration_s: ircs.sts_duration.map(Span::as_secs),
+    }
+}

@@ -1,0 +1,136 @@
+//! The admin port while the node has no log yet: reports that the node is alive but not ready, and
+//! why.
+
+use std::{
+    convert::Infallible,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use chat_raft::control::Control;
+use contract::status::{Durability, LIVEZ, NodeState, NodeStatus, STATUS};
+use hyper::{
+    Request, StatusCode,
+    body::Incoming,
+    header::{CONTENT_TYPE, HeaderValue},
+};
+use tokio::net::TcpListener;
+
+use crate::{
+    admin::{self, Routes, control_api},
+    certificates::Certificate,
+    listeners::{AdminListeners, http, https, listen::AcceptBackoff, refusal_sender::RefusalSender},
+};
+
+#[derive(Clone)]
+pub(crate) struct StartupAdmin {
+    reason: Arc<Mutex<String>>,
+    /// Set if the nodes replicate the log themselves.
+    cluster: Option<Control>,
+}
+
+impl StartupAdmin {
+    pub(crate) fn new(cluster: Option<Control>) -> Self {
+        Self { reason: Arc::default(), cluster }
+    }
+
+    /// Sets what the node waits for, as a complete message.
+    pub(crate) fn set_reason(&self, reason: String) {
+        *self.reason.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+    }
+
+    /// Serves requests until the log is open, or cannot be opened.
+    pub(crate) async fn serve_until<T>(
+        &self,
+        admin_listeners: &AdminListeners,
+        opening: impl Future<Output = T>,
+    ) -> T {
+        tokio::select! {
+            opened = opening => opened,
+            never = self.serve(admin_listeners) => match never {},
+        }
+    }
+
+    async fn serve(&self, admin_listeners: &AdminListeners) -> Infallible {
+        match &admin_listeners.control {
+            None => self.serve_admin(&admin_listeners.admin, admin_listeners.admin_routes).await,
+            Some((control, certificate)) => tokio::select! {
+                never = self.serve_admin(&admin_listeners.admin, admin_listeners.admin_routes) => never,
+                never = self.serve_control(control, certificate) => never,
+            },
+        }
+    }
+
+    /// Serves one connection at a time: probes are short, and there is nothing else to request
+    /// here.
+    async fn serve_admin(&self, listener: &TcpListener, routes: Routes) -> Infallible {
+        let mut backoff = AcceptBackoff::new();
+        loop {
+            let Some((stream, _)) = backoff.after(listener.accept().await).await else { continue };
+            http::serve_one(stream, |request| self.answer(routes, request)).await;
+        }
+    }
+
+    async fn serve_control(&self, listener: &TcpListener, certificate: &Certificate) -> Infallible {
+        let refusal_sender = RefusalSender::new();
+        let mut backoff = AcceptBackoff::new();
+        loop {
+            let Some((stream, _)) = backoff.after(listener.accept().await).await else { continue };
+            let handshake = https::handshake(stream, certificate.config(), &refusal_sender).await;
+            let Some(stream) = handshake else { continue };
+            http::serve_one(stream, |request| self.answer(Routes::Control, request)).await;
+        }
+    }
+
+    async fn answer(&self, routes: Routes, request: Request<Incoming>) -> hyper::Response<http::Body> {
+        let reason = self.reason.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(wrong_port) = admin::wrong_port(routes, request.uri().path()) {
+            return wrong_port;
+        }
+        if let Some(cluster) = &self.cluster
+            && control_api::is_control_path(request.uri().path())
+        {
+            return control_api::answer(cluster, request).await;
+        }
+        match request.uri().path() {
+            LIVEZ => http::text(StatusCode::OK, "ok\n"),
+            STATUS => {
+                let mut line = serde_json::to_string(&self.status(reason)).expect("a status is plain data");
+                line.push('\n');
+                let mut response = http::text(StatusCode::OK, line);
+                let json = HeaderValue::from_static("application/json");
+                response.headers_mut().insert(CONTENT_TYPE, json);
+                response
+            }
+            _ => http::text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+        }
+    }
+
+    /// The status of a node that has no state yet.
+    fn status(&self, reason: String) -> NodeStatus {
+        let member = self.cluster.as_ref().and_then(Control::member);
+        NodeStatus {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            member: member.map_or_else(String::new, |member| format!("{:016x}", member.0)),
+            state: NodeState::Recovering,
+            reason,
+            connections: 0,
+            is_overrun: false,
+            movable: Some(0),
+            deliveries_per_second: Some(0),
+            cpu_millicores: Some(0),
+            delay_milliseconds: Some(0),
+            sessions: 0,
+            detached: 0,
+            users: 0,
+            channels: 0,
+            settings_revision: 0,
+            feature_level: 0,
+            durability: Durability::Memory,
+            durability_caveat: None,
+            shards: Vec::new(),
+            draining_remaining: 0,
+            config_revision: Some(0),
+            cluster: self.cluster.as_ref().map(Control::cluster),
+        }
+    }
+}

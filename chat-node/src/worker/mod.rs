@@ -1,0 +1,716 @@
+//! A worker thread: a loop over its sockets and its subscription to the log, with the session layer
+//! in between.
+//!
+//! The loop uses epoll directly instead of tasks on a runtime. A message to a thousand clients then
+//! costs a thousand writes but no additional wake-ups, and a connection costs no more than the
+//! state of its socket. Everything that becomes ready together is read, appended to the log and
+//! written together.
+
+pub(crate) mod job_runner;
+pub(crate) mod latency;
+pub(crate) mod password_hasher;
+pub(crate) mod pool;
+pub(crate) mod snapshots;
+pub(crate) mod socket;
+pub(crate) mod stats;
+pub(crate) mod transport;
+pub(crate) mod waker;
+pub(crate) mod websocket;
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, atomic::Ordering, mpsc},
+    task::{Context, Poll as TaskPoll, Waker},
+    time::{Duration, Instant},
+};
+
+use chat_log::{
+    clock::{Clock, SystemClock},
+    log::{AppendError, Delivery, Leadership, Log, Request},
+    subscriber::Subscriber,
+};
+use chat_protocol::name::host_of;
+use chat_session::{ClientInfo, ConnectionId, Newcomers, Now, StopReason, Worker};
+use chat_state::ids::{FeatureLevel, ShardId};
+use mio::{Events, Interest, Poll, Token, event::Event};
+use rustix::event::{PollFd, PollFlags, Timespec};
+
+use crate::{
+    accounts::identity_provider::TokenVerifier,
+    worker::{
+        job_runner::JobRunner,
+        latency::Latency,
+        password_hasher::{PasswordHasher, ReplyTo},
+        pool::{Incoming, WorkerCommand, WorkerHandle},
+        snapshots::{PendingSnapshot, SnapshotQueue},
+        socket::{Buffers, ReadResult, Socket, WriteResult},
+        stats::{DurationHistogram, Lateness, RateMeter, Totals, WorkerStats, cpu_time_ms},
+        transport::Transport,
+        waker::WorkerWaker,
+    },
+};
+
+/// Reading the log costs CPU, but says nothing about the load: the node reports its CPU and delay only after
+/// this time, so that no autoscaler takes a start for a crowd.
+const STARTED_AFTER_MS: u64 = 20_000;
+
+const WAKER_TOKEN: Token = Token(usize::MAX);
+const EVENTS_PER_TURN: usize = 1024;
+/// Maximum number of deliveries from the log in one turn, so that sockets get their share.
+const DELIVERIES_PER_TURN: usize = 256;
+/// Time after which a turn takes no more deliveries.
+const BUSY_TURN: Duration = Duration::from_millis(20);
+/// Time in each turn for clients that log in, and again for those that get what they have missed. It delays the
+/// people who chat.
+const TIME_PER_TURN: Duration = Duration::from_millis(5);
+const TICK_MS: u64 = 100;
+/// Time until the next attempt while the log is overloaded.
+const OVERLOAD_BACKOFF: Duration = Duration::from_millis(2);
+
+/// The worker's end of the channels through which other threads reach it. Created before the worker
+/// runs.
+pub(crate) struct WorkerInbox {
+    poll: Poll,
+    worker_waker: Arc<WorkerWaker>,
+    commands: mpsc::Receiver<WorkerCommand>,
+    reply_to: ReplyTo,
+    stats: Arc<WorkerStats>,
+}
+
+impl WorkerInbox {
+    pub(crate) fn new() -> io::Result<(Self, WorkerHandle)> {
+        let poll = Poll::new()?;
+        let worker_waker = WorkerWaker::new(poll.registry(), WAKER_TOKEN)?;
+        let (sender, commands) = mpsc::channel();
+        let stats = Arc::new(WorkerStats::default());
+        let reply_to = ReplyTo { commands: sender.clone(), worker_waker: Arc::clone(&worker_waker) };
+        let handle = WorkerHandle {
+            commands: sender,
+            worker_waker: Arc::clone(&worker_waker),
+            stats: Arc::clone(&stats),
+        };
+        Ok((Self { poll, worker_waker, commands, reply_to, stats }, handle))
+    }
+}
+
+/// Everything that a worker needs to run, apart from its inbox.
+pub(crate) struct WorkerContext {
+    pub(crate) core: Worker,
+    pub(crate) log: Arc<dyn Log>,
+    pub(crate) subscriber: Subscriber,
+    pub(crate) clock: Arc<SystemClock>,
+    pub(crate) snapshot_queue: SnapshotQueue,
+    /// The worker's number. It takes the snapshots of the shards for which `shard % workers` equals
+    /// it.
+    pub(crate) number: u16,
+    pub(crate) workers: u16,
+    /// Runs the node's background jobs; only the first worker has one.
+    pub(crate) job_runner: Option<JobRunner>,
+    pub(crate) password_hasher: PasswordHasher,
+    pub(crate) token_verifier: TokenVerifier,
+    /// Called once, when this worker has applied everything that was in the log at the start.
+    pub(crate) on_caught_up: Box<dyn FnOnce() + Send>,
+}
+
+pub(crate) struct WorkerThread {
+    poll: Poll,
+    worker_waker: Arc<WorkerWaker>,
+    waker: Waker,
+    commands: mpsc::Receiver<WorkerCommand>,
+    reply_to: ReplyTo,
+    password_hasher: PasswordHasher,
+    token_verifier: TokenVerifier,
+    stats: Arc<WorkerStats>,
+    core: Worker,
+    log: Arc<dyn Log>,
+    subscriber: Subscriber,
+    clock: Arc<SystemClock>,
+    snapshot_queue: SnapshotQueue,
+    number: u16,
+    workers: u16,
+    job_runner: Option<JobRunner>,
+    on_caught_up: Option<Box<dyn FnOnce() + Send>>,
+
+    sockets: Vec<Option<Socket>>,
+    newcomers: Newcomers<Incoming>,
+    buffers: Buffers,
+    /// Connections to read in the next turn without a new event.
+    ready_to_read: Vec<ConnectionId>,
+    /// Connections with output that does not come from the session layer.
+    ready_to_write: Vec<ConnectionId>,
+    /// Connections that are closing and have a deadline.
+    closing: Vec<ConnectionId>,
+    /// Requests for which the log had no space, in order. Until they are accepted, no socket is
+    /// read.
+    unsent: BTreeMap<ShardId, Vec<Request>>,
+    stalled: Vec<ConnectionId>,
+    latency: Latency,
+    turn_began: Instant,
+    next_tick_ms: u64,
+    deliveries: RateMeter,
+    cpu: RateMeter,
+    lateness: Lateness,
+    /// The limit of deliveries was reached: there may be more.
+    more_deliveries: bool,
+    /// Further clients wait for what they have missed.
+    more_replays: bool,
+    turns: DurationHistogram,
+}
+
+/// Why a worker's loop ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WorkerError {
+    #[error("cannot wait for sockets: {0}")]
+    Poll(#[source] io::Error),
+    #[error("{0}")]
+    Log(Arc<str>),
+    #[error("the log has stopped")]
+    LogStopped,
+    #[error(
+        "the other nodes of the room declared this one dead because it sent no heartbeats for several \
+         seconds; its clients resume on other nodes, and it has to restart"
+    )]
+    DeclaredDead,
+    #[error(
+        "the room's log has reached feature level {found}, but this program only supports {}: start a newer \
+         version",
+        FeatureLevel::SUPPORTED.0
+    )]
+    UnsupportedLevel { found: u16 },
+}
+
+enum Turn {
+    Continue,
+    Stop,
+}
+
+impl WorkerThread {
+    pub(crate) fn new(inbox: WorkerInbox, worker_context: WorkerContext) -> Self {
+        let WorkerInbox { poll, worker_waker, commands, reply_to, stats } = inbox;
+        let WorkerContext {
+            mut core,
+            log,
+            subscriber,
+            clock,
+            snapshot_queue,
+            number,
+            workers,
+            job_runner,
+            password_hasher,
+            token_verifier,
+            on_caught_up,
+        } = worker_context;
+        if log.leadership() == Leadership::SINGLE_NODE {
+            core.set_local_log();
+        }
+        Self {
+            waker: Waker::from(Arc::clone(&worker_waker)),
+            poll,
+            worker_waker,
+            commands,
+            reply_to,
+            password_hasher,
+            token_verifier,
+            stats,
+            core,
+            log,
+            subscriber,
+            clock,
+            snapshot_queue,
+            number,
+            workers,
+            job_runner,
+            on_caught_up: Some(on_caught_up),
+            sockets: Vec::new(),
+            newcomers: Newcomers::default(),
+            buffers: Buffers::new(),
+            ready_to_read: Vec::new(),
+            ready_to_write: Vec::new(),
+            closing: Vec::new(),
+            unsent: BTreeMap::new(),
+            stalled: Vec::new(),
+            latency: Latency::default(),
+            turn_began: Instant::now(),
+            next_tick_ms: 0,
+            deliveries: RateMeter::default(),
+            cpu: RateMeter::default(),
+            lateness: Lateness::default(),
+            more_deliveries: true,
+            more_replays: false,
+            turns: DurationHistogram::default(),
+        }
+    }
+
+    /// Runs until the worker receives [`WorkerCommand::Stop`] or the log fails.
+    pub(crate) fn run(mut self) -> Result<(), WorkerError> {
+        let mut events = Events::with_capacity(EVENTS_PER_TURN);
+        loop {
+            match self.poll.poll(&mut events, Some(self.timeout())) {
+                Ok(()) => {}
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(WorkerError::Poll(error)),
+            }
+            if let Turn::Stop = self.turn(&events)? {
+                return Ok(());
+            }
+        }
+    }
+
+    fn timeout(&self) -> Duration {
+        if self.more_deliveries
+            || self.more_replays
+            || (!self.ready_to_read.is_empty() && self.unsent.is_empty())
+        {
+            Duration::ZERO
+        } else if !self.unsent.is_empty() {
+            OVERLOAD_BACKOFF
+        } else {
+            let next_ms = self.newcomers.next_work_ms().unwrap_or(u64::MAX).min(self.next_tick_ms);
+            Duration::from_millis(next_ms.saturating_sub(self.now().monotonic_ms))
+        }
+    }
+
+    fn turn(&mut self, events: &Events) -> Result<Turn, WorkerError> {
+        self.worker_waker.rearm();
+        self.turn_began = Instant::now();
+        let now = self.now();
+        self.stats.record_turn(now.monotonic_ms);
+        // New connections come first, so that a connection number freed in this turn is not reused
+        // in the same turn.
+        if let Turn::Stop = self.take_commands(now) {
+            return Ok(Turn::Stop);
+        }
+        while let Some(incoming) = self.newcomers.next_arrival(now.monotonic_ms) {
+            self.connect(incoming, now);
+        }
+        for id in std::mem::take(&mut self.ready_to_read) {
+            self.read_in_turn(id, now);
+        }
+        for event in events {
+            self.on_event(event, now);
+        }
+        let began = Instant::now();
+        while began.elapsed() < TIME_PER_TURN
+            && let Some(id) = self.newcomers.next_readable()
+        {
+            self.read(id, now);
+        }
+        self.count_named_clients(now);
+        // Appends what was read immediately: the log's disk works while this thread writes to
+        // sockets.
+        self.submit()?;
+        self.take_deliveries(now)?;
+        let began = Instant::now();
+        self.more_replays = self.core.replay_missed(now, || began.elapsed() < TIME_PER_TURN);
+        if now.monotonic_ms >= self.next_tick_ms {
+            let late_ms = now.monotonic_ms - self.next_tick_ms;
+            self.next_tick_ms = now.monotonic_ms + TICK_MS;
+            self.tick(now, late_ms);
+        }
+        if let Some(job_runner) = &mut self.job_runner {
+            job_runner.run(&self.core, now);
+        }
+        self.submit()?;
+        self.write_all(now);
+        // Requests from connections that broke during the writes.
+        self.submit()?;
+        self.turns.observe(self.turn_began.elapsed());
+        Ok(Turn::Continue)
+    }
+
+    fn reconfigure(&mut self, config: &contract::config::NodeConfig) {
+        self.core.reconfigure(crate::startup::session_config::session_config(config, 0, &self.clock));
+        if let Some(job_runner) = &mut self.job_runner {
+            job_runner.reconfigure(config);
+        }
+    }
+
+    fn take_commands(&mut self, now: Now) -> Turn {
+        while let Ok(command) = self.commands.try_recv() {
+            match command {
+                WorkerCommand::Connect(incoming) => self.newcomers.arrive(incoming, now.monotonic_ms),
+                WorkerCommand::Drain { per_second } => self.core.drain(per_second, now),
+                WorkerCommand::MoveClients { keep, per_second } => {
+                    self.core.move_clients(keep, per_second, now);
+                }
+                WorkerCommand::TokenVerified(verified) => self.core.token_verified(verified, now),
+                WorkerCommand::PasswordHashed(hashed) => self.core.password_hashed(hashed, now),
+                WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
+                // The request may have ended meanwhile.
+                WorkerCommand::Snapshot(answer) => drop(answer.send(snapshots::of_room(&self.core))),
+                WorkerCommand::Stop => {
+                    self.stop(now);
+                    return Turn::Stop;
+                }
+            }
+        }
+        Turn::Continue
+    }
+
+    fn connect(&mut self, incoming: Incoming, now: Now) {
+        let Incoming { stream, tls, client, is_gateway, framing, mut received, permit } = incoming;
+        let mut stream = mio::net::TcpStream::from_std(stream);
+        let client_info = ClientInfo {
+            host: host_of(client.address),
+            secure: client.secure,
+            framing,
+            certificate: None,
+            is_gateway,
+            must_resume: permit.must_resume,
+        };
+        let id = self.core.connect(client_info, now);
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        if let Err(error) = self.poll.registry().register(&mut stream, Token(id.0 as usize), interest) {
+            tracing::warn!(%error, "cannot watch a socket");
+            self.core.forget(id);
+            self.stats.connection_gauge(framing).fetch_sub(1, Ordering::Relaxed);
+            return;
+        }
+        let slot = id.0 as usize;
+        if self.sockets.len() <= slot {
+            self.sockets.resize_with(slot + 1, || None);
+        }
+        let socket = self.sockets[slot].insert(Socket::new(Transport::new(stream, tls), framing, permit));
+        socket.begin(id, &mut self.core, &mut received, &mut self.buffers, now);
+        if socket.wants_write() {
+            self.ready_to_write.push(id);
+        }
+        if socket.closing.is_some() {
+            self.ready_to_write.push(id);
+            self.closing.push(id);
+        }
+    }
+
+    /// Counts the clients of gateways for their own addresses.
+    fn count_named_clients(&mut self, now: Now) {
+        for (id, address) in self.core.take_named_clients() {
+            let Some(socket) = self.socket(id) else { continue };
+            if let Err(refusal) = socket.permit.count_for(address) {
+                self.core.refuse(id, &refusal.text(), now);
+            }
+        }
+    }
+
+    fn on_event(&mut self, event: &Event, now: Now) {
+        if event.token() == WAKER_TOKEN {
+            return;
+        }
+        let id =
+            ConnectionId(u32::try_from(event.token().0).expect("tokens of sockets are connection numbers"));
+        if event.is_writable()
+            && let Some(socket) = self.socket(id)
+            && socket.blocked
+        {
+            socket.blocked = false;
+            self.ready_to_write.push(id);
+        }
+        if event.is_readable() || event.is_read_closed() || event.is_error() {
+            if let Some(socket) = self.socket(id) {
+                socket.hung_up |= event.is_read_closed() || event.is_error();
+            }
+            self.read_in_turn(id, now);
+        }
+    }
+
+    /// Reads a connection now, or with the other newcomers.
+    fn read_in_turn(&mut self, id: ConnectionId, now: Now) {
+        if self.socket(id).is_some() && self.core.is_registering(id) {
+            self.newcomers.is_readable(id);
+        } else {
+            self.read(id, now);
+        }
+    }
+
+    fn read(&mut self, id: ConnectionId, now: Now) {
+        let stalled = !self.unsent.is_empty();
+        let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::as_mut) else { return };
+        if socket.has_ended && socket.closing.is_none() {
+            return;
+        }
+        let (was_closing, was_open) = (socket.closing.is_some(), socket.is_open());
+        if !was_closing && (stalled || !self.core.wants_input(id)) {
+            socket.unread = true;
+            if stalled {
+                self.stalled.push(id);
+            }
+            return;
+        }
+        socket.unread = false;
+        let leaves_at_once = socket.hung_up && self.core.is_registering(id);
+        let mut ends_here = false;
+        match socket.read(id, &mut self.core, &mut self.buffers, now) {
+            // The end of the stream follows the last bytes, and the kernel does not announce it
+            // separately. A newcomer that has gone gets no session, so its end is read before anything is
+            // requested for it.
+            ReadResult::Drained if socket.hung_up && leaves_at_once => ends_here = true,
+            ReadResult::Drained if socket.hung_up => self.ready_to_read.push(id),
+            ReadResult::Drained => {}
+            ReadResult::More => self.ready_to_read.push(id),
+            ReadResult::Gone(reason) => return self.on_disconnect(id, reason, now),
+        }
+        let ends = !was_closing && socket.closing.is_some();
+        if ends {
+            self.closing.push(id);
+        }
+        // Output produced during the handshake could not be written until now.
+        if ends || socket.wants_write() || (!was_open && socket.is_open()) {
+            self.ready_to_write.push(id);
+        }
+        if ends_here {
+            self.read(id, now);
+        }
+    }
+
+    /// Handles a connection that the client closed or that broke.
+    fn on_disconnect(&mut self, id: ConnectionId, reason: &str, now: Now) {
+        if self.core.disconnect(id, reason, now) {
+            self.remove(id);
+        } else if let Some(socket) = self.socket(id) {
+            socket.has_ended = true;
+        }
+    }
+
+    fn remove(&mut self, id: ConnectionId) {
+        if let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) {
+            self.stats.connection_gauge(socket.framing).fetch_sub(1, Ordering::Relaxed);
+            self.core.forget(id);
+        }
+    }
+
+    /// Appends all requests to the log, as one batch per shard.
+    fn submit(&mut self) -> Result<(), WorkerError> {
+        let mut batches = std::mem::take(&mut self.unsent);
+        for job in self.core.take_token_jobs() {
+            self.token_verifier.verify(job, &self.reply_to);
+        }
+        for job in self.core.take_password_jobs() {
+            self.password_hasher.hash(job, &self.reply_to);
+        }
+        for (shard, request) in self.core.take_requests() {
+            self.latency.sent(shard, &request, self.turn_began);
+            batches.entry(shard).or_default().push(request);
+        }
+        if let Some(job_runner) = &mut self.job_runner {
+            for (shard, request) in job_runner.take_requests() {
+                batches.entry(shard).or_default().push(request);
+            }
+        }
+        for (shard, requests) in batches {
+            match self.log.append(self.subscriber.id(), shard, requests) {
+                Ok(()) => {}
+                Err(AppendError::Overloaded(back)) => {
+                    self.unsent.insert(shard, back);
+                }
+                Err(AppendError::Stopped(_)) => return Err(self.log_stopped()),
+            }
+        }
+        if self.unsent.is_empty() {
+            self.ready_to_read.append(&mut self.stalled);
+        }
+        Ok(())
+    }
+
+    fn take_deliveries(&mut self, now: Now) -> Result<(), WorkerError> {
+        self.more_deliveries = true;
+        for _ in 0..DELIVERIES_PER_TURN {
+            if self.turn_began.elapsed() > BUSY_TURN {
+                break;
+            }
+            let waker = self.waker.clone();
+            match self.subscriber.poll_next(&mut Context::from_waker(&waker)) {
+                TaskPoll::Ready(Some(delivery)) => self.on_delivery(delivery, now)?,
+                TaskPoll::Ready(None) => return Err(self.log_stopped()),
+                TaskPoll::Pending => {
+                    self.more_deliveries = false;
+                    break;
+                }
+            }
+        }
+        match self.core.stop_reason() {
+            Some(StopReason::DeclaredDead) => return Err(WorkerError::DeclaredDead),
+            Some(StopReason::UnsupportedLevel(level)) => {
+                return Err(WorkerError::UnsupportedLevel { found: level.0 });
+            }
+            None => {}
+        }
+        if self.core.incarnation().is_some()
+            && let Some(on_caught_up) = self.on_caught_up.take()
+        {
+            on_caught_up();
+        }
+        Ok(())
+    }
+
+    fn on_delivery(&mut self, delivery: Delivery, now: Now) -> Result<(), WorkerError> {
+        match delivery {
+            Delivery::Committed(batch) => {
+                let arrived = Instant::now();
+                for (shard, entry) in batch.iter() {
+                    self.latency.committed(*shard, entry, arrived);
+                    self.core.committed(*shard, entry, now);
+                }
+            }
+            Delivery::Refused { shard, request, reason } => {
+                self.latency.refused(shard, request.origin);
+                if let Some(job_runner) = &mut self.job_runner {
+                    job_runner.refused(&request);
+                }
+                self.core.refused(request.origin, &request.command, &reason.to_string(), now);
+            }
+            Delivery::InDoubt { request, .. } => {
+                self.core.in_doubt(request.origin, &request.command, now);
+            }
+            Delivery::ReadOnly(read_only) => {
+                self.stats.refusing.store(read_only.is_some(), Ordering::Relaxed);
+                self.core.set_read_only(read_only.map(|reason| reason.to_string()));
+            }
+            Delivery::SnapshotWanted { shard } => {
+                if shard.0 % self.workers == self.number {
+                    self.take_snapshot(shard);
+                }
+            }
+            Delivery::Fatal(reason) => return Err(WorkerError::Log(reason)),
+        }
+        Ok(())
+    }
+
+    fn take_snapshot(&self, shard: ShardId) {
+        if let Some(pending) = PendingSnapshot::of(&self.core, shard)
+            && self.snapshot_queue.try_send(pending).is_err()
+        {
+            // The queue has space for two snapshots of every shard, and the log will request
+            // another one.
+            tracing::warn!(shard = shard.0, "too many snapshots wait to be written");
+        }
+    }
+
+    fn tick(&mut self, now: Now, late_ms: u64) {
+        self.core.tick(now);
+        if let Some(job_runner) = &mut self.job_runner {
+            job_runner.tick(&self.core, now);
+        }
+        self.stats.publish(Totals {
+            counters: self.core.counters(),
+            acknowledge: self.latency.durations,
+            turns: self.turns,
+        });
+        self.stats.newcomers.store(self.newcomers.waiting(), Ordering::Relaxed);
+        self.stats.newcomers_wait_ms.store(self.newcomers.wait_ms(now.monotonic_ms), Ordering::Relaxed);
+        let movable = u32::try_from(self.core.movable_clients()).unwrap_or(u32::MAX);
+        self.stats.movable.store(movable, Ordering::Relaxed);
+        let is_crowd = self.newcomers.is_crowd(now.monotonic_ms);
+        self.stats.is_crowd.store(is_crowd, Ordering::Relaxed);
+        if is_crowd {
+            self.core.keep_clients();
+        }
+        let deliveries = self.deliveries.measure(self.core.counters().deliveries, now.monotonic_ms);
+        self.stats.deliveries_per_second.store(deliveries, Ordering::Relaxed);
+        let has_started = now.monotonic_ms >= STARTED_AFTER_MS;
+        if has_started {
+            self.stats.late_ms.store(self.lateness.measure(late_ms), Ordering::Relaxed);
+        }
+        if self.number == 0 && has_started {
+            let cpu = self.cpu.measure(cpu_time_ms(), now.monotonic_ms);
+            self.stats.cpu_millicores.store(cpu, Ordering::Relaxed);
+        }
+        let over =
+            |socket: &Socket| socket.closing.is_some_and(|closing| now.monotonic_ms >= closing.deadline_ms);
+        let closing = std::mem::take(&mut self.closing);
+        for id in closing {
+            match self.socket(id) {
+                Some(socket) if over(socket) => self.remove(id),
+                Some(socket) if socket.closing.is_some() => self.closing.push(id),
+                _ => {}
+            }
+        }
+    }
+
+    /// Writes to every connection with pending output, then closes those that are to end.
+    fn write_all(&mut self, now: Now) {
+        self.find_unread();
+        for id in self.core.take_resumed_reading() {
+            if self.socket(id).is_some_and(|socket| socket.unread) {
+                self.ready_to_read.push(id);
+            }
+        }
+        for (id, close) in self.core.take_closing() {
+            if let Some(socket) = self.socket(id)
+                && socket.closing.is_none()
+            {
+                socket.finish(close.web_socket_code, &close.reason, now);
+                self.closing.push(id);
+                self.ready_to_write.push(id);
+            }
+        }
+        for id in self.core.take_dirty() {
+            self.write(id, now);
+        }
+        for id in std::mem::take(&mut self.ready_to_write) {
+            self.write(id, now);
+        }
+    }
+
+    /// In a crowd, clients may leave while their sessions are being opened.
+    fn find_unread(&mut self) {
+        let opened = self.core.take_opened();
+        let open = |id: &ConnectionId| Some((*id, self.sockets.get(id.0 as usize)?.as_ref()?));
+        let opened: Vec<_> = opened.iter().filter_map(open).collect();
+        let mut polled: Vec<_> =
+            opened.iter().map(|(_, socket)| PollFd::new(socket.stream(), PollFlags::RDHUP)).collect();
+        if polled.is_empty() || rustix::event::poll(&mut polled, Some(&Timespec::default())).is_err() {
+            return;
+        }
+        for ((id, _), state) in opened.iter().zip(&polled) {
+            if !state.revents().is_empty() {
+                self.core.left_unread(*id);
+            }
+        }
+    }
+
+    fn write(&mut self, id: ConnectionId, now: Now) {
+        let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::as_mut) else { return };
+        if socket.write(id, &mut self.core, now) == WriteResult::Gone {
+            self.core.left_unread(id);
+            self.on_disconnect(id, "Connection reset by peer", now);
+        }
+    }
+
+    /// Sends clients an ERROR line as far as their sockets accept it immediately, and queues the
+    /// last snapshots.
+    fn stop(&mut self, now: Now) {
+        let open: Vec<_> = (0..self.sockets.len())
+            .filter(|slot| self.sockets[*slot].is_some())
+            .map(|slot| ConnectionId(u32::try_from(slot).expect("slots are connection numbers")))
+            .collect();
+        for id in open {
+            if let Some(socket) = self.socket(id) {
+                socket.finish(1012, "This server is being stopped, please reconnect", now);
+                self.write(id, now);
+            }
+            self.remove(id);
+        }
+        if !self.log.wants_last_snapshots() {
+            return;
+        }
+        let shards = self.core.channels().len();
+        for shard in (0..=shards).filter_map(|shard| u16::try_from(shard).ok()) {
+            if shard % self.workers == self.number {
+                self.take_snapshot(ShardId(shard));
+            }
+        }
+    }
+
+    fn socket(&mut self, id: ConnectionId) -> Option<&mut Socket> {
+        self.sockets.get_mut(id.0 as usize)?.as_mut()
+    }
+
+    fn log_stopped(&self) -> WorkerError {
+        self.log.status().fatal.map_or(WorkerError::LogStopped, WorkerError::Log)
+    }
+
+    fn now(&self) -> Now {
+        let monotonic_ms = u64::try_from(self.clock.monotonic().as_millis()).unwrap_or(u64::MAX);
+        Now { monotonic_ms, unix_ms: self.clock.now_ms() }
+    }
+}

@@ -1,0 +1,368 @@
+//! A client's socket: non-blocking transfer of bytes between the client and the session layer.
+
+use std::io;
+
+use chat_protocol::{Framed, LineFramer};
+use chat_session::{ConnectionId, Framing, Now, Worker};
+use mio::net::TcpStream;
+
+use crate::{
+    listeners::admission::Permit,
+    worker::{
+        transport::{Transport, TransportError},
+        websocket::{self, Decoder, Received},
+    },
+};
+
+/// Maximum number of bytes read from one socket in a turn.
+const READ_BYTES: usize = 16 * 1024;
+
+/// Time in which a closing connection must accept the remaining output.
+const FLUSH_MS: u64 = 5_000;
+/// Time for the client to close its side after everything was sent.
+const LINGER_MS: u64 = 2_000;
+/// Maximum size of unsent pongs for a client that does not read them; further pongs are dropped.
+const MAX_TAIL_BYTES: usize = 1024;
+/// First byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 0x16;
+/// Reply to a client that connects to a TLS port without TLS.
+const NOT_TLS: &str =
+    "ERROR :This port is for TLS: turn it on in your client, or use the port without it\r\n";
+
+/// Read buffers, shared by all sockets of a worker.
+pub(crate) struct Buffers {
+    wire: Box<[u8]>,
+    /// Decrypted bytes.
+    plain: Box<[u8]>,
+}
+
+impl Buffers {
+    pub(crate) fn new() -> Self {
+        let buffer = || vec![0; READ_BYTES].into_boxed_slice();
+        Self { wire: buffer(), plain: buffer() }
+    }
+}
+
+pub(crate) struct Socket {
+    transport: Transport,
+    pub(crate) framing: Framing,
+    input: Input,
+    /// Output that does not come from the session layer. It follows the session layer's output,
+    /// since it may only stand between messages.
+    tail: Vec<u8>,
+    tail_written: usize,
+    /// The kernel's send buffer is full; an event will announce when it has space.
+    pub(crate) blocked: bool,
+    /// There may be unread bytes that the kernel will not announce again.
+    pub(crate) unread: bool,
+    /// The client will send nothing more after the bytes that are already there.
+    pub(crate) hung_up: bool,
+    /// The client has sent everything, and some of its lines still wait in the session layer.
+    pub(crate) has_ended: bool,
+    pub(crate) closing: Option<Closing>,
+    pub(crate) permit: Permit,
+}
+
+enum Input {
+    Lines(LineFramer),
+    Frames(Box<Decoder>),
+}
+
+/// State of a connection that is closing and accepts no more input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Closing {
+    /// The connection is dropped at this time, even if output remains.
+    pub(crate) deadline_ms: u64,
+    /// Everything was sent, including the end of the stream.
+    shut: bool,
+}
+
+/// Result of a read.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum ReadResult {
+    /// No more bytes for now; an event will announce new ones.
+    Drained,
+    /// The buffer was filled. There may be more bytes, which the kernel will not announce again.
+    More,
+    /// The client is gone. The reason is for its QUIT.
+    Gone(&'static str),
+}
+
+/// Result of a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WriteResult {
+    /// No output is left.
+    Done,
+    /// Output is left until the socket is writable.
+    Blocked,
+    Gone,
+}
+
+impl Socket {
+    pub(crate) fn new(transport: Transport, framing: Framing, permit: Permit) -> Self {
+        let input = match framing {
+            Framing::Tcp => Input::Lines(LineFramer::new()),
+            Framing::WebSocketText | Framing::WebSocketBinary => Input::Frames(Box::default()),
+        };
+        Self {
+            transport,
+            framing,
+            input,
+            tail: Vec::new(),
+            tail_written: 0,
+            blocked: false,
+            unread: false,
+            hung_up: false,
+            has_ended: false,
+            closing: None,
+            permit,
+        }
+    }
+
+    /// Reads once and passes complete lines to the session layer.
+    pub(crate) fn read(
+        &mut self,
+        id: ConnectionId,
+        core: &mut Worker,
+        buffers: &mut Buffers,
+        now: Now,
+    ) -> ReadResult {
+        let Buffers { wire, plain } = buffers;
+        let count = loop {
+            match self.transport.read(wire) {
+                Ok(0) => {
+                    // The client's host has rejected what was written after the end of the client's stream.
+                    if matches!(self.transport.stream.take_error(), Ok(Some(_))) {
+                        core.left_unread(id);
+                    }
+                    return ReadResult::Gone("Connection closed");
+                }
+                Ok(count) => break count,
+                Err(error) => match error.kind() {
+                    io::ErrorKind::Interrupted => {}
+                    io::ErrorKind::WouldBlock => {
+                        self.hung_up = false;
+                        return ReadResult::Drained;
+                    }
+                    io::ErrorKind::ConnectionReset => {
+                        core.left_unread(id);
+                        return ReadResult::Gone("Connection reset by peer");
+                    }
+                    io::ErrorKind::TimedOut => return ReadResult::Gone("Connection timed out"),
+                    _ => return ReadResult::Gone("Read error"),
+                },
+            }
+        };
+        if self.hung_up && self.transport.expects_hello() && wire[0] == TLS_HANDSHAKE {
+            // The client will not wait for the answer, which is expensive.
+            return ReadResult::Gone("Connection closed");
+        }
+        if self.transport.is_tls() {
+            self.decrypt(id, core, &wire[..count], plain, now);
+        } else {
+            self.receive(id, core, &mut wire[..count], now);
+        }
+        if count < wire.len() { ReadResult::Drained } else { ReadResult::More }
+    }
+
+    /// Processes bytes that were received before the worker took over the connection, including
+    /// those that TLS has buffered.
+    pub(crate) fn begin(
+        &mut self,
+        id: ConnectionId,
+        core: &mut Worker,
+        received: &mut [u8],
+        buffers: &mut Buffers,
+        now: Now,
+    ) {
+        self.receive(id, core, received, now);
+        self.decrypt(id, core, &[], &mut buffers.plain, now);
+    }
+
+    fn decrypt(&mut self, id: ConnectionId, core: &mut Worker, mut wire: &[u8], plain: &mut [u8], now: Now) {
+        while self.closing.is_none() && !self.has_ended {
+            let decrypted = self.transport.decrypt(&mut wire, plain);
+            if let Some(certificate) = self.transport.take_certificate() {
+                core.set_certificate(id, certificate);
+            }
+            let reason = match decrypted {
+                Ok(0) => return,
+                Ok(count) => {
+                    self.receive(id, core, &mut plain[..count], now);
+                    continue;
+                }
+                Err(TransportError::Closed) => "Connection closed",
+                Err(TransportError::Tls) => "TLS error",
+                Err(TransportError::NotTls) => {
+                    self.tail.extend_from_slice(NOT_TLS.as_bytes());
+                    "No TLS"
+                }
+            };
+            if !core.disconnect(id, reason, now) {
+                self.has_ended = true;
+                return;
+            }
+            self.end(now);
+        }
+    }
+
+    /// Processes bytes from the client. Those of a closing connection are dropped.
+    pub(crate) fn receive(&mut self, id: ConnectionId, core: &mut Worker, bytes: &mut [u8], now: Now) {
+        if self.closing.is_some() || self.has_ended {
+            return;
+        }
+        match &mut self.input {
+            Input::Lines(framer) => {
+                let mut bytes = &*bytes;
+                while let Some(framed) = framer.next_line(&mut bytes) {
+                    match framed {
+                        Framed::Line(line) => core.receive(id, line, now),
+                        Framed::TooLong => core.receive_too_long(id, now),
+                    }
+                }
+            }
+            Input::Frames(_) => self.receive_frames(id, core, bytes, now),
+        }
+    }
+
+    fn receive_frames(&mut self, id: ConnectionId, core: &mut Worker, mut bytes: &mut [u8], now: Now) {
+        let Input::Frames(decoder) = &mut self.input else { return };
+        let mut pongs = Vec::new();
+        let close = loop {
+            match decoder.next(&mut bytes) {
+                Ok(None) => break None,
+                Ok(Some(Received::Message(message))) => {
+                    // Each message is one line without a line ending, but some clients send one
+                    // anyway.
+                    let line = message.strip_suffix(b"\n").unwrap_or(message);
+                    let line = line.strip_suffix(b"\r").unwrap_or(line);
+                    if !line.is_empty() {
+                        core.receive(id, line, now);
+                    }
+                }
+                Ok(Some(Received::TooLong)) => core.receive_too_long(id, now),
+                // Answering the latest ping is sufficient (RFC 6455 section 5.5.3).
+                Ok(Some(Received::Ping(payload))) => pongs = websocket::pong(payload),
+                Ok(Some(Received::Pong)) => {}
+                Ok(Some(Received::Close(code))) => {
+                    break Some((code.unwrap_or(1000), "Connection closed".to_owned()));
+                }
+                Err(violation) => break Some((violation.code(), violation.to_string())),
+            }
+        };
+        if !pongs.is_empty() {
+            self.append(&pongs);
+        }
+        if let Some((code, reason)) = close {
+            if core.disconnect(id, &reason, now) {
+                self.finish(code, &reason, now);
+            } else {
+                self.has_ended = true;
+            }
+        }
+    }
+
+    /// Ends the connection after the remaining output. A WebSocket is closed with this code and
+    /// reason.
+    pub(crate) fn finish(&mut self, code: u16, reason: &str, now: Now) {
+        if self.closing.is_none() {
+            if self.framing != Framing::Tcp {
+                let frame = websocket::close(code, reason);
+                self.tail.extend_from_slice(&frame);
+            }
+            self.end(now);
+        }
+    }
+
+    fn end(&mut self, now: Now) {
+        self.closing = Some(Closing { deadline_ms: now.monotonic_ms + FLUSH_MS, shut: false });
+    }
+
+    fn append(&mut self, pongs: &[u8]) {
+        if self.tail_written == 0 {
+            self.tail.clear();
+        }
+        if self.tail.len() + pongs.len() <= MAX_TAIL_BYTES {
+            self.tail.extend_from_slice(pongs);
+        }
+    }
+
+    /// Whether there is output that does not come from the session layer.
+    pub(crate) fn wants_write(&self) -> bool {
+        !self.tail.is_empty() || self.transport.wants_write()
+    }
+
+    pub(crate) fn stream(&self) -> &TcpStream {
+        &self.transport.stream
+    }
+
+    /// Whether lines can be written.
+    pub(crate) fn is_open(&self) -> bool {
+        self.transport.is_open()
+    }
+
+    /// Writes as much output as the kernel accepts.
+    pub(crate) fn write(&mut self, id: ConnectionId, core: &mut Worker, now: Now) -> WriteResult {
+        if self.blocked {
+            return WriteResult::Blocked;
+        }
+        loop {
+            let from_core = self.tail_written == 0 && !core.output(id).is_empty();
+            let bytes = match (self.transport.is_open(), from_core) {
+                // Only TLS itself can write before the handshake is complete.
+                (false, _) => &[],
+                (true, true) => core.output(id),
+                (true, false) => &self.tail[self.tail_written..],
+            };
+            let wanted = bytes.len();
+            let written =
+                if wanted == 0 { self.transport.flush().map(|()| 0) } else { self.transport.write(bytes) };
+            match written {
+                Ok(0) if wanted == 0 => return self.written(now),
+                Ok(0) => return WriteResult::Gone,
+                Ok(count) => {
+                    if from_core {
+                        core.consume(id, count);
+                    } else {
+                        self.tail_written += count;
+                        if self.tail_written == self.tail.len() {
+                            self.tail = Vec::new();
+                            self.tail_written = 0;
+                        }
+                    }
+                    // After a short write the send buffer is full, so another attempt would fail.
+                    if count < wanted && !self.transport.is_tls() {
+                        self.blocked = true;
+                        return WriteResult::Blocked;
+                    }
+                }
+                Err(error) => match error.kind() {
+                    io::ErrorKind::Interrupted => {}
+                    io::ErrorKind::WouldBlock => {
+                        self.blocked = true;
+                        return WriteResult::Blocked;
+                    }
+                    _ => return WriteResult::Gone,
+                },
+            }
+        }
+    }
+
+    /// Called when no output is left. A closing connection then signals the end of the stream and
+    /// waits for the client to do the same. Closing immediately with unread input would reset the
+    /// connection, and the reset could overtake the last lines.
+    fn written(&mut self, now: Now) -> WriteResult {
+        let Some(closing) = &mut self.closing else { return WriteResult::Done };
+        if !closing.shut {
+            match self.transport.shut() {
+                Ok(()) => *closing = Closing { deadline_ms: now.monotonic_ms + LINGER_MS, shut: true },
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.blocked = true;
+                    return WriteResult::Blocked;
+                }
+                Err(_) => return WriteResult::Gone,
+            }
+        }
+        WriteResult::Done
+    }
+}

@@ -9,10 +9,9 @@ use chat_log::{
     local::OpenError,
     log::{Log, SubscribeError},
     log_thread::OnFatal,
-    subscriber::Subscriber,
 };
 use chat_raft::control::Control;
-use chat_session::{BackgroundJobs, Random, SessionConfig, StrictTransport, Worker};
+use chat_session::{BackgroundJobs, Random, StrictTransport, Worker};
 use chat_state::{
     directory::{Accounts, Tolerance},
     ids::FeatureLevel,
@@ -43,17 +42,17 @@ use crate::{
     startup::{
         descriptors, drain,
         open::{self, OpenLog},
-        recover::{RecoverError, RecoveryPoint},
+        recover::{RecoverError, Replicas},
         session_config::{session_config, strict_transport},
         settings,
         startup_admin::StartupAdmin,
     },
     worker::{
-        WorkerContext, WorkerInbox, WorkerThread,
+        WorkerInbox, WorkerSetup, WorkerThread,
         job_runner::JobRunner,
         password_hasher::PasswordHasher,
         pool::{WorkerCommand, WorkerPool},
-        snapshots::{self, SnapshotQueue},
+        snapshots,
     },
 };
 
@@ -279,28 +278,37 @@ impl Node {
         let start = Arc::new(start);
         let mut workers = Vec::new();
         for (number, inbox) in (0_u16..).zip(inboxes) {
-            let subscriber = log.subscribe(start.follow_from())?;
-            let worker_setup = WorkerSetup {
+            let caught_up = notices.clone();
+            let setup = WorkerSetup {
                 number,
                 workers: u16::try_from(config.workers).expect("the configuration rules limit it"),
-                nonce,
-                session: session_config(config, number, clock),
-                strict_transport,
                 job_runner: managed
                     .take()
                     .map(|managed| job_runner(config, nonce, &shared_state, notices, managed)),
                 password_hasher: password_hasher.clone(),
                 token_verifier: token_verifier.clone(),
                 log: Arc::clone(&log),
-                subscriber,
+                subscriber: log.subscribe(start.follow_from())?,
                 clock: Arc::clone(clock),
                 snapshot_queue: snapshot_queue.clone(),
-                start: Arc::clone(&start),
-                notices: notices.clone(),
+                on_caught_up: Some(Box::new(move || {
+                    // The receiver exists as long as the process.
+                    let _ = caught_up.send(Notice::CaughtUp);
+                })),
             };
+            let (session, start) = (session_config(config, number, clock), Arc::clone(&start));
+            let run = move || {
+                let Replicas { directory, channels } = start.replicas().map_err(|error| error.to_string())?;
+                // The snapshots can be freed once every worker has its own copy.
+                drop(start);
+                let mut core = Worker::new(session, nonce, Box::new(SystemRandom), directory, channels);
+                core.set_strict_transport(strict_transport);
+                WorkerThread::new(setup, inbox, core).run().map_err(|error| error.to_string())
+            };
+            let exit_guard = ExitGuard { number, notices: notices.clone(), reported: false };
             let thread = std::thread::Builder::new()
                 .name(format!("worker-{number}"))
-                .spawn(move || worker_setup.run(inbox))
+                .spawn(move || exit_guard.report(run()))
                 .map_err(system_error("a thread"))?;
             workers.push(thread);
         }
@@ -504,75 +512,6 @@ fn job_runner(
         }),
         Box::new(move |state_summary| publisher.publish(state_summary)),
     )
-}
-
-/// Everything that a worker's thread needs to start.
-struct WorkerSetup {
-    number: u16,
-    workers: u16,
-    nonce: u64,
-    session: SessionConfig,
-    strict_transport: StrictTransport,
-    job_runner: Option<JobRunner>,
-    password_hasher: PasswordHasher,
-    token_verifier: TokenVerifier,
-    log: Arc<dyn Log>,
-    subscriber: Subscriber,
-    clock: Arc<SystemClock>,
-    snapshot_queue: SnapshotQueue,
-    start: Arc<RecoveryPoint>,
-    notices: Notices,
-}
-
-impl WorkerSetup {
-    fn run(self, inbox: WorkerInbox) {
-        let exit_guard = ExitGuard { number: self.number, notices: self.notices.clone(), reported: false };
-        let outcome = self.try_run(inbox);
-        exit_guard.report(outcome);
-    }
-
-    fn try_run(self, inbox: WorkerInbox) -> Result<(), String> {
-        let Self {
-            number,
-            workers,
-            nonce,
-            session,
-            strict_transport,
-            job_runner,
-            password_hasher,
-            token_verifier,
-            log,
-            subscriber,
-            clock,
-            snapshot_queue,
-            start,
-            notices,
-        } = self;
-        let replicas = start.replicas().map_err(|error| error.to_string())?;
-        // The snapshots can be freed once every worker has its own copy.
-        drop(start);
-        let mut core =
-            Worker::new(session, nonce, Box::new(SystemRandom), replicas.directory, replicas.channels);
-        core.set_strict_transport(strict_transport);
-        let on_caught_up = Box::new(move || {
-            // The receiver exists as long as the process.
-            let _ = notices.send(Notice::CaughtUp);
-        });
-        let worker_context = WorkerContext {
-            core,
-            log,
-            subscriber,
-            clock,
-            snapshot_queue,
-            number,
-            workers,
-            job_runner,
-            password_hasher,
-            token_verifier,
-            on_caught_up,
-        };
-        WorkerThread::new(inbox, worker_context).run().map_err(|error| error.to_string())
-    }
 }
 
 /// Reports how a worker ended, even if it panicked.

@@ -94,9 +94,8 @@ impl WorkerInbox {
     }
 }
 
-/// Everything that a worker needs to run, apart from its inbox.
-pub(crate) struct WorkerContext {
-    pub(crate) core: Worker,
+/// The place of a worker in its node.
+pub(crate) struct WorkerSetup {
     pub(crate) log: Arc<dyn Log>,
     pub(crate) subscriber: Subscriber,
     pub(crate) clock: Arc<SystemClock>,
@@ -110,27 +109,14 @@ pub(crate) struct WorkerContext {
     pub(crate) password_hasher: PasswordHasher,
     pub(crate) token_verifier: TokenVerifier,
     /// Called once, when this worker has applied everything that was in the log at the start.
-    pub(crate) on_caught_up: Box<dyn FnOnce() + Send>,
+    pub(crate) on_caught_up: Option<Box<dyn FnOnce() + Send>>,
 }
 
 pub(crate) struct WorkerThread {
-    poll: Poll,
-    worker_waker: Arc<WorkerWaker>,
+    setup: WorkerSetup,
+    inbox: WorkerInbox,
     waker: Waker,
-    commands: mpsc::Receiver<WorkerCommand>,
-    reply_to: ReplyTo,
-    password_hasher: PasswordHasher,
-    token_verifier: TokenVerifier,
-    stats: Arc<WorkerStats>,
     core: Worker,
-    log: Arc<dyn Log>,
-    subscriber: Subscriber,
-    clock: Arc<SystemClock>,
-    snapshot_queue: SnapshotQueue,
-    number: u16,
-    workers: u16,
-    job_runner: Option<JobRunner>,
-    on_caught_up: Option<Box<dyn FnOnce() + Send>>,
 
     sockets: Vec<Option<Socket>>,
     newcomers: Newcomers<Incoming>,
@@ -186,42 +172,15 @@ enum Turn {
 }
 
 impl WorkerThread {
-    pub(crate) fn new(inbox: WorkerInbox, worker_context: WorkerContext) -> Self {
-        let WorkerInbox { poll, worker_waker, commands, reply_to, stats } = inbox;
-        let WorkerContext {
-            mut core,
-            log,
-            subscriber,
-            clock,
-            snapshot_queue,
-            number,
-            workers,
-            job_runner,
-            password_hasher,
-            token_verifier,
-            on_caught_up,
-        } = worker_context;
-        if log.leadership() == Leadership::SINGLE_NODE {
+    pub(crate) fn new(setup: WorkerSetup, inbox: WorkerInbox, mut core: Worker) -> Self {
+        if setup.log.leadership() == Leadership::SINGLE_NODE {
             core.set_local_log();
         }
         Self {
-            waker: Waker::from(Arc::clone(&worker_waker)),
-            poll,
-            worker_waker,
-            commands,
-            reply_to,
-            password_hasher,
-            token_verifier,
-            stats,
+            waker: Waker::from(Arc::clone(&inbox.worker_waker)),
+            setup,
+            inbox,
             core,
-            log,
-            subscriber,
-            clock,
-            snapshot_queue,
-            number,
-            workers,
-            job_runner,
-            on_caught_up: Some(on_caught_up),
             sockets: Vec::new(),
             newcomers: Newcomers::default(),
             buffers: Buffers::new(),
@@ -246,7 +205,7 @@ impl WorkerThread {
     pub(crate) fn run(mut self) -> Result<(), WorkerError> {
         let mut events = Events::with_capacity(EVENTS_PER_TURN);
         loop {
-            match self.poll.poll(&mut events, Some(self.timeout())) {
+            match self.inbox.poll.poll(&mut events, Some(self.timeout())) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(WorkerError::Poll(error)),
@@ -272,10 +231,10 @@ impl WorkerThread {
     }
 
     fn turn(&mut self, events: &Events) -> Result<Turn, WorkerError> {
-        self.worker_waker.rearm();
+        self.inbox.worker_waker.rearm();
         self.turn_began = Instant::now();
         let now = self.now();
-        self.stats.record_turn(now.monotonic_ms);
+        self.inbox.stats.record_turn(now.monotonic_ms);
         // New connections come first, so that a connection number freed in this turn is not reused
         // in the same turn.
         if let Turn::Stop = self.take_commands(now) {
@@ -308,7 +267,7 @@ impl WorkerThread {
             self.next_tick_ms = now.monotonic_ms + TICK_MS;
             self.tick(now, late_ms);
         }
-        if let Some(job_runner) = &mut self.job_runner {
+        if let Some(job_runner) = &mut self.setup.job_runner {
             job_runner.run(&self.core, now);
         }
         self.submit()?;
@@ -320,14 +279,14 @@ impl WorkerThread {
     }
 
     fn reconfigure(&mut self, config: &contract::config::NodeConfig) {
-        self.core.reconfigure(crate::startup::session_config::session_config(config, 0, &self.clock));
-        if let Some(job_runner) = &mut self.job_runner {
+        self.core.reconfigure(crate::startup::session_config::session_config(config, 0, &self.setup.clock));
+        if let Some(job_runner) = &mut self.setup.job_runner {
             job_runner.reconfigure(config);
         }
     }
 
     fn take_commands(&mut self, now: Now) -> Turn {
-        while let Ok(command) = self.commands.try_recv() {
+        while let Ok(command) = self.inbox.commands.try_recv() {
             match command {
                 WorkerCommand::Connect(incoming) => self.newcomers.arrive(incoming, now.monotonic_ms),
                 WorkerCommand::Drain { per_second } => self.core.drain(per_second, now),
@@ -361,10 +320,10 @@ impl WorkerThread {
         };
         let id = self.core.connect(client_info, now);
         let interest = Interest::READABLE | Interest::WRITABLE;
-        if let Err(error) = self.poll.registry().register(&mut stream, Token(id.0 as usize), interest) {
+        if let Err(error) = self.inbox.poll.registry().register(&mut stream, Token(id.0 as usize), interest) {
             tracing::warn!(%error, "cannot watch a socket");
             self.core.forget(id);
-            self.stats.connection_gauge(framing).fetch_sub(1, Ordering::Relaxed);
+            self.inbox.stats.connection_gauge(framing).fetch_sub(1, Ordering::Relaxed);
             return;
         }
         let slot = id.0 as usize;
@@ -473,7 +432,7 @@ impl WorkerThread {
 
     fn remove(&mut self, id: ConnectionId) {
         if let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) {
-            self.stats.connection_gauge(socket.framing).fetch_sub(1, Ordering::Relaxed);
+            self.inbox.stats.connection_gauge(socket.framing).fetch_sub(1, Ordering::Relaxed);
             self.core.forget(id);
         }
     }
@@ -482,22 +441,22 @@ impl WorkerThread {
     fn submit(&mut self) -> Result<(), WorkerError> {
         let mut batches = std::mem::take(&mut self.unsent);
         for job in self.core.take_token_jobs() {
-            self.token_verifier.verify(job, &self.reply_to);
+            self.setup.token_verifier.verify(job, &self.inbox.reply_to);
         }
         for job in self.core.take_password_jobs() {
-            self.password_hasher.hash(job, &self.reply_to);
+            self.setup.password_hasher.hash(job, &self.inbox.reply_to);
         }
         for (shard, request) in self.core.take_requests() {
             self.latency.sent(shard, &request, self.turn_began);
             batches.entry(shard).or_default().push(request);
         }
-        if let Some(job_runner) = &mut self.job_runner {
+        if let Some(job_runner) = &mut self.setup.job_runner {
             for (shard, request) in job_runner.take_requests() {
                 batches.entry(shard).or_default().push(request);
             }
         }
         for (shard, requests) in batches {
-            match self.log.append(self.subscriber.id(), shard, requests) {
+            match self.setup.log.append(self.setup.subscriber.id(), shard, requests) {
                 Ok(()) => {}
                 Err(AppendError::Overloaded(back)) => {
                     self.unsent.insert(shard, back);
@@ -518,7 +477,7 @@ impl WorkerThread {
                 break;
             }
             let waker = self.waker.clone();
-            match self.subscriber.poll_next(&mut Context::from_waker(&waker)) {
+            match self.setup.subscriber.poll_next(&mut Context::from_waker(&waker)) {
                 TaskPoll::Ready(Some(delivery)) => self.on_delivery(delivery, now)?,
                 TaskPoll::Ready(None) => return Err(self.log_stopped()),
                 TaskPoll::Pending => {
@@ -535,7 +494,7 @@ impl WorkerThread {
             None => {}
         }
         if self.core.incarnation().is_some()
-            && let Some(on_caught_up) = self.on_caught_up.take()
+            && let Some(on_caught_up) = self.setup.on_caught_up.take()
         {
             on_caught_up();
         }
@@ -553,7 +512,7 @@ impl WorkerThread {
             }
             Delivery::Refused { shard, request, reason } => {
                 self.latency.refused(shard, request.origin);
-                if let Some(job_runner) = &mut self.job_runner {
+                if let Some(job_runner) = &mut self.setup.job_runner {
                     job_runner.refused(&request);
                 }
                 self.core.refused(request.origin, &request.command, &reason.to_string(), now);
@@ -562,11 +521,11 @@ impl WorkerThread {
                 self.core.in_doubt(request.origin, &request.command, now);
             }
             Delivery::ReadOnly(read_only) => {
-                self.stats.refusing.store(read_only.is_some(), Ordering::Relaxed);
+                self.inbox.stats.refusing.store(read_only.is_some(), Ordering::Relaxed);
                 self.core.set_read_only(read_only.map(|reason| reason.to_string()));
             }
             Delivery::SnapshotWanted { shard } => {
-                if shard.0 % self.workers == self.number {
+                if shard.0 % self.setup.workers == self.setup.number {
                     self.take_snapshot(shard);
                 }
             }
@@ -577,7 +536,7 @@ impl WorkerThread {
 
     fn take_snapshot(&self, shard: ShardId) {
         if let Some(pending) = PendingSnapshot::of(&self.core, shard)
-            && self.snapshot_queue.try_send(pending).is_err()
+            && self.setup.snapshot_queue.try_send(pending).is_err()
         {
             // The queue has space for two snapshots of every shard, and the log will request
             // another one.
@@ -587,32 +546,32 @@ impl WorkerThread {
 
     fn tick(&mut self, now: Now, late_ms: u64) {
         self.core.tick(now);
-        if let Some(job_runner) = &mut self.job_runner {
+        if let Some(job_runner) = &mut self.setup.job_runner {
             job_runner.tick(&self.core, now);
         }
-        self.stats.publish(Totals {
+        self.inbox.stats.publish(Totals {
             counters: self.core.counters(),
             acknowledge: self.latency.durations,
             turns: self.turns,
         });
-        self.stats.newcomers.store(self.newcomers.waiting(), Ordering::Relaxed);
-        self.stats.newcomers_wait_ms.store(self.newcomers.wait_ms(now.monotonic_ms), Ordering::Relaxed);
+        self.inbox.stats.newcomers.store(self.newcomers.waiting(), Ordering::Relaxed);
+        self.inbox.stats.newcomers_wait_ms.store(self.newcomers.wait_ms(now.monotonic_ms), Ordering::Relaxed);
         let movable = u32::try_from(self.core.movable_clients()).unwrap_or(u32::MAX);
-        self.stats.movable.store(movable, Ordering::Relaxed);
+        self.inbox.stats.movable.store(movable, Ordering::Relaxed);
         let is_crowd = self.newcomers.is_crowd(now.monotonic_ms);
-        self.stats.is_crowd.store(is_crowd, Ordering::Relaxed);
+        self.inbox.stats.is_crowd.store(is_crowd, Ordering::Relaxed);
         if is_crowd {
             self.core.keep_clients();
         }
         let deliveries = self.deliveries.measure(self.core.counters().deliveries, now.monotonic_ms);
-        self.stats.deliveries_per_second.store(deliveries, Ordering::Relaxed);
+        self.inbox.stats.deliveries_per_second.store(deliveries, Ordering::Relaxed);
         let has_started = now.monotonic_ms >= STARTED_AFTER_MS;
         if has_started {
-            self.stats.late_ms.store(self.lateness.measure(late_ms), Ordering::Relaxed);
+            self.inbox.stats.late_ms.store(self.lateness.measure(late_ms), Ordering::Relaxed);
         }
-        if self.number == 0 && has_started {
+        if self.setup.number == 0 && has_started {
             let cpu = self.cpu.measure(cpu_time_ms(), now.monotonic_ms);
-            self.stats.cpu_millicores.store(cpu, Ordering::Relaxed);
+            self.inbox.stats.cpu_millicores.store(cpu, Ordering::Relaxed);
         }
         let over =
             |socket: &Socket| socket.closing.is_some_and(|closing| now.monotonic_ms >= closing.deadline_ms);
@@ -690,12 +649,12 @@ impl WorkerThread {
             }
             self.remove(id);
         }
-        if !self.log.wants_last_snapshots() {
+        if !self.setup.log.wants_last_snapshots() {
             return;
         }
         let shards = self.core.channels().len();
         for shard in (0..=shards).filter_map(|shard| u16::try_from(shard).ok()) {
-            if shard % self.workers == self.number {
+            if shard % self.setup.workers == self.setup.number {
                 self.take_snapshot(ShardId(shard));
             }
         }
@@ -706,11 +665,11 @@ impl WorkerThread {
     }
 
     fn log_stopped(&self) -> WorkerError {
-        self.log.status().fatal.map_or(WorkerError::LogStopped, WorkerError::Log)
+        self.setup.log.status().fatal.map_or(WorkerError::LogStopped, WorkerError::Log)
     }
 
     fn now(&self) -> Now {
-        let monotonic_ms = u64::try_from(self.clock.monotonic().as_millis()).unwrap_or(u64::MAX);
-        Now { monotonic_ms, unix_ms: self.clock.now_ms() }
+        let monotonic_ms = u64::try_from(self.setup.clock.monotonic().as_millis()).unwrap_or(u64::MAX);
+        Now { monotonic_ms, unix_ms: self.setup.clock.now_ms() }
     }
 }

@@ -18,50 +18,31 @@
 //! A node that followed only a part of the room would need such a model. Events contain enough for
 //! it.
 
-mod accounts;
-mod audience;
 mod background_jobs;
 mod commands;
 mod connection;
-mod connections;
-mod consistent_cut;
-mod deliver;
-mod devices;
-mod early_registration;
-mod encode;
-mod fan_out;
-mod gaps;
-mod identity_tokens;
-mod input;
-mod label;
+mod delivery;
+mod limits;
 mod lines;
-mod newcomers;
-mod nick_requests;
-mod outbox;
-mod passwords;
-mod recent;
-mod refusals;
 mod registration;
-mod relocation;
-mod reorder_buffer;
 mod replicas;
 mod reply;
 mod resume;
-mod sasl;
-mod sign_in_limits;
-mod timers;
+mod service;
+mod sign_in;
 mod token;
 mod types;
-mod welcome;
 mod worker;
 
 pub use background_jobs::{BackgroundJobs, SettingsRevision};
-pub use connection::ConnectionId;
-pub use consistent_cut::{InconsistentSnapshot, find_consistent_cut};
-pub use identity_tokens::{Person, TokenJob, VerifiedToken};
-pub use newcomers::Newcomers;
-pub use passwords::{HashedPassword, PasswordJob, derived_salt, password_keys};
+pub use resume::consistent_cut::{InconsistentSnapshot, find_consistent_cut};
 pub use types::{
-    ClientInfo, Close, Counters, DeclaredModes, Framing, Now, Random, SessionConfig, StrictTransport,
+    ClientInfo, Close, ConnectionId, Counters, DeclaredModes, Framing, Now, Random, SessionConfig,
+    StrictTransport,
 };
-pub use worker::{StopReason, Worker};
+pub use worker::{
+    StopReason, Worker,
+    newcomers::Newcomers,
+    passwords::{HashedPassword, PasswordJob, derived_salt, password_keys},
+    token_job::{Person, TokenJob, VerifiedToken},
+};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chat_protocol::Folded;
 use chat_state::{
-    channels::ChannelShard,
+    channels::{Channel, ChannelShard},
     directory::{Directory, User},
     ids::{
         ChannelId, FeatureLevel, Lineage, Position, PositionStatus, ShardId, UserId, channel_shard,
@@ -12,7 +12,7 @@ use chat_state::{
     },
 };
 
-use crate::{commands::ChannelRef, connection::Identity};
+use crate::types::Identity;
 
 /// One replica of every shard.
 pub(crate) struct Replicas {
@@ -116,5 +116,18 @@ impl Replicas {
     /// `nick!user@host` of a connection's user.
     pub(crate) fn prefix_of(&self, identity: Identity) -> Option<Arc<str>> {
         self.directory.user(identity.user).map(|user| Arc::clone(&user.prefix))
+    }
+}
+
+/// Id and name of an existing channel, without borrowing it.
+#[derive(Clone, Debug)]
+pub(crate) struct ChannelRef {
+    pub(crate) id: chat_state::ids::ChannelId,
+    pub(crate) name: Arc<str>,
+}
+
+impl ChannelRef {
+    pub(crate) fn of(channel: &Channel) -> Self {
+        Self { id: channel.id, name: Arc::clone(&channel.name) }
     }
 }

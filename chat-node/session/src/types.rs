@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use chat_state::command::{Fingerprint, FloodLimit};
+use chat_state::{
+    command::{Fingerprint, FloodLimit},
+    ids::{Generation, SessionId, UserId},
+};
 use contract::config::ConnectionLimits;
 
 /// The current time by two clocks, in milliseconds. Every input carries it.
@@ -147,4 +150,24 @@ pub struct Counters {
     pub events_read: u64,
     /// Clients that left before they got their session.
     pub left_early: u64,
+}
+
+/// Number of a connection within its worker. It is reused after [`crate::Worker::forget`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ConnectionId(pub u32);
+
+/// User and session of a registered connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) user: UserId,
+    pub(crate) session: SessionId,
+    pub(crate) generation: Generation,
+}
+
+/// Whether a line was handled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flow {
+    Done,
+    /// The line has to run again later.
+    Wait,
 }

@@ -7,8 +7,13 @@ use chat_state::{
 };
 
 use crate::{
-    accounts::{PASSWORD_LENGTH, Purpose, Service, Via},
-    connection::{ConnectionId, Identity, PendingKind},
+    connection::{
+        credential_check::{Purpose, Via},
+        pending::PendingKind,
+    },
+    service::Service,
+    sign_in::accounts::PASSWORD_LENGTH,
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 

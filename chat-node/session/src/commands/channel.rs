@@ -10,11 +10,11 @@ use chat_state::{
     ids::{ShardId, UserId},
 };
 
-use super::Flow;
 use crate::{
-    connection::{ConnectionId, Identity, JoinTargets, PendingKind},
+    connection::pending::{JoinTargets, PendingKind},
     lines::shown_rank,
-    replicas::Replicas,
+    replicas::{ChannelRef, Replicas},
+    types::{ConnectionId, Flow, Identity},
     worker::Worker,
 };
 
@@ -370,17 +370,4 @@ pub(crate) fn visible(channel: &Channel, requester: Option<UserId>) -> bool {
 struct NameStyle {
     all_prefixes: bool,
     hosts: bool,
-}
-
-/// Id and name of an existing channel, without borrowing it.
-#[derive(Clone, Debug)]
-pub(crate) struct ChannelRef {
-    pub(crate) id: chat_state::ids::ChannelId,
-    pub(crate) name: Arc<str>,
-}
-
-impl ChannelRef {
-    pub(crate) fn of(channel: &Channel) -> Self {
-        Self { id: channel.id, name: Arc::clone(&channel.name) }
-    }
 }

@@ -10,10 +10,11 @@ use chat_state::{
     ids::UserId,
 };
 
-use super::{ChannelRef, Flow};
 use crate::{
-    accounts::Service,
-    connection::{ConnectionId, Identity, PendingKind},
+    connection::pending::PendingKind,
+    replicas::ChannelRef,
+    service::Service,
+    types::{ConnectionId, Flow, Identity},
     worker::Worker,
 };
 

@@ -23,13 +23,11 @@ use chat_state::{
     ids::{Position, ShardId, UserId},
 };
 
-use super::{ChannelRef, MAX_HISTORY};
 use crate::{
-    connection::{ConnectionId, Identity},
-    label::LabelTag,
-    lines::{RecipientTags, historical_body, msgid},
-    replicas::Replicas,
-    resume::nick_of,
+    limits::MAX_HISTORY,
+    lines::{RecipientTags, historical_body, label::LabelTag, msgid, nick_of},
+    replicas::{ChannelRef, Replicas},
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 

@@ -8,10 +8,10 @@ use chat_protocol::{
 };
 use chat_state::channels::{Channel, ChannelShard};
 
-use super::{channel::visible, long_reply::WorkBudget};
 use crate::{
-    connection::{ConnectionId, Identity},
+    commands::{channel::visible, long_reply::WorkBudget},
     replicas::Replicas,
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 

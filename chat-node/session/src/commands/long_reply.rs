@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use crate::{connection::ConnectionId, worker::Worker};
+use crate::{types::ConnectionId, worker::Worker};
 
 /// The lines of one reply.
 pub(crate) struct LongReply {

@@ -8,20 +8,15 @@ use chat_state::{
     ids::ShardId,
 };
 
-use super::Flow;
 use crate::{
-    accounts::Service,
-    connection::{ConnectionId, Identity, PendingKind},
-    lines::shown_rank,
+    connection::pending::PendingKind,
+    limits::MAX_TARGETS,
+    lines::{ID_TAG, shown_rank},
     replicas::Replicas,
+    service::Service,
+    types::{ConnectionId, Flow, Identity},
     worker::Worker,
 };
-
-/// TARGMAX of the message commands.
-pub(crate) const MAX_TARGETS: usize = 4;
-
-/// Client tag with the id that makes a message exactly-once.
-pub(crate) const ID_TAG: &str = Capability::MessageId.name();
 
 /// The destination of a message, as far as this node knows it.
 struct Recipient {

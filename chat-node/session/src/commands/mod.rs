@@ -8,6 +8,7 @@ mod account;
 mod channel;
 mod channel_service;
 mod history;
+pub(crate) mod input;
 mod list;
 mod long_reply;
 mod message;
@@ -18,18 +19,9 @@ mod read_marker;
 mod server;
 mod server_operator;
 mod session;
+pub(crate) mod timers;
 mod users;
 mod who;
-
-pub(crate) use channel::ChannelRef;
-pub(crate) use message::{ID_TAG, MAX_TARGETS};
-pub(crate) use mode::channel_flag;
-pub(crate) use monitor::{MAX_MONITORED, Monitors};
-
-/// MODES: maximum number of changes with a parameter in one line.
-pub(crate) const MAX_MODES: usize = 4;
-/// CHATHISTORY: maximum number of messages in one reply.
-pub(crate) const MAX_HISTORY: usize = 500;
 
 use chat_protocol::{Capability, Line, numeric};
 use chat_state::{
@@ -38,18 +30,10 @@ use chat_state::{
 };
 
 use crate::{
-    accounts::CredentialCheck,
-    connection::{ConnectionId, Identity, PendingKind},
+    connection::{credential_check::CredentialCheck, pending::PendingKind},
+    types::{ConnectionId, Flow, Identity},
     worker::Worker,
 };
-
-/// Whether a line was handled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flow {
-    Done,
-    /// The line has to run again later.
-    Wait,
-}
 
 /// Maximum number of messages that one session may have in flight.
 const MAX_PENDING: usize = 1024;

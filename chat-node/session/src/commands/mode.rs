@@ -3,24 +3,25 @@
 use chat_protocol::{
     Folded, Line, Mask, casemap,
     mode::{
-        ChannelModeChange, ChannelModeItem, FLOOD_LETTER, Flag, ListMode, Sign, UserMode, UserModeItem,
+        ChannelModeChange, ChannelModeItem, FLOOD_LETTER, ListMode, Sign, UserMode, UserModeItem,
         parse_channel_modes, parse_user_modes,
     },
     name, numeric, wire_sizes,
 };
 use chat_state::{
     command::{
-        ChannelCommand, ChannelFlag, Command, DirectoryCommand, FloodLimit, ListKind, MemberPrefix,
-        ModeChange, UserModes,
+        ChannelCommand, Command, DirectoryCommand, FloodLimit, ListKind, MemberPrefix, ModeChange, UserModes,
     },
     ids::ShardId,
 };
 
-use super::{ChannelRef, MAX_MODES, channel::visible};
 use crate::{
-    connection::{ConnectionId, Identity, PendingKind},
-    lines::{flag_letter, mode_text, shown_rank},
-    replicas::Replicas,
+    commands::channel::visible,
+    connection::pending::PendingKind,
+    limits::MAX_MODES,
+    lines::{channel_flag, flag_letter, mode_text, shown_rank},
+    replicas::{ChannelRef, Replicas},
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 
@@ -371,18 +372,6 @@ fn list_kind(list: ListMode) -> ListKind {
         ListMode::Ban => ListKind::Ban,
         ListMode::Except => ListKind::Exception,
         ListMode::InviteExcept => ListKind::Invitation,
-    }
-}
-
-pub(crate) fn channel_flag(flag: Flag) -> ChannelFlag {
-    match flag {
-        Flag::InviteOnly => ChannelFlag::InviteOnly,
-        Flag::Moderated => ChannelFlag::Moderated,
-        Flag::NoExternal => ChannelFlag::NoExternal,
-        Flag::Secret => ChannelFlag::Secret,
-        Flag::TopicLocked => ChannelFlag::OpTopic,
-        Flag::NoCtcp => ChannelFlag::NoCtcp,
-        Flag::AccountsOnly => ChannelFlag::AccountsOnly,
     }
 }
 

@@ -6,9 +6,11 @@ use chat_state::{
     ids::UserId,
 };
 
-use super::{ChannelRef, channel::distinct};
 use crate::{
-    connection::{ConnectionId, Identity, PendingKind},
+    commands::channel::distinct,
+    connection::pending::PendingKind,
+    replicas::ChannelRef,
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 

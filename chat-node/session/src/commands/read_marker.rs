@@ -7,7 +7,8 @@ use chat_state::{
 };
 
 use crate::{
-    connection::{ConnectionId, Identity, PendingKind},
+    connection::pending::PendingKind,
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 

@@ -3,7 +3,7 @@
 use chat_protocol::{Line, UnixMillis, numeric};
 
 use crate::{
-    connection::{ConnectionId, Identity},
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 

@@ -15,9 +15,9 @@ use chat_state::{
 use contract::duration::Span;
 
 use crate::{
-    accounts::Purpose,
-    connection::{ConnectionId, Identity, PendingKind},
+    connection::{credential_check::Purpose, pending::PendingKind},
     replicas::Replicas,
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 

@@ -8,8 +8,9 @@ use chat_state::{
 };
 
 use crate::{
-    accounts::Service,
-    connection::{ConnectionId, Identity, PendingKind},
+    connection::pending::PendingKind,
+    service::Service,
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 

@@ -12,11 +12,12 @@ use chat_state::{
     ids::{Position, ShardId, UserId},
 };
 
-use super::channel::rank_symbols;
 use crate::{
-    connection::{ConnectionId, Identity, PendingKind},
-    registration::REAL_NAME_LENGTH,
+    commands::channel::rank_symbols,
+    connection::pending::PendingKind,
+    limits::REAL_NAME_LENGTH,
     replicas::Replicas,
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 

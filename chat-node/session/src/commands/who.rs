@@ -14,13 +14,13 @@ use chat_state::{
     ids::{ChannelId, UserId},
 };
 
-use super::{
-    channel::{rank_symbols, visible},
-    long_reply::WorkBudget,
-};
 use crate::{
-    connection::{ConnectionId, Identity},
+    commands::{
+        channel::{rank_symbols, visible},
+        long_reply::WorkBudget,
+    },
     replicas::Replicas,
+    types::{ConnectionId, Identity},
     worker::Worker,
 };
 

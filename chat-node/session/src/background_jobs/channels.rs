@@ -1,0 +1,52 @@
+//! Jobs that keep a channel shard in step with the settings and the directory.
+
+use std::sync::Arc;
+
+use chat_protocol::mode::Flag;
+use chat_state::{
+    channels::ChannelShard,
+    command::{ChannelCommand, ChannelFlag, Command, CommonCommand},
+    ids::Incarnation,
+};
+
+use crate::{
+    background_jobs::requests::{Job, JobRequests},
+    lines::channel_flag,
+    types::DeclaredModes,
+    worker::Worker,
+};
+
+/// Sets the modes, the keys and the limits on messages that the configuration wants in declared channels.
+pub(crate) fn set_declared_modes(worker: &Worker, shard: &ChannelShard, job_requests: &mut JobRequests<'_>) {
+    if !worker.offers_accounts() {
+        return;
+    }
+    for (name, DeclaredModes { letters, key, flood }) in &worker.config.channel_modes {
+        let Some(channel) = shard.channel_by_name(name) else { continue };
+        let flags = letters.chars().filter_map(Flag::from_letter).map(channel_flag);
+        let missing: Vec<ChannelFlag> = flags.filter(|flag| !channel.has(*flag)).collect();
+        let key = key.clone().filter(|key| channel.key.as_ref() != Some(key));
+        let flood = flood.filter(|limit| shard.flood_limit(channel.id) != Some(*limit));
+        if !missing.is_empty() || key.is_some() || flood.is_some() {
+            let by = Arc::from(&*worker.config.server_name);
+            let command = ChannelCommand::SetModes { channel: channel.id, flags: missing, key, flood, by };
+            job_requests.once(Job::Modes(channel.id), shard.shard(), Command::Channel(command));
+        }
+    }
+}
+
+/// Drops incarnations from a shard that the directory no longer knows.
+pub(crate) fn drop_ended_incarnations(
+    worker: &Worker,
+    shard: &ChannelShard,
+    own: Incarnation,
+    job_requests: &mut JobRequests<'_>,
+) {
+    for (incarnation, _) in shard.producers().open() {
+        let known = worker.replicas.directory.position().0 >= incarnation.0;
+        if incarnation != own && known && worker.replicas.directory.node(incarnation).is_none() {
+            let command = Command::Common(CommonCommand::DropNode(incarnation));
+            job_requests.once(Job::Drop(shard.shard(), incarnation), shard.shard(), command);
+        }
+    }
+}

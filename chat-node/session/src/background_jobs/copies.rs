@@ -1,0 +1,68 @@
+//! Copies direct messages to their senders' shards.
+
+use chat_state::{
+    channels::{ChannelShard, CopyCursor},
+    command::{ChannelCommand, Command},
+    entry::Request,
+    ids::{Position, ShardId},
+};
+
+use crate::{background_jobs::BackgroundJobs, worker::Worker};
+
+impl BackgroundJobs {
+    pub(crate) fn copy_direct_messages(
+        &mut self,
+        worker: &Worker,
+        mut requests: Vec<(ShardId, Request)>,
+    ) -> Vec<(ShardId, Request)> {
+        for source in &worker.replicas.channels {
+            if self.scanned_to.get(&source.shard()) == Some(&source.position()) {
+                continue;
+            }
+            let mut all = true;
+            for dest in source.copy_targets() {
+                all &= self.copy_between(worker, source, dest, &mut requests);
+            }
+            if all {
+                self.scanned_to.insert(source.shard(), source.position());
+            }
+        }
+        requests
+    }
+
+    /// Returns false if there are more messages than may be requested at a time.
+    fn copy_between(
+        &mut self,
+        worker: &Worker,
+        source: &ChannelShard,
+        dest: ShardId,
+        requests: &mut Vec<(ShardId, Request)>,
+    ) -> bool {
+        let pair = (source.shard(), dest);
+        let done = worker.replicas.shard(dest).copied(source.shard());
+        let from = self.copied.get(&pair).copied().unwrap_or(done).max(done);
+        if from.position >= source.position() {
+            return true;
+        }
+        let mut upto = CopyCursor { lineage: source.lineage(), position: source.position() };
+        let mut all = true;
+        for (count, command) in source.pending_copies(dest, from).enumerate() {
+            let ChannelCommand::Copy { position, .. } = &command else { continue };
+            if count == MAX_COPIES_PER_RUN {
+                upto.position = Position(position.0 - 1);
+                all = false;
+                break;
+            }
+            let command = Command::Channel(command);
+            requests.push((
+                dest,
+                Request { origin: None, directory_position: worker.replicas.directory.position(), command },
+            ));
+        }
+        self.copied.insert(pair, upto);
+        all
+    }
+}
+
+/// Maximum number of direct messages to copy in one run for each pair of shards.
+const MAX_COPIES_PER_RUN: usize = 256;

@@ -1,0 +1,335 @@
+//! Background jobs of a node: proposals that no client requests.
+//!
+//! One of the node's workers runs them. All of them are idempotent and derived from the state, so
+//! refused or lost requests are simply repeated, and a restarted node continues where the last one
+//! stopped.
+//!
+//! Every node registers itself, raises the settings and feature level of shards that are behind, and
+//! proposes the tolerance of its configuration file.
+//! Only the leader closes users who left, ends expired sessions, drops dead nodes, and copies
+//! direct messages to the shards of their senders.
+//!
+//! Each request names the state that it was derived from, such as a generation or an incarnation.
+//! A late request therefore has no effect, and two leaders at a time do no harm.
+
+mod channels;
+mod copies;
+mod requests;
+mod timeouts;
+mod users;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use chat_state::{
+    channels::{ChannelShard, CopyCursor},
+    command::{ChannelCommand, Command, CommonCommand, Credentials, DirectoryCommand},
+    directory::{Directory, Tolerance},
+    entry::Request,
+    ids::{FeatureLevel, Generation, Incarnation, Index, MemberId, Position, SessionId, ShardId},
+    leadership::Leadership,
+    settings::Settings,
+};
+
+use crate::{
+    background_jobs::{
+        channels::{drop_ended_incarnations, set_declared_modes},
+        requests::{Job, JobRequests, RETRY_AFTER_MS},
+        users::{account_changes, close, erase_messages},
+    },
+    types::Now,
+    worker::Worker,
+};
+
+/// Every shard gets an entry after this time without one: it ages by the time of its entries.
+const AGES_EVERY_MS: u64 = 60 * 60 * 1000;
+
+/// Whether the settings in this node's configuration file have a revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SettingsRevision {
+    /// The settings have a revision. The log accepts them if it is higher than the current one.
+    Explicit,
+    /// The settings have no revision. If they differ from those in the log, they become the next
+    /// revision.
+    Automatic,
+}
+
+pub struct BackgroundJobs {
+    member: MemberId,
+    nonce: u64,
+    settings: Settings,
+    revision: SettingsRevision,
+    /// The tolerance in this node's configuration file: revision and node failures. None if the nodes
+    /// do not replicate the log.
+    tolerance: Option<(u64, u16)>,
+    /// The maximum feature level to which this node raises the room.
+    level: FeatureLevel,
+    leadership: Leadership,
+    /// Incarnations that have sent a heartbeat at least once.
+    ever_alive: BTreeSet<Incarnation>,
+    /// When this node first noticed each incarnation that sends no heartbeats.
+    unresponsive_since: BTreeMap<Incarnation, u64>,
+    /// The accounts of the administrators, until the log has exactly these.
+    managed_accounts: Option<BTreeMap<String, Credentials>>,
+    /// When each job was last requested.
+    requested_at: BTreeMap<Job, u64>,
+    /// When this node first saw each detached session as detached.
+    detached: BTreeMap<(SessionId, Generation), u64>,
+    /// For each pair of shards: the position up to which copies of direct messages were requested.
+    copied: BTreeMap<(ShardId, ShardId), CopyCursor>,
+    /// The position of each shard at which all its direct messages had been requested. A shard that
+    /// is still there has nothing new.
+    scanned_to: BTreeMap<ShardId, Position>,
+    /// The last entry of each shard, and when this node first saw it.
+    last_entries: BTreeMap<ShardId, (Index, u64)>,
+}
+
+impl BackgroundJobs {
+    pub fn new(member: MemberId, nonce: u64, settings: Settings, revision: SettingsRevision) -> Self {
+        Self {
+            member,
+            nonce,
+            settings,
+            revision,
+            tolerance: None,
+            level: FeatureLevel::SUPPORTED,
+            leadership: Leadership::SINGLE_NODE,
+            ever_alive: BTreeSet::new(),
+            unresponsive_since: BTreeMap::new(),
+            managed_accounts: None,
+            requested_at: BTreeMap::new(),
+            detached: BTreeMap::new(),
+            copied: BTreeMap::new(),
+            scanned_to: BTreeMap::new(),
+            last_entries: BTreeMap::new(),
+        }
+    }
+
+    /// Limits the feature level to which this node raises the room, so that older programs can
+    /// still take part.
+    pub fn with_max_level(mut self, level: FeatureLevel) -> Self {
+        self.level = level.min(FeatureLevel::SUPPORTED);
+        self
+    }
+
+    /// Proposes this number of node failures to tolerate. `revision` is that of the configuration
+    /// file, or 0.
+    pub fn with_tolerance(mut self, revision: u64, node_failures: u16) -> Self {
+        self.tolerance = Some((revision, node_failures));
+        self
+    }
+
+    /// Replaces the settings that this node proposes. The tolerance stays, and gets their revision.
+    pub fn set_settings(&mut self, settings: Settings, revision: SettingsRevision) {
+        self.tolerance = self.tolerance.map(|(_, node_failures)| (settings.revision, node_failures));
+        (self.settings, self.revision) = (settings, revision);
+    }
+
+    /// Sets the accounts that administrators manage, by name. They replace those in the log once:
+    /// another node may have read newer ones since.
+    pub fn manage_accounts(&mut self, accounts: BTreeMap<String, Credentials>) {
+        self.managed_accounts = Some(accounts);
+    }
+
+    /// Updates what is known about the other nodes. Without a call, the node assumes that it is
+    /// alone.
+    pub fn set_leadership(&mut self, leadership: Leadership) {
+        if let Some(alive) = &leadership.alive {
+            self.ever_alive.extend(alive.iter());
+        }
+        if !leadership.leads {
+            // The next leader measures these times itself.
+            self.detached.clear();
+            self.unresponsive_since.clear();
+        }
+        self.leadership = leadership;
+    }
+
+    /// Runs the jobs that clients or nodes wait for. Called after every batch of entries.
+    pub fn run(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
+        let mut job_requests = JobRequests {
+            requested_at: &mut self.requested_at,
+            now,
+            directory_position: worker.replicas.directory.position(),
+            requests: Vec::new(),
+        };
+        if worker.incarnation().is_none() {
+            // The node must support at least the room's current level.
+            let level = self.level.max(worker.replicas.directory.level());
+            let register = DirectoryCommand::RegisterNode { member: self.member, nonce: self.nonce, level };
+            job_requests.once(Job::Register, ShardId::DIRECTORY, Command::Directory(register));
+            return job_requests.requests;
+        }
+        if !self.leadership.leads {
+            return job_requests.requests;
+        }
+        for (user, closing) in worker.replicas.directory.closing() {
+            close(worker, user, closing, &mut job_requests);
+        }
+        let requests = job_requests.requests;
+        self.copy_direct_messages(worker, requests)
+    }
+
+    /// Runs the periodic jobs. Called about every second.
+    pub fn tick(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
+        let mut requests = self.run(worker, now);
+        let Some(incarnation) = worker.incarnation() else { return requests };
+        let desired = self.desired_settings(&worker.replicas.directory);
+        let tolerance = self.proposed_tolerance(&worker.replicas.directory, incarnation);
+        self.requested_at.retain(|_, asked_ms| now.monotonic_ms.saturating_sub(*asked_ms) < RETRY_AFTER_MS);
+        let mut job_requests = JobRequests {
+            requested_at: &mut self.requested_at,
+            now,
+            directory_position: worker.replicas.directory.position(),
+            requests: Vec::new(),
+        };
+        let all = [(
+            ShardId::DIRECTORY,
+            worker.replicas.directory.index(),
+            worker.replicas.directory.settings().revision,
+            worker.replicas.directory.level(),
+        )];
+        let all = all.into_iter().chain(
+            worker
+                .replicas
+                .channels
+                .iter()
+                .map(|shard| (shard.shard(), shard.index(), shard.settings().revision, shard.level())),
+        );
+        let supported =
+            worker.replicas.directory.nodes().map(|(_, node)| node.level).min().unwrap_or_default();
+        for (shard, index, revision, level) in all {
+            // Once the directory has been raised, it admits no node with a lower level. The other
+            // shards must not get ahead of it.
+            let supported =
+                if shard == ShardId::DIRECTORY { supported } else { worker.replicas.directory.level() };
+            if revision < desired.revision {
+                let command = Command::Common(CommonCommand::Settings(Arc::clone(&desired)));
+                job_requests.once(Job::Settings(shard, desired.revision), shard, command);
+            }
+            #[cfg(feature = "mutations")]
+            let supported =
+                match chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::LevelTooEarly) {
+                    true => FeatureLevel::SUPPORTED,
+                    false => supported,
+                };
+            if level < supported {
+                let command = Command::Common(CommonCommand::RaiseLevel(supported));
+                job_requests.once(Job::Level(shard), shard, command);
+            }
+            let last = self.last_entries.entry(shard).or_insert((index, now.monotonic_ms));
+            if last.0 != index {
+                *last = (index, now.monotonic_ms);
+            } else if self.leadership.leads && now.monotonic_ms.saturating_sub(last.1) >= AGES_EVERY_MS {
+                // Changes nothing but the time.
+                let command = Command::Common(CommonCommand::RaiseLevel(level));
+                job_requests.once(Job::Age(shard), shard, command);
+            }
+        }
+        if let Some(wanted) = self.managed_accounts.take_if(|_| worker.offers_accounts()) {
+            let changes = account_changes(&worker.replicas.directory, &wanted);
+            if !changes.is_empty() {
+                self.managed_accounts = Some(wanted);
+            }
+            for (account, credentials) in changes {
+                let job = Job::ManageAccount(account.clone());
+                let command = DirectoryCommand::ManageAccount { account, credentials };
+                job_requests.once(job, ShardId::DIRECTORY, Command::Directory(command));
+            }
+        }
+        if let Some(command) = tolerance {
+            job_requests.once(Job::Tolerance, ShardId::DIRECTORY, Command::Directory(command));
+        }
+        // If a shard has never seen an incarnation, the end of any later one also ends it there. If
+        // an incarnation proposes nothing for a long time, the shard has to keep users who left.
+        let unannounced = |shard: &&ChannelShard| {
+            shard.producers().get(incarnation).is_none() || shard.needs_proposal_from(incarnation)
+        };
+        for shard in worker.replicas.channels.iter().filter(unannounced) {
+            let command = Command::Common(CommonCommand::RaiseLevel(shard.level()));
+            job_requests.once(Job::Announce(shard.shard()), shard.shard(), command);
+        }
+        if self.leadership.leads {
+            for user in worker.replicas.directory.ended_absences(now.unix_ms) {
+                let command = Command::Directory(DirectoryCommand::EndAbsence { user });
+                job_requests.once(Job::EndAbsence(user), ShardId::DIRECTORY, command);
+            }
+            for shard in &worker.replicas.channels {
+                drop_ended_incarnations(worker, shard, incarnation, &mut job_requests);
+                set_declared_modes(worker, shard, &mut job_requests);
+            }
+            erase_messages(worker, &mut job_requests);
+            // One shard each second, since a shard may have many registered channels.
+            let turn =
+                usize::try_from(now.unix_ms / 1000).unwrap_or_default() % worker.replicas.channels.len();
+            let shard = &worker.replicas.channels[turn];
+            for channel in shard.abandoned_channels(&worker.replicas.directory) {
+                let command = Command::Channel(ChannelCommand::Abandon { channel });
+                job_requests.once(Job::Abandon(channel), shard.shard(), command);
+            }
+        }
+        requests.append(&mut job_requests.requests);
+        if self.leadership.leads {
+            requests.append(&mut self.expire(worker, now));
+            requests.append(&mut self.drop_dead_nodes(worker, incarnation, now));
+        }
+        requests
+    }
+
+    /// The log refused a background request: forgets which copies were requested.
+    pub fn refused(&mut self) {
+        self.copied.clear();
+        self.scanned_to.clear();
+    }
+
+    /// Whether the node is registered and its settings are in effect in every shard.
+    pub fn is_initialized(&self, worker: &Worker) -> bool {
+        let desired = self.desired_settings(&worker.replicas.directory).revision;
+        worker.incarnation().is_some()
+            && worker.replicas.directory.settings().revision >= desired
+            && worker.replicas.channels.iter().all(|shard| {
+                let known = worker.incarnation().and_then(|incarnation| shard.producers().get(incarnation));
+                shard.settings().revision >= desired && known.is_some()
+            })
+    }
+
+    /// The number of node failures that the room tolerates: the one in the log or, as long as its
+    /// feature level knows none, the one in this node's configuration file. None until the node is
+    /// registered, since it may not have read the newest one before.
+    pub fn tolerated_failures(&self, worker: &Worker) -> Option<u16> {
+        worker.incarnation()?;
+        let (_, configured) = self.tolerance?;
+        Some(worker.replicas.directory.tolerance().map_or(configured, |tolerance| tolerance.node_failures))
+    }
+
+    /// The command that replaces the room's tolerance by that of this node, if it has to be replaced.
+    fn proposed_tolerance(
+        &self,
+        directory: &Directory,
+        proposed_by: Incarnation,
+    ) -> Option<DirectoryCommand> {
+        let (revision, node_failures) = self.tolerance?;
+        let tolerance = Tolerance { revision, proposed_by, node_failures };
+        (directory.level() >= Tolerance::SINCE
+            && directory.tolerance().is_none_or(|present| tolerance.replaces(&present)))
+        .then_some(DirectoryCommand::SetTolerance { revision, node_failures })
+    }
+
+    fn desired_settings(&self, directory: &Directory) -> Arc<Settings> {
+        let present = directory.settings();
+        let revision = match self.revision {
+            SettingsRevision::Explicit if self.settings.revision > present.revision => self.settings.revision,
+            SettingsRevision::Explicit => return Arc::clone(present),
+            SettingsRevision::Automatic => {
+                let same = Settings { revision: present.revision, ..self.settings.clone() } == **present;
+                if same && present.revision > 0 {
+                    return Arc::clone(present);
+                }
+                present.revision + 1
+            }
+        };
+        Arc::new(Settings { revision, ..self.settings.clone() })
+    }
+}

@@ -1,0 +1,57 @@
+//! The requests of one run of the jobs. Each is made once, and again only if it has had no effect.
+
+use std::collections::BTreeMap;
+
+use chat_state::{
+    command::Command,
+    entry::Request,
+    ids::{ChannelId, Generation, Incarnation, Position, SessionId, ShardId, UserId},
+};
+
+use crate::types::Now;
+
+/// A job whose request has not been committed after this time is requested again.
+pub(crate) const RETRY_AFTER_MS: u64 = 2_000;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Job {
+    Register,
+    Settings(ShardId, u64),
+    Tolerance,
+    Level(ShardId),
+    Announce(ShardId),
+    Age(ShardId),
+    Drop(ShardId, Incarnation),
+    Forget(UserId, ShardId),
+    ReleaseNick(UserId),
+    Expire(SessionId, Generation),
+    ManageAccount(String),
+    EndAbsence(UserId),
+    Abandon(ChannelId),
+    Modes(ChannelId),
+    Erase(ShardId),
+}
+
+/// Collects requests for background jobs, each at most once within [`RETRY_AFTER_MS`].
+pub(crate) struct JobRequests<'a> {
+    pub(crate) requested_at: &'a mut BTreeMap<Job, u64>,
+    pub(crate) now: Now,
+    pub(crate) directory_position: Position,
+    pub(crate) requests: Vec<(ShardId, Request)>,
+}
+
+impl JobRequests<'_> {
+    pub(crate) fn once(&mut self, job: Job, shard: ShardId, command: Command) {
+        let now = self.now.monotonic_ms;
+        match self.requested_at.get(&job) {
+            Some(requested_at) if now.saturating_sub(*requested_at) < RETRY_AFTER_MS => {}
+            _ => {
+                self.requested_at.insert(job, now);
+                self.requests.push((
+                    shard,
+                    Request { origin: None, directory_position: self.directory_position, command },
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Ends sessions that nobody resumes, and nodes that send no heartbeats.
+
+use std::collections::BTreeMap;
+
+use chat_state::{
+    command::{Command, CommonCommand, DirectoryCommand},
+    entry::Request,
+    ids::{Incarnation, ShardId},
+};
+
+use crate::{
+    background_jobs::{
+        BackgroundJobs,
+        requests::{Job, JobRequests},
+    },
+    types::Now,
+    worker::Worker,
+};
+
+impl BackgroundJobs {
+    /// Ends sessions that have been detached for longer than the resume window, measured by this
+    /// node's own clock.
+    pub(crate) fn expire(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
+        let window_ms = worker.replicas.directory.settings().resume_window_ms;
+        let mut since = BTreeMap::new();
+        let mut job_requests = JobRequests {
+            requested_at: &mut self.requested_at,
+            now,
+            directory_position: worker.replicas.directory.position(),
+            requests: Vec::new(),
+        };
+        for (session, known) in worker.replicas.directory.detached() {
+            let key = (session, known.generation);
+            let seen_ms = self.detached.get(&key).copied().unwrap_or(now.monotonic_ms);
+            since.insert(key, seen_ms);
+            if now.monotonic_ms.saturating_sub(seen_ms) >= window_ms {
+                let generation = known.generation;
+                let command = Command::Directory(DirectoryCommand::Expire { session, generation });
+                job_requests.once(Job::Expire(session, generation), ShardId::DIRECTORY, command);
+            }
+        }
+        let requests = job_requests.requests;
+        self.detached = since;
+        requests
+    }
+
+    /// Drops incarnations that no longer send heartbeats.
+    pub(crate) fn drop_dead_nodes(
+        &mut self,
+        worker: &Worker,
+        own: Incarnation,
+        now: Now,
+    ) -> Vec<(ShardId, Request)> {
+        let mut job_requests = JobRequests {
+            requested_at: &mut self.requested_at,
+            now,
+            directory_position: worker.replicas.directory.position(),
+            requests: Vec::new(),
+        };
+        let Some(alive) = &self.leadership.alive else { return job_requests.requests };
+        let mut unresponsive_since = BTreeMap::new();
+        for (incarnation, _) in worker.replicas.directory.nodes() {
+            if incarnation == own || alive.contains(&incarnation) {
+                continue;
+            }
+            let since = self.unresponsive_since.get(&incarnation).copied().unwrap_or(now.monotonic_ms);
+            unresponsive_since.insert(incarnation, since);
+            if self.ever_alive.contains(&incarnation)
+                || now.monotonic_ms.saturating_sub(since) >= FIRST_HEARTBEAT_TIMEOUT_MS
+            {
+                let command = Command::Common(CommonCommand::DropNode(incarnation));
+                job_requests.once(Job::Drop(ShardId::DIRECTORY, incarnation), ShardId::DIRECTORY, command);
+            }
+        }
+        let requests = job_requests.requests;
+        self.unresponsive_since = unresponsive_since;
+        self.ever_alive.retain(|incarnation| {
+            alive.contains(incarnation) || worker.replicas.directory.node(*incarnation).is_some()
+        });
+        requests
+    }
+}
+
+/// A node that registered but has never sent a heartbeat is declared dead after this time.
+const FIRST_HEARTBEAT_TIMEOUT_MS: u64 = 5_000;

@@ -1,0 +1,223 @@
+//! Input from clients: runs lines one at a time, in order, within the rate limit.
+
+use chat_protocol::{Capability, Line, LineError, numeric};
+
+use crate::{
+    connection::Phase,
+    service::Service,
+    types::{ConnectionId, Flow, Now},
+    worker::Worker,
+};
+
+/// Programs cut no line that has fewer bytes.
+const SHORTEST_CUT: usize = 250;
+
+const TOO_LONG: &str = "Input line was too long, and nothing of it was sent: \
+    write lines of up to 510 bytes, and 4094 more for tags";
+
+impl Worker {
+    /// Handles one line, without its line ending.
+    pub fn receive(&mut self, id: ConnectionId, line: &[u8], now: Now) {
+        self.now = now;
+        let line = without_padding(line);
+        let connection = self.connections.get_mut(id);
+        if connection.is_closed() {
+            return;
+        }
+        connection.last_heard_ms = now.monotonic_ms;
+        let was_asked = connection.ping_sent_ms.take().is_some();
+        connection.is_new = false;
+        // The answer to a PING neither waits behind other lines nor counts towards the rate limit: while a command
+        // waits, the client has to send many.
+        if let Some(identity) = connection.identity().filter(|_| was_asked)
+            && Line::parse(line).is_ok_and(|line| line.is("PONG") && line.label().is_none())
+        {
+            self.handle_pong(id, identity);
+            return;
+        }
+        if connection.input.is_empty() && self.run(id, line) == Flow::Done {
+            return;
+        }
+        let limit = self.config.limits.max_waiting_input;
+        let connection = self.connections.get_mut(id);
+        connection.input.push_back(line.into());
+        connection.input_bytes += line.len();
+        if connection.input_bytes <= limit {
+            return;
+        }
+        if connection.throttled {
+            self.counters.closed_flood += 1;
+            self.close(id, 4000, "Excess Flood");
+        } else {
+            connection.paused = true;
+        }
+    }
+
+    /// Handles a line that was dropped because it was too long.
+    pub fn receive_too_long(&mut self, id: ConnectionId, now: Now) {
+        self.now = now;
+        let limits = self.config.limits;
+        let connection = self.connections.get_mut(id);
+        if connection.is_closed() {
+            return;
+        }
+        // The dropped line counts as a command. It cannot be queued, so beyond the rate limit
+        // reading pauses.
+        if !connection.bucket.take(&limits, now) && !connection.paused {
+            connection.paused = true;
+            self.throttled.push(id);
+        }
+        self.numeric_text(id, numeric::ERR_INPUTTOOLONG, &[], TOO_LONG);
+    }
+
+    /// Runs the queued lines of connections that can continue.
+    pub(crate) fn run_waiting(&mut self) {
+        while let Some(id) = self.runnable.pop() {
+            self.run_input(id);
+        }
+    }
+
+    /// Runs the queued lines of one connection until one has to wait.
+    pub(crate) fn run_input(&mut self, id: ConnectionId) {
+        while let Some(connection) = self.connections.find_mut(id) {
+            let Some(line) = connection.input.pop_front() else { break };
+            if connection.is_closed() {
+                return;
+            }
+            if self.run(id, &line) == Flow::Wait {
+                self.connections.get_mut(id).input.push_front(line);
+                return;
+            }
+            self.connections.get_mut(id).input_bytes -= line.len();
+        }
+        let Some(connection) = self.connections.find_mut(id) else { return };
+        match connection.left_because.take() {
+            Some(reason) => self.close(id, 1000, &reason),
+            None => self.resume_reading(id),
+        }
+    }
+
+    fn run(&mut self, id: ConnectionId, bytes: &[u8]) -> Flow {
+        let (limits, now, ticks) = (self.config.limits, self.now, self.ticks);
+        let connection = self.connections.get_mut(id);
+        if matches!(
+            connection.phase,
+            Phase::Opening { .. } | Phase::Attaching { .. } | Phase::CatchingUp { .. }
+        ) {
+            return Flow::Wait;
+        }
+        if connection.credential_check.is_some() {
+            return Flow::Wait;
+        }
+        let (line, is_cut) = match Line::parse(bytes) {
+            Err(LineError::InvalidUtf8) => (without_half_letter(bytes).ok_or(LineError::InvalidUtf8), true),
+            line => (line, false),
+        };
+        let is_extra = line.as_ref().is_ok_and(returns_to_channel) && connection.arrival.take(ticks);
+        connection.throttled = !is_extra && !connection.bucket.take(&limits, now);
+        if connection.throttled {
+            self.throttled.push(id);
+            return Flow::Wait;
+        }
+        let flow = match line {
+            Ok(line) => {
+                let flow = self.run_line(id, &line);
+                // In Latin-1, the last letter may have been a whole one.
+                if is_cut && flow == Flow::Done {
+                    let text = "The last letter of your line is not complete in UTF-8, and was left out";
+                    self.standard_reply(id, "WARN", "*", "INVALID_UTF8", &[], text);
+                }
+                flow
+            }
+            Err(error) => self.answer_rejected(id, bytes, error),
+        };
+        if flow == Flow::Wait {
+            let connection = self.connections.get_mut(id);
+            if is_extra { connection.arrival.refund() } else { connection.bucket.refund() }
+        }
+        flow
+    }
+
+    fn run_line(&mut self, id: ConnectionId, line: &Line<'_>) -> Flow {
+        match self.connections.get(id).identity() {
+            None => self.register(id, line),
+            Some(identity) => self.run_command(id, identity, line),
+        }
+    }
+
+    /// Rejects a line in its turn, and with its label: the client waits for the answer to that.
+    fn answer_rejected(&mut self, id: ConnectionId, bytes: &[u8], error: LineError) -> Flow {
+        let connection = self.connections.get_mut(id);
+        if !connection.pending.is_empty() {
+            return Flow::Wait;
+        }
+        let label = label_of(bytes).filter(|_| connection.has(Capability::LabeledResponse));
+        self.context = label.map(|label| connection.labels.begin(&label));
+        self.reject_line(id, error);
+        if let Some(label) = self.context.take() {
+            self.end_of_labelled(id, label, Flow::Done, 0);
+        }
+        Flow::Done
+    }
+
+    fn reject_line(&mut self, id: ConnectionId, error: LineError) {
+        match error {
+            LineError::TooLong => self.numeric_text(id, numeric::ERR_INPUTTOOLONG, &[], TOO_LONG),
+            LineError::InvalidUtf8 => {
+                self.fail(id, "*", "INVALID_UTF8", &[], "Message rejected: it is not UTF-8");
+            }
+            LineError::ForbiddenByte => {
+                let text = "Message rejected: it contains NUL, CR or LF";
+                if self.connections.get(id).has(Capability::StandardReplies) {
+                    self.fail(id, "*", "INVALID_LINE", &[], text);
+                } else {
+                    self.numeric_text(id, numeric::ERR_UNKNOWNERROR, &["*"], text);
+                }
+            }
+            // The client did not ask for anything that needs a reply.
+            LineError::Empty | LineError::NoCommand => {}
+        }
+    }
+}
+
+/// The label of a line of which only the tags may be valid.
+fn label_of(bytes: &[u8]) -> Option<String> {
+    let tags = bytes.split(|byte| *byte == b' ').next().filter(|tags| tags.starts_with(b"@"))?;
+    let line = [tags, b" PING"].concat();
+    Line::parse(&line).ok()?.label().map(|label| label.to_string())
+}
+
+/// Removes what programs write around their lines: a byte order mark, the NUL that ends a string in C, and the CR
+/// of line ends that were converted twice (CR CR LF) or are the other way round (LF CR).
+fn without_padding(line: &[u8]) -> &[u8] {
+    let mut line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+    while let [b'\r' | 0, rest @ ..] | [rest @ .., b'\r' | 0] = line {
+        line = rest;
+    }
+    line
+}
+
+/// The line without the beginning of a letter at the end of its text: many programs cut long lines by counting
+/// bytes. A name or a password is never shortened.
+fn without_half_letter(bytes: &[u8]) -> Option<Line<'_>> {
+    let error = std::str::from_utf8(bytes).err().filter(|error| error.error_len().is_none())?;
+    let (whole, half) = bytes.split_at(error.valid_up_to());
+    // More likely a small letter of Latin-1, as in `café`.
+    if matches!(half, [0xDF..=0xFF]) && whole.is_ascii() && whole.len() < SHORTEST_CUT {
+        return None;
+    }
+    let line = Line::parse(whole).ok()?;
+    let text_at = match &*line.verb_upper() {
+        "AWAY" | "QUIT" => 0,
+        "PRIVMSG" | "NOTICE" if line.params.at(0).and_then(Service::named).is_some() => return None,
+        "PRIVMSG" | "NOTICE" | "TOPIC" | "PART" => 1,
+        "KICK" => 2,
+        _ => return None,
+    };
+    line.params.filled(text_at).is_some().then_some(line)
+}
+
+/// Whether a client sends this command for each of its channels when it returns to them.
+fn returns_to_channel(line: &Line<'_>) -> bool {
+    ["JOIN", "MODE", "WHO", "NAMES", "TOPIC", "CHATHISTORY"].iter().any(|verb| line.is(verb))
+}

@@ -1,0 +1,85 @@
+//! Periodic work: registration and PING timeouts, rate limits.
+
+use chat_protocol::LineWriter;
+use contract::duration::Span;
+
+use crate::{
+    connection::Phase,
+    types::{ConnectionId, Now},
+    worker::Worker,
+};
+
+/// Time for a person to choose another nick.
+const CHOOSING_NICK: Span = Span::from_secs(60);
+
+/// Time after which a client whose command waits hears from the server. Many clients take a server for dead that does
+/// not answer their PING within a few seconds, and that PING waits behind their messages while the room has no
+/// majority or no store.
+const REASSURE_AFTER: Span = Span::from_secs(2);
+
+/// Number of calls of [`Worker::tick`] that cover all connections once.
+const TICKS_PER_ROUND: u64 = 10;
+
+impl Worker {
+    /// Must be called about every 100 ms. Each call checks a part of the connections, so that each
+    /// is checked about once a second, and all those that exceeded their rate limit.
+    pub fn tick(&mut self, now: Now) {
+        self.now = now;
+        self.ticks = self.ticks.wrapping_add(1);
+        let part = (self.ticks % TICKS_PER_ROUND) as usize;
+        let mut movable = 0;
+        let mut due = Vec::new();
+        for (id, connection) in self.connections.every(part, TICKS_PER_ROUND as usize) {
+            movable += usize::from(connection.can_move());
+            if !connection.is_closed() {
+                due.push(id);
+            }
+        }
+        for id in due {
+            self.tick_connection(id, now);
+        }
+        self.relocation.count(movable, part == 0);
+        self.runnable.append(&mut self.throttled);
+        self.drain_clients(now);
+        self.move_surplus(now);
+        self.run_waiting();
+    }
+
+    fn tick_connection(&mut self, id: ConnectionId, now: Now) {
+        let limits = self.config.limits;
+        let connection = self.connections.get_mut(id);
+        let late = |since: u64, allowed: Span| now.monotonic_ms.saturating_sub(since) >= allowed.as_millis();
+        let timeout = match &connection.phase {
+            // The client waits for this node, or for the identity provider.
+            Phase::Registering(_) if connection.credential_check.is_some() => None,
+            Phase::Registering(registration) => {
+                let asked = if registration.is_choosing_nick { CHOOSING_NICK } else { Span::from_secs(0) };
+                late(registration.since_ms, limits.registration.max(asked))
+                    .then_some("Registration timed out")
+            }
+            Phase::Ready(_) => match connection.ping_sent_ms {
+                // Nobody reads the answer while the connection is paused.
+                Some(sent) if !connection.paused && late(sent, limits.pong_within) => Some("Ping timeout"),
+                _ if !connection.input.is_empty() && late(connection.last_told_ms, REASSURE_AFTER) => {
+                    self.ping(id);
+                    None
+                }
+                None if late(connection.last_heard_ms.min(connection.last_told_ms), limits.ping_after) => {
+                    self.ping(id);
+                    None
+                }
+                _ => None,
+            },
+            _ => None,
+        };
+        if let Some(reason) = timeout {
+            self.counters.closed_timeout += 1;
+            self.close(id, 4000, reason);
+        }
+    }
+
+    pub(crate) fn ping(&mut self, id: ConnectionId) {
+        self.connections.get_mut(id).ping_sent_ms.get_or_insert(self.now.monotonic_ms);
+        self.reply(id, |server, out| LineWriter::begin(out).bare_command("PING").trailing(server));
+    }
+}

@@ -1,0 +1,195 @@
+//! State of one connection: its phase, pending commands, and queued input and output.
+
+pub(crate) mod credential_check;
+pub(crate) mod pending;
+pub(crate) mod rate_limit;
+pub(crate) mod registration;
+pub(crate) mod table;
+
+use std::collections::VecDeque;
+
+use chat_protocol::{Capabilities, Capability, capability::CapVersion};
+use chat_state::ids::Position;
+
+use crate::{
+    connection::{
+        credential_check::{CredentialCheck, Exchange},
+        pending::Pending,
+        rate_limit::{Arrival, TokenBucket},
+        registration::{Registration, ResumeCursor},
+    },
+    lines::{encode::Variant, label::Labels},
+    token::Token,
+    types::{ClientInfo, Framing, Identity, Now},
+};
+
+/// Phase of a connection, from registration to its end.
+pub(crate) enum Phase {
+    Registering(Registration),
+    /// Registration is complete; the directory has yet to open the user.
+    Opening {
+        registration: Registration,
+        request: u64,
+        token: Option<Token>,
+    },
+    /// The client asked to resume; the directory has yet to attach the session.
+    Attaching {
+        registration: Registration,
+        request: u64,
+        token: Token,
+        seen: Vec<ResumeCursor>,
+    },
+    /// The session is attached, but this worker has yet to apply what the client saw on other
+    /// nodes.
+    CatchingUp {
+        identity: Identity,
+        token: Token,
+        seen: Vec<ResumeCursor>,
+        since: Now,
+        /// Directory position of the attach. An entry that this node proposes after it is ordered
+        /// after everything that the client saw.
+        attached_at: Position,
+        /// The client may not have received everything that the previous resume sent.
+        unconfirmed: bool,
+    },
+    Ready(Identity),
+    Closed,
+}
+
+pub(crate) struct Connection {
+    pub(crate) client_info: ClientInfo,
+    pub(crate) phase: Phase,
+    /// Capabilities that the client requested; some have no effect without others.
+    pub(crate) requested: Capabilities,
+    /// Capabilities in effect.
+    pub(crate) capabilities: Capabilities,
+    pub(crate) cap_version: CapVersion,
+    /// How event lines are encoded for this connection.
+    pub(crate) variant: Variant,
+
+    /// Bytes for the socket; those before `written` have been sent.
+    pub(crate) output: Vec<u8>,
+    pub(crate) written: usize,
+    pub(crate) dirty: bool,
+    /// The ERROR line was written, which nothing may follow.
+    pub(crate) has_ended: bool,
+
+    /// Lines that wait to be run.
+    pub(crate) input: VecDeque<Box<[u8]>>,
+    /// Set when the client has left, and the lines in `input` are still to be run.
+    pub(crate) left_because: Option<String>,
+    pub(crate) input_bytes: usize,
+    /// The I/O layer was told to stop reading.
+    pub(crate) paused: bool,
+    /// The last line was postponed by the rate limit.
+    pub(crate) throttled: bool,
+    pub(crate) bucket: TokenBucket,
+    pub(crate) arrival: Arrival,
+
+    /// The first nick of an account that the client asked for, and did not get, when it registered.
+    pub(crate) refused_nick: Option<Box<str>>,
+    pub(crate) sasl: Option<Exchange>,
+    pub(crate) credential_check: Option<CredentialCheck>,
+
+    pub(crate) pending: VecDeque<Pending>,
+    pub(crate) next_request: u32,
+    pub(crate) labels: Labels,
+
+    pub(crate) connected_ms: u64,
+    pub(crate) last_heard_ms: u64,
+    /// The session was opened here, and the client has written nothing since.
+    pub(crate) is_new: bool,
+    /// The client closed its connection before it had read everything.
+    pub(crate) has_unread: bool,
+    /// When the last output was added.
+    pub(crate) last_told_ms: u64,
+    pub(crate) ping_sent_ms: Option<u64>,
+    /// The resume token was sent before that PING, so a PONG confirms it.
+    pub(crate) token_unconfirmed: bool,
+    /// The session was detached until the client resumed it here, and the client has yet to confirm that it
+    /// received everything.
+    pub(crate) is_returning: bool,
+    /// The client was told to reconnect elsewhere.
+    pub(crate) is_drained: bool,
+    /// Number of the last broadcast that reached this connection, so that none reaches it twice.
+    pub(crate) mark: u64,
+}
+
+impl Connection {
+    pub(crate) fn new(client_info: ClientInfo, bucket: TokenBucket, now: Now) -> Self {
+        let variant = Variant::new(client_info.framing, Capabilities::EMPTY);
+        Self {
+            client_info,
+            phase: Phase::Registering(Registration::new(now)),
+            requested: Capabilities::EMPTY,
+            capabilities: Capabilities::EMPTY,
+            cap_version: CapVersion::V301,
+            variant,
+            output: Vec::new(),
+            written: 0,
+            dirty: false,
+            has_ended: false,
+            input: VecDeque::new(),
+            left_because: None,
+            input_bytes: 0,
+            paused: false,
+            throttled: false,
+            bucket,
+            arrival: Arrival::default(),
+            refused_nick: None,
+            sasl: None,
+            credential_check: None,
+            pending: VecDeque::new(),
+            next_request: 0,
+            labels: Labels::default(),
+            connected_ms: now.monotonic_ms,
+            last_heard_ms: now.monotonic_ms,
+            is_new: false,
+            has_unread: false,
+            last_told_ms: now.monotonic_ms,
+            ping_sent_ms: None,
+            token_unconfirmed: false,
+            is_returning: false,
+            is_drained: false,
+            mark: 0,
+        }
+    }
+
+    pub(crate) fn framing(&self) -> Framing {
+        self.client_info.framing
+    }
+
+    pub(crate) fn has(&self, capability: Capability) -> bool {
+        self.capabilities.contains(capability)
+    }
+
+    /// User and session, once the connection is registered and has caught up.
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        match self.phase {
+            Phase::Ready(identity) => Some(identity),
+            _ => None,
+        }
+    }
+
+    /// User and session, also while the connection catches up.
+    pub(crate) fn attached(&self) -> Option<Identity> {
+        match &self.phase {
+            Phase::Ready(identity) | Phase::CatchingUp { identity, .. } => Some(*identity),
+            _ => None,
+        }
+    }
+
+    /// Whether the client can continue on another node without losing anything.
+    pub(crate) fn can_move(&self) -> bool {
+        self.has(Capability::Resume) && self.identity().is_some() && !self.is_drained
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        matches!(self.phase, Phase::Closed)
+    }
+
+    /// Number of bytes that wait for the socket.
+    pub(crate) fn waiting_output(&self) -> usize {
+        self.output.len() - self.written
+    }
+}

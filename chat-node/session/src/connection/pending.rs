@@ -1,0 +1,98 @@
+//! Commands of a connection that wait for the log.
+
+use std::collections::VecDeque;
+
+use chat_state::ids::ShardId;
+
+use crate::{connection::credential_check::Via, token::Token, types::ConnectionId};
+
+/// A proposal of this session that is in flight in the log.
+pub(crate) struct Pending {
+    pub(crate) shard: ShardId,
+    pub(crate) request: u32,
+    pub(crate) kind: PendingKind,
+    /// The [`Labels`] number of the command, if it is labelled.
+    pub(crate) label: Option<u32>,
+}
+
+/// Channels of one JOIN, with their keys.
+pub(crate) type JoinTargets = VecDeque<(String, Option<String>)>;
+
+/// The requested command, as far as a reply needs it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum PendingKind {
+    Message {
+        verb: &'static str,
+        target: String,
+        id: Option<u64>,
+        away: Option<String>,
+    },
+    /// `rest` are the channels to join next, with their keys.
+    Join {
+        name: String,
+        rest: JoinTargets,
+    },
+    Part {
+        name: String,
+    },
+    Topic {
+        name: String,
+    },
+    Kick {
+        name: String,
+        nick: String,
+    },
+    Mode {
+        name: String,
+    },
+    Invite {
+        name: String,
+        nick: String,
+    },
+    Nick {
+        nick: String,
+    },
+    Away,
+    RealName,
+    UserModes,
+    Reach,
+    ConfirmToken,
+    Quit,
+    SignIn(Via),
+    Register(Via),
+    /// Of the own account, or of this one.
+    SetPassword {
+        of: Option<String>,
+    },
+    /// A change by a message to `NickServ`, which says when it is done.
+    AccountSetting,
+    Announce,
+    MarkRead {
+        target: String,
+    },
+    /// A change of a channel's registration, and the answer when it has taken effect.
+    Registration {
+        name: String,
+        done: String,
+    },
+    DeleteAccount {
+        of: Option<String>,
+    },
+    RememberDevice(Token),
+    SignOut,
+    /// The message that needs it runs again afterwards.
+    OpenMailbox,
+    ServerOperator,
+    Kill {
+        nick: String,
+    },
+    ServerBan {
+        mask: String,
+    },
+}
+
+/// The connection that requested a proposal, if this worker serves it, and the pending command.
+pub(crate) struct Requester {
+    pub(crate) id: ConnectionId,
+    pub(crate) pending: Option<Pending>,
+}

@@ -1,0 +1,91 @@
+//! The limit on the rate of a connection's commands.
+
+use contract::config::ConnectionLimits;
+
+use crate::types::Now;
+
+/// The commands with which a client returns to its channels after it has registered. They do not
+/// count towards the rate limit: with fifty channels, the client would wait half a minute.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Arrival {
+    left: u16,
+    tick: u64,
+    left_in_tick: u16,
+}
+
+impl Arrival {
+    /// Four commands for each of a hundred channels.
+    const COMMANDS: u16 = 400;
+    /// Spreads the work over time, since others are served by the same worker.
+    const PER_TICK: u16 = 20;
+
+    pub(crate) fn begin() -> Self {
+        Self { left: Self::COMMANDS, ..Self::default() }
+    }
+
+    pub(crate) fn take(&mut self, tick: u64) -> bool {
+        if self.tick != tick {
+            (self.tick, self.left_in_tick) = (tick, Self::PER_TICK);
+        }
+        let may_run = self.left > 0 && self.left_in_tick > 0;
+        if may_run {
+            self.left -= 1;
+            self.left_in_tick -= 1;
+        }
+        may_run
+    }
+
+    pub(crate) fn refund(&mut self) {
+        self.left += 1;
+        self.left_in_tick += 1;
+    }
+}
+
+/// Token bucket for the rate limit, in thousandths of a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TokenBucket {
+    milli: u64,
+    filled_ms: u64,
+}
+
+impl TokenBucket {
+    pub(crate) fn full(limits: &ConnectionLimits, now: Now) -> Self {
+        Self { milli: u64::from(limits.command_burst) * 1000, filled_ms: now.monotonic_ms }
+    }
+
+    /// Takes the tokens of one command. Returns false if there are not enough.
+    pub(crate) fn take(&mut self, limits: &ConnectionLimits, now: Now) -> bool {
+        let elapsed = now.monotonic_ms.saturating_sub(self.filled_ms);
+        let gained = elapsed.saturating_mul(u64::from(limits.commands_per_second));
+        self.milli = (self.milli.saturating_add(gained)).min(u64::from(limits.command_burst) * 1000);
+        self.filled_ms = now.monotonic_ms;
+        let enough = self.milli >= 1000;
+        if enough {
+            self.milli -= 1000;
+        }
+        enough
+    }
+
+    /// Returns the tokens of a command that could not run yet.
+    pub(crate) fn refund(&mut self) {
+        self.milli += 1000;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_then_a_steady_rate() {
+        let limits =
+            ConnectionLimits { command_burst: 2, commands_per_second: 5, ..ConnectionLimits::default() };
+        let at = |monotonic_ms| Now { monotonic_ms, unix_ms: 0 };
+        let mut bucket = TokenBucket::full(&limits, at(0));
+        assert!(bucket.take(&limits, at(0)));
+        assert!(bucket.take(&limits, at(0)));
+        assert!(!bucket.take(&limits, at(199)));
+        assert!(bucket.take(&limits, at(200)));
+        assert!(!bucket.take(&limits, at(200)));
+    }
+}

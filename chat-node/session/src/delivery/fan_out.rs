@@ -1,0 +1,140 @@
+//! Broadcasts an event to many connections: encodes its line once per variant, and appends it to
+//! each output once.
+
+use chat_protocol::MsgId;
+use chat_state::{
+    event::Event,
+    ids::{ChannelId, Position, ShardId},
+    replay::names_changed,
+};
+
+use crate::{
+    lines::{
+        Body, Meta, RecipientTags,
+        encode::{Variant, frame},
+        msgid,
+    },
+    replicas::Replicas,
+    types::ConnectionId,
+    worker::Worker,
+};
+
+impl Worker {
+    /// Sends the event to all connections of the channel's members. The requester gets it as its
+    /// reply.
+    pub(crate) fn send_to_channel(
+        &mut self,
+        shard: ShardId,
+        event: &Event,
+        channel: ChannelId,
+        own: Option<ConnectionId>,
+        body: &Body<'_>,
+    ) {
+        let receivers = self.connections.of_channel(channel).to_vec();
+        self.send_to_all(shard, event, &receivers, own, body);
+    }
+
+    /// Sends the event to these connections, and to the requester as its reply.
+    pub(crate) fn send_to_all(
+        &mut self,
+        shard: ShardId,
+        event: &Event,
+        receivers: &[ConnectionId],
+        own: Option<ConnectionId>,
+        body: &Body<'_>,
+    ) {
+        self.broadcast(shard, event, receivers, own, body);
+        if let Some(id) = own {
+            self.send_to_requester(shard, event, id, body, None);
+        }
+    }
+
+    /// Encodes the line once per variant and appends it to each recipient's output once. Returns
+    /// the number of recipients.
+    pub(crate) fn broadcast(
+        &mut self,
+        shard: ShardId,
+        event: &Event,
+        receivers: &[ConnectionId],
+        skip: Option<ConnectionId>,
+        body: &Body<'_>,
+    ) -> u64 {
+        let (mark, meta, required_capability) =
+            (self.connections.next_broadcast(), self.replicas.meta(shard, event), body.required_capability());
+        let mut encoded: [Option<Vec<u8>>; Variant::COUNT] = [const { None }; Variant::COUNT];
+        let mut reached = Vec::with_capacity(receivers.len());
+        for id in receivers.iter().filter(|id| Some(**id) != skip) {
+            let Some(connection) = self.connections.find_mut(*id) else { continue };
+            if connection.identity().is_none() {
+                continue;
+            }
+            let wanted = required_capability.is_none_or(|capability| connection.has(capability));
+            if connection.mark == mark || !wanted {
+                continue;
+            }
+            connection.mark = mark;
+            let bytes = encoded[connection.variant.index()].get_or_insert_with(|| {
+                let (mut line, mut framed) = (Vec::new(), Vec::new());
+                body.write(meta, connection.variant, RecipientTags::default(), &mut line);
+                frame(&line, connection.variant.framing(), &mut framed);
+                framed
+            });
+            connection.output.extend_from_slice(bytes);
+            reached.push(*id);
+        }
+        for id in &reached {
+            self.mark_dirty(*id);
+        }
+        reached.len() as u64
+    }
+
+    /// Sends the requester's own copy: with its label, and with the id it gave.
+    pub(crate) fn send_to_requester(
+        &mut self,
+        shard: ShardId,
+        event: &Event,
+        id: ConnectionId,
+        body: &Body<'_>,
+        id_tag: Option<u64>,
+    ) {
+        let (meta, context) = (self.replicas.meta(shard, event), self.context);
+        let Some(connection) = self.connections.find_mut(id) else { return };
+        if body.required_capability().is_some_and(|capability| !connection.has(capability)) {
+            return;
+        }
+        let tag = context.and_then(|label| connection.labels.tag(label));
+        let mut line = Vec::new();
+        body.write(meta, connection.variant, RecipientTags { tag: tag.as_ref(), id: id_tag }, &mut line);
+        self.send(id, &line);
+    }
+}
+
+impl Replicas {
+    /// The data for the tags of an event's line. Its sender's account is the present one.
+    pub(crate) fn meta(&self, shard: ShardId, event: &Event) -> Meta<'_> {
+        let lineage = self.lineage_at(shard, event.position);
+        self.meta_with(event, msgid(shard, lineage, event.position))
+    }
+
+    /// The same for a msgid that another shard gave the event.
+    pub(crate) fn meta_with(&self, event: &Event, msgid: MsgId) -> Meta<'_> {
+        let account = event.actor.and_then(|actor| self.directory.account_of(actor));
+        let sender = event.actor.and_then(|actor| self.directory.user(actor));
+        Meta {
+            time_ms: event.time_ms,
+            msgid,
+            account: account.map(|account| &*account.name),
+            is_bot: sender.is_some_and(|sender| sender.modes.bot),
+        }
+    }
+
+    /// The directory position that a JOIN has to name for resumes if it is sent at `directory_at`.
+    /// Nicks may have changed between the position that its proposer had seen and `directory_at`,
+    /// and clients that shared no channel with those users were not told. `None` if the position of
+    /// the JOIN itself is sufficient.
+    pub(crate) fn directory_cursor(&self, event: &Event, directory_at: Position) -> Option<MsgId> {
+        let is_ahead = directory_at > event.directory_position
+            && names_changed(&self.directory, event.directory_position, directory_at);
+        is_ahead.then(|| msgid(ShardId::DIRECTORY, self.directory.lineage_at(directory_at), directory_at))
+    }
+}

@@ -1,0 +1,441 @@
+//! Delivery of committed entries: applies them and sends lines to every affected connection of this
+//! worker.
+
+pub(crate) mod audience;
+mod channels;
+pub(crate) mod fan_out;
+
+use std::sync::Arc;
+
+use chat_protocol::{LineWriter, Source, casemap, numeric};
+use chat_state::{
+    command::{Command, DirectoryCommand, ModeChange},
+    directory::is_mailbox,
+    entry::{Entry, Proposal},
+    event::{Event, EventKind},
+    ids::{FeatureLevel, SessionId, ShardId},
+    outcome::{Outcome, Refusal},
+};
+
+use crate::{
+    connection::{
+        Connection,
+        pending::{Pending, PendingKind, Requester},
+    },
+    lines::{Body, nick_of},
+    replicas::Replicas,
+    service::Service,
+    types::ConnectionId,
+    worker::{StopReason, Worker, parked::BeforeAttach},
+};
+
+/// Replies about accounts whose users stay without a client.
+const ALWAYS_ON: &str = "From now on, you stay in your channels when you disconnect, for up to 30 days.";
+const NOT_ALWAYS_ON: &str = "From now on, you leave your channels when you disconnect.";
+
+impl Worker {
+    /// Applies an entry that is due, proposal by proposal, and handles the outcome of each.
+    pub(crate) fn deliver(&mut self, shard: ShardId, entry: &Arc<Entry>) {
+        match shard {
+            ShardId::DIRECTORY => self.replicas.directory.begin(entry),
+            ShardId(n) => self.replicas.channels[usize::from(n) - 1].begin(entry),
+        }
+        for proposal in &entry.proposals {
+            self.before_attach = self.replicas.before_attach(&proposal.command);
+            let outcome = match shard {
+                ShardId::DIRECTORY => self.replicas.directory.apply_one(proposal),
+                ShardId(n) => self.replicas.channels[usize::from(n) - 1].apply_one(proposal),
+            };
+            self.handle_outcome(shard, proposal, outcome);
+        }
+        match shard {
+            ShardId::DIRECTORY => {
+                self.replicas.directory.end();
+                self.max_users = self.max_users.max(self.replicas.directory.user_count());
+            }
+            ShardId(n) => self.replicas.channels[usize::from(n) - 1].end(),
+        }
+    }
+
+    fn mark_declared_dead(&mut self) {
+        #[cfg(feature = "mutations")]
+        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::DroppedNodeContinues) {
+            return;
+        }
+        self.stop_reason = Some(StopReason::DeclaredDead);
+    }
+
+    fn handle_outcome(&mut self, shard: ShardId, proposal: &Proposal, outcome: Outcome) {
+        // The request may still be pending: a NICK that waits for the release of its nick is.
+        if matches!(outcome, Outcome::Repeated) {
+            return;
+        }
+        let mut requester = self.requester(shard, proposal);
+        let ours = self.incarnation == Some(proposal.producer.incarnation);
+        if ours && matches!(outcome, Outcome::Refused(Refusal::UnknownNode)) {
+            self.mark_declared_dead();
+        }
+        let waits = self.park_nick_request(proposal, &outcome, &mut requester, ours);
+        match outcome {
+            Outcome::Repeated => {}
+            Outcome::Refused(_) if waits => return,
+            Outcome::Applied(event) => {
+                self.handle_event(shard, proposal, &event, requester.as_ref(), ours);
+            }
+            Outcome::Refused(refusal) => match (&requester, &proposal.command) {
+                (Some(requester), _) => self.reply_refusal(requester, shard, &refusal),
+                (None, Command::Directory(DirectoryCommand::Attach(attach)))
+                    if ours && self.is_own_request(attach.request) =>
+                {
+                    self.attach_refused(attach.request);
+                }
+                (None, Command::Directory(DirectoryCommand::RegisterBeforeOpen { request, .. })) if ours => {
+                    self.early_account_done(*request, Err(Some(&refusal)));
+                }
+                (None, Command::Directory(command)) if ours => {
+                    if let Some(open) = command.opens().filter(|open| self.is_own_request(open.request)) {
+                        self.open_refused(open.request, &refusal);
+                    }
+                }
+                _ => {}
+            },
+        }
+        if let Some(requester) = requester {
+            self.complete_request(requester);
+        }
+    }
+
+    fn requester(&mut self, shard: ShardId, proposal: &Proposal) -> Option<Requester> {
+        let origin = proposal.origin?;
+        let id = self.connections.of_session(origin.session)?;
+        let connection = self.connections.get_mut(id);
+        if connection.attached()?.generation != origin.generation {
+            return None;
+        }
+        let asked = |pending: &Pending| pending.shard == shard && pending.request == origin.request;
+        let at = connection.pending.iter().position(asked)?;
+        Some(Requester { id, pending: connection.pending.remove(at) })
+    }
+
+    /// One of the replies to a labelled command was sent.
+    pub(crate) fn complete_label(&mut self, id: ConnectionId, label: u32) {
+        let Some(connection) = self.connections.find_mut(id) else { return };
+        let mut lines = Vec::new();
+        connection.labels.complete_request(label, &self.config.server_name, &mut lines);
+        if !lines.is_empty() {
+            self.send(id, &lines);
+        }
+    }
+
+    /// A pending command was answered: lines queued behind it may run.
+    pub(crate) fn complete_request(&mut self, requester: Requester) {
+        let Requester { id, pending } = requester;
+        let label = pending.as_ref().and_then(|pending| pending.label);
+        let mut answered = 1;
+        if let Some(PendingKind::Join { rest, .. }) = pending.map(|pending| pending.kind)
+            && let Some(identity) = self.connections.find(id).and_then(Connection::identity)
+        {
+            self.context = label;
+            answered += self.join_next(id, identity, rest);
+            self.context = None;
+        }
+        let Some(connection) = self.connections.find(id) else { return };
+        if connection.is_closed() {
+            // Nothing may follow the ERROR line.
+            return;
+        }
+        if let Some(label) = label {
+            (0..answered).for_each(|_| self.complete_label(id, label));
+        }
+        if !self.connections.get(id).input.is_empty() {
+            self.runnable.push(id);
+        }
+    }
+
+    /// Tells clients that monitor a nick when the event changes who has it.
+    fn notify_of_presence(&mut self, kind: &EventKind) {
+        match kind {
+            EventKind::Opened { nick, .. } => self.notify_monitors(nick),
+            // A mailbox has become an ordinary user.
+            EventKind::SessionOpened { user, absent_since_ms: Some(0), .. } => {
+                self.notify_monitors(&self.replicas.nick_or(*user, ""));
+            }
+            EventKind::Closing { prefix, .. } if !is_mailbox(prefix) => self.notify_monitors(nick_of(prefix)),
+            EventKind::NickChanged { prefix, nick, .. } => {
+                self.notify_monitors(nick_of(prefix));
+                if !casemap::same(nick_of(prefix), nick) {
+                    self.notify_monitors(nick);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn handle_event(
+        &mut self,
+        shard: ShardId,
+        proposal: &Proposal,
+        event: &Arc<Event>,
+        requester: Option<&Requester>,
+        ours: bool,
+    ) {
+        let own = requester.map(|requester| requester.id);
+        self.context = requester.and_then(|requester| requester.pending.as_ref()?.label);
+        self.recent.note(event, &self.replicas.directory);
+        match &event.kind {
+            EventKind::NodeRegistered { incarnation, .. } => {
+                if let Command::Directory(DirectoryCommand::RegisterNode { member, nonce, .. }) =
+                    &proposal.command
+                {
+                    self.registered(*member, *nonce, *incarnation);
+                }
+            }
+            EventKind::NodeDropped { incarnation, .. } if Some(*incarnation) == self.incarnation => {
+                self.mark_declared_dead();
+            }
+            EventKind::LevelRaised { level } if *level > FeatureLevel::SUPPORTED => {
+                self.stop_reason = Some(StopReason::UnsupportedLevel(*level));
+            }
+            EventKind::Opened { user, session, request, .. } if ours && self.is_own_request(*request) => {
+                self.opened(*request, *user, *session);
+            }
+            EventKind::SessionOpened { user, session, request, absent_since_ms }
+                if ours && self.is_own_request(*request) =>
+            {
+                self.joined_user(*request, *user, *session, *absent_since_ms);
+            }
+            EventKind::AccountChanged { user, prefix, account } => {
+                let receivers = self.told_of_details(*user);
+                let body = Body::Account { prefix, account: account.as_deref() };
+                self.broadcast(shard, event, &receivers, None, &body);
+                if let (Some(requester), Some(account)) = (requester, account) {
+                    self.account_changed(requester, account);
+                    match &proposal.command {
+                        Command::Directory(DirectoryCommand::SignIn(signed_in)) => {
+                            self.remember_sign_in(requester.id, signed_in);
+                        }
+                        _ => self.remember_device(requester.id, account),
+                    }
+                }
+            }
+            EventKind::AccountRegistered { account, request } if ours => {
+                self.early_account_done(*request, Ok(account));
+            }
+            EventKind::DevicesChanged => {
+                if let Some(Requester { id, pending: Some(pending) }) = requester {
+                    self.devices_changed(*id, &pending.kind);
+                }
+            }
+            EventKind::SignedOut { sessions } => self.signed_out(sessions),
+            EventKind::AccountDeleted { account, users } => {
+                for user in users {
+                    let receivers = self.told_of_details(*user);
+                    let prefix = self.replicas.directory.prefix(*user).cloned().unwrap_or_default();
+                    let body = Body::Account { prefix: &prefix, account: None };
+                    self.broadcast(shard, event, &receivers, None, &body);
+                }
+                if let Some(Requester { id, pending: Some(pending) }) = requester {
+                    if let PendingKind::DeleteAccount { of: Some(_) } = pending.kind {
+                        let operator = self.client_name(*id);
+                        tracing::info!(operator, account, "a server operator deleted an account");
+                    } else {
+                        self.numeric(*id, numeric::RPL_LOGGEDOUT, &[&self.own_prefix(*id)]);
+                    }
+                    self.notice_from_service(*id, &format!("The account {account} is deleted."));
+                }
+            }
+            EventKind::AlwaysOnChanged { is_on, .. } => {
+                if let Some(id) = own {
+                    self.notice_from_service(id, if *is_on { ALWAYS_ON } else { NOT_ALWAYS_ON });
+                }
+            }
+            EventKind::CertificateChanged { account, signs_in } => {
+                if let Some(id) = own {
+                    let when = if *signs_in { "from now on" } else { "no longer" };
+                    let text = format!("This certificate signs you in as {account} {when}.");
+                    self.notice_from_service(id, &text);
+                }
+            }
+            EventKind::Announced { prefix, text } => {
+                let everybody: Vec<ConnectionId> = self.connections.every(0, 1).map(|(id, _)| id).collect();
+                self.broadcast(shard, event, &everybody, None, &Body::Announcement { prefix, text });
+            }
+            // Clients have shown what was there.
+            EventKind::Erased => {}
+            EventKind::ReadMarked { user, target } => self.read_marked(*user, target, own),
+            EventKind::RegistrationChanged { .. } => {
+                if let Some(Requester { id, pending: Some(pending) }) = requester
+                    && let PendingKind::Registration { done, .. } = &pending.kind
+                {
+                    self.notice_from(Service::ChanServ, *id, done);
+                }
+            }
+            EventKind::PasswordChanged { account } => {
+                self.sign_in_limits.forget(account);
+                if let Some(Requester { id, pending: Some(pending) }) = requester {
+                    if let PendingKind::SetPassword { of: Some(account) } = &pending.kind {
+                        let operator = self.client_name(*id);
+                        tracing::info!(operator, account, "a server operator changed a password");
+                        self.notice_from_service(*id, &format!("The password of {account} is changed."));
+                    } else {
+                        self.notice_from_service(*id, "Your password is changed.");
+                        self.remember_device(*id, account);
+                    }
+                }
+            }
+            EventKind::ServerOperatorChanged { is_operator, .. } => {
+                if let Some(id) = own {
+                    if *is_operator {
+                        self.numeric(id, numeric::RPL_YOUREOPER, &[]);
+                    }
+                    self.send_user_modes(id, if *is_operator { "+o" } else { "-o" });
+                }
+            }
+            EventKind::Attached { user, session, generation, request } => {
+                self.replaced(*session, *generation);
+                if ours && self.is_own_request(*request) {
+                    self.attached(*request, *user, *session, *generation);
+                }
+            }
+            EventKind::Closing { user, sessions, reason, .. } => {
+                self.invisible.remove(user);
+                for session in sessions {
+                    self.session_ended(*session, reason);
+                }
+            }
+            EventKind::SessionClosed { session, .. } => self.session_ended(*session, "Quit"),
+            EventKind::NickReleased { user, prefix, reason, .. } => {
+                let watchers = self.connections.take_quit_watchers(*user);
+                let body = Body::Quit { prefix, reason };
+                self.broadcast(shard, event, &watchers, None, &body);
+                if is_mailbox(prefix) {
+                    self.empty_mailbox(*user);
+                }
+                self.retry_nick_requests(*user);
+            }
+            EventKind::NickChanged { user, prefix, nick } => {
+                let receivers = self.told_in_all_channels(*user);
+                self.send_to_all(shard, event, &receivers, own, &Body::Nick { prefix, nick });
+            }
+            EventKind::AwayChanged { user, prefix, message } => {
+                let body = Body::Away { prefix, message: message.as_deref() };
+                self.away_changed(own, message.is_some());
+                // The requester gets the numeric instead.
+                let receivers = self.told_of_details(*user);
+                self.broadcast(shard, event, &receivers, own, &body);
+            }
+            EventKind::RealNameChanged { user, prefix, real_name } => {
+                let receivers = self.told_of_details(*user);
+                self.send_to_all(shard, event, &receivers, own, &Body::SetName { prefix, real_name });
+            }
+            EventKind::UserModesChanged { user, modes } => {
+                if modes.invisible {
+                    self.invisible.insert(*user);
+                } else {
+                    self.invisible.remove(user);
+                }
+                self.user_modes_changed(own, proposal);
+            }
+            EventKind::Settings { topics, .. } => self.declared_topics(shard, proposal, event, topics),
+            EventKind::Joined { .. }
+            | EventKind::Parted { .. }
+            | EventKind::Kicked { .. }
+            | EventKind::TopicChanged { .. }
+            | EventKind::ModeChanged { .. }
+            | EventKind::Invited { .. }
+            | EventKind::Message { .. }
+            | EventKind::Forgotten { .. } => self.handle_channel_event(shard, event, requester),
+            EventKind::LevelRaised { .. }
+            | EventKind::LineageBegun { .. }
+            | EventKind::NodeDropped { .. }
+            | EventKind::Opened { .. }
+            | EventKind::SessionOpened { .. }
+            | EventKind::Reached { .. }
+            | EventKind::Detached { .. }
+            | EventKind::TokenConfirmed { .. }
+            | EventKind::ToleranceChanged { .. }
+            | EventKind::ServerBanChanged { .. }
+            | EventKind::MailboxOpened { .. }
+            | EventKind::AccountRegistered { .. }
+            | EventKind::Copied { .. } => {}
+        }
+        self.context = None;
+        self.notify_of_presence(&event.kind);
+    }
+
+    fn away_changed(&mut self, own: Option<ConnectionId>, away: bool) {
+        let Some(id) = own else { return };
+        if away {
+            self.numeric(id, numeric::RPL_NOWAWAY, &[]);
+        } else {
+            self.numeric(id, numeric::RPL_UNAWAY, &[]);
+        }
+    }
+
+    fn user_modes_changed(&mut self, own: Option<ConnectionId>, proposal: &Proposal) {
+        let (Some(id), Command::Directory(DirectoryCommand::UserModes { set, clear })) =
+            (own, &proposal.command)
+        else {
+            return;
+        };
+        let mut text = String::new();
+        for (sign, modes) in [('+', set), ('-', clear)] {
+            let letters: String = [(modes.bot, 'B'), (modes.invisible, 'i')]
+                .into_iter()
+                .filter_map(|(on, letter)| on.then_some(letter))
+                .collect();
+            if !letters.is_empty() {
+                text.push(sign);
+                text.push_str(&letters);
+            }
+        }
+        self.send_user_modes(id, &text);
+    }
+
+    /// Tells a client that its own modes have changed.
+    fn send_user_modes(&mut self, id: ConnectionId, changes: &str) {
+        let nick = self.client_name(id);
+        self.reply(id, |_, out| {
+            LineWriter::begin(out).command(Source::Server(&nick), "MODE").param(&nick).trailing(changes);
+        });
+    }
+
+    fn own_prefix(&self, id: ConnectionId) -> String {
+        let identity = self.connections.get(id).identity();
+        identity.and_then(|identity| self.replicas.prefix_of(identity)).unwrap_or_default().to_string()
+    }
+
+    /// The directory ended a session: closes its connection on this worker.
+    fn session_ended(&mut self, session: SessionId, reason: &str) {
+        let Some(id) = self.connections.of_session(session) else { return };
+        self.unbind(id);
+        self.finish(id, 1000, reason);
+    }
+}
+
+impl Replicas {
+    /// The state of the session that the command attaches, if it attaches one.
+    fn before_attach(&self, command: &Command) -> BeforeAttach {
+        let Command::Directory(DirectoryCommand::Attach(attach)) = command else {
+            return BeforeAttach::default();
+        };
+        let session = self.directory.session_by_token(&attach.shown);
+        session.and_then(|session| self.directory.session(session)).map_or_else(Default::default, |session| {
+            BeforeAttach {
+                is_unconfirmed: session.previous_token.is_some(),
+                is_detached: session.is_detached(),
+            }
+        })
+    }
+
+    /// Replaces nicks that have changed since the mode change was requested.
+    fn with_current_nicks(&self, changes: &[ModeChange]) -> Vec<ModeChange> {
+        let mut changes = changes.to_vec();
+        for change in &mut changes {
+            if let ModeChange::Member { user, nick, .. } = change {
+                *nick = self.nick_or(*user, nick);
+            }
+        }
+        changes
+    }
+}

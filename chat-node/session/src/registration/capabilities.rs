@@ -1,0 +1,118 @@
+//! CAP: negotiation of capabilities, during registration and after it.
+
+use chat_protocol::{
+    Capabilities, Capability, Line, LineWriter, Source,
+    capability::{self, CapVersion, Nak},
+    numeric, wire_sizes,
+};
+
+use crate::{lines::encode::Variant, types::ConnectionId, worker::Worker};
+
+impl Worker {
+    pub(crate) fn cap(&mut self, id: ConnectionId, line: &Line<'_>) {
+        let Some(subcommand) = line.params.filled(0) else {
+            self.need_more_params(id, "CAP");
+            return;
+        };
+        match &*subcommand.to_ascii_uppercase() {
+            "LS" => {
+                let connection = self.connections.get_mut(id);
+                connection.negotiate(true);
+                // A lower version sent later does not revoke the higher one.
+                let version = CapVersion::parse(line.params.at(1));
+                connection.cap_version = connection.cap_version.max(version);
+                if version == CapVersion::V302 {
+                    connection.requested = connection.requested.with(Capability::CapNotify);
+                }
+                let offered = self.offered_capabilities();
+                self.cap_lists(id, "LS", offered, version);
+            }
+            "LIST" => {
+                let connection = self.connections.get(id);
+                self.cap_lists(id, "LIST", connection.requested, connection.cap_version);
+            }
+            "REQ" => self.cap_request(id, line.params.at(1).unwrap_or_default()),
+            "END" => self.connections.get_mut(id).negotiate(false),
+            _ => self.numeric(id, numeric::ERR_INVALIDCAPCMD, &[subcommand]),
+        }
+    }
+
+    fn cap_request(&mut self, id: ConnectionId, list: &str) {
+        // The resume token is created with the session, so a session without one can never be
+        // resumed.
+        let no_token = self.connections.get(id).identity().is_some_and(|identity| {
+            self.replicas.directory.session(identity.session).is_none_or(|session| !session.resumable())
+        });
+        let offered = self.offered_capabilities();
+        let connection = self.connections.get_mut(id);
+        connection.negotiate(true);
+        let granted = capability::request(list, connection.requested, offered, connection.cap_version);
+        let answer = match granted {
+            Ok(_) if no_token && list.split(' ').any(|name| name == Capability::Resume.name()) => "NAK",
+            Ok(requested) => {
+                connection.requested = requested;
+                // Capabilities whose prerequisites were not requested have no effect.
+                connection.capabilities = requested.effective();
+                if no_token {
+                    connection.capabilities = connection.capabilities.without(Capability::Resume);
+                }
+                connection.variant = Variant::new(connection.framing(), connection.capabilities);
+                "ACK"
+            }
+            Err(Nak) => "NAK",
+        };
+        let client = self.client_name(id);
+        self.reply(id, |server, out| {
+            LineWriter::begin(out)
+                .command(Source::Server(server), "CAP")
+                .param(&client)
+                .param(answer)
+                .trailing(list.trim_end());
+        });
+    }
+
+    fn cap_lists(&mut self, id: ConnectionId, subcommand: &str, set: Capabilities, version: CapVersion) {
+        let client = self.client_name(id);
+        // `sts` cannot be requested, and means nothing without its value.
+        let offers = subcommand == "LS" && version == CapVersion::V302;
+        let sts = offers
+            .then(|| self.strict_transport.capability_value(&self.connections.get(id).client_info))
+            .flatten();
+        let mechanisms = self.sasl_mechanisms(id);
+        let is_early = self.offers_early_registration();
+        self.reply(id, |server, out| {
+            let capacity = wire_sizes::BODY_TEXT_BYTES - server.len() - client.len() - subcommand.len() - 12;
+            let words = capability::words(set, version, |capability| match capability {
+                Capability::Sasl if offers => Some(mechanisms.clone()),
+                Capability::AccountRegistration if offers && is_early => Some("before-connect".to_owned()),
+                _ => None,
+            })
+            .chain(sts);
+            for list in capability::lines(words, version, capacity) {
+                let line = LineWriter::begin(out)
+                    .command(Source::Server(server), "CAP")
+                    .param(&client)
+                    .param(subcommand);
+                let line = if list.continued { line.param("*") } else { line };
+                line.trailing(&list.text);
+            }
+        });
+    }
+}
+
+impl Worker {
+    /// The capabilities that this server offers to clients.
+    pub(crate) fn offered_capabilities(&self) -> chat_protocol::Capabilities {
+        let mut offered = chat_protocol::Capabilities::all();
+        if !self.offers_accounts() {
+            offered = offered.without(Capability::Sasl).without(Capability::ReadMarker);
+        }
+        if !self.offers_accounts() || !self.config.account_registration {
+            offered = offered.without(Capability::AccountRegistration);
+        }
+        if !self.knows_devices() || self.config.stay_signed_in_ms == 0 {
+            offered = offered.without(Capability::SignIn);
+        }
+        offered
+    }
+}

@@ -1,0 +1,82 @@
+//! REGISTER before the connection is complete (`before-connect` of `draft/account-registration`). The client has no
+//! session, so its lines wait as they do while a password is checked.
+
+use chat_protocol::Line;
+use chat_state::{
+    command::{Command, DirectoryCommand, PasswordKeys},
+    ids::ShardId,
+    outcome::Refusal,
+};
+
+use crate::{
+    connection::credential_check::{Purpose, Via},
+    sign_in::accounts::signed_in_to,
+    types::ConnectionId,
+    worker::Worker,
+};
+
+impl Worker {
+    /// Where an account is required, it would let everybody in.
+    pub(crate) fn offers_early_registration(&self) -> bool {
+        self.knows_devices() && !self.config.account_required
+    }
+
+    pub(crate) fn register_early(&mut self, id: ConnectionId, line: &Line<'_>) {
+        if !self.offers_early_registration() {
+            let text = "Connect with the nick that you want to register, then register it";
+            return self.fail(id, "REGISTER", "COMPLETE_CONNECTION_REQUIRED", &[], text);
+        }
+        let connection = self.connections.get_mut(id);
+        let is_signed_in = connection.registration().signed_in.is_some();
+        let host = connection.client_info.host.clone();
+        match connection.wanted_nick().map(str::to_owned) {
+            Some(nick) if self.replicas.directory.ban_of_client(&nick, &host).is_some() => {
+                self.fail(
+                    id,
+                    "REGISTER",
+                    "TEMPORARILY_UNAVAILABLE",
+                    &[&nick],
+                    "You are banned from this server",
+                );
+            }
+            None => self.fail(id, "REGISTER", "NEED_NICK", &["*"], "Send NICK first: it names the account"),
+            Some(nick) if is_signed_in => {
+                self.fail(id, "REGISTER", "ALREADY_AUTHENTICATED", &[&nick], "You are signed in already");
+            }
+            Some(nick) => self.register_account(id, &nick, line),
+        }
+    }
+
+    /// The password is hashed.
+    pub(crate) fn request_early_account(&mut self, id: ConnectionId, password: PasswordKeys) {
+        let account = self.client_name(id);
+        let check = self.begin_check(id, &account, Purpose::Register(Via::Command));
+        let request = self.new_open_request();
+        self.early_registrations.insert(request, (id, check));
+        let command = DirectoryCommand::RegisterBeforeOpen { request, account, password };
+        self.request(ShardId::DIRECTORY, None, Command::Directory(command));
+    }
+
+    /// Answers the request. An error has the directory's refusal, if it came that far.
+    pub(crate) fn early_account_done(&mut self, request: u64, outcome: Result<&str, Option<&Refusal>>) {
+        let Some((id, number)) = self.early_registrations.remove(&request) else { return };
+        let Some(check) = self.take_check(id, number) else { return };
+        let nick = self.client_name(id);
+        if let Some(account) = outcome.ok().and_then(|name| self.replicas.directory.account(name)) {
+            self.signed_in(id, signed_in_to(account), Via::Command);
+        } else {
+            let (code, text) = match outcome {
+                Err(Some(Refusal::AccountExists)) => ("ACCOUNT_EXISTS", "This account exists already"),
+                Err(Some(Refusal::NickInUse)) => {
+                    ("ACCOUNT_EXISTS", "Somebody has this nick: choose another one")
+                }
+                Err(Some(Refusal::ListFull)) => {
+                    ("TEMPORARILY_UNAVAILABLE", "This network has no space for more accounts")
+                }
+                _ => ("TEMPORARILY_UNAVAILABLE", "The account could not be stored, please try again"),
+            };
+            self.fail(id, "REGISTER", code, &[&nick], text);
+        }
+        self.end_check(id, &check);
+    }
+}

@@ -1,0 +1,247 @@
+//! Registration of a connection: CAP, then NICK, USER and PASS, or RESUME in place of these three.
+
+mod capabilities;
+pub(crate) mod early_account;
+pub(crate) mod nick_requests;
+mod opening;
+pub(crate) mod welcome;
+
+use std::{net::IpAddr, str::FromStr};
+
+use chat_protocol::{Capability, Line, MsgId, name, numeric};
+use chat_state::command::SignedIn;
+use contract::config::MAX_SHARDS;
+
+use crate::{
+    connection::{
+        Connection, Phase,
+        credential_check::{Purpose, Via},
+        registration::{Registration, Resume},
+    },
+    limits::{REAL_NAME_LENGTH, USERNAME_LENGTH},
+    types::{ConnectionId, Flow},
+    worker::Worker,
+};
+
+/// Maximum number of streams that a RESUME may name: one per shard.
+const MAX_CURSORS: usize = 1 + MAX_SHARDS as usize;
+
+impl Connection {
+    /// The nick that an unregistered client asked for.
+    pub(crate) fn wanted_nick(&self) -> Option<&str> {
+        match &self.phase {
+            Phase::Registering(registration)
+            | Phase::Opening { registration, .. }
+            | Phase::Attaching { registration, .. } => registration.nick.as_deref(),
+            Phase::CatchingUp { .. } | Phase::Ready(_) | Phase::Closed => None,
+        }
+    }
+
+    /// CAP LS and CAP REQ suspend registration until CAP END.
+    fn negotiate(&mut self, on: bool) {
+        if let Phase::Registering(registration) = &mut self.phase {
+            registration.negotiating = on;
+        }
+    }
+
+    pub(crate) fn registration(&mut self) -> &mut Registration {
+        match &mut self.phase {
+            Phase::Registering(registration) => registration,
+            _ => unreachable!("registration commands run while registering"),
+        }
+    }
+}
+
+/// `PRI` starts an HTTP/2 connection.
+fn is_http_method(verb: &str) -> bool {
+    matches!(
+        verb,
+        "GET" | "POST" | "HEAD" | "PUT" | "OPTIONS" | "CONNECT" | "DELETE" | "PATCH" | "TRACE" | "PRI"
+    )
+}
+
+impl Worker {
+    /// Runs one line of a connection that is not registered yet.
+    pub(crate) fn register(&mut self, id: ConnectionId, line: &Line<'_>) -> Flow {
+        let params = &line.params;
+        match &*line.verb_upper() {
+            "CAP" => self.cap(id, line),
+            "NICK" => self.set_nick(id, line),
+            "USER" => self.set_user(id, line),
+            "PASS" => {
+                let Some(password) = params.filled(0) else {
+                    self.need_more_params(id, "PASS");
+                    return Flow::Done;
+                };
+                self.connections.get_mut(id).registration().pass = Some(password.to_owned());
+            }
+            "WEBIRC" => return self.name_client(id, line),
+            "AUTHENTICATE" => self.authenticate(id, line),
+            "REGISTER" => self.register_early(id, line),
+            "AWAY" => self.set_away(id, line),
+            "RESUME" => self.set_resume(id, line),
+            "PING" => self.handle_ping(id, line),
+            "PONG" => {}
+            "QUIT" => {
+                self.close(id, 1000, "Quit");
+                return Flow::Done;
+            }
+            verb => {
+                // A web browser that was pointed at the IRC port, possibly by a malicious page.
+                if is_http_method(verb) {
+                    self.close(id, 4500, "This is an IRC port, not a web server");
+                    return Flow::Done;
+                }
+                self.numeric(id, numeric::ERR_NOTREGISTERED, &[]);
+            }
+        }
+        self.try_to_register(id);
+        Flow::Done
+    }
+
+    /// `WEBIRC <password> <gateway> <host> <address> [<options>]`: a gateway names the client behind it.
+    /// Its address is what makes it trustworthy, so the password does not matter.
+    fn name_client(&mut self, id: ConnectionId, line: &Line<'_>) -> Flow {
+        let client_info = &mut self.connections.get_mut(id).client_info;
+        let address = line.params.filled(3).and_then(|text| text.parse::<IpAddr>().ok());
+        let problem = match address {
+            _ if !client_info.is_gateway => {
+                format!(
+                    "{} is not a gateway that this server trusts (listeners.trustedProxies)",
+                    client_info.host
+                )
+            }
+            None => {
+                "WEBIRC needs a password, the gateway's name, and the client's host and address".to_owned()
+            }
+            Some(address) => {
+                client_info.is_gateway = false;
+                client_info.host = name::host_of(address);
+                // The client's connection is as secure as both of its parts.
+                let options = line.params.at(4).unwrap_or_default();
+                client_info.secure &=
+                    options.split(' ').any(|option| option.split('=').next() == Some("secure"));
+                self.outbox.named_clients.push((id, address));
+                return Flow::Done;
+            }
+        };
+        self.close(id, 4500, &problem);
+        Flow::Done
+    }
+
+    fn set_nick(&mut self, id: ConnectionId, line: &Line<'_>) {
+        if let Some(nick) = self.requested_nick(id, line) {
+            self.connections.get_mut(id).registration().nick = Some(nick.to_owned());
+        }
+    }
+
+    fn set_user(&mut self, id: ConnectionId, line: &Line<'_>) {
+        let (Some(username), Some(real_name)) = (line.params.filled(0), line.params.at(3)) else {
+            self.need_more_params(id, "USER");
+            return;
+        };
+        // Colours and other control characters are removed: at this point no reply could tell the
+        // client what is wrong with its real name.
+        let real_name: String = real_name.chars().filter(|char| !char.is_control()).collect();
+        let registration = self.connections.get_mut(id).registration();
+        registration.username = Some(name::username(username, USERNAME_LENGTH));
+        registration.real_name = name::cut(&real_name, REAL_NAME_LENGTH).to_owned();
+    }
+
+    /// `draft/pre-away`. A status is set, and answered, as the first command of the session.
+    fn set_away(&mut self, id: ConnectionId, line: &Line<'_>) {
+        let text = line.params.filled(0);
+        self.connections.get_mut(id).registration().away =
+            text.filter(|text| *text != "*").map(str::to_owned);
+        match text {
+            None => self.numeric(id, numeric::RPL_UNAWAY, &[]),
+            Some("*") => self.numeric(id, numeric::RPL_NOWAWAY, &[]),
+            Some(_) => {}
+        }
+    }
+
+    /// Stores what the client wants to resume. A refused RESUME also discards the earlier ones that
+    /// it continues.
+    fn set_resume(&mut self, id: ConnectionId, line: &Line<'_>) {
+        if !self.connections.get(id).has(Capability::Resume) {
+            self.fail(
+                id,
+                "RESUME",
+                "NEED_CAPABILITY",
+                &[],
+                "Request the capability chatroom.dev/resume first",
+            );
+            return;
+        }
+        let (Some(token), Some(list)) = (line.params.filled(0), line.params.filled(1)) else {
+            self.need_more_params(id, "RESUME");
+            return;
+        };
+        let earlier = self.connections.get_mut(id).registration().resume.take();
+        let mut resume = match (token, earlier) {
+            ("+", Some(resume)) => resume,
+            ("+", None) => {
+                let text = "RESUME + continues a RESUME with a token, but none was sent before it";
+                self.fail(id, "RESUME", "NEED_TOKEN", &[], text);
+                return;
+            }
+            (token, _) => Resume { token: token.to_owned(), seen: Vec::new() },
+        };
+        for text in list.split(',').filter(|text| *text != "*") {
+            let Some(at) = MsgId::from_str(text).ok().and_then(|msgid| self.cursor_at(msgid)) else {
+                self.fail(id, "RESUME", "INVALID_MSGID", &[text], "This is not a msgid of this network");
+                return;
+            };
+            resume.seen.push(at);
+        }
+        if resume.seen.len() > MAX_CURSORS {
+            self.fail(id, "RESUME", "TOO_MANY", &[], "Too many msgids: name each stream only once");
+            return;
+        }
+        self.connections.get_mut(id).registration().resume = Some(resume);
+    }
+
+    pub(crate) fn try_to_register(&mut self, id: ConnectionId) {
+        let Phase::Registering(registration) = &self.connections.get(id).phase else { return };
+        if registration.negotiating || self.connections.get(id).credential_check.is_some() {
+            return;
+        }
+        if registration.resume.is_some() {
+            self.attach(id);
+        } else if registration.nick.is_some() && registration.username.is_some() && !self.sign_in_by_pass(id)
+        {
+            self.open(id);
+        }
+    }
+
+    /// Checks the password of a PASS, if it is for an account: `ACCOUNT:PASSWORD`, or the password of
+    /// the account that the nick belongs to. Clients without SASL sign in like this. Any other one may be
+    /// the password for everybody. Returns whether the registration has to wait.
+    fn sign_in_by_pass(&mut self, id: ConnectionId) -> bool {
+        let registration = self.connections.get_mut(id).registration();
+        let (Some(pass), None) = (registration.pass.take(), &registration.signed_in) else { return false };
+        let nick = registration.nick.clone().unwrap_or_default();
+        let known = |name: &str| self.offers_accounts() && self.replicas.directory.account(name).is_some();
+        let (account, password) = match pass.split_once(':') {
+            Some((account, password)) if known(account) => (account, password),
+            _ if known(&nick) => (&*nick, &*pass),
+            _ => {
+                let Some(guests) = self.config.guest_account.clone() else {
+                    if !self.config.account_required {
+                        let text = "You are not signed in: this account does not exist. Check its name, or register it";
+                        self.standard_reply(id, "WARN", "PASS", "ACCOUNT_UNKNOWN", &[], text);
+                    }
+                    return false;
+                };
+                self.check_password(id, &guests, &pass, Purpose::Enter);
+                return true;
+            }
+        };
+        self.check_password(id, account, password, Purpose::SignIn(Via::Pass));
+        true
+    }
+
+    pub(crate) fn let_in(&mut self, id: ConnectionId, guests: SignedIn) {
+        self.connections.get_mut(id).registration().let_in = Some(guests);
+    }
+}

@@ -1,0 +1,277 @@
+//! The end of a registration: asks the directory for a session, and handles its answer.
+
+use chat_protocol::{Capability, LineWriter, Source, numeric};
+use chat_state::{
+    command::{AttachSession, Command, DirectoryCommand, HostKey, OpenSession},
+    directory::HiddenHosts,
+    ids::{Generation, SessionId, ShardId, UserId},
+    outcome::Refusal,
+};
+
+use crate::{
+    connection::{
+        Phase,
+        rate_limit::Arrival,
+        registration::{Registration, Resume},
+    },
+    lines::{Body, Meta, RecipientTags, msgid},
+    replicas::ChannelRef,
+    reply::refusals::NICK_OWNED,
+    token::{self, Token},
+    types::{ConnectionId, Identity},
+    worker::Worker,
+};
+
+impl Worker {
+    /// A number for a request that has no session yet. Its upper 16 bits are the worker's number.
+    pub(crate) fn new_open_request(&mut self) -> u64 {
+        self.next_open_request += 1;
+        (u64::from(self.config.worker) << 48) | self.next_open_request
+    }
+
+    fn take_registration(&mut self, id: ConnectionId) -> Registration {
+        match std::mem::replace(&mut self.connections.get_mut(id).phase, Phase::Closed) {
+            Phase::Registering(registration) => registration,
+            _ => unreachable!("only a registering connection asks to be opened"),
+        }
+    }
+
+    fn refuse_while_read_only(&mut self, id: ConnectionId) -> bool {
+        if let Some(reason) = self.read_only.clone() {
+            self.fail(id, "*", "READ_ONLY", &[], &reason);
+            self.close(id, 1013, "The server cannot accept new sessions now, please try again");
+            return true;
+        }
+        false
+    }
+
+    pub(crate) fn open(&mut self, id: ConnectionId) {
+        if self.connections.get_mut(id).sasl.take().is_some() {
+            self.numeric(id, numeric::ERR_SASLABORTED, &[]);
+        }
+        if self.refuse_while_read_only(id) {
+            return;
+        }
+        if self.connections.get(id).client_info.must_resume {
+            self.counters.closed_full += 1;
+            self.close(id, 1013, "This server is full, try again later");
+            return;
+        }
+        let registration = self.take_registration(id);
+        // It still holds if the nick is refused.
+        let signed_in = registration.signed_in.clone();
+        if signed_in.is_none() && registration.let_in.is_none() && self.config.account_required {
+            self.connections.get_mut(id).phase = Phase::Registering(registration);
+            let text = if self.config.guest_account.is_some() {
+                "This network has a password: send it with PASS, or sign in to your account"
+            } else {
+                "You need an account on this network: sign in with SASL, or send PASS <account>:<password>"
+            };
+            self.fail(id, "*", "ACCOUNT_REQUIRED", &[], text);
+            self.close(id, 4500, text);
+            return;
+        }
+        let request = self.new_open_request();
+        let resumable = self.connections.get(id).has(Capability::Resume);
+        let token = resumable.then(|| Token::new(&mut *self.random));
+        let client_info = &self.connections.get(id).client_info;
+        let open = OpenSession {
+            request,
+            nick: registration.nick.clone().expect("registration is complete"),
+            username: registration.username.clone().expect("registration is complete"),
+            host: client_info.host.clone(),
+            real_name: registration.real_name.clone(),
+            secure: client_info.secure,
+            token: token.as_ref().map(Token::hash),
+            shards: self.config.shards,
+        };
+        self.opening.insert(request, id);
+        self.connections.get_mut(id).phase = Phase::Opening { registration, request, token };
+        let open = Box::new(open);
+        let host_key = self.host_key();
+        let command = if signed_in.is_some() || host_key.is_some() {
+            DirectoryCommand::OpenAs { signed_in, host_key, open }
+        } else {
+            DirectoryCommand::Open(open)
+        };
+        self.request(ShardId::DIRECTORY, None, Command::Directory(command));
+    }
+
+    /// The key for hidden hosts, or a new one for a room that has none; none if addresses are shown.
+    fn host_key(&mut self) -> Option<HostKey> {
+        let directory = &self.replicas.directory;
+        let is_hidden = self.config.hide_addresses && directory.level() >= HiddenHosts::SINCE;
+        is_hidden.then(|| {
+            directory.host_key().cloned().unwrap_or_else(|| {
+                let mut key = [0; 32];
+                self.random.fill(&mut key);
+                HostKey(key)
+            })
+        })
+    }
+
+    pub(crate) fn attach(&mut self, id: ConnectionId) {
+        if let Some(reason) = self.read_only.clone() {
+            self.defer_resume(id, &reason);
+            return;
+        }
+        let mut registration = self.take_registration(id);
+        let Resume { token: shown, seen } = registration.resume.take().expect("the client asked to resume");
+        let request = self.new_open_request();
+        let token = Token::new(&mut *self.random);
+        let attach = AttachSession {
+            request,
+            shown: token::hash(&shown),
+            token: token.hash(),
+            secure: self.connections.get(id).client_info.secure,
+        };
+        self.opening.insert(request, id);
+        self.connections.get_mut(id).phase = Phase::Attaching { registration, request, token, seen };
+        self.request(
+            ShardId::DIRECTORY,
+            None,
+            Command::Directory(DirectoryCommand::Attach(Box::new(attach))),
+        );
+    }
+
+    pub(crate) fn defer_resume(&mut self, id: ConnectionId, reason: &str) {
+        self.fail(id, "RESUME", "TRY_AGAIN", &[], reason);
+        self.close(id, 1013, "Please try again later");
+    }
+
+    /// Whether an Open or Attach with this number was requested by this worker.
+    pub(crate) fn is_own_request(&self, request: u64) -> bool {
+        request >> 48 == u64::from(self.config.worker)
+    }
+
+    /// The connection that waits for the outcome of an Open or Attach, if it still exists.
+    pub(crate) fn take_opening(&mut self, request: u64) -> Option<ConnectionId> {
+        let id = self.opening.remove(&request)?;
+        match &self.connections.find(id)?.phase {
+            Phase::Opening { request: own, .. } | Phase::Attaching { request: own, .. }
+                if *own == request =>
+            {
+                Some(id)
+            }
+            _ => None,
+        }
+    }
+
+    /// The directory opened the user: sends the welcome.
+    pub(crate) fn opened(&mut self, request: u64, user: UserId, session: SessionId) -> Option<ConnectionId> {
+        let identity = Identity { user, session, generation: Generation(1) };
+        let Some(id) = self.take_opening(request) else {
+            // The connection ended in the meantime, and nobody has the token.
+            self.request_close(identity, "Connection closed");
+            return None;
+        };
+        let phase = std::mem::replace(&mut self.connections.get_mut(id).phase, Phase::Ready(identity));
+        self.connections.bind(id, identity);
+        let connection = self.connections.get_mut(id);
+        (connection.arrival, connection.is_new) = (Arrival::begin(), true);
+        self.outbox.opened.push(id);
+        self.welcome(id);
+        if let Phase::Opening { token, registration, .. } = phase {
+            if let Some(token) = token {
+                self.send_resume_token(id, &token);
+            }
+            if let Some(signed_in) = registration.signed_in.or(registration.let_in) {
+                self.remember_sign_in(id, &signed_in);
+            }
+            if let Some(text) = registration.away {
+                let (connection, line) = (self.connections.get_mut(id), format!("AWAY :{text}"));
+                connection.input_bytes += line.len();
+                connection.input.push_front(line.into_bytes().into());
+            }
+        }
+        self.runnable.push(id);
+        Some(id)
+    }
+
+    /// The directory gave the client a further session of a user: shows it the user's channels.
+    pub(crate) fn joined_user(
+        &mut self,
+        request: u64,
+        user: UserId,
+        session: SessionId,
+        absent_since_ms: Option<u64>,
+    ) {
+        let Some(id) = self.opened(request, user, session) else { return };
+        for known in self.replicas.joined_channels(user) {
+            self.connections.subscribe(id, known.id);
+            self.show_own_join(id, user, &known);
+            self.send_topic_and_names(id, &known);
+        }
+        if let Some(since_ms) =
+            absent_since_ms.filter(|_| !self.connections.get(id).has(Capability::ChatHistory))
+        {
+            self.play_back(id, user, since_ms);
+        }
+    }
+
+    /// Sends the client a JOIN of its own user, who joined with another client. When the client
+    /// resumes, it names the position of this line.
+    fn show_own_join(&mut self, id: ConnectionId, user: UserId, known: &ChannelRef) {
+        let Some(found) = self.replicas.directory.user(user) else { return };
+        let (shard, directory) = (known.id.shard, ShardId::DIRECTORY);
+        let at = |shard| {
+            let position = self.replicas.position(shard);
+            msgid(shard, self.replicas.lineage_at(shard, position), position)
+        };
+        let account = self.replicas.directory.account_of(user).map(|account| &*account.name);
+        let meta = Meta { time_ms: self.now.unix_ms, msgid: at(shard), account, is_bot: found.modes.bot };
+        let (name, real_name) = (&*known.name, &*found.real_name);
+        let body = Body::Join { prefix: &found.prefix, name, real_name, seen: Some(at(directory)) };
+        let mut line = Vec::new();
+        body.write(meta, self.connections.get(id).variant, RecipientTags::default(), &mut line);
+        self.send(id, &line);
+    }
+
+    /// The directory refused to open the user: the client has to choose another nick.
+    pub(crate) fn open_refused(&mut self, request: u64, refusal: &Refusal) {
+        let Some(id) = self.take_opening(request) else { return };
+        let now = self.now;
+        let connection = self.connections.get_mut(id);
+        let Phase::Opening { mut registration, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
+        else {
+            return;
+        };
+        let nick = registration.nick.take().unwrap_or_default();
+        if !registration.is_choosing_nick {
+            (registration.since_ms, registration.is_choosing_nick) = (now.monotonic_ms, true);
+        }
+        connection.phase = Phase::Registering(registration);
+        if self.replicas.directory.account(&nick).is_some() {
+            connection.refused_nick.get_or_insert_with(|| nick.as_str().into());
+        }
+        match refusal {
+            Refusal::NickInUse => self.numeric(id, numeric::ERR_NICKNAMEINUSE, &[&nick]),
+            Refusal::NickOwned => {
+                self.numeric_text(id, numeric::ERR_NICKNAMEINUSE, &[&nick], NICK_OWNED);
+            }
+            Refusal::SignInOutdated | Refusal::AccountExists => {
+                self.close(id, 4500, "Your account has changed while you signed in, please reconnect");
+            }
+            Refusal::BannedFromServer { reason } => {
+                self.numeric_text(id, numeric::ERR_YOUREBANNEDCREEP, &[], reason);
+                self.close(id, 4500, &format!("You are banned from this server: {reason}"));
+            }
+            Refusal::ListFull => {
+                self.close(id, 4500, "Your account has too many connections: close one of them");
+            }
+            _ => self.numeric(id, numeric::ERR_ERRONEUSNICKNAME, &[&nick]),
+        }
+        self.runnable.push(id);
+    }
+
+    /// Sends the client its resume token.
+    pub(crate) fn send_resume_token(&mut self, id: ConnectionId, token: &Token) {
+        self.reply(id, |server, out| {
+            LineWriter::begin(out)
+                .command(Source::Server(server), "RESUME")
+                .param("TOKEN")
+                .param(token.as_str())
+                .finish();
+        });
+    }
+}

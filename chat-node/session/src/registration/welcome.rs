@@ -1,0 +1,142 @@
+//! The first lines of a session: 001 to 005, LUSERS, MOTD.
+
+use chat_protocol::{isupport::Isupport, mode::Rank, numeric, wire_sizes};
+use chat_state::{
+    command::{ChannelFlag, MemberPrefix},
+    settings::Limits,
+};
+
+use crate::{
+    limits::{MAX_HISTORY, MAX_MODES, MAX_MONITORED, MAX_TARGETS, REAL_NAME_LENGTH, USERNAME_LENGTH},
+    replicas::Replicas,
+    types::ConnectionId,
+    worker::Worker,
+};
+
+/// TARGMAX of the commands that accept any number of targets: more than fit into a line.
+const ANY: usize = wire_sizes::BODY_TEXT_BYTES / 2;
+
+impl Worker {
+    pub(crate) fn welcome(&mut self, id: ConnectionId) {
+        let (network, server) = (self.config.network.clone(), self.config.server_name.clone());
+        let (version, created) = (self.config.version.clone(), self.config.created.clone());
+        let identity = self.connections.get(id).attached();
+        let prefix = identity.and_then(|identity| self.replicas.prefix_of(identity)).unwrap_or_default();
+        let text = format!("Welcome to the {network} network, {prefix}");
+        self.numeric_text(id, numeric::RPL_WELCOME, &[], &text);
+        let text = format!("Your host is {server}, running version {version}");
+        self.numeric_text(id, numeric::RPL_YOURHOST, &[], &text);
+        self.numeric_text(id, numeric::RPL_CREATED, &[], &format!("This server was started {created}"));
+        let (modes, with_parameter) = if self.replicas.has_all_modes() {
+            ("abCefhIiklmnoqRstv", "abefhIkloqv")
+        } else {
+            ("beIiklmnostv", "beIklov")
+        };
+        self.numeric_words(id, numeric::RPL_MYINFO, &[&server, &version, "Bio", modes, with_parameter]);
+        self.isupport(id);
+        self.lusers(id);
+        self.motd(id);
+    }
+
+    pub(crate) fn isupport(&mut self, id: ConnectionId) {
+        let (flags, ranks) = if self.replicas.has_all_modes() {
+            ("fl,CRimnst", Rank::ALL)
+        } else {
+            ("l,imnst", &[Rank::Op, Rank::Voice][..])
+        };
+        let limits = &self.replicas.directory.settings().limits;
+        let tokens = isupport(&self.config.network, limits, flags, ranks);
+        let tokens = if self.offers_accounts() {
+            tokens.token("EXTBAN", "~,aq").token("ACCOUNTEXTBAN", "a")
+        } else {
+            tokens
+        };
+        let client = self.client_name(id);
+        self.reply(id, |server, out| tokens.write(out, server, &client));
+    }
+
+    pub(crate) fn lusers(&mut self, id: ConnectionId) {
+        let users = self.replicas.directory.user_count();
+        let invisible = self.invisible.len();
+        let channels: usize =
+            self.replicas.channels.iter().map(chat_state::channels::ChannelShard::channel_count).sum();
+        let visible = users.saturating_sub(invisible);
+        let text = format!("There are {visible} users and {invisible} invisible on 1 servers");
+        self.numeric_text(id, numeric::RPL_LUSERCLIENT, &[], &text);
+        let operators = self.replicas.directory.server_operator_count();
+        if operators > 0 {
+            self.numeric(id, numeric::RPL_LUSEROP, &[&operators.to_string()]);
+        }
+        if channels > 0 {
+            self.numeric(id, numeric::RPL_LUSERCHANNELS, &[&channels.to_string()]);
+        }
+        self.numeric_text(id, numeric::RPL_LUSERME, &[], &format!("I have {users} clients and 0 servers"));
+        let (count, most) = (users.to_string(), self.max_users.max(users).to_string());
+        let text = format!("Current local users {count}, max {most}");
+        self.numeric_text(id, numeric::RPL_LOCALUSERS, &[&count, &most], &text);
+        let text = format!("Current global users {count}, max {most}");
+        self.numeric_text(id, numeric::RPL_GLOBALUSERS, &[&count, &most], &text);
+    }
+
+    pub(crate) fn motd(&mut self, id: ConnectionId) {
+        let settings = std::sync::Arc::clone(self.replicas.directory.settings());
+        if settings.motd.trim().is_empty() {
+            self.numeric(id, numeric::ERR_NOMOTD, &[]);
+            return;
+        }
+        let server = self.config.server_name.clone();
+        self.numeric_text(id, numeric::RPL_MOTDSTART, &[], &format!("- {server} Message of the day -"));
+        for line in settings.motd.lines() {
+            self.numeric_text(id, numeric::RPL_MOTD, &[], &format!("- {line}"));
+        }
+        self.numeric(id, numeric::RPL_ENDOFMOTD, &[]);
+    }
+}
+
+impl Replicas {
+    /// Whether every node knows the modes that the first version lacked.
+    fn has_all_modes(&self) -> bool {
+        self.level() >= ChannelFlag::NoCtcp.since().max(MemberPrefix::Founder.since())
+    }
+}
+
+/// The ISUPPORT tokens of this server. `flags` are the channel modes with a parameter only
+/// when they are set, and those without one.
+fn isupport(network: &str, limits: &Limits, flags: &str, ranks: &[Rank]) -> Isupport {
+    let letters: String = ranks.iter().map(|rank| rank.letter()).collect();
+    let symbols: String = ranks.iter().map(|rank| rank.prefix()).collect();
+    Isupport::new()
+        .token("AWAYLEN", limits.away_length)
+        .token("BOT", "B")
+        .token("CASEMAPPING", "ascii")
+        .token("CHANLIMIT", format!("#:{}", limits.channels_per_user))
+        .token("CHANMODES", format!("beI,k,{flags}"))
+        .token("CHANNELLEN", limits.channel_length)
+        .token("CHANTYPES", "#")
+        .token("CHATHISTORY", MAX_HISTORY)
+        .token("ELIST", "CMNTU")
+        .token("EXCEPTS", "e")
+        .token("INVEX", "I")
+        .token("KEYLEN", limits.key_length)
+        .token("KICKLEN", limits.kick_length)
+        .token("MAXLIST", format!("beI:{}", limits.list_entries))
+        .token("MODES", MAX_MODES)
+        .token("MONITOR", MAX_MONITORED)
+        .token("MSGREFTYPES", "msgid,timestamp")
+        .token("NAMELEN", REAL_NAME_LENGTH)
+        .token("NETWORK", network)
+        .token("NICKLEN", limits.nick_length)
+        .token("PREFIX", format!("({letters}){symbols}"))
+        .token("STATUSMSG", symbols)
+        .token(
+            "TARGMAX",
+            format!(
+                "JOIN:{ANY},KICK:{ANY},NAMES:{ANY},NOTICE:{MAX_TARGETS},PART:{ANY},PRIVMSG:{MAX_TARGETS},TAGMSG:{MAX_TARGETS},WHOIS:1"
+            ),
+        )
+        .token("TOPICLEN", limits.topic_length)
+        .token("USERLEN", USERNAME_LENGTH)
+        .flag("UTF8ONLY")
+        .flag("WHOX")
+        .flag("SAFELIST")
+}

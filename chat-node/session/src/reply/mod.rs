@@ -1,0 +1,143 @@
+//! Direct replies to one connection: numerics, standard replies and other lines.
+
+pub(crate) mod refusals;
+
+use chat_protocol::{Capability, LineWriter, Numeric, Source};
+
+use crate::{
+    connection::Connection,
+    lines::{encode::frame, label::write_tagged},
+    replicas::Replicas,
+    types::ConnectionId,
+    worker::Worker,
+};
+
+/// The client's name in numerics before it has a nick.
+const NOBODY: &str = "*";
+
+impl Worker {
+    /// Sends lines, each ended by CR LF, to one connection. If the current command is labelled,
+    /// they are part of its reply. `write` is given the server's name.
+    pub(crate) fn reply(&mut self, id: ConnectionId, write: impl FnOnce(&str, &mut Vec<u8>)) {
+        let mut lines = Vec::new();
+        write(&self.config.server_name, &mut lines);
+        if lines.is_empty() {
+            return;
+        }
+        let context = self.context;
+        let connection = self.connections.get_mut(id);
+        if let Some(label) = context {
+            if let Some(collected) = connection.labels.collecting(label) {
+                collected.extend_from_slice(&lines);
+                return;
+            }
+            if let Some(tag) = connection.labels.tag(label) {
+                let mut tagged = Vec::with_capacity(lines.len() + 32);
+                write_tagged(&tag, &lines, &mut tagged);
+                lines = tagged;
+            }
+        }
+        self.send(id, &lines);
+    }
+
+    /// Appends lines to a connection's output without adding tags.
+    pub(crate) fn send(&mut self, id: ConnectionId, lines: &[u8]) {
+        let connection = self.connections.get_mut(id);
+        if connection.has_ended {
+            return;
+        }
+        let framing = connection.framing();
+        frame(lines, framing, &mut connection.output);
+        self.mark_dirty(id);
+    }
+
+    /// Sends a numeric with its standard text.
+    pub(crate) fn numeric(&mut self, id: ConnectionId, numeric: Numeric, params: &[&str]) {
+        self.numeric_text(id, numeric, params, numeric.text());
+    }
+
+    /// Sends a numeric with a text of the server or of a user.
+    pub(crate) fn numeric_text(&mut self, id: ConnectionId, numeric: Numeric, params: &[&str], text: &str) {
+        let client = self.client_name(id);
+        self.reply(id, |server, out| {
+            LineWriter::begin(out)
+                .numeric(server, numeric, &client)
+                .params(params.iter().copied())
+                .trailing(text);
+        });
+    }
+
+    /// Sends a numeric whose last parameter is a single word.
+    pub(crate) fn numeric_words(&mut self, id: ConnectionId, numeric: Numeric, params: &[&str]) {
+        let client = self.client_name(id);
+        self.reply(id, |server, out| {
+            LineWriter::begin(out).numeric(server, numeric, &client).params(params.iter().copied()).finish();
+        });
+    }
+
+    /// Sends FAIL, WARN or NOTE (IRCv3 standard-replies), or a NOTICE to a client that does not know
+    /// them.
+    pub(crate) fn standard_reply(
+        &mut self,
+        id: ConnectionId,
+        kind: &'static str,
+        command: &str,
+        code: &str,
+        context: &[&str],
+        text: &str,
+    ) {
+        let connection = self.connections.get(id);
+        let understood = connection.has(Capability::StandardReplies)
+            || defines_replies(command).is_some_and(|capability| connection.has(capability));
+        let client = self.client_name(id);
+        self.reply(id, |server, out| {
+            let line = LineWriter::begin(out);
+            if understood {
+                line.command(Source::Server(server), kind)
+                    .param(command)
+                    .param(code)
+                    .params(context.iter().copied())
+                    .trailing(text);
+            } else {
+                let mut words = format!("{kind} {command} {code}");
+                for word in context {
+                    words.push(' ');
+                    words.push_str(word);
+                }
+                line.command(Source::Server(server), "NOTICE")
+                    .param(&client)
+                    .trailing(&format!("{words}: {text}"));
+            }
+        });
+    }
+
+    pub(crate) fn fail(&mut self, id: ConnectionId, command: &str, code: &str, context: &[&str], text: &str) {
+        self.standard_reply(id, "FAIL", command, code, context, text);
+    }
+
+    /// The client's nick for numerics.
+    pub(crate) fn client_name(&self, id: ConnectionId) -> String {
+        self.replicas.nick_of(self.connections.get(id)).unwrap_or(NOBODY).to_owned()
+    }
+}
+
+impl Replicas {
+    fn nick_of<'a>(&'a self, connection: &'a Connection) -> Option<&'a str> {
+        match connection.attached() {
+            Some(identity) => self.directory.user(identity.user).map(|user| &*user.nick),
+            None => connection.wanted_nick(),
+        }
+    }
+}
+
+/// The capability whose specification defines standard replies to a command. Clients that have it
+/// wait for them, with `standard-replies` or without.
+fn defines_replies(command: &str) -> Option<Capability> {
+    match command {
+        "CHATHISTORY" => Some(Capability::ChatHistory),
+        "MARKREAD" => Some(Capability::ReadMarker),
+        "REGISTER" => Some(Capability::AccountRegistration),
+        "SETNAME" => Some(Capability::SetName),
+        _ => None,
+    }
+}

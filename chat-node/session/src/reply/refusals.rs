@@ -1,0 +1,290 @@
+//! Replies to commands that had no effect: numerics and standard replies.
+
+use chat_protocol::numeric;
+use chat_state::{
+    command::{Command, DirectoryCommand, FloodLimit},
+    entry::Origin,
+    ids::ShardId,
+    outcome::Refusal,
+};
+
+use crate::{
+    connection::pending::{PendingKind, Requester},
+    lines::msgid,
+    types::{ConnectionId, Identity},
+    worker::Worker,
+};
+
+/// Why somebody cannot have a nick that is registered.
+pub(crate) const NICK_OWNED: &str = "This nick belongs to an account: sign in to it, or choose another one";
+
+impl Worker {
+    /// Replies that the state machine refused a session's command.
+    pub(crate) fn reply_refusal(&mut self, requester: &Requester, shard: ShardId, refusal: &Refusal) {
+        let Some(pending) = &requester.pending else { return };
+        let (id, kind) = (requester.id, &pending.kind);
+        self.context = pending.label;
+        match refusal {
+            Refusal::Duplicate { .. } | Refusal::DuplicateWindow | Refusal::IdReused => {
+                self.reply_message_id_refusal(id, shard, kind, refusal);
+            }
+            Refusal::StaleSession | Refusal::UnknownUser => {
+                self.context = None;
+                self.close(id, 4000, "Your session no longer exists");
+            }
+            _ if matches!(kind, PendingKind::RememberDevice(_) | PendingKind::OpenMailbox) => {}
+            Refusal::Gap { .. } | Refusal::UnknownNode => self.unknown_result(id, kind),
+            // The token was void already.
+            Refusal::NoChange if *kind == PendingKind::SignOut => self.devices_changed(id, kind),
+            refusal if self.reply_account_refusal(id, kind, refusal) => {}
+            _ => self.reply_rule_refusal(id, kind, refusal),
+        }
+        self.context = None;
+    }
+
+    fn reply_rule_refusal(&mut self, id: ConnectionId, kind: &PendingKind, refusal: &Refusal) {
+        let subject = kind.subject().to_owned();
+        match refusal {
+            Refusal::NickInUse => self.numeric(id, numeric::ERR_NICKNAMEINUSE, &[&subject]),
+            Refusal::NickOwned => {
+                self.numeric_text(id, numeric::ERR_NICKNAMEINUSE, &[&subject], NICK_OWNED);
+            }
+            Refusal::InvalidNick => self.numeric(id, numeric::ERR_ERRONEUSNICKNAME, &[&subject]),
+            Refusal::NoSuchChannel if matches!(kind, PendingKind::Message { .. }) => {
+                self.cannot_send(id, kind);
+            }
+            Refusal::NoSuchChannel => self.numeric(id, numeric::ERR_NOSUCHCHANNEL, &[&subject]),
+            Refusal::NoSuchNick => match kind {
+                PendingKind::Message { verb: "NOTICE", .. } => {}
+                _ => self.numeric(id, numeric::ERR_NOSUCHNICK, &[kind.nick().unwrap_or(&subject)]),
+            },
+            Refusal::CannotSend => self.cannot_send(id, kind),
+            Refusal::NoCtcp | Refusal::TooFast(_) if kind.command() == "NOTICE" => {}
+            Refusal::TooFast(limit) => {
+                let FloodLimit { messages, seconds } = limit;
+                let text = format!("You may write {messages} messages in {seconds} seconds here (+f)");
+                self.numeric_text(id, numeric::ERR_CANNOTSENDTOCHAN, &[&subject], &text);
+            }
+            Refusal::NeedsAccount => self.numeric(id, numeric::ERR_NEEDREGGEDNICK, &[&subject]),
+            Refusal::NoCtcp => {
+                let text = "This channel does not allow CTCP requests (+C)";
+                self.numeric_text(id, numeric::ERR_CANNOTSENDTOCHAN, &[&subject], text);
+            }
+            Refusal::TooManyChannels => self.numeric(id, numeric::ERR_TOOMANYCHANNELS, &[&subject]),
+            Refusal::UserNotInChannel => {
+                self.numeric(id, numeric::ERR_USERNOTINCHANNEL, &[kind.nick().unwrap_or("*"), &subject]);
+            }
+            Refusal::NotOnChannel => self.numeric(id, numeric::ERR_NOTONCHANNEL, &[&subject]),
+            Refusal::UserOnChannel => {
+                self.numeric(id, numeric::ERR_USERONCHANNEL, &[kind.nick().unwrap_or("*"), &subject]);
+            }
+            Refusal::ChannelFull => self.numeric(id, numeric::ERR_CHANNELISFULL, &[&subject]),
+            Refusal::InviteOnly => self.numeric(id, numeric::ERR_INVITEONLYCHAN, &[&subject]),
+            Refusal::Banned => self.numeric(id, numeric::ERR_BANNEDFROMCHAN, &[&subject]),
+            Refusal::BadKey => self.numeric(id, numeric::ERR_BADCHANNELKEY, &[&subject]),
+            Refusal::ListFull => self.numeric(id, numeric::ERR_BANLISTFULL, &[&subject, "*"]),
+            Refusal::HigherRank => {
+                let text = "They have a higher rank than you";
+                self.numeric_text(id, numeric::ERR_CHANOPRIVSNEEDED, &[&subject], text);
+            }
+            Refusal::NotOperator => self.numeric(id, numeric::ERR_CHANOPRIVSNEEDED, &[&subject]),
+            Refusal::BadChannelName => self.numeric(id, numeric::ERR_BADCHANMASK, &[&subject]),
+            Refusal::NoChange if let PendingKind::MarkRead { target } = kind => {
+                if let Some(Identity { user, .. }) = self.connections.get(id).identity() {
+                    self.send_read_marker(id, user, target);
+                }
+            }
+            Refusal::NoChange | Refusal::AlreadyJoined => {}
+            Refusal::Malformed => {
+                tracing::error!(?kind, "the state machine refused a malformed proposal of this node");
+                self.numeric(id, numeric::ERR_UNKNOWNERROR, &[kind.command()]);
+            }
+            // These concern sessions that do not exist yet, or are handled by the caller.
+            Refusal::InvalidToken
+            | Refusal::Duplicate { .. }
+            | Refusal::DuplicateWindow
+            | Refusal::IdReused
+            | Refusal::StaleSession
+            | Refusal::UnknownUser
+            | Refusal::Gap { .. }
+            | Refusal::UnknownNode
+            | Refusal::AccountExists
+            | Refusal::SignInOutdated
+            | Refusal::NotSignedIn
+            | Refusal::NoSuchAccount
+            | Refusal::AccountManaged
+            | Refusal::NotServerOperator
+            | Refusal::BannedFromServer { .. } => {}
+        }
+    }
+
+    fn cannot_send(&mut self, id: ConnectionId, kind: &PendingKind) {
+        if kind.command() != "NOTICE" {
+            let target = kind.subject().to_owned();
+            self.numeric(id, numeric::ERR_CANNOTSENDTOCHAN, &[&target]);
+        }
+    }
+
+    fn reply_message_id_refusal(
+        &mut self,
+        id: ConnectionId,
+        shard: ShardId,
+        kind: &PendingKind,
+        refusal: &Refusal,
+    ) {
+        let PendingKind::Message { verb, id: Some(number), .. } = kind else { return };
+        let number = number.to_string();
+        match refusal {
+            Refusal::Duplicate { position } => {
+                let at = msgid(shard, self.replicas.lineage_at(shard, *position), *position).to_string();
+                let text = "This message was already stored";
+                self.standard_reply(id, "NOTE", verb, "DUPLICATE", &[&number, &at], text);
+            }
+            Refusal::DuplicateWindow => {
+                let text = "This id is too old to tell whether the message was stored; use higher ids";
+                self.fail(id, verb, "DUPLICATE_WINDOW", &[&number], text);
+            }
+            _ => {
+                let text = "This id was already used for another message; use the next number";
+                self.fail(id, verb, "ID_REUSED", &[&number], text);
+            }
+        }
+    }
+
+    /// Replies that it is unknown whether the command had an effect.
+    fn unknown_result(&mut self, id: ConnectionId, kind: &PendingKind) {
+        let number = match kind {
+            PendingKind::Message { id: Some(number), .. } => number.to_string(),
+            _ => "*".to_owned(),
+        };
+        let text = "It is unknown whether this took effect; it is safe to send it again with the same id";
+        self.fail(id, kind.command(), "UNKNOWN_RESULT", &[&number], text);
+    }
+
+    /// Answers a request of this worker that was not committed. `refused` is the log's reason, or
+    /// `None` if the log does not know the outcome.
+    pub(crate) fn fail_request(&mut self, origin: Option<Origin>, command: &Command, refused: Option<&str>) {
+        let waiting = match (origin, command) {
+            (Some(origin), _) => return self.fail_session_request(origin, refused),
+            (None, Command::Directory(DirectoryCommand::Attach(attach))) => self.take_opening(attach.request),
+            (None, Command::Directory(DirectoryCommand::RegisterBeforeOpen { request, .. })) => {
+                return self.early_account_done(*request, Err(None));
+            }
+            (None, Command::Directory(command)) => {
+                command.opens().and_then(|open| self.take_opening(open.request))
+            }
+            // Background jobs are retried by their owner.
+            _ => None,
+        };
+        let Some(id) = waiting else { return };
+        let reason = refused.unwrap_or("the log did not answer in time");
+        if matches!(command, Command::Directory(DirectoryCommand::Attach(_))) {
+            self.defer_resume(id, reason);
+        } else {
+            self.fail(id, "*", "READ_ONLY", &[], reason);
+            self.close(id, 1013, "The server cannot accept new sessions now, please try again");
+        }
+    }
+
+    fn fail_session_request(&mut self, origin: Origin, refused: Option<&str>) {
+        let Some(id) = self.connections.of_session(origin.session) else { return };
+        let connection = self.connections.get_mut(id);
+        let at = connection.pending.iter().position(|pending| pending.request == origin.request);
+        let Some(pending) = at.and_then(|at| connection.pending.remove(at)) else { return };
+        self.context = pending.label;
+        match &pending.kind {
+            PendingKind::Quit => {
+                self.context = None;
+                self.close(id, 1000, "Quit");
+            }
+            // The client did not request this; its next PONG confirms the token as well.
+            PendingKind::ConfirmToken => self.connections.get_mut(id).token_unconfirmed = true,
+            // It signs in with its password again next time.
+            PendingKind::RememberDevice(_) => {}
+            kind => match refused {
+                Some(reason) => {
+                    let context = match kind {
+                        PendingKind::Message { id: Some(number), .. } => vec![number.to_string()],
+                        _ => Vec::new(),
+                    };
+                    let context: Vec<&str> = context.iter().map(String::as_str).collect();
+                    self.fail(id, kind.command(), "READ_ONLY", &context, reason);
+                }
+                None => self.unknown_result(id, kind),
+            },
+        }
+        self.context = None;
+        self.complete_request(Requester { id, pending: Some(pending) });
+    }
+}
+
+impl PendingKind {
+    /// The command's name in the protocol.
+    fn command(&self) -> &'static str {
+        match self {
+            Self::Message { verb, .. } => verb,
+            Self::Join { .. } => "JOIN",
+            Self::Part { .. } => "PART",
+            Self::Topic { .. } => "TOPIC",
+            Self::Kick { .. } => "KICK",
+            Self::Mode { .. } | Self::UserModes => "MODE",
+            Self::Invite { .. } => "INVITE",
+            Self::Nick { .. } => "NICK",
+            Self::Away => "AWAY",
+            Self::RealName => "SETNAME",
+            Self::Reach | Self::OpenMailbox => "*",
+            Self::RememberDevice(_) => "SIGNIN",
+            Self::SignOut => "SIGNOUT",
+            Self::ConfirmToken => "RESUME",
+            Self::Quit => "QUIT",
+            Self::SignIn(_) => "AUTHENTICATE",
+            Self::Register(_) => "REGISTER",
+            Self::SetPassword { .. } | Self::AccountSetting | Self::DeleteAccount { .. } => "NICKSERV",
+            Self::MarkRead { .. } => "MARKREAD",
+            Self::Registration { .. } => "CHANSERV",
+            Self::ServerOperator => "OPER",
+            Self::Announce => "WALLOPS",
+            Self::Kill { .. } => "KILL",
+            Self::ServerBan { .. } => "KLINE",
+        }
+    }
+
+    /// The subject of the command: a channel, a nick, a target.
+    fn subject(&self) -> &str {
+        match self {
+            Self::Message { target, .. } | Self::MarkRead { target } => target,
+            Self::Join { name, .. }
+            | Self::Part { name }
+            | Self::Topic { name }
+            | Self::Kick { name, .. }
+            | Self::Mode { name }
+            | Self::Registration { name, .. }
+            | Self::Invite { name, .. } => name,
+            Self::Nick { nick } | Self::Kill { nick } | Self::ServerBan { mask: nick } => nick,
+            Self::SignIn(_)
+            | Self::Register(_)
+            | Self::SetPassword { .. }
+            | Self::AccountSetting
+            | Self::DeleteAccount { .. }
+            | Self::ServerOperator
+            | Self::Announce
+            | Self::Away
+            | Self::RealName
+            | Self::UserModes
+            | Self::Reach
+            | Self::RememberDevice(_)
+            | Self::SignOut
+            | Self::OpenMailbox
+            | Self::ConfirmToken
+            | Self::Quit => "*",
+        }
+    }
+
+    /// The nick that the command concerns, besides a channel.
+    fn nick(&self) -> Option<&str> {
+        match self {
+            Self::Kick { nick, .. } | Self::Invite { nick, .. } => Some(nick),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Finds a consistent cut through the logs of a room's shards, each of which may have lost its end:
+//! the last entries that a node could deliver. Entries after the cut refer to lost ones.
+
+use std::sync::Arc;
+
+use chat_state::{
+    channels::ChannelShard,
+    directory::Directory,
+    entry::Entry,
+    ids::{Index, Position, ShardId},
+};
+
+use crate::worker::reorder_buffer::ReorderBuffer;
+
+/// A snapshot refers to a directory position beyond the end of the directory's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the snapshot of shard {shard} refers to event {directory_seen} of the directory, which ends at {end}"
+)]
+pub struct InconsistentSnapshot {
+    pub shard: ShardId,
+    pub directory_seen: Position,
+    pub end: Position,
+}
+
+/// Applies `entries` to replicas that were restored from snapshots. Returns the index of the last
+/// entry of each shard that could be delivered, starting with the directory.
+pub fn find_consistent_cut(
+    mut directory: Directory,
+    mut channels: Vec<ChannelShard>,
+    entries: impl IntoIterator<Item = (ShardId, Entry)>,
+) -> Result<Vec<Index>, InconsistentSnapshot> {
+    let mut reorder_buffer = ReorderBuffer::default();
+    for (shard, entry) in entries {
+        reorder_buffer.push(shard, Arc::new(entry));
+    }
+    let of = |shard: ShardId| usize::from(shard.0).checked_sub(1);
+    loop {
+        let position = |shard| of(shard).map_or(directory.position(), |at| channels[at].position());
+        let Some((shard, entry)) = reorder_buffer.pop(position) else { break };
+        match of(shard) {
+            None => directory.apply(&entry, |_, _| {}),
+            Some(at) => channels[at].apply(&entry, |_, _| {}),
+        }
+    }
+    let end = directory.position();
+    for shard in &channels {
+        let directory_seen =
+            shard.producers().open().map(|(_, producer)| producer.directory_seen).max().unwrap_or_default();
+        if directory_seen > end {
+            return Err(InconsistentSnapshot { shard: shard.shard(), directory_seen, end });
+        }
+    }
+    Ok([directory.index()].into_iter().chain(channels.iter().map(ChannelShard::index)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use chat_state::{
+        command::{Command, CommonCommand, DirectoryCommand},
+        entry::{Proposal, Stamp},
+        ids::{FeatureLevel, Incarnation, Lineage, MemberId},
+    };
+
+    use super::*;
+
+    const SHARD: ShardId = ShardId(1);
+
+    fn entry(index: u64, proposal: Proposal) -> Entry {
+        Entry { index: Index(index), time_ms: 0, proposals: vec![proposal] }
+    }
+
+    /// An entry that adds one event to the directory.
+    fn register(index: u64) -> (ShardId, Entry) {
+        let command =
+            DirectoryCommand::RegisterNode { member: MemberId(7), nonce: index, level: FeatureLevel(1) };
+        let producer = Stamp { incarnation: Incarnation(0), sequence: 0 };
+        let proposal = Proposal {
+            producer,
+            origin: None,
+            directory_position: Position(0),
+            command: Command::Directory(command),
+        };
+        (ShardId::DIRECTORY, entry(index, proposal))
+    }
+
+    /// An entry in the shard whose proposer had seen the directory up to `directory_position`.
+    fn after(directory_position: u64, index: u64) -> (ShardId, Entry) {
+        let command = Command::Common(CommonCommand::RaiseLevel(FeatureLevel(1)));
+        let producer = Stamp { incarnation: Incarnation(1), sequence: index };
+        (
+            SHARD,
+            entry(
+                index,
+                Proposal {
+                    producer,
+                    origin: None,
+                    directory_position: Position(directory_position),
+                    command,
+                },
+            ),
+        )
+    }
+
+    fn ends(shard: ChannelShard, entries: Vec<(ShardId, Entry)>) -> Result<Vec<Index>, InconsistentSnapshot> {
+        find_consistent_cut(Directory::new(Lineage(0)), vec![shard], entries)
+    }
+
+    #[test]
+    fn entries_after_a_lost_directory_entry_are_cut() {
+        let shard = || ChannelShard::new(SHARD, 1, Lineage(0));
+        let entries = vec![after(1, 1), after(2, 2), after(3, 3), after(2, 4), register(1), register(2)];
+        assert_eq!(ends(shard(), entries.clone()), Ok(vec![Index(2), Index(2)]));
+        let whole = entries.into_iter().chain([register(3)]).collect();
+        assert_eq!(ends(shard(), whole), Ok(vec![Index(3), Index(4)]));
+    }
+
+    #[test]
+    fn a_snapshot_ahead_of_the_directory_is_refused() {
+        let mut shard = ChannelShard::new(SHARD, 1, Lineage(0));
+        shard.apply(&after(3, 1).1, |_, _| {});
+        let inconsistent =
+            InconsistentSnapshot { shard: SHARD, directory_seen: Position(3), end: Position(1) };
+        assert_eq!(ends(shard, vec![register(1)]), Err(inconsistent));
+    }
+}

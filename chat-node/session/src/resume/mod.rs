@@ -1,0 +1,414 @@
+//! Resume: attaches a session to a new connection and replays everything that the client missed,
+//! exactly once.
+
+pub(crate) mod consistent_cut;
+pub(crate) mod gaps;
+pub(crate) mod relocation;
+
+use std::sync::Arc;
+
+use chat_protocol::{Capability, LineWriter, Source};
+use chat_state::{
+    command::{Command, DirectoryCommand, Target},
+    event::{Event, EventKind},
+    ids::{ChannelId, Generation, SessionId, ShardId, UserId},
+    nick_history::NickHistory,
+    replay::{Replayed, replay},
+};
+
+use crate::{
+    connection::Phase,
+    lines::{Body, RecipientTags, historical_body, label::LabelTag, nick_of, status},
+    resume::gaps::missed_own_rename,
+    types::{ConnectionId, Identity, Now},
+    worker::{Worker, parked::BeforeAttach},
+};
+
+/// Maximum time for a node to apply what the client saw on other nodes.
+const CATCH_UP_MS: u64 = 10_000;
+
+/// The times of two shards may differ by this much while no clock is wrong: their leaders are on different hosts.
+const CLOCKS_DIFFER_MS: u64 = 30_000;
+
+/// Reference tag of the batch that contains the replayed events.
+const BATCH: &str = "resume";
+
+impl Worker {
+    /// No session has this token: the client may register as a new user on the same connection.
+    pub(crate) fn attach_refused(&mut self, request: u64) {
+        let Some(id) = self.take_opening(request) else { return };
+        let connection = self.connections.get_mut(id);
+        let Phase::Attaching { registration, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
+        else {
+            return;
+        };
+        connection.phase = Phase::Registering(registration);
+        let text = "This session no longer exists: register with NICK and USER";
+        self.fail(id, "RESUME", "INVALID_TOKEN", &[], text);
+        self.runnable.push(id);
+    }
+
+    /// The session has a new generation: closes an older connection of it on this worker.
+    pub(crate) fn replaced(&mut self, session: SessionId, generation: Generation) {
+        let Some(id) = self.connections.of_session(session) else { return };
+        let older =
+            self.connections.get(id).attached().is_none_or(|identity| identity.generation < generation);
+        if older {
+            self.unbind(id);
+            self.finish(id, 4501, "Resumed on another connection");
+        }
+    }
+
+    /// The directory attached the session to a connection of this worker.
+    pub(crate) fn attached(
+        &mut self,
+        request: u64,
+        user: UserId,
+        session: SessionId,
+        generation: Generation,
+    ) {
+        let identity = Identity { user, session, generation };
+        let Some(id) = self.take_opening(request) else {
+            self.detach_orphan(identity);
+            return;
+        };
+        let BeforeAttach { is_unconfirmed: unconfirmed, is_detached } = self.before_attach;
+        let (since, attached_at) = (self.now, self.replicas.directory.position());
+        let connection = self.connections.get_mut(id);
+        let Phase::Attaching { token, seen, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
+        else {
+            return;
+        };
+        self.propose_noops(&seen, attached_at);
+        let connection = self.connections.get_mut(id);
+        connection.phase = Phase::CatchingUp { identity, token, seen, since, attached_at, unconfirmed };
+        connection.is_returning = is_detached;
+        self.catching_up.push_back(id);
+    }
+
+    /// Replays to the clients that wait for it what they have missed, if this worker has applied enough.
+    /// At least one of them gets it, further ones while `has_time` agrees. Returns whether there may be
+    /// others.
+    pub fn replay_missed(&mut self, now: Now, mut has_time: impl FnMut() -> bool) -> bool {
+        self.now = now;
+        let mut may_continue = true;
+        for _ in 0..self.catching_up.len() {
+            if !may_continue {
+                break;
+            }
+            let Some(id) = self.catching_up.pop_front() else { break };
+            let Some(connection) = self.connections.find(id) else { continue };
+            let Phase::CatchingUp { identity, seen, since, attached_at, .. } = &connection.phase else {
+                continue;
+            };
+            let (identity, since) = (*identity, *since);
+            let present = self.replicas.directory.session(identity.session);
+            if present.is_none_or(|session| session.generation != identity.generation) {
+                self.finish(id, 4501, "Resumed on another connection");
+                continue;
+            }
+            let behind = seen.iter().any(|seen| self.is_behind(seen, *attached_at));
+            if !behind {
+                self.replay(id, identity);
+                may_continue = has_time();
+                #[cfg(feature = "mutations")]
+                if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::TurnIsEndless) {
+                    may_continue = true;
+                }
+            } else if self.now.monotonic_ms >= since.monotonic_ms + CATCH_UP_MS {
+                self.detach(id, "Node is too far behind");
+                self.fail(id, "RESUME", "TRY_AGAIN", &[], "This node is too far behind, please try again");
+                self.finish(id, 1013, "Please try again later");
+            } else {
+                self.catching_up.push_back(id);
+            }
+        }
+        self.run_waiting();
+        !may_continue && !self.catching_up.is_empty()
+    }
+
+    fn replay(&mut self, id: ConnectionId, identity: Identity) {
+        let phase = std::mem::replace(&mut self.connections.get_mut(id).phase, Phase::Ready(identity));
+        let Phase::CatchingUp { token, seen, unconfirmed, .. } = phase else { return };
+        self.connections.bind(id, identity);
+        if self.connections.get(id).left_because.is_some() {
+            // The client has left commands behind, and reads no more.
+            self.runnable.push(id);
+            return;
+        }
+        for channel in self.replicas.channels_of(identity.user) {
+            self.connections.subscribe(id, channel);
+        }
+        let nick = self.client_name(id);
+        self.reply(id, |server, out| {
+            LineWriter::begin(out)
+                .command(Source::Server(server), "RESUME")
+                .param("SUCCESS")
+                .param(&nick)
+                .finish();
+        });
+        self.send_resume_token(id, &token);
+        let diverged_shards = self.replicas.diverged_shards(&seen);
+        let (seen, lost) = self.replicas.resume_positions(&seen);
+        self.counters.resumed_after_loss += u64::from(!lost.is_empty());
+        #[cfg(feature = "mutations")]
+        let seen = off_by_one(seen);
+        let mut missed = replay(identity.user, &self.replicas.directory, &self.replicas.channels, &seen);
+        missed
+            .events
+            .retain(|missed| seen.contains_key(&missed.shard) || self.is_since_opened(identity, missed));
+        self.counters.events_read += missed.read as u64;
+        self.replicas.add_diverged_gaps(identity.user, &seen, &lost, &mut missed.gaps);
+        let mut to_resync = self.send_gaps(id, identity.user, &missed.gaps);
+        if unconfirmed {
+            self.replicas.add_unconfirmed_channels(identity.user, &diverged_shards, &mut to_resync);
+        }
+        if missed_own_rename(&missed.gaps) {
+            self.replicas.add_all_channels(identity.user, &mut to_resync);
+        }
+        self.batch(id, true);
+        let begins_at = missed.events.iter().map(|replayed| replayed.directory_at).min();
+        let nick_history = NickHistory::since(
+            &self.replicas.directory,
+            begins_at.unwrap_or_else(|| self.replicas.directory.position()),
+        );
+        for replayed in &missed.events {
+            self.replay_event(id, identity, replayed, &nick_history);
+        }
+        self.batch(id, false);
+        for user in missed.pending_quits {
+            self.connections.watch_quit(user, [id]);
+        }
+        for known in to_resync {
+            self.resync_channel(id, identity, &known);
+        }
+        if self.connections.get(id).has(Capability::ReadMarker) {
+            for known in self.replicas.joined_channels(identity.user) {
+                self.send_read_marker(id, identity.user, &known.name);
+            }
+        }
+        // The PING is the last line of the resume: a client that answers it has received
+        // everything, and no longer needs the previous token.
+        self.connections.get_mut(id).token_unconfirmed = true;
+        self.ping(id);
+        self.runnable.push(id);
+    }
+
+    /// Whether an event may have come after the session was opened. A further client of a user is not shown what
+    /// was said before.
+    fn is_since_opened(&self, identity: Identity, missed: &Replayed) -> bool {
+        let Replayed { shard, event, .. } = missed;
+        let opened_at_ms =
+            self.replicas.directory.session(identity.session).map_or(0, |session| session.opened_at_ms);
+        // Clocks may be wrong. An event that follows the opening in the order of the log came after it.
+        let follows = match *shard {
+            ShardId::DIRECTORY => event.position.0 >= identity.session.0,
+            shard => {
+                let reached = self.replicas.shard(shard).replay_buffer().directory_position(event.position);
+                reached.is_some_and(|reached| reached.0 >= identity.session.0)
+            }
+        };
+        follows || event.time_ms >= opened_at_ms.saturating_sub(CLOCKS_DIFFER_MS)
+    }
+
+    fn batch(&mut self, id: ConnectionId, open: bool) {
+        self.reply(id, |server, out| {
+            let line = LineWriter::begin(out).command(Source::Server(server), "BATCH");
+            if open {
+                line.param(&format!("+{BATCH}")).param(Capability::Resume.name()).finish();
+            } else {
+                line.param(&format!("-{BATCH}")).finish();
+            }
+        });
+    }
+
+    fn replay_event(
+        &mut self,
+        id: ConnectionId,
+        identity: Identity,
+        replayed: &Replayed,
+        nick_history: &NickHistory,
+    ) {
+        let Replayed { shard, event, directory_at } = replayed;
+        let shard = *shard;
+        if !self.is_for(id, identity, event) {
+            return;
+        }
+        let target = match &event.kind {
+            EventKind::Message { target: Target::Channel { at_least, .. }, name, .. } => {
+                format!("{}{name}", status(*at_least))
+            }
+            EventKind::Message { message, .. } => message.to_nick.clone(),
+            _ => String::new(),
+        };
+        if let EventKind::Settings { topics, .. } = &event.kind {
+            self.replay_topics(id, identity, shard, event, topics);
+            return;
+        }
+        let Some(mut body) = historical_body(event, &target) else { return };
+        body = body.with_seen(self.replicas.directory_cursor(event, *directory_at));
+        let present = |user| nick_history.prefix(&self.replicas.directory, user, *directory_at);
+        let (actor, recipient) = match shard {
+            ShardId::DIRECTORY => (None, None),
+            _ => (event.actor.and_then(present), recipient(&event.kind).and_then(present)),
+        };
+        if let Some(prefix) = &actor {
+            body = body.with_source(prefix);
+        }
+        if let Some(prefix) = &recipient {
+            body = body.with_target_nick(nick_of(prefix));
+        }
+        let own_message = match &event.kind {
+            EventKind::Message { session, message, .. } if *session == identity.session => message.id,
+            _ => None,
+        };
+        let own_message = own_message.filter(|_| self.connections.get(id).has(Capability::MessageId));
+        self.send_replayed(id, shard, event, &body, own_message);
+    }
+
+    /// Whether the client's capabilities and membership would have let it see the line.
+    fn is_for(&self, id: ConnectionId, identity: Identity, event: &Event) -> bool {
+        let connection = self.connections.get(id);
+        match &event.kind {
+            EventKind::Invited { target, .. } => {
+                *target == identity.user || connection.has(Capability::InviteNotify)
+            }
+            EventKind::Message { target, session, .. } => {
+                let to_self = *target == Target::User { user: identity.user };
+                *session != identity.session || to_self || connection.has(Capability::EchoMessage)
+            }
+            _ => true,
+        }
+    }
+
+    /// Replays the topics that the settings changed.
+    fn replay_topics(
+        &mut self,
+        id: ConnectionId,
+        identity: Identity,
+        shard: ShardId,
+        event: &Event,
+        topics: &[(ChannelId, String)],
+    ) {
+        let server = self.config.server_name.clone();
+        for (channel, topic) in topics {
+            let Some(channel) = self.replicas.shard(shard).channel(*channel) else { continue };
+            if channel.member(identity.user).is_some() {
+                let name = Arc::clone(&channel.name);
+                self.send_replayed(
+                    id,
+                    shard,
+                    event,
+                    &Body::Topic { prefix: &server, name: &name, topic },
+                    None,
+                );
+            }
+        }
+    }
+
+    fn send_replayed(
+        &mut self,
+        id: ConnectionId,
+        shard: ShardId,
+        event: &Event,
+        body: &Body<'_>,
+        own_message: Option<u64>,
+    ) {
+        let meta = self.replicas.meta(shard, event);
+        let connection = self.connections.get(id);
+        if body.required_capability().is_some_and(|capability| !connection.has(capability)) {
+            return;
+        }
+        let tag = LabelTag { key: "batch", value: BATCH.to_owned() };
+        let mut line = Vec::new();
+        body.write(meta, connection.variant, RecipientTags { tag: Some(&tag), id: own_message }, &mut line);
+        self.send(id, &line);
+    }
+}
+
+#[cfg(feature = "mutations")]
+fn off_by_one(
+    mut seen: std::collections::BTreeMap<ShardId, chat_state::ids::Position>,
+) -> std::collections::BTreeMap<ShardId, chat_state::ids::Position> {
+    if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ResumeOffByOne) {
+        seen.values_mut().for_each(|position| position.0 += 1);
+    }
+    seen
+}
+
+/// The user whose nick appears as the target in the event's line.
+fn recipient(kind: &EventKind) -> Option<UserId> {
+    match kind {
+        EventKind::Kicked { target, .. } | EventKind::Invited { target, .. } => Some(*target),
+        EventKind::Message { target: Target::User { user }, .. } => Some(*user),
+        _ => None,
+    }
+}
+
+impl Worker {
+    /// Detaches the session from its connection: the directory starts the resume window, or ends
+    /// the session.
+    pub(crate) fn detach(&mut self, id: ConnectionId, reason: &str) {
+        if let Some(identity) = self.connections.get(id).attached() {
+            let quitting = self.is_quitting(id);
+            self.unbind(id);
+            let connection = self.connections.get(id);
+            if !quitting && connection.is_new && connection.has_unread {
+                // It does not know the token, and its session would keep the nick from it.
+                self.request_close(identity, reason);
+            } else if !quitting {
+                let Identity { session, generation, .. } = identity;
+                let reason = reason.to_owned();
+                let connection = self.connections.get(id);
+                self.request_detach(
+                    session,
+                    generation,
+                    reason,
+                    connection.is_drained || connection.is_returning,
+                );
+            }
+        }
+        self.connections.get_mut(id).phase = Phase::Closed;
+    }
+
+    /// Detaches a session. If it is to be kept, the limits on detached sessions do not apply: the client was
+    /// sent away, or the session was detached before, and its client gave up before it got everything.
+    fn request_detach(&mut self, session: SessionId, generation: Generation, reason: String, is_kept: bool) {
+        let command = if is_kept && self.replicas.directory.level() >= DirectoryCommand::SEND_AWAY_SINCE {
+            DirectoryCommand::SendAway { session, generation, reason }
+        } else {
+            DirectoryCommand::Detach { session, generation, reason }
+        };
+        self.request(ShardId::DIRECTORY, None, Command::Directory(command));
+    }
+
+    /// Ends a session that nobody can resume.
+    pub(crate) fn request_close(&mut self, identity: Identity, reason: &str) {
+        let Identity { session, generation, .. } = identity;
+        let close = DirectoryCommand::Close { session, generation, reason: reason.to_owned() };
+        self.request(ShardId::DIRECTORY, None, Command::Directory(close));
+    }
+
+    /// Detaches a session whose connection ended before the directory attached it.
+    pub(crate) fn detach_orphan(&mut self, identity: Identity) {
+        let Identity { session, generation, .. } = identity;
+        self.request_detach(
+            session,
+            generation,
+            "Connection closed".to_owned(),
+            self.before_attach.is_detached,
+        );
+    }
+
+    fn is_quitting(&self, id: ConnectionId) -> bool {
+        let pending = &self.connections.get(id).pending;
+        pending.iter().any(|pending| pending.kind == crate::connection::pending::PendingKind::Quit)
+    }
+
+    /// The connection receives nothing more that is sent to its session, user and channels.
+    pub(crate) fn unbind(&mut self, id: ConnectionId) {
+        let Some(identity) = self.connections.get(id).attached() else { return };
+        let channels = self.replicas.channels_of(identity.user);
+        self.connections.unbind(id, identity, channels);
+    }
+}

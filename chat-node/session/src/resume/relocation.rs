@@ -1,0 +1,121 @@
+//! Sends clients to other nodes: all of them when this node stops, or those beyond its share when
+//! another node has fewer.
+
+use std::cmp::Reverse;
+
+use chat_protocol::{Capability, LineWriter, Source};
+
+use crate::{
+    connection::Connection,
+    types::{ConnectionId, Now},
+    worker::{
+        Worker,
+        leaving::{Pace, Surplus},
+    },
+};
+
+/// Maximum random reconnect delay in seconds. It spreads the reconnects when many clients are
+/// drained at a time.
+const MAX_RECONNECT_JITTER_S: u32 = 5;
+/// Reconnects per second and worker that other nodes handle without a random delay. The maximum
+/// delay grows by one second for each such number of clients drained per second.
+const RECONNECTS_PER_SECOND: u32 = 200;
+
+/// WebSocket close code for a service that restarts: the client reconnects at once.
+const SERVICE_RESTART: u16 = 1012;
+
+impl Worker {
+    /// Refuses new connections and closes the existing ones, at most `per_second` each second.
+    pub fn drain(&mut self, per_second: u32, now: Now) {
+        self.now = now;
+        self.relocation.surplus = None;
+        self.relocation.drain = Some(Pace::new(per_second, now));
+        self.drain_clients(now);
+    }
+
+    /// Ends what [`Self::move_clients`] began: whoever leaves now would join a crowd that connects.
+    pub fn keep_clients(&mut self) {
+        self.relocation.surplus = None;
+    }
+
+    pub(crate) fn drain_clients(&mut self, now: Now) {
+        let Some(pace) = &self.relocation.drain else { return };
+        let budget = pace.due(now);
+        let jitter = (pace.per_second / RECONNECTS_PER_SECOND).min(MAX_RECONNECT_JITTER_S);
+        let waiting = |connection: &Connection| !connection.is_closed() && !connection.is_drained;
+        let leaving: Vec<ConnectionId> =
+            self.connections_that(waiting).map(|(id, _)| id).take(budget).collect();
+        for id in leaving {
+            if let Some(pace) = &mut self.relocation.drain {
+                pace.done += 1;
+            }
+            let mut byte = [0];
+            self.random.fill(&mut byte);
+            self.send_away(
+                id,
+                u32::from(byte[0]) % (jitter + 1),
+                "This node is being stopped, please reconnect",
+            );
+        }
+    }
+
+    /// Sends clients to other nodes, at most `per_second` each second, until this worker has no more
+    /// than `keep` clients that can move. Only those that can resume are moved, since they lose
+    /// nothing; the ones that have been here longest go first, so that nobody moves twice in a row.
+    /// Replaces the previous request.
+    pub fn move_clients(&mut self, keep: usize, per_second: u32, now: Now) {
+        self.now = now;
+        if self.relocation.is_draining() {
+            return;
+        }
+        let mut left: Vec<_> = self.connections_that(Connection::can_move).collect();
+        left.sort_by_key(|(_, connected_ms)| Reverse(*connected_ms));
+        let left = left.split_off(keep.min(left.len()));
+        self.relocation.surplus = Some(Surplus { per_second, left: left.into_iter().rev().collect() });
+        self.move_surplus(now);
+    }
+
+    pub(crate) fn move_surplus(&mut self, now: Now) {
+        let Some(Surplus { per_second, .. }) = &self.relocation.surplus else { return };
+        self.relocation.allowance.refill(*per_second, now);
+        while let Some((id, connected_ms)) = self.relocation.next_to_leave() {
+            let connection = self.connections.find(id);
+            if connection.is_some_and(|found| found.connected_ms == connected_ms && found.can_move()) {
+                self.send_away(id, 0, "Another node has more room, please reconnect");
+            }
+        }
+    }
+
+    /// The number of clients that can move to another node without losing anything, as of about a
+    /// second ago.
+    pub fn movable_clients(&self) -> usize {
+        self.relocation.movable
+    }
+
+    /// Numbers and times of connection of all connections that fulfil a condition.
+    fn connections_that(
+        &self,
+        condition: impl Fn(&Connection) -> bool,
+    ) -> impl Iterator<Item = (ConnectionId, u64)> {
+        let all = self.connections.every(0, 1);
+        all.filter(move |(_, connection)| condition(connection))
+            .map(|(id, connection)| (id, connection.connected_ms))
+    }
+
+    /// Closes a client's connection. A client that can resume is first told when to reconnect. No
+    /// client has to wait before it returns, except for these seconds.
+    fn send_away(&mut self, id: ConnectionId, seconds: u32, reason: &str) {
+        self.connections.get_mut(id).is_drained = true;
+        if self.connections.get(id).has(Capability::Resume) && self.connections.get(id).identity().is_some() {
+            let host = self.config.reconnect_to.clone();
+            self.reply(id, |server, out| {
+                LineWriter::begin(out)
+                    .command(Source::Server(server), "RECONNECT")
+                    .param(&host)
+                    .param(&seconds.to_string())
+                    .finish();
+            });
+        }
+        self.close(id, SERVICE_RESTART, reason);
+    }
+}

@@ -1,0 +1,141 @@
+//! Staying signed in (`chatroom.dev/sign-in`): a client that has proved who it is gets a token, which signs it in from
+//! then on. SIGNOUT makes tokens void.
+
+use chat_protocol::{Capability, Line, LineWriter, Source, numeric};
+use chat_state::{
+    command::{DirectoryCommand, Proof, SignedIn},
+    ids::SessionId,
+};
+
+use crate::{
+    connection::{credential_check::Via, pending::PendingKind},
+    sign_in::accounts::signed_in_to,
+    token::{self, Token},
+    types::{ConnectionId, Identity},
+    worker::Worker,
+};
+
+/// Name of the SASL mechanism whose message is a token.
+pub(crate) const MECHANISM: &str = "CHATROOM-TOKEN";
+
+/// Devices that stay signed in to one account.
+const MAX_DEVICES: u16 = 20;
+/// The same for the account whose password everybody has.
+const MAX_GUEST_DEVICES: u16 = 10_000;
+
+impl Worker {
+    /// Whether every node knows the tokens of devices, and mailboxes.
+    pub(crate) fn knows_devices(&self) -> bool {
+        self.replicas.directory.level() >= DirectoryCommand::DEVICES_SINCE
+    }
+
+    /// The client has just signed in with this. It gets a token, unless it came with one: that would last for ever.
+    pub(crate) fn remember_sign_in(&mut self, id: ConnectionId, signed_in: &SignedIn) {
+        let account = self.replicas.directory.account(&signed_in.account);
+        let earns_token = match signed_in.proof {
+            Proof::PasswordSetAt(at) => account.is_some_and(|account| account.password_set_at == at),
+            Proof::Identity(_) => true,
+            Proof::Device(_) => false,
+        };
+        if earns_token {
+            self.remember_device(id, &signed_in.account);
+        }
+    }
+
+    /// Gives a client that wants one a token for the account, whose present password it knows.
+    pub(crate) fn remember_device(&mut self, id: ConnectionId, account: &str) {
+        let is_wanted = self.connections.get(id).has(Capability::SignIn) && self.config.stay_signed_in_ms > 0;
+        let Some(signed_in) =
+            self.replicas.directory.account(account).filter(|_| is_wanted).map(signed_in_to)
+        else {
+            return;
+        };
+        let token = Token::of_account(&signed_in.account, &mut *self.random);
+        let most = if self.is_guest_account(account) { MAX_GUEST_DEVICES } else { MAX_DEVICES };
+        let command = DirectoryCommand::RememberDevice { signed_in, token: token.hash(), most };
+        // No command of the client asked for it.
+        let context = self.context.take();
+        self.propose_account(id, command, PendingKind::RememberDevice(token));
+        self.context = context;
+    }
+
+    /// Answers a request about a device, which has taken effect.
+    pub(crate) fn devices_changed(&mut self, id: ConnectionId, kind: &PendingKind) {
+        self.reply(id, |server, out| {
+            let line = LineWriter::begin(out);
+            match kind {
+                PendingKind::RememberDevice(token) => {
+                    line.command(Source::Server(server), "SIGNIN")
+                        .param("TOKEN")
+                        .param(token.as_str())
+                        .finish();
+                }
+                _ => line.command(Source::Server(server), "SIGNOUT").param("SUCCESS").finish(),
+            }
+        });
+    }
+
+    pub(crate) fn sign_in_by_token(&mut self, id: ConnectionId, text: &str) {
+        let (directory, token) = (&self.replicas.directory, token::hash(text));
+        let account = directory.account(token::account(text)).filter(|account| {
+            let age_ms = directory.device_age_ms(&account.name, &token, self.now.unix_ms);
+            age_ms.is_some_and(|age_ms| age_ms < self.config.stay_signed_in_ms)
+        });
+        let Some(account) = account else {
+            return self.numeric_text(
+                id,
+                numeric::ERR_SASLFAIL,
+                &[],
+                "Your sign-in has ended: sign in again",
+            );
+        };
+        let signed_in = SignedIn { account: account.name.to_string(), proof: Proof::Device(token) };
+        if self.is_guest_account(&signed_in.account) && self.is_registering(id) {
+            self.let_in(id, signed_in);
+            self.numeric(id, numeric::RPL_SASLSUCCESS, &[]);
+        } else {
+            self.signed_in(id, signed_in, Via::Sasl);
+        }
+    }
+
+    /// `SIGNOUT <token>`, or `SIGNOUT *` for all devices and sessions of the account.
+    pub(crate) fn sign_out(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+        match line.params.filled(0) {
+            None => self.need_more_params(id, "SIGNOUT"),
+            Some("*") => self.sign_out_everywhere(id, identity),
+            Some(text) if self.may_sign_out(id) => {
+                let account = token::account(text).to_owned();
+                let command = DirectoryCommand::ForgetDevice { account, token: token::hash(text) };
+                self.propose_account(id, command, PendingKind::SignOut);
+            }
+            Some(_) => {}
+        }
+    }
+
+    pub(crate) fn sign_out_everywhere(&mut self, id: ConnectionId, identity: Identity) {
+        if self.replicas.directory.account_of(identity.user).is_none() {
+            self.fail(id, "SIGNOUT", "ACCOUNT_REQUIRED", &[], "You are not signed in");
+        } else if self.may_sign_out(id) {
+            self.propose_account(id, DirectoryCommand::SignOutEverywhere, PendingKind::SignOut);
+        }
+    }
+
+    fn may_sign_out(&mut self, id: ConnectionId) -> bool {
+        if !self.knows_devices() {
+            let text = "This is possible once every node of this network runs the new version";
+            self.fail(id, "SIGNOUT", "TEMPORARILY_UNAVAILABLE", &[], text);
+            return false;
+        }
+        self.may_write(id, "SIGNOUT")
+    }
+
+    /// The owner of these sessions has signed out everywhere.
+    pub(crate) fn signed_out(&mut self, sessions: &[SessionId]) {
+        for session in sessions {
+            if let Some(id) = self.connections.of_session(*session) {
+                self.unbind(id);
+                self.finish(id, 4502, "You have signed out on all devices");
+            }
+        }
+    }
+}

@@ -1,0 +1,500 @@
+//! The core of a worker thread without its I/O: a replica of every shard, and the connections it
+//! serves.
+
+pub(crate) mod allowance;
+pub(crate) mod leaving;
+pub(crate) mod monitors;
+pub(crate) mod newcomers;
+pub(crate) mod outbox;
+pub(crate) mod parked;
+pub(crate) mod passwords;
+pub(crate) mod recent;
+pub(crate) mod reorder_buffer;
+pub(crate) mod sign_in_limits;
+pub(crate) mod token_job;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
+    mem,
+    net::IpAddr,
+    sync::Arc,
+};
+
+use chat_state::{
+    channels::ChannelShard,
+    command::{Command, DirectoryCommand, Fingerprint},
+    directory::Directory,
+    entry::{Entry, Origin, Request},
+    ids::{FeatureLevel, Incarnation, MemberId, ShardId, UserId},
+};
+
+use crate::{
+    connection::{
+        Connection, Phase,
+        pending::{Pending, PendingKind},
+        rate_limit::TokenBucket,
+        table::Connections,
+    },
+    replicas::Replicas,
+    types::{
+        ClientInfo, Close, ConnectionId, Counters, Identity, Now, Random, SessionConfig, StrictTransport,
+    },
+    worker::{
+        allowance::Allowance,
+        leaving::Relocation,
+        monitors::Monitors,
+        outbox::Outbox,
+        parked::{BeforeAttach, NickRequest},
+        passwords::PasswordJob,
+        recent::Recent,
+        reorder_buffer::ReorderBuffer,
+        sign_in_limits::SignInLimits,
+        token_job::TokenJob,
+    },
+};
+
+/// Why a node has to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StopReason {
+    /// The room declared this node dead: none of its proposals has an effect any more.
+    DeclaredDead,
+    /// The log may contain entries that this program cannot read.
+    UnsupportedLevel(FeatureLevel),
+}
+
+/// The core of a worker thread, without any I/O of its own.
+pub struct Worker {
+    pub(crate) config: SessionConfig,
+    pub(crate) random: Box<dyn Random>,
+    pub(crate) now: Now,
+
+    pub(crate) replicas: Replicas,
+    pub(crate) reorder_buffer: ReorderBuffer,
+    /// The log is local, so this worker has applied everything that any client saw before its
+    /// request.
+    pub(crate) has_local_log: bool,
+    pub(crate) strict_transport: StrictTransport,
+    /// State of the session that the present command attaches.
+    pub(crate) before_attach: BeforeAttach,
+    /// This node's current incarnation, once the log has committed its registration.
+    pub(crate) incarnation: Option<Incarnation>,
+    nonce: u64,
+    pub(crate) stop_reason: Option<StopReason>,
+
+    pub(crate) connections: Connections,
+    pub(crate) allowance: Allowance,
+    /// Parked requests for the nick of each closing user.
+    pub(crate) nick_requests: BTreeMap<UserId, Vec<NickRequest>>,
+    /// Connections that wait to be opened or attached, by request number.
+    pub(crate) opening: HashMap<u64, ConnectionId>,
+    /// Connections that wait for their new account, with the number of their check, by request number.
+    pub(crate) early_registrations: HashMap<u64, (ConnectionId, u64)>,
+    /// Resumes that wait until this worker has applied what the client saw on other nodes.
+    pub(crate) catching_up: VecDeque<ConnectionId>,
+    pub(crate) next_open_request: u64,
+    /// Users with mode `i`, for LUSERS.
+    pub(crate) invisible: BTreeSet<UserId>,
+    /// Highest number of users since the node started, for LUSERS.
+    pub(crate) max_users: usize,
+    pub(crate) recent: Recent,
+    /// Label of the command whose replies are being written.
+    pub(crate) context: Option<u32>,
+
+    pub(crate) outbox: Outbox,
+    /// Connections whose next queued line may run.
+    pub(crate) runnable: Vec<ConnectionId>,
+    /// Connections whose next line waits for the rate limit.
+    pub(crate) throttled: Vec<ConnectionId>,
+    pub(crate) ticks: u64,
+    pub(crate) read_only: Option<String>,
+    pub(crate) monitors: Monitors,
+    pub(crate) sign_in_limits: SignInLimits,
+    /// From this, the worker makes up salts for accounts that do not exist.
+    pub(crate) salt_secret: [u8; 32],
+    pub(crate) last_check: u64,
+    pub(crate) relocation: Relocation,
+    pub(crate) counters: Counters,
+}
+
+impl Worker {
+    /// `nonce` identifies this start of the node: the worker learns its incarnation from the
+    /// registration that carries it.
+    pub fn new(
+        config: SessionConfig,
+        nonce: u64,
+        mut random: Box<dyn Random>,
+        directory: Directory,
+        channels: Vec<ChannelShard>,
+    ) -> Self {
+        let mut salt_secret = [0; 32];
+        random.fill(&mut salt_secret);
+        assert_eq!(channels.len(), usize::from(config.shards), "one replica per channel shard");
+        let invisible =
+            directory.users().filter(|(_, user)| user.modes.invisible).map(|(id, _)| id).collect();
+        Self {
+            config,
+            random,
+            now: Now::default(),
+            recent: Recent::new(&directory),
+            replicas: Replicas { directory, channels },
+            reorder_buffer: ReorderBuffer::default(),
+            has_local_log: false,
+            strict_transport: StrictTransport::default(),
+            before_attach: BeforeAttach::default(),
+            incarnation: None,
+            nonce,
+            stop_reason: None,
+            connections: Connections::default(),
+            allowance: Allowance::default(),
+            nick_requests: BTreeMap::new(),
+            opening: HashMap::new(),
+            early_registrations: HashMap::new(),
+            catching_up: VecDeque::new(),
+            next_open_request: 0,
+            invisible,
+            max_users: 0,
+            context: None,
+            outbox: Outbox::default(),
+            runnable: Vec::new(),
+            throttled: Vec::new(),
+            ticks: 0,
+            read_only: None,
+            monitors: Monitors::default(),
+            sign_in_limits: SignInLimits::default(),
+            salt_secret,
+            last_check: 0,
+            relocation: Relocation::default(),
+            counters: Counters::default(),
+        }
+    }
+
+    /// Marks the log as this node's own. It delivers the entries of all shards to this worker in
+    /// one order, so everything that a client saw before it asked to resume has been applied here
+    /// before the reply. Anything else that the client names is not part of this log.
+    pub fn set_local_log(&mut self) {
+        self.has_local_log = true;
+    }
+
+    /// Sets the TLS policy that is announced to clients from now on.
+    pub fn set_strict_transport(&mut self, strict_transport: StrictTransport) {
+        self.strict_transport = strict_transport;
+    }
+
+    /// Continues with another configuration for the same shards. The worker's number, its time of creation and its
+    /// connections stay.
+    pub fn reconfigure(&mut self, config: SessionConfig) {
+        let created = std::mem::take(&mut self.config.created);
+        self.config = SessionConfig { worker: self.config.worker, created, ..config };
+    }
+
+    /// Adds a connection whose socket was accepted.
+    pub fn connect(&mut self, client_info: ClientInfo, now: Now) -> ConnectionId {
+        self.now = now;
+        let bucket = TokenBucket::full(&self.config.limits, now);
+        let id = self.connections.insert(Connection::new(client_info, bucket, now));
+        if self.relocation.is_draining() {
+            self.close(id, 1012, "This node is being stopped, please reconnect");
+        }
+        id
+    }
+
+    /// The client will send nothing more. `reason` appears in the QUIT of a session that cannot be resumed.
+    ///
+    /// Lines that the client sent before and that still wait are carried out, since a program may send its
+    /// message and leave at once. Returns false in this case: [`Self::take_closing`] returns the connection
+    /// when that is done. If the client does not read either, the caller says so with a second call.
+    pub fn disconnect(&mut self, id: ConnectionId, reason: &str, now: Now) -> bool {
+        self.now = now;
+        let connection = self.connections.get_mut(id);
+        if connection.input.is_empty() || connection.is_closed() {
+            self.withdraw(id);
+            self.detach(id, reason);
+            return true;
+        }
+        if connection.left_because.is_some() {
+            (connection.output, connection.written) = (Vec::new(), 0);
+        } else {
+            connection.left_because = Some(reason.to_owned());
+        }
+        false
+    }
+
+    /// The client has closed its connection, or is about to, and will not read what is written now.
+    pub fn left_unread(&mut self, id: ConnectionId) {
+        self.connections.get_mut(id).has_unread = true;
+    }
+
+    /// Connections whose clients got a new session since the last call.
+    pub fn take_opened(&mut self) -> Vec<ConnectionId> {
+        mem::take(&mut self.outbox.opened)
+    }
+
+    /// Takes back the request for a session, if it has not been handed to the log: nobody waits for it.
+    fn withdraw(&mut self, id: ConnectionId) {
+        #[cfg(feature = "mutations")]
+        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::GoneAreServed) {
+            return;
+        }
+        let (Phase::Opening { request, .. } | Phase::Attaching { request, .. }) =
+            self.connections.get(id).phase
+        else {
+            return;
+        };
+        let asks = |(_, asked): &(ShardId, Request)| match &asked.command {
+            Command::Directory(DirectoryCommand::Attach(attach)) => attach.request == request,
+            Command::Directory(command) => command.opens().is_some_and(|open| open.request == request),
+            _ => false,
+        };
+        if let Some(at) = self.outbox.requests.iter().rposition(asks) {
+            self.outbox.requests.remove(at);
+            self.opening.remove(&request);
+            self.counters.left_early += 1;
+        }
+    }
+
+    /// Handles an entry that the log committed. Each shard's entries must arrive in order and
+    /// without gaps.
+    pub fn committed(&mut self, shard: ShardId, entry: &Arc<Entry>, now: Now) {
+        self.now = now;
+        self.reorder_buffer.push(shard, Arc::clone(entry));
+        loop {
+            let next = self.reorder_buffer.pop(|shard| self.replicas.position(shard));
+            let Some((shard, entry)) = next else { break };
+            self.deliver(shard, &entry);
+        }
+        self.run_waiting();
+    }
+
+    /// The log refused a request of this worker: it had no effect and never will.
+    pub fn refused(&mut self, origin: Option<Origin>, command: &Command, reason: &str, now: Now) {
+        self.now = now;
+        self.counters.refused += 1;
+        self.fail_request(origin, command, Some(reason));
+        self.run_waiting();
+    }
+
+    /// The log does not know whether it accepted a request of this worker, and may not know for a
+    /// long time.
+    pub fn in_doubt(&mut self, origin: Option<Origin>, command: &Command, now: Now) {
+        self.now = now;
+        self.fail_request(origin, command, None);
+        self.run_waiting();
+    }
+
+    /// Sets why the log refuses requests at the moment, or `None` if it accepts them.
+    pub fn set_read_only(&mut self, reason: Option<String>) {
+        self.read_only = reason;
+    }
+
+    /// Requests for the log since the last call, in the order in which they must reach it.
+    pub fn take_requests(&mut self) -> Vec<(ShardId, Request)> {
+        mem::take(&mut self.outbox.requests)
+    }
+
+    /// Tokens to verify. The results go to [`Self::token_verified`].
+    pub fn take_token_jobs(&mut self) -> Vec<TokenJob> {
+        mem::take(&mut self.outbox.token_jobs)
+    }
+
+    /// Passwords to hash on another thread. The results go to [`Self::password_hashed`].
+    pub fn take_password_jobs(&mut self) -> Vec<PasswordJob> {
+        mem::take(&mut self.outbox.password_jobs)
+    }
+
+    /// Connections whose output grew since the last call, each once.
+    pub fn take_dirty(&mut self) -> Vec<ConnectionId> {
+        let dirty = mem::take(&mut self.outbox.dirty);
+        for id in &dirty {
+            if let Some(connection) = self.connections.find_mut(*id) {
+                connection.dirty = false;
+            }
+        }
+        dirty
+    }
+
+    /// Bytes for the socket, in the connection's framing.
+    pub fn output(&self, id: ConnectionId) -> &[u8] {
+        let connection = self.connections.get(id);
+        &connection.output[connection.written..]
+    }
+
+    /// The socket accepted this many bytes of [`Self::output`].
+    pub fn consume(&mut self, id: ConnectionId, written: usize) {
+        let connection = self.connections.get_mut(id);
+        connection.written += written;
+        debug_assert!(connection.written <= connection.output.len());
+        if connection.written == connection.output.len() {
+            connection.written = 0;
+            // An idle connection keeps no buffer.
+            connection.output = Vec::new();
+        } else if connection.written > 64 * 1024 {
+            connection.output.drain(..connection.written);
+            connection.written = 0;
+        }
+    }
+
+    /// Connections that are to end. The caller writes the remaining output within bounded time,
+    /// closes the socket and calls [`Self::forget`].
+    pub fn take_closing(&mut self) -> Vec<(ConnectionId, Close)> {
+        mem::take(&mut self.outbox.closing)
+    }
+
+    /// Connections whose gateway has named the client, with its address. The caller counts them, and
+    /// refuses those that are too many.
+    pub fn take_named_clients(&mut self) -> Vec<(ConnectionId, IpAddr)> {
+        mem::take(&mut self.outbox.named_clients)
+    }
+
+    /// The client has shown a certificate in the TLS handshake, and that it has its key.
+    pub fn set_certificate(&mut self, id: ConnectionId, certificate: Fingerprint) {
+        self.connections.get_mut(id).client_info.certificate = Some(certificate);
+    }
+
+    /// Refuses a client that is still registering.
+    pub fn refuse(&mut self, id: ConnectionId, reason: &str, now: Now) {
+        self.now = now;
+        self.close(id, 1013, reason);
+    }
+
+    /// The socket of a closing or disconnected connection is closed: its number may be used again.
+    pub fn forget(&mut self, id: ConnectionId) {
+        if self.connections.find(id).is_some() {
+            self.detach(id, "Connection closed");
+            self.monitors.clear(id);
+            self.connections.remove(id);
+        }
+    }
+
+    /// Whether the client has yet to say who it is.
+    pub fn is_registering(&self, id: ConnectionId) -> bool {
+        matches!(self.connections.get(id).phase, Phase::Registering(_))
+    }
+
+    /// Whether the socket may be read. If not, wait for [`Self::take_resumed_reading`].
+    pub fn wants_input(&self, id: ConnectionId) -> bool {
+        !self.connections.get(id).paused
+    }
+
+    /// Connections whose sockets may be read again.
+    pub fn take_resumed_reading(&mut self) -> Vec<ConnectionId> {
+        mem::take(&mut self.outbox.resumed)
+    }
+
+    pub fn directory(&self) -> &Directory {
+        &self.replicas.directory
+    }
+
+    pub fn channels(&self) -> &[ChannelShard] {
+        &self.replicas.channels
+    }
+
+    /// Number of connections that have not been forgotten yet.
+    pub fn connection_count(&self) -> usize {
+        self.connections.count()
+    }
+
+    pub fn counters(&self) -> Counters {
+        self.counters
+    }
+
+    /// Entries that wait for another shard; for the node's status.
+    pub fn buffered_entries(&self) -> usize {
+        self.reorder_buffer.len()
+    }
+
+    /// The feature level that every channel shard has reached.
+    pub fn level(&self) -> FeatureLevel {
+        self.replicas.level()
+    }
+
+    /// This node's current incarnation, once registered.
+    pub fn incarnation(&self) -> Option<Incarnation> {
+        self.incarnation
+    }
+
+    /// Why this node has to end, if it does.
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        self.stop_reason
+    }
+
+    pub(crate) fn registered(&mut self, member: MemberId, nonce: u64, incarnation: Incarnation) {
+        tracing::debug!(member = member.0, incarnation = incarnation.0, "a node registered");
+        if nonce == self.nonce {
+            self.incarnation = Some(incarnation);
+        }
+    }
+
+    pub(crate) fn request(&mut self, shard: ShardId, origin: Option<Origin>, command: Command) {
+        self.outbox.requests.push((
+            shard,
+            Request { origin, directory_position: self.replicas.directory.position(), command },
+        ));
+    }
+
+    /// Proposes a command for a session and remembers it as pending.
+    pub(crate) fn propose(
+        &mut self,
+        id: ConnectionId,
+        identity: Identity,
+        shard: ShardId,
+        command: Command,
+        kind: PendingKind,
+    ) {
+        let label = self.context;
+        let connection = self.connections.get_mut(id);
+        connection.next_request = connection.next_request.wrapping_add(1);
+        let request = connection.next_request;
+        connection.pending.push_back(Pending { shard, request, kind, label });
+        let Identity { user, session, generation } = identity;
+        self.request(shard, Some(Origin { user, session, generation, request }), command);
+    }
+
+    pub(crate) fn mark_dirty(&mut self, id: ConnectionId) {
+        let (limit, now) = (self.config.limits.max_waiting_output, self.now);
+        let connection = self.connections.get_mut(id);
+        connection.last_told_ms = now.monotonic_ms;
+        let full = connection.waiting_output() > limit && !connection.is_closed();
+        if !connection.dirty {
+            connection.dirty = true;
+            self.outbox.dirty.push(id);
+        }
+        if full {
+            self.counters.closed_send_queue += 1;
+            self.close(id, 4000, "SendQ exceeded");
+        }
+    }
+
+    pub(crate) fn resume_reading(&mut self, id: ConnectionId) {
+        let connection = self.connections.get_mut(id);
+        if connection.paused {
+            connection.paused = false;
+            // Only now can an answer arrive.
+            connection.ping_sent_ms = connection.ping_sent_ms.map(|_| self.now.monotonic_ms);
+            self.outbox.resumed.push(id);
+        }
+    }
+
+    /// Closes a connection from this side: detaches the session, sends ERROR, ends the connection.
+    pub(crate) fn close(&mut self, id: ConnectionId, web_socket_code: u16, reason: &str) {
+        if self.connections.get(id).is_closed() {
+            return;
+        }
+        self.detach(id, reason);
+        self.finish(id, web_socket_code, reason);
+    }
+
+    /// Sends ERROR and hands the connection to the I/O layer. Its session must have been dealt
+    /// with.
+    pub(crate) fn finish(&mut self, id: ConnectionId, web_socket_code: u16, reason: &str) {
+        self.connections.get_mut(id).phase = Phase::Closed;
+        // The command of another connection may have filled this one's output: that command's
+        // replies keep their label.
+        let context = self.context.take();
+        self.reply(id, |_, out| {
+            out.extend_from_slice(format!("ERROR :Closing link: {reason}\r\n").as_bytes());
+        });
+        self.context = context;
+        self.connections.get_mut(id).has_ended = true;
+        self.outbox.closing.push((id, Close { web_socket_code, reason: reason.to_owned() }));
+    }
+}

@@ -27,6 +27,7 @@ mod lines;
 mod registration;
 mod replicas;
 mod reply;
+mod request;
 mod resume;
 mod service;
 mod sign_in;

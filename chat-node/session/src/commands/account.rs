@@ -11,9 +11,9 @@ use crate::{
         credential_check::{Purpose, Via},
         pending::PendingKind,
     },
+    request::Request,
     service::Service,
     sign_in::accounts::PASSWORD_LENGTH,
-    types::{ConnectionId, Identity},
     worker::Worker,
 };
 
@@ -36,31 +36,209 @@ const TOO_MANY_REGISTRATIONS: &str =
 const NO_SPACES: &str = "Nothing was registered: write REGISTER and a password without spaces. For one with spaces, \
     type /quote REGISTER * * :your password";
 
-impl Worker {
+impl Request<'_> {
+    /// A message to the service, or the parameters of `NICKSERV`.
+    pub(crate) fn nick_serv(&mut self, text: &str) {
+        let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
+        let (command, words) = words.split_first().map_or(("HELP", &[][..]), |(first, rest)| (*first, rest));
+        if !self.worker.offers_accounts() {
+            let text = "Accounts are available once every node of this network runs the new version.";
+            return self.notice_from_service(text);
+        }
+        match (&*command.to_ascii_uppercase(), words) {
+            // Other networks want an email address after the password.
+            ("REGISTER", [_, rest @ ..])
+                if !matches!(rest, [] | ["*"]) && !matches!(rest, [email] if email.contains('@')) =>
+            {
+                self.notice_from_service(NO_SPACES);
+            }
+            ("REGISTER", [password, ..]) => match self
+                .worker
+                .refuse_account(&self.worker.replicas.nick_or(self.identity.user, ""), password)
+            {
+                Some((_, text)) => self.notice_from_service(&format!("{text}.")),
+                None if !self.may_write(Service::NickServ.name()) => {}
+                None if !self.may_register_more() => self.notice_from_service(TOO_MANY_REGISTRATIONS),
+                None => {
+                    let via = Via::NickServ { then_nick: None };
+                    self.hash_new_password(password, Purpose::Register(via));
+                }
+            },
+            ("IDENTIFY" | "LOGIN", [account, _, ..])
+                if self.worker.replicas.directory.account(account).is_some() =>
+            {
+                self.identify(account, after_word(after_word(text)), None);
+            }
+            ("IDENTIFY" | "LOGIN", [_, ..]) => self.identify_by_nick(after_word(text)),
+            ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick, _, ..]) => {
+                self.identify(nick, after_word(after_word(text)), Some((*nick).to_owned()));
+            }
+            ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick]) => self.regain(nick),
+            ("PASSWD", [password]) => self.change_password(password),
+            ("PASSWD", [account, password]) => self.reset_password(account, password),
+            ("SET", [what, _, ..]) if what.eq_ignore_ascii_case("PASSWORD") => {
+                self.change_password(after_word(after_word(text)));
+            }
+            ("SET", [what, value]) if what.eq_ignore_ascii_case("ALWAYS-ON") => {
+                let is_on = value.eq_ignore_ascii_case("ON");
+                if !is_on && !value.eq_ignore_ascii_case("OFF") {
+                    self.notice_from_service("Write SET ALWAYS-ON ON, or OFF.");
+                } else if self.may_write(Service::NickServ.name()) {
+                    self.propose_account(
+                        DirectoryCommand::SetAlwaysOn { is_on },
+                        PendingKind::AccountSetting,
+                    );
+                }
+            }
+            ("CERT", [what]) if what.eq_ignore_ascii_case("ADD") => self.certify(true),
+            ("CERT", [what]) if what.eq_ignore_ascii_case("DEL") => self.certify(false),
+            ("LOGOUT" | "SIGNOUT", [what]) if what.eq_ignore_ascii_case("EVERYWHERE") => {
+                self.sign_out_everywhere();
+            }
+            ("INFO", [account]) => self.account_info(account),
+            ("INFO", []) => {
+                let nick = self.worker.replicas.nick_or(self.identity.user, "");
+                self.account_info(&nick);
+            }
+            ("DROP" | "UNREGISTER", [account]) => self.drop_account(account, false),
+            ("DROP" | "UNREGISTER", [account, what]) if what.eq_ignore_ascii_case("EVERYTHING") => {
+                self.drop_account(account, true);
+            }
+            _ => {
+                for line in HELP {
+                    self.notice_from_service(line);
+                }
+            }
+        }
+    }
+
+    /// A client whose nick was refused takes another one, and still sends the password of the first.
+    fn identify_by_nick(&mut self, password: &str) {
+        let nick = self.worker.replicas.nick_or(self.identity.user, "");
+        let refused = self.connection().refused_nick.clone();
+        match refused.filter(|_| self.worker.replicas.directory.account(&nick).is_none()) {
+            Some(wanted) => {
+                // Another client of the account keeps the nick.
+                let then_nick =
+                    self.worker.replicas.user_named(&wanted).is_none().then(|| wanted.to_string());
+                self.identify(&wanted, password, then_nick);
+            }
+            None => self.identify(&nick, password, None),
+        }
+    }
+
+    fn identify(&mut self, account: &str, password: &str, then_nick: Option<String>) {
+        self.check_password(account, password, Purpose::SignIn(Via::NickServ { then_nick }));
+    }
+
+    fn regain(&mut self, nick: &str) {
+        let account = self.worker.replicas.directory.account_of(self.identity.user);
+        if account.is_none_or(|account| !casemap::same(&account.name, nick)) {
+            return self.notice_from_service(&format!("{nick} is not your account. Add its password."));
+        }
+        let command = Command::Directory(DirectoryCommand::Nick { nick: nick.to_owned() });
+        self.propose(ShardId::DIRECTORY, command, PendingKind::Nick { nick: nick.to_owned() });
+    }
+
+    fn change_password(&mut self, password: &str) {
+        if self.worker.replicas.directory.account_of(self.identity.user).is_none() {
+            self.notice_from_service("You are not signed in.");
+        } else {
+            self.replace_password(password, Purpose::SetPassword);
+        }
+    }
+
+    /// A server operator helps somebody who has forgotten the password.
+    fn reset_password(&mut self, account: &str, password: &str) {
+        if !self.worker.is_server_operator(self.identity.user) {
+            self.numeric(numeric::ERR_NOPRIVILEGES, &[]);
+        } else {
+            self.replace_password(password, Purpose::ResetPassword(account.to_owned()));
+        }
+    }
+
+    fn replace_password(&mut self, password: &str, purpose: Purpose) {
+        if let Some(text) = unacceptable(password) {
+            self.notice_from_service(&format!("{text}."));
+        } else if self.may_write(Service::NickServ.name()) {
+            self.hash_new_password(password, purpose);
+        }
+    }
+
+    /// Only for the certificate of this connection: nobody can add one whose key somebody else has.
+    fn certify(&mut self, signs_in: bool) {
+        let Some(certificate) = self.connection().client_info.certificate else {
+            let text = "Your client has shown no certificate: set one up, and connect with TLS.";
+            return self.notice_from_service(text);
+        };
+        if self.may_write(Service::NickServ.name()) {
+            let command = DirectoryCommand::SetCertificate { certificate, signs_in };
+            self.propose_account(command, PendingKind::AccountSetting);
+        }
+    }
+
+    fn account_info(&mut self, name: &str) {
+        let text = match self.worker.replicas.directory.account(name) {
+            Some(account) => {
+                let since = chat_protocol::UnixMillis(account.registered_at_ms);
+                format!("{} was registered at {since}.", account.name)
+            }
+            None => format!("There is no account {name}."),
+        };
+        self.notice_from_service(&text);
+    }
+
+    /// Deletes the user's own account, or any account for a server operator. The name has to be
+    /// repeated, since nothing brings the account back.
+    fn drop_account(&mut self, name: &str, with_messages: bool) {
+        let account = self.worker.replicas.directory.account_of(self.identity.user);
+        let is_own = account.is_some_and(|account| casemap::same(&account.name, name));
+        if !is_own && !self.worker.is_server_operator(self.identity.user) {
+            return self.notice_from_service(&format!("You are not signed in as {name}."));
+        }
+        if !self.may_write(Service::NickServ.name()) {
+            return;
+        }
+        if with_messages && !is_own {
+            let text = "Only the owner of an account can delete what it wrote.";
+            return self.notice_from_service(text);
+        }
+        let of = (!is_own).then(|| name.to_owned());
+        let command = match of.clone() {
+            Some(account) => DirectoryCommand::ModerateAccount { account, password: None },
+            None => DirectoryCommand::DeleteAccount { with_messages },
+        };
+        self.propose_account(command, PendingKind::DeleteAccount { of });
+    }
+}
+
+impl<Who> Request<'_, Who> {
     /// REGISTER of `draft/account-registration`.
-    pub(crate) fn register_account(&mut self, id: ConnectionId, nick: &str, line: &Line<'_>) {
+    pub(crate) fn register_account(&mut self, nick: &str, line: &Line<'_>) {
         let (Some(account), Some(password)) = (line.params.filled(0), line.params.filled(2)) else {
-            return self.need_more_params(id, "REGISTER");
+            return self.need_more_params("REGISTER");
         };
         if account != "*" && !casemap::same(account, nick) {
             let text = "An account has the name of your nick: change that first";
-            return self.fail(id, "REGISTER", "ACCOUNT_NAME_MUST_BE_NICK", &[account], text);
+            return self.fail("REGISTER", "ACCOUNT_NAME_MUST_BE_NICK", &[account], text);
         }
-        match self.refuse_account(nick, password) {
-            Some((code, text)) => self.fail(id, "REGISTER", code, &[nick], &text),
-            None if !self.may_write(id, "REGISTER") => {}
-            None if !self.may_register_more(id) => {
-                self.fail(id, "REGISTER", "TEMPORARILY_UNAVAILABLE", &[nick], TOO_MANY_REGISTRATIONS);
+        match self.worker.refuse_account(nick, password) {
+            Some((code, text)) => self.fail("REGISTER", code, &[nick], &text),
+            None if !self.may_write("REGISTER") => {}
+            None if !self.may_register_more() => {
+                self.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[nick], TOO_MANY_REGISTRATIONS);
             }
-            None => self.hash_new_password(id, password, Purpose::Register(Via::Command)),
+            None => self.hash_new_password(password, Purpose::Register(Via::Command)),
         }
     }
 
-    fn may_register_more(&mut self, id: ConnectionId) -> bool {
-        let host = &self.connections.get(id).client_info.host;
-        self.sign_in_limits.allow_registration(host, self.now.monotonic_ms)
+    fn may_register_more(&mut self) -> bool {
+        let host = &self.worker.connections.get(self.id).client_info.host;
+        self.worker.sign_in_limits.allow_registration(host, self.worker.now.monotonic_ms)
     }
+}
 
+impl Worker {
     /// Why the user may not register its nick with this password.
     fn refuse_account(&self, nick: &str, password: &str) -> Option<(&'static str, String)> {
         if !self.offers_accounts() || !self.config.account_registration || self.is_reserved(nick) {
@@ -71,179 +249,6 @@ impl Worker {
             return Some(("ACCOUNT_EXISTS", format!("{nick} is registered already")));
         }
         unacceptable(password).map(|text| ("UNACCEPTABLE_PASSWORD", text))
-    }
-
-    /// A message to the service, or the parameters of `NICKSERV`.
-    pub(crate) fn nick_serv(&mut self, id: ConnectionId, identity: Identity, text: &str) {
-        let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
-        let (command, words) = words.split_first().map_or(("HELP", &[][..]), |(first, rest)| (*first, rest));
-        if !self.offers_accounts() {
-            let text = "Accounts are available once every node of this network runs the new version.";
-            return self.notice_from_service(id, text);
-        }
-        match (&*command.to_ascii_uppercase(), words) {
-            // Other networks want an email address after the password.
-            ("REGISTER", [_, rest @ ..])
-                if !matches!(rest, [] | ["*"]) && !matches!(rest, [email] if email.contains('@')) =>
-            {
-                self.notice_from_service(id, NO_SPACES);
-            }
-            ("REGISTER", [password, ..]) => match self
-                .refuse_account(&self.replicas.nick_or(identity.user, ""), password)
-            {
-                Some((_, text)) => self.notice_from_service(id, &format!("{text}.")),
-                None if !self.may_write(id, Service::NickServ.name()) => {}
-                None if !self.may_register_more(id) => self.notice_from_service(id, TOO_MANY_REGISTRATIONS),
-                None => {
-                    let via = Via::NickServ { then_nick: None };
-                    self.hash_new_password(id, password, Purpose::Register(via));
-                }
-            },
-            ("IDENTIFY" | "LOGIN", [account, _, ..])
-                if self.replicas.directory.account(account).is_some() =>
-            {
-                self.identify(id, account, after_word(after_word(text)), None);
-            }
-            ("IDENTIFY" | "LOGIN", [_, ..]) => self.identify_by_nick(id, identity, after_word(text)),
-            ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick, _, ..]) => {
-                self.identify(id, nick, after_word(after_word(text)), Some((*nick).to_owned()));
-            }
-            ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick]) => self.regain(id, identity, nick),
-            ("PASSWD", [password]) => self.change_password(id, identity, password),
-            ("PASSWD", [account, password]) => self.reset_password(id, identity, account, password),
-            ("SET", [what, _, ..]) if what.eq_ignore_ascii_case("PASSWORD") => {
-                self.change_password(id, identity, after_word(after_word(text)));
-            }
-            ("SET", [what, value]) if what.eq_ignore_ascii_case("ALWAYS-ON") => {
-                let is_on = value.eq_ignore_ascii_case("ON");
-                if !is_on && !value.eq_ignore_ascii_case("OFF") {
-                    self.notice_from_service(id, "Write SET ALWAYS-ON ON, or OFF.");
-                } else if self.may_write(id, Service::NickServ.name()) {
-                    self.propose_account(
-                        id,
-                        DirectoryCommand::SetAlwaysOn { is_on },
-                        PendingKind::AccountSetting,
-                    );
-                }
-            }
-            ("CERT", [what]) if what.eq_ignore_ascii_case("ADD") => self.certify(id, true),
-            ("CERT", [what]) if what.eq_ignore_ascii_case("DEL") => self.certify(id, false),
-            ("LOGOUT" | "SIGNOUT", [what]) if what.eq_ignore_ascii_case("EVERYWHERE") => {
-                self.sign_out_everywhere(id, identity);
-            }
-            ("INFO", [account]) => self.account_info(id, account),
-            ("INFO", []) => {
-                let nick = self.replicas.nick_or(identity.user, "");
-                self.account_info(id, &nick);
-            }
-            ("DROP" | "UNREGISTER", [account]) => self.drop_account(id, identity, account, false),
-            ("DROP" | "UNREGISTER", [account, what]) if what.eq_ignore_ascii_case("EVERYTHING") => {
-                self.drop_account(id, identity, account, true);
-            }
-            _ => {
-                for line in HELP {
-                    self.notice_from_service(id, line);
-                }
-            }
-        }
-    }
-
-    /// A client whose nick was refused takes another one, and still sends the password of the first.
-    fn identify_by_nick(&mut self, id: ConnectionId, identity: Identity, password: &str) {
-        let nick = self.replicas.nick_or(identity.user, "");
-        let refused = self.connections.get(id).refused_nick.clone();
-        match refused.filter(|_| self.replicas.directory.account(&nick).is_none()) {
-            Some(wanted) => {
-                // Another client of the account keeps the nick.
-                let then_nick = self.replicas.user_named(&wanted).is_none().then(|| wanted.to_string());
-                self.identify(id, &wanted, password, then_nick);
-            }
-            None => self.identify(id, &nick, password, None),
-        }
-    }
-
-    fn identify(&mut self, id: ConnectionId, account: &str, password: &str, then_nick: Option<String>) {
-        self.check_password(id, account, password, Purpose::SignIn(Via::NickServ { then_nick }));
-    }
-
-    fn regain(&mut self, id: ConnectionId, identity: Identity, nick: &str) {
-        let account = self.replicas.directory.account_of(identity.user);
-        if account.is_none_or(|account| !casemap::same(&account.name, nick)) {
-            return self.notice_from_service(id, &format!("{nick} is not your account. Add its password."));
-        }
-        let command = Command::Directory(DirectoryCommand::Nick { nick: nick.to_owned() });
-        self.propose(id, identity, ShardId::DIRECTORY, command, PendingKind::Nick { nick: nick.to_owned() });
-    }
-
-    fn change_password(&mut self, id: ConnectionId, identity: Identity, password: &str) {
-        if self.replicas.directory.account_of(identity.user).is_none() {
-            self.notice_from_service(id, "You are not signed in.");
-        } else {
-            self.replace_password(id, password, Purpose::SetPassword);
-        }
-    }
-
-    /// A server operator helps somebody who has forgotten the password.
-    fn reset_password(&mut self, id: ConnectionId, identity: Identity, account: &str, password: &str) {
-        if !self.is_server_operator(identity.user) {
-            self.numeric(id, numeric::ERR_NOPRIVILEGES, &[]);
-        } else {
-            self.replace_password(id, password, Purpose::ResetPassword(account.to_owned()));
-        }
-    }
-
-    fn replace_password(&mut self, id: ConnectionId, password: &str, purpose: Purpose) {
-        if let Some(text) = unacceptable(password) {
-            self.notice_from_service(id, &format!("{text}."));
-        } else if self.may_write(id, Service::NickServ.name()) {
-            self.hash_new_password(id, password, purpose);
-        }
-    }
-
-    /// Only for the certificate of this connection: nobody can add one whose key somebody else has.
-    fn certify(&mut self, id: ConnectionId, signs_in: bool) {
-        let Some(certificate) = self.connections.get(id).client_info.certificate else {
-            let text = "Your client has shown no certificate: set one up, and connect with TLS.";
-            return self.notice_from_service(id, text);
-        };
-        if self.may_write(id, Service::NickServ.name()) {
-            let command = DirectoryCommand::SetCertificate { certificate, signs_in };
-            self.propose_account(id, command, PendingKind::AccountSetting);
-        }
-    }
-
-    fn account_info(&mut self, id: ConnectionId, name: &str) {
-        let text = match self.replicas.directory.account(name) {
-            Some(account) => {
-                let since = chat_protocol::UnixMillis(account.registered_at_ms);
-                format!("{} was registered at {since}.", account.name)
-            }
-            None => format!("There is no account {name}."),
-        };
-        self.notice_from_service(id, &text);
-    }
-
-    /// Deletes the user's own account, or any account for a server operator. The name has to be
-    /// repeated, since nothing brings the account back.
-    fn drop_account(&mut self, id: ConnectionId, identity: Identity, name: &str, with_messages: bool) {
-        let account = self.replicas.directory.account_of(identity.user);
-        let is_own = account.is_some_and(|account| casemap::same(&account.name, name));
-        if !is_own && !self.is_server_operator(identity.user) {
-            return self.notice_from_service(id, &format!("You are not signed in as {name}."));
-        }
-        if !self.may_write(id, Service::NickServ.name()) {
-            return;
-        }
-        if with_messages && !is_own {
-            let text = "Only the owner of an account can delete what it wrote.";
-            return self.notice_from_service(id, text);
-        }
-        let of = (!is_own).then(|| name.to_owned());
-        let command = match of.clone() {
-            Some(account) => DirectoryCommand::ModerateAccount { account, password: None },
-            None => DirectoryCommand::DeleteAccount { with_messages },
-        };
-        self.propose_account(id, command, PendingKind::DeleteAccount { of });
     }
 }
 

@@ -14,7 +14,8 @@ use crate::{
     connection::pending::{JoinTargets, PendingKind},
     lines::shown_rank,
     replicas::{ChannelRef, Replicas},
-    types::{ConnectionId, Flow, Identity},
+    request::Request,
+    types::{Flow, Identity},
     worker::Worker,
 };
 
@@ -29,27 +30,27 @@ pub(super) fn distinct(list: &str) -> Vec<&str> {
     names
 }
 
-impl Worker {
-    pub(crate) fn join(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) -> Flow {
+impl Request<'_> {
+    pub(crate) fn join(&mut self, line: &Line<'_>) -> Flow {
         let Some(names) = line.params.filled(0) else {
-            self.need_more_params(id, "JOIN");
+            self.need_more_params("JOIN");
             return Flow::Done;
         };
-        if !self.may_write(id, "JOIN") {
+        if !self.may_write("JOIN") {
             return Flow::Done;
         }
         if names == "0" {
-            self.part_all(id, identity);
+            self.part_all();
             return Flow::Done;
         }
         let mut keys = line.params.at(1).unwrap_or_default().split(',');
         let keys: Vec<_> = names.split(',').map(|name| (name, keys.next().unwrap_or_default())).collect();
         let names = distinct(names);
-        let limits = self.replicas.directory.settings().limits;
+        let limits = self.worker.replicas.directory.settings().limits;
         let valid = |name: &str| name::is_channel(name, usize::from(limits.channel_length));
         let shards: Vec<ShardId> =
-            names.iter().filter(|name| valid(name)).map(|name| self.replicas.shard_of(name)).collect();
-        if !self.reaches(id, identity, &shards) {
+            names.iter().filter(|name| valid(name)).map(|name| self.worker.replicas.shard_of(name)).collect();
+        if !self.reaches(&shards) {
             return Flow::Wait;
         }
         let mut targets = JoinTargets::new();
@@ -61,91 +62,248 @@ impl Worker {
             if valid(name) {
                 targets.push_back((name.to_owned(), key));
             } else {
-                self.numeric(id, numeric::ERR_BADCHANMASK, &[name]);
+                self.numeric(numeric::ERR_BADCHANMASK, &[name]);
             }
         }
-        self.join_next(id, identity, targets);
+        self.join_next(targets);
         Flow::Done
     }
 
     /// Joins the first of these channels, and the others once that is answered: clients open their
     /// windows in the order of the answers. Returns the number of those that were answered at once.
-    pub(crate) fn join_next(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        mut targets: JoinTargets,
-    ) -> usize {
-        let Some(user) = self.replicas.directory.user(identity.user) else { return targets.len() };
+    pub(crate) fn join_next(&mut self, mut targets: JoinTargets) -> usize {
+        let Some(user) = self.worker.replicas.directory.user(self.identity.user) else {
+            return targets.len();
+        };
         let (prefix, real_name) = (Arc::clone(&user.prefix), user.real_name.to_string());
-        let limit = usize::from(self.replicas.directory.settings().limits.channels_per_user);
-        let is_full = self.replicas.channels_of(identity.user).count() >= limit;
+        let limit = usize::from(self.worker.replicas.directory.settings().limits.channels_per_user);
+        let is_full = self.worker.replicas.channels_of(self.identity.user).count() >= limit;
         if is_full {
             for (name, _) in &targets {
-                self.numeric(id, numeric::ERR_TOOMANYCHANNELS, &[name]);
+                self.numeric(numeric::ERR_TOOMANYCHANNELS, &[name]);
             }
             return targets.len();
         }
         if let Some((name, key)) = targets.pop_front() {
-            let shard = self.replicas.shard_of(&name);
+            let shard = self.worker.replicas.shard_of(&name);
             let join = ChannelCommand::Join { name: name.clone(), key, prefix, real_name };
-            let directory = &self.replicas.directory;
-            let address = directory.hidden_address(identity.user);
-            let address = address.map(|_| self.connections.get(id).client_info.host.as_str().into());
-            let account = directory.account_of(identity.user).map(|account| Arc::clone(&account.name));
+            let directory = &self.worker.replicas.directory;
+            let address = directory.hidden_address(self.identity.user);
+            let address = address.map(|_| self.connection().client_info.host.as_str().into());
+            let account = directory.account_of(self.identity.user).map(|account| Arc::clone(&account.name));
             let is_known = address.is_some() || account.is_some();
-            let command = if is_known && self.replicas.shard(shard).level() >= HiddenHosts::SINCE {
+            let command = if is_known && self.worker.replicas.shard(shard).level() >= HiddenHosts::SINCE {
                 let identity = chat_state::command::Identity { address, account };
                 ChannelCommand::JoinAs { identity, join: Box::new(join) }
             } else {
                 join
             };
-            let command = self.with_authority(identity, command);
+            let command = self.worker.with_authority(self.identity, command);
             let kind = PendingKind::Join { name, rest: targets };
-            self.propose(id, identity, shard, Command::Channel(command), kind);
+            self.propose(shard, Command::Channel(command), kind);
         }
         0
     }
 
-    pub(crate) fn part(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+    pub(crate) fn part(&mut self, line: &Line<'_>) {
         let Some(names) = line.params.filled(0) else {
-            self.need_more_params(id, "PART");
+            self.need_more_params("PART");
             return;
         };
-        if !self.may_write(id, "PART") {
+        if !self.may_write("PART") {
             return;
         }
         let reason = line.params.filled(1).map(str::to_owned);
         for name in distinct(names) {
-            let Some(channel) = self.channel_or_403(id, identity, name) else { continue };
-            if self.is_member(id, identity, &channel) {
-                self.leave(id, identity, &channel, reason.clone());
+            let Some(channel) = self.channel_or_403(name) else { continue };
+            if self.is_member(&channel) {
+                self.leave(&channel, reason.clone());
             }
         }
     }
 
     /// `JOIN 0`: leaves every channel (RFC 2812 section 3.2.1).
-    fn part_all(&mut self, id: ConnectionId, identity: Identity) {
-        for channel in self.replicas.joined_channels(identity.user) {
-            self.leave(id, identity, &channel, None);
+    fn part_all(&mut self) {
+        for channel in self.worker.replicas.joined_channels(self.identity.user) {
+            self.leave(&channel, None);
         }
     }
 
     /// Whether the user is a member of the channel. If not, sends 442.
-    pub(super) fn is_member(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        channel_ref: &ChannelRef,
-    ) -> bool {
-        let channel = self.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
-        let member = channel.is_some_and(|channel| channel.member(identity.user).is_some());
+    pub(super) fn is_member(&mut self, channel_ref: &ChannelRef) -> bool {
+        let channel = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
+        let member = channel.is_some_and(|channel| channel.member(self.identity.user).is_some());
         if !member {
-            self.numeric(id, numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
+            self.numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
         }
         member
     }
 
+    fn leave(&mut self, channel: &ChannelRef, reason: Option<String>) {
+        let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
+        let command = ChannelCommand::Part { channel: channel.id, reason, prefix };
+        let kind = PendingKind::Part { name: channel.name.to_string() };
+        self.propose(channel.id.shard, Command::Channel(command), kind);
+    }
+
+    pub(crate) fn topic(&mut self, line: &Line<'_>) {
+        let Some(name) = line.params.filled(0) else {
+            self.need_more_params("TOPIC");
+            return;
+        };
+        let Some(channel) = self.channel_or_403(name) else { return };
+        match line.params.at(1) {
+            None => self.show_topic(&channel),
+            Some(text) => {
+                if !self.may_act(&channel) || !self.may_write("TOPIC") {
+                    return;
+                }
+                let limit = usize::from(self.worker.replicas.directory.settings().limits.topic_length);
+                let topic = name::cut(text, limit).to_owned();
+                let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
+                let command = ChannelCommand::Topic { channel: channel.id, topic, prefix };
+                let command = self.worker.with_authority(self.identity, command);
+                let kind = PendingKind::Topic { name: channel.name.to_string() };
+                self.propose(channel.id.shard, Command::Channel(command), kind);
+            }
+        }
+    }
+
+    fn show_topic(&mut self, channel_ref: &ChannelRef) {
+        let Some(channel) = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else {
+            return;
+        };
+        let member = channel.members.contains_key(&self.identity.user);
+        if !member && channel.has(ChannelFlag::Secret) {
+            self.numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
+        } else if channel.topic.is_none() {
+            self.numeric(numeric::RPL_NOTOPIC, &[&channel_ref.name]);
+        } else {
+            self.topic_numerics(channel_ref);
+        }
+    }
+
+    pub(crate) fn names(&mut self, line: &Line<'_>) {
+        let Some(names) = line.params.filled(0) else {
+            self.numeric(numeric::RPL_ENDOFNAMES, &["*"]);
+            return;
+        };
+        for name in names.split(',').filter(|name| !name.is_empty()) {
+            let channel_ref = self.worker.replicas.channel(name);
+            self.names_of(channel_ref.as_ref(), name);
+        }
+    }
+
+    /// The channel, unless it is hidden from the user. If there is none, sends 403.
+    pub(crate) fn channel_or_403(&mut self, name: &str) -> Option<ChannelRef> {
+        let channel = self.worker.replicas.channel(name).filter(|known| {
+            let channel = self.worker.replicas.shard(known.id.shard).channel(known.id);
+            channel.is_some_and(|channel| visible(channel, Some(self.identity.user)))
+                || self.worker.is_server_operator(self.identity.user)
+        });
+        if channel.is_none() {
+            self.numeric(numeric::ERR_NOSUCHCHANNEL, &[name]);
+        }
+        channel
+    }
+}
+
+impl<Who> Request<'_, Who> {
+    /// Sends 332 and 333 if the channel has a topic.
+    fn topic_numerics(&mut self, channel_ref: &ChannelRef) {
+        let Some(topic) = self
+            .worker
+            .replicas
+            .shard(channel_ref.id.shard)
+            .channel(channel_ref.id)
+            .and_then(|channel| channel.topic.clone())
+        else {
+            return;
+        };
+        self.numeric_text(numeric::RPL_TOPIC, &[&channel_ref.name], &topic.text);
+        let seconds = (topic.at_ms / 1000).to_string();
+        // The topic has no author: it is declared in the settings.
+        let by =
+            if topic.by.is_empty() { self.worker.config.server_name.as_str() } else { &topic.by }.to_owned();
+        self.numeric_words(numeric::RPL_TOPICWHOTIME, &[&channel_ref.name, &by, &seconds]);
+    }
+
+    /// Sends topic and names, as after the client's own JOIN.
+    pub(crate) fn send_topic_and_names(&mut self, channel_ref: &ChannelRef) {
+        self.topic_numerics(channel_ref);
+        if let Some(Identity { user, .. }) = self.connection().identity()
+            && self.connection().has(Capability::ReadMarker)
+        {
+            self.send_read_marker(user, &channel_ref.name);
+        }
+        let connection = self.connection();
+        if !connection.has(Capability::NoImplicitNames) && !connection.has(Capability::DraftNoImplicitNames) {
+            self.names_of(Some(channel_ref), &channel_ref.name);
+        }
+    }
+
+    /// Sends 353 and 366, or only 366 if the channel is hidden from the requester.
+    fn names_of(&mut self, channel_ref: Option<&ChannelRef>, asked: &str) {
+        let client = self.client_name();
+        let connection = self.connection();
+        let requester = connection.attached().map(|identity| identity.user);
+        let style = NameStyle {
+            all_prefixes: connection.has(Capability::MultiPrefix),
+            hosts: connection.has(Capability::UserhostInNames),
+        };
+        let channel = channel_ref
+            .and_then(|channel_ref| self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id));
+        let mut answer = self.names_reply();
+        if let Some(channel) = channel.filter(|channel| visible(channel, requester)) {
+            let symbol = if channel.has(ChannelFlag::Secret) { "@" } else { "=" };
+            let mut has_space = true;
+            let line = |out: &mut Vec<u8>, text: &str| {
+                LineWriter::begin(out)
+                    .numeric(&self.worker.config.server_name, numeric::RPL_NAMREPLY, &client)
+                    .param(symbol)
+                    .param(&channel.name)
+                    .trailing(text);
+            };
+            let mut add = |text: &str| answer.add(|out| line(out, text));
+            let capacity = 510usize.saturating_sub(
+                self.worker.config.server_name.len() + client.len() + channel.name.len() + 12,
+            );
+            let append = |text: &mut String, user: &User, member: &Member| {
+                text.extend(rank_symbols(member, style.all_prefixes));
+                text.push_str(if style.hosts { &user.prefix } else { &user.nick });
+            };
+            let mut text = String::new();
+            for (user, member) in self.worker.replicas.shown_members(channel, requester) {
+                let before = text.len();
+                if before > 0 {
+                    text.push(' ');
+                }
+                append(&mut text, user, member);
+                if before > 0 && text.len() > capacity {
+                    has_space = add(&text[..before]);
+                    if !has_space {
+                        break;
+                    }
+                    text.drain(..=before);
+                }
+            }
+            has_space = has_space && (text.is_empty() || add(&text));
+            let own = requester
+                .and_then(|own| Some((self.worker.replicas.directory.user(own)?, channel.member(own)?)));
+            if let Some((user, member)) = own.filter(|_| !has_space) {
+                // Without its own name, a client would believe that it has been removed.
+                text.clear();
+                append(&mut text, user, member);
+                answer.add_always(|out| line(out, &text));
+            }
+        }
+        self.reply_long("NAMES", answer);
+        let shown = channel_ref.map_or(asked, |channel_ref| &channel_ref.name);
+        self.numeric(numeric::RPL_ENDOFNAMES, &[shown]);
+    }
+}
+
+impl Worker {
     /// Gives a user who has joined the rank that the user has a right to.
     pub(crate) fn claim_rank(&mut self, user: UserId, known: &ChannelRef) {
         let Some(rank) = self.rank_due(user, known) else { return };
@@ -176,166 +334,6 @@ impl Worker {
         let operators = self.config.channel_operators.get(Folded::new(&known.name).as_str())?;
         let is_listed = operators.iter().any(|name| casemap::same(name, &account.name));
         is_listed.then_some(MemberPrefix::Operator)
-    }
-
-    fn leave(&mut self, id: ConnectionId, identity: Identity, channel: &ChannelRef, reason: Option<String>) {
-        let Some(prefix) = self.replicas.prefix_of(identity) else { return };
-        let command = ChannelCommand::Part { channel: channel.id, reason, prefix };
-        let kind = PendingKind::Part { name: channel.name.to_string() };
-        self.propose(id, identity, channel.id.shard, Command::Channel(command), kind);
-    }
-
-    pub(crate) fn topic(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
-        let Some(name) = line.params.filled(0) else {
-            self.need_more_params(id, "TOPIC");
-            return;
-        };
-        let Some(channel) = self.channel_or_403(id, identity, name) else { return };
-        match line.params.at(1) {
-            None => self.show_topic(id, identity, &channel),
-            Some(text) => {
-                if !self.may_act(id, identity, &channel) || !self.may_write(id, "TOPIC") {
-                    return;
-                }
-                let limit = usize::from(self.replicas.directory.settings().limits.topic_length);
-                let topic = name::cut(text, limit).to_owned();
-                let Some(prefix) = self.replicas.prefix_of(identity) else { return };
-                let command = ChannelCommand::Topic { channel: channel.id, topic, prefix };
-                let command = self.with_authority(identity, command);
-                let kind = PendingKind::Topic { name: channel.name.to_string() };
-                self.propose(id, identity, channel.id.shard, Command::Channel(command), kind);
-            }
-        }
-    }
-
-    fn show_topic(&mut self, id: ConnectionId, identity: Identity, channel_ref: &ChannelRef) {
-        let Some(channel) = self.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else { return };
-        let member = channel.members.contains_key(&identity.user);
-        if !member && channel.has(ChannelFlag::Secret) {
-            self.numeric(id, numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
-        } else if channel.topic.is_none() {
-            self.numeric(id, numeric::RPL_NOTOPIC, &[&channel_ref.name]);
-        } else {
-            self.topic_numerics(id, channel_ref);
-        }
-    }
-
-    /// Sends 332 and 333 if the channel has a topic.
-    fn topic_numerics(&mut self, id: ConnectionId, channel_ref: &ChannelRef) {
-        let Some(topic) = self
-            .replicas
-            .shard(channel_ref.id.shard)
-            .channel(channel_ref.id)
-            .and_then(|channel| channel.topic.clone())
-        else {
-            return;
-        };
-        self.numeric_text(id, numeric::RPL_TOPIC, &[&channel_ref.name], &topic.text);
-        let seconds = (topic.at_ms / 1000).to_string();
-        // The topic has no author: it is declared in the settings.
-        let by = if topic.by.is_empty() { self.config.server_name.as_str() } else { &topic.by }.to_owned();
-        self.numeric_words(id, numeric::RPL_TOPICWHOTIME, &[&channel_ref.name, &by, &seconds]);
-    }
-
-    /// Sends topic and names, as after the client's own JOIN.
-    pub(crate) fn send_topic_and_names(&mut self, id: ConnectionId, channel_ref: &ChannelRef) {
-        self.topic_numerics(id, channel_ref);
-        if let Some(Identity { user, .. }) = self.connections.get(id).identity()
-            && self.connections.get(id).has(Capability::ReadMarker)
-        {
-            self.send_read_marker(id, user, &channel_ref.name);
-        }
-        let connection = self.connections.get(id);
-        if !connection.has(Capability::NoImplicitNames) && !connection.has(Capability::DraftNoImplicitNames) {
-            self.names_of(id, Some(channel_ref), &channel_ref.name);
-        }
-    }
-
-    pub(crate) fn names(&mut self, id: ConnectionId, line: &Line<'_>) {
-        let Some(names) = line.params.filled(0) else {
-            self.numeric(id, numeric::RPL_ENDOFNAMES, &["*"]);
-            return;
-        };
-        for name in names.split(',').filter(|name| !name.is_empty()) {
-            let channel_ref = self.replicas.channel(name);
-            self.names_of(id, channel_ref.as_ref(), name);
-        }
-    }
-
-    /// Sends 353 and 366, or only 366 if the channel is hidden from the requester.
-    fn names_of(&mut self, id: ConnectionId, channel_ref: Option<&ChannelRef>, asked: &str) {
-        let client = self.client_name(id);
-        let connection = self.connections.get(id);
-        let requester = connection.attached().map(|identity| identity.user);
-        let style = NameStyle {
-            all_prefixes: connection.has(Capability::MultiPrefix),
-            hosts: connection.has(Capability::UserhostInNames),
-        };
-        let channel = channel_ref
-            .and_then(|channel_ref| self.replicas.shard(channel_ref.id.shard).channel(channel_ref.id));
-        let mut answer = self.names_reply(id);
-        if let Some(channel) = channel.filter(|channel| visible(channel, requester)) {
-            let symbol = if channel.has(ChannelFlag::Secret) { "@" } else { "=" };
-            let mut has_space = true;
-            let line = |out: &mut Vec<u8>, text: &str| {
-                LineWriter::begin(out)
-                    .numeric(&self.config.server_name, numeric::RPL_NAMREPLY, &client)
-                    .param(symbol)
-                    .param(&channel.name)
-                    .trailing(text);
-            };
-            let mut add = |text: &str| answer.add(|out| line(out, text));
-            let capacity = 510usize
-                .saturating_sub(self.config.server_name.len() + client.len() + channel.name.len() + 12);
-            let append = |text: &mut String, user: &User, member: &Member| {
-                text.extend(rank_symbols(member, style.all_prefixes));
-                text.push_str(if style.hosts { &user.prefix } else { &user.nick });
-            };
-            let mut text = String::new();
-            for (user, member) in self.replicas.shown_members(channel, requester) {
-                let before = text.len();
-                if before > 0 {
-                    text.push(' ');
-                }
-                append(&mut text, user, member);
-                if before > 0 && text.len() > capacity {
-                    has_space = add(&text[..before]);
-                    if !has_space {
-                        break;
-                    }
-                    text.drain(..=before);
-                }
-            }
-            has_space = has_space && (text.is_empty() || add(&text));
-            let own = requester.and_then(|id| Some((self.replicas.directory.user(id)?, channel.member(id)?)));
-            if let Some((user, member)) = own.filter(|_| !has_space) {
-                // Without its own name, a client would believe that it has been removed.
-                text.clear();
-                append(&mut text, user, member);
-                answer.add_always(|out| line(out, &text));
-            }
-        }
-        self.reply_long(id, "NAMES", answer);
-        let shown = channel_ref.map_or(asked, |channel_ref| &channel_ref.name);
-        self.numeric(id, numeric::RPL_ENDOFNAMES, &[shown]);
-    }
-
-    /// The channel, unless it is hidden from the user. If there is none, sends 403.
-    pub(crate) fn channel_or_403(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        name: &str,
-    ) -> Option<ChannelRef> {
-        let channel = self.replicas.channel(name).filter(|known| {
-            let channel = self.replicas.shard(known.id.shard).channel(known.id);
-            channel.is_some_and(|channel| visible(channel, Some(identity.user)))
-                || self.is_server_operator(identity.user)
-        });
-        if channel.is_none() {
-            self.numeric(id, numeric::ERR_NOSUCHCHANNEL, &[name]);
-        }
-        channel
     }
 }
 

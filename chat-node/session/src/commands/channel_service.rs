@@ -11,10 +11,7 @@ use chat_state::{
 };
 
 use crate::{
-    connection::pending::PendingKind,
-    replicas::ChannelRef,
-    service::Service,
-    types::{ConnectionId, Flow, Identity},
+    connection::pending::PendingKind, replicas::ChannelRef, request::Request, service::Service, types::Flow,
     worker::Worker,
 };
 
@@ -31,141 +28,134 @@ const HELP: &[&str] = &[
 /// Maximum number of channels that an account can register.
 const CHANNELS_PER_ACCOUNT: usize = 50;
 
-/// A request for a channel that exists.
-struct Request<'a> {
-    id: ConnectionId,
-    identity: Identity,
+/// The channel that a message to the service is about.
+struct Subject<'a> {
     channel: &'a ChannelRef,
     /// The account in which the user is signed in.
     account: Option<AccountId>,
 }
 
-impl Worker {
+impl Request<'_> {
     /// A message to the service, or the parameters of `CHANSERV`.
-    pub(crate) fn chan_serv(&mut self, id: ConnectionId, identity: Identity, text: &str) -> Flow {
+    pub(crate) fn chan_serv(&mut self, text: &str) -> Flow {
         let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
         let [command, name, words @ ..] = &words[..] else {
             for line in HELP {
-                self.notice_from(Service::ChanServ, id, line);
+                self.notice_from(Service::ChanServ, line);
             }
             return Flow::Done;
         };
-        if !self.offers_accounts() {
+        if !self.worker.offers_accounts() {
             let text = "Channels can be registered once every node of this network runs the new version.";
-            self.notice_from(Service::ChanServ, id, text);
+            self.notice_from(Service::ChanServ, text);
             return Flow::Done;
         }
-        let Some(channel) = self.channel_or_403(id, identity, name) else { return Flow::Done };
-        if !self.reaches(id, identity, &[channel.id.shard]) {
+        let Some(channel) = self.channel_or_403(name) else { return Flow::Done };
+        if !self.reaches(&[channel.id.shard]) {
             return Flow::Wait;
         }
-        let account = self.replicas.directory.account_of(identity.user).map(Account::id);
-        let request = Request { id, identity, channel: &channel, account };
+        let account = self.worker.replicas.directory.account_of(self.identity.user).map(Account::id);
+        let subject = Subject { channel: &channel, account };
         let answer = match (&*command.to_ascii_uppercase(), words) {
-            ("REGISTER", _) => self.register_channel(&request),
+            ("REGISTER", _) => self.register_channel(&subject),
             ("OP" | "HALFOP" | "VOICE", words) => {
                 let rank = rank_named(command).unwrap_or(MemberPrefix::Voice);
-                self.raise(&request, words.first().copied(), rank)
+                self.raise(&subject, words.first().copied(), rank)
             }
-            ("ACCESS", [] | ["LIST" | "list"]) => self.list_access(&request),
-            ("ACCESS", [change, account, rank @ ..]) => self.change_access(&request, change, account, rank),
-            ("INFO", _) => Err(self.describe_registration(&channel)),
-            ("DROP" | "UNREGISTER", _) => self.unregister_channel(&request),
+            ("ACCESS", [] | ["LIST" | "list"]) => self.list_access(&subject),
+            ("ACCESS", [change, account, rank @ ..]) => self.change_access(&subject, change, account, rank),
+            ("INFO", _) => Err(self.worker.describe_registration(&channel)),
+            ("DROP" | "UNREGISTER", _) => self.unregister_channel(&subject),
             _ => Err("Write /msg ChanServ HELP for what you can ask.".to_owned()),
         };
         if let Err(text) = answer {
-            self.notice_from(Service::ChanServ, id, &text);
+            self.notice_from(Service::ChanServ, &text);
         }
         Flow::Done
     }
 
-    fn registration(&self, channel: &ChannelRef) -> Result<&Registration, String> {
-        let found = self.replicas.shard(channel.id.shard).registration(channel.id);
-        found.ok_or_else(|| format!("{} is not registered.", channel.name))
-    }
-
     /// Proposes a change; `done` is the answer when it has taken effect.
-    fn change_registration(&mut self, request: &Request<'_>, command: ChannelCommand, done: String) {
-        if self.may_write(request.id, Service::ChanServ.name()) {
-            let command = self.with_authority(request.identity, command);
-            let kind = PendingKind::Registration { name: request.channel.name.to_string(), done };
-            let shard = request.channel.id.shard;
-            self.propose(request.id, request.identity, shard, Command::Channel(command), kind);
+    fn change_registration(&mut self, subject: &Subject<'_>, command: ChannelCommand, done: String) {
+        if self.may_write(Service::ChanServ.name()) {
+            let command = self.worker.with_authority(self.identity, command);
+            let kind = PendingKind::Registration { name: subject.channel.name.to_string(), done };
+            let shard = subject.channel.id.shard;
+            self.propose(shard, Command::Channel(command), kind);
         }
     }
 
-    fn register_channel(&mut self, request: &Request<'_>) -> Result<(), String> {
-        let name = &request.channel.name;
-        let founder = request.signed_in()?;
-        if self.registration(request.channel).is_ok() {
+    fn register_channel(&mut self, subject: &Subject<'_>) -> Result<(), String> {
+        let name = &subject.channel.name;
+        let founder = subject.signed_in()?;
+        if self.worker.registration(subject.channel).is_ok() {
             return Err(format!("{name} is registered already."));
         }
-        let found = self.replicas.shard(request.channel.id.shard).channel(request.channel.id);
+        let found = self.worker.replicas.shard(subject.channel.id.shard).channel(subject.channel.id);
         if found.is_some_and(|channel| channel.declared.is_some()) {
             return Err(format!("The administrators of this network manage {name}."));
         }
-        if !found.is_some_and(|channel| channel.is_at_least(request.identity.user, MemberPrefix::Operator)) {
+        if !found.is_some_and(|channel| channel.is_at_least(self.identity.user, MemberPrefix::Operator)) {
             return Err(format!("Only an operator of {name} can register it."));
         }
-        let registrations = self.replicas.channels.iter().flat_map(ChannelShard::registrations);
+        let registrations = self.worker.replicas.channels.iter().flat_map(ChannelShard::registrations);
         if registrations.filter(|(_, found)| found.founder == founder).count() >= CHANNELS_PER_ACCOUNT {
             return Err(format!("An account can register {CHANNELS_PER_ACCOUNT} channels. Drop one first."));
         }
         let done = format!("{name} is registered, and you are its founder.");
-        let command = ChannelCommand::Register { channel: request.channel.id, founder };
-        self.change_registration(request, command, done);
+        let command = ChannelCommand::Register { channel: subject.channel.id, founder };
+        self.change_registration(subject, command, done);
         Ok(())
     }
 
     /// Gives the requester, or somebody else, a rank to which the requester's account has a right.
-    fn raise(&mut self, request: &Request<'_>, nick: Option<&str>, rank: MemberPrefix) -> Result<(), String> {
-        let name = &request.channel.name;
-        let own = request.identity.user;
+    fn raise(&mut self, subject: &Subject<'_>, nick: Option<&str>, rank: MemberPrefix) -> Result<(), String> {
+        let name = &subject.channel.name;
+        let own = self.identity.user;
         let user = match nick {
             Some(nick) => {
-                self.replicas.user_named(nick).ok_or_else(|| format!("{nick} is not connected."))?.0
+                self.worker.replicas.user_named(nick).ok_or_else(|| format!("{nick} is not connected."))?.0
             }
             None => own,
         };
-        let right = self.rank_of_account(own, request.channel);
+        let right = self.worker.rank_of_account(own, subject.channel);
         let needed = if user == own { rank } else { MemberPrefix::Operator };
         if right < Some(needed) {
             return Err(format!("You have no such right in {name}."));
         }
-        let found = self.replicas.shard(request.channel.id.shard).channel(request.channel.id);
+        let found = self.worker.replicas.shard(subject.channel.id.shard).channel(subject.channel.id);
         if found.and_then(|channel| channel.member(user)).is_none() {
-            return Err(format!("{} is not in {name}.", self.replicas.nick_or(user, "")));
+            return Err(format!("{} is not in {name}.", self.worker.replicas.nick_or(user, "")));
         }
-        if self.may_write(request.id, Service::ChanServ.name()) {
-            self.grant(user, request.channel, rank);
+        if self.may_write(Service::ChanServ.name()) {
+            self.worker.grant(user, subject.channel, rank);
         }
         Ok(())
     }
 
-    fn list_access(&mut self, request: &Request<'_>) -> Result<(), String> {
-        let registration = self.registration(request.channel)?;
-        let has_access = request.account.as_ref().is_some_and(|own| registration.rank_of(own).is_some());
-        if !has_access && !self.is_server_operator(request.identity.user) {
-            return Err(format!("Only those who have access to {} can see the list.", request.channel.name));
+    fn list_access(&mut self, subject: &Subject<'_>) -> Result<(), String> {
+        let registration = self.worker.registration(subject.channel)?;
+        let has_access = subject.account.as_ref().is_some_and(|own| registration.rank_of(own).is_some());
+        if !has_access && !self.worker.is_server_operator(self.identity.user) {
+            return Err(format!("Only those who have access to {} can see the list.", subject.channel.name));
         }
         let mut lines = vec![format!("{}: founder", registration.founder.name)];
         lines.extend(registration.access().map(|(account, rank)| format!("{account}: {}", name_of(rank))));
         for line in lines {
-            self.notice_from(Service::ChanServ, request.id, &line);
+            self.notice_from(Service::ChanServ, &line);
         }
         Ok(())
     }
 
     fn change_access(
         &mut self,
-        request: &Request<'_>,
+        subject: &Subject<'_>,
         change: &str,
         account: &str,
         rank: &[&str],
     ) -> Result<(), String> {
-        let by = self.as_founder(request)?;
-        let name = &request.channel.name;
-        let found = self.replicas.directory.account(account);
+        let by = self.as_founder(subject)?;
+        let name = &subject.channel.name;
+        let found = self.worker.replicas.directory.account(account);
         let rank = match (&*change.to_ascii_uppercase(), rank) {
             ("DEL", []) => None,
             ("ADD", [rank]) if rank_named(rank).is_some() => rank_named(rank),
@@ -177,7 +167,8 @@ impl Worker {
             None => AccountId { name: account.into(), registered_at_ms: 0 },
         };
         let listed = self
-            .registration(request.channel)?
+            .worker
+            .registration(subject.channel)?
             .access()
             .find(|(listed, _)| casemap::same(listed, &account.name));
         if rank.is_none() && listed.is_none() {
@@ -187,33 +178,40 @@ impl Worker {
             Some(rank) => format!("{} becomes {} when joining {name}.", account.name, name_of(rank)),
             None => format!("{} is removed from the list of {name}.", account.name),
         };
-        let command = ChannelCommand::SetAccess { channel: request.channel.id, by, account, rank };
-        self.change_registration(request, command, done);
+        let command = ChannelCommand::SetAccess { channel: subject.channel.id, by, account, rank };
+        self.change_registration(subject, command, done);
         Ok(())
     }
 
-    fn unregister_channel(&mut self, request: &Request<'_>) -> Result<(), String> {
-        let by = self.as_founder(request)?;
-        let done = format!("{} is not registered any more.", request.channel.name);
+    fn unregister_channel(&mut self, subject: &Subject<'_>) -> Result<(), String> {
+        let by = self.as_founder(subject)?;
+        let done = format!("{} is not registered any more.", subject.channel.name);
         self.change_registration(
-            request,
-            ChannelCommand::Unregister { channel: request.channel.id, by },
+            subject,
+            ChannelCommand::Unregister { channel: subject.channel.id, by },
             done,
         );
         Ok(())
     }
 
     /// The requester's account, if it may change the registration.
-    fn as_founder(&self, request: &Request<'_>) -> Result<AccountId, String> {
-        let founder = &self.registration(request.channel)?.founder;
-        let account = request.signed_in()?;
-        if account != *founder && !self.is_server_operator(request.identity.user) {
+    fn as_founder(&self, subject: &Subject<'_>) -> Result<AccountId, String> {
+        let founder = &self.worker.registration(subject.channel)?.founder;
+        let account = subject.signed_in()?;
+        if account != *founder && !self.worker.is_server_operator(self.identity.user) {
             return Err(format!(
                 "Only {}, who registered {}, can do that.",
-                founder.name, request.channel.name
+                founder.name, subject.channel.name
             ));
         }
         Ok(account)
+    }
+}
+
+impl Worker {
+    fn registration(&self, channel: &ChannelRef) -> Result<&Registration, String> {
+        let found = self.replicas.shard(channel.id.shard).registration(channel.id);
+        found.ok_or_else(|| format!("{} is not registered.", channel.name))
     }
 
     fn describe_registration(&self, channel: &ChannelRef) -> String {
@@ -235,7 +233,7 @@ impl Worker {
     }
 }
 
-impl Request<'_> {
+impl Subject<'_> {
     fn signed_in(&self) -> Result<AccountId, String> {
         self.account.clone().ok_or_else(|| "Sign in first: /msg NickServ IDENTIFY <password>".to_owned())
     }

@@ -27,7 +27,8 @@ use crate::{
     limits::MAX_HISTORY,
     lines::{RecipientTags, historical_body, label::LabelTag, msgid, nick_of},
     replicas::{ChannelRef, Replicas},
-    types::{ConnectionId, Identity},
+    request::Request,
+    types::Identity,
     worker::Worker,
 };
 
@@ -62,92 +63,111 @@ enum Keep {
     Middle,
 }
 
-impl Worker {
-    pub(crate) fn chat_history(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+impl Request<'_> {
+    pub(crate) fn chat_history(&mut self, line: &Line<'_>) {
         let most = u32::try_from(MAX_HISTORY).expect("MAX_HISTORY is small");
         let request = match chathistory::parse(&line.params, most) {
             Ok(request) => request,
             Err(error) => {
                 let context: Vec<&str> = error.context().collect();
-                self.fail(id, "CHATHISTORY", error.code(), &context, &error.to_string());
+                self.fail("CHATHISTORY", error.code(), &context, &error.to_string());
                 return;
             }
         };
         if let HistoryRequest::Targets { from, to, limit } = request {
-            self.history_targets(id, identity, from, to, limit as usize);
+            self.history_targets(from, to, limit as usize);
             return;
         }
         let (subcommand, target) = (request.subcommand(), request.target().unwrap_or("*"));
-        let Some(buffer) = self.replicas.buffer(identity, target) else {
+        let Some(buffer) = self.worker.replicas.buffer(self.identity, target) else {
             let text = "There is no such conversation, or you are not in it";
-            self.fail(id, "CHATHISTORY", "INVALID_TARGET", &[subcommand, target], text);
+            self.fail("CHATHISTORY", "INVALID_TARGET", &[subcommand, target], text);
             return;
         };
-        let conversation = self.replicas.conversation(identity.user, &buffer);
-        let found = match self.replicas.find_history(identity.user, &buffer, &conversation, &request) {
-            Ok((records, keep)) => self.history_lines(id, &buffer, &records, keep),
-            Err(Selector::Message(msgid)) => {
-                let text = "This msgid has no position in this conversation; use a timestamp";
-                let context = [subcommand, target, &msgid.to_string()];
-                self.fail(id, "CHATHISTORY", "MESSAGE_ERROR", &context, text);
-                return;
-            }
-            Err(Selector::Time(_)) => unreachable!("every time has a position in every conversation"),
-        };
+        let conversation = self.worker.replicas.conversation(self.identity.user, &buffer);
+        let found =
+            match self.worker.replicas.find_history(self.identity.user, &buffer, &conversation, &request) {
+                Ok((records, keep)) => self.history_lines(&buffer, &records, keep),
+                Err(Selector::Message(msgid)) => {
+                    let text = "This msgid has no position in this conversation; use a timestamp";
+                    let context = [subcommand, target, &msgid.to_string()];
+                    self.fail("CHATHISTORY", "MESSAGE_ERROR", &context, text);
+                    return;
+                }
+                Err(Selector::Time(_)) => unreachable!("every time has a position in every conversation"),
+            };
         let Some(lines) = found else {
             let text = "Too much output is already waiting for you, please try again";
-            self.fail(id, "CHATHISTORY", "MESSAGE_ERROR", &[subcommand, target], text);
+            self.fail("CHATHISTORY", "MESSAGE_ERROR", &[subcommand, target], text);
             return;
         };
-        self.history_batch(id, "chathistory", Some(buffer.name()), &lines);
+        self.history_batch("chathistory", Some(buffer.name()), &lines);
     }
 
+    /// CHATHISTORY TARGETS: the user's channels and direct conversations whose last message was
+    /// sent between the two times.
+    fn history_targets(&mut self, from: UnixMillis, to: UnixMillis, limit: usize) {
+        let (earlier, later) = (from.min(to).0, from.max(to).0);
+        let mut targets: Vec<(u64, &str)> = self
+            .worker
+            .replicas
+            .conversations(self.identity.user)
+            .filter(|(at_ms, _)| earlier < *at_ms && *at_ms < later)
+            .collect();
+        targets.sort_unstable();
+        // The limit counts from the first of the two times.
+        let surplus = targets.len().saturating_sub(limit);
+        if from <= to {
+            targets.truncate(limit);
+        } else {
+            targets.drain(..surplus);
+        }
+        let batch = self.connection().has(Capability::Batch);
+        let mut lines = Vec::new();
+        for (at_ms, target) in targets {
+            let line = LineWriter::begin(&mut lines);
+            let line = if batch { line.tag("batch", BATCH) } else { line };
+            line.command(Source::Server(&self.worker.config.server_name), "CHATHISTORY")
+                .param("TARGETS")
+                .param(target)
+                .param(&UnixMillis(at_ms).to_string())
+                .finish();
+        }
+        self.history_batch("draft/chathistory-targets", None, &lines);
+    }
+}
+
+impl<Who> Request<'_, Who> {
     /// Sends what the user missed while it had no client, to a client that cannot ask for it.
-    pub(crate) fn play_back(&mut self, id: ConnectionId, user: UserId, since_ms: u64) {
-        let home = self.replicas.home_shard(user);
-        let people = self.replicas.shard(home).direct_peers(user).filter_map(|peer| {
-            let nick = self.replicas.nick_of_peer(user, peer)?.to_owned();
+    pub(crate) fn play_back(&mut self, user: UserId, since_ms: u64) {
+        let home = self.worker.replicas.home_shard(user);
+        let people = self.worker.replicas.shard(home).direct_peers(user).filter_map(|peer| {
+            let nick = self.worker.replicas.nick_of_peer(user, peer)?.to_owned();
             Some(Buffer::Direct { peers: vec![peer], nick })
         });
-        let channels = self.replicas.joined_channels(user).into_iter().map(Buffer::Channel);
+        let channels = self.worker.replicas.joined_channels(user).into_iter().map(Buffer::Channel);
         let buffers: Vec<Buffer> = channels.chain(people).collect();
         for buffer in buffers {
             // Not what the account's earlier users have seen.
             let conversation = match &buffer {
-                Buffer::Channel(known) => self.replicas.shard(known.id.shard).history(known.id),
-                Buffer::Direct { peers, .. } => self.replicas.shard(home).direct_history(user, peers[0]),
+                Buffer::Channel(known) => self.worker.replicas.shard(known.id.shard).history(known.id),
+                Buffer::Direct { peers, .. } => {
+                    self.worker.replicas.shard(home).direct_history(user, peers[0])
+                }
             };
             let since = Some(Anchor::Time(since_ms));
             let records: Vec<&Record> =
                 conversation.into_iter().flat_map(|found| found.latest(since, PLAYED_BACK)).collect();
-            let lines = self.history_lines(id, &buffer, &records, Keep::Newest).unwrap_or_default();
+            let lines = self.history_lines(&buffer, &records, Keep::Newest).unwrap_or_default();
             if !lines.is_empty() {
-                self.history_batch(id, "chathistory", Some(buffer.name()), &lines);
-            }
-        }
-    }
-
-    /// A mailbox has closed, because its owner has come as another user. Clients that ask for history have done so
-    /// already, so all get its messages.
-    pub(crate) fn empty_mailbox(&mut self, mailbox: UserId) {
-        let directory = &self.replicas.directory;
-        let Some(account) = directory.account_of_former(mailbox) else { return };
-        for user in directory.users_of_account(&account.name) {
-            for id in self.connections.of_user(user).to_vec() {
-                self.play_back(id, mailbox, 0);
+                self.history_batch("chathistory", Some(buffer.name()), &lines);
             }
         }
     }
 
     /// The lines that fit into the output, or `None` if not even one does.
-    fn history_lines(
-        &self,
-        id: ConnectionId,
-        buffer: &Buffer,
-        records: &[&Record],
-        keep: Keep,
-    ) -> Option<Vec<u8>> {
-        let connection = self.connections.get(id);
+    fn history_lines(&self, buffer: &Buffer, records: &[&Record], keep: Keep) -> Option<Vec<u8>> {
+        let connection = self.connection();
         let tag = LabelTag { key: "batch", value: BATCH.to_owned() };
         let tag = connection.has(Capability::Batch).then_some(&tag);
         let mut lines: VecDeque<Vec<u8>> = records
@@ -159,15 +179,15 @@ impl Worker {
                     (_, buffer) => buffer.name(),
                 };
                 let body = historical_body(&record.event, shown)?;
-                let lineage = self.replicas.shard(record.source).lineage_at(record.event.position);
+                let lineage = self.worker.replicas.shard(record.source).lineage_at(record.event.position);
                 let msgid = msgid(record.source, lineage, record.event.position);
                 let mut line = Vec::new();
-                let meta = self.replicas.meta_with(&record.event, msgid);
+                let meta = self.worker.replicas.meta_with(&record.event, msgid);
                 body.write(meta, connection.variant, RecipientTags { tag, id: None }, &mut line);
                 Some(line)
             })
             .collect();
-        let (found, capacity) = (lines.len(), self.reply_capacity(id));
+        let (found, capacity) = (lines.len(), self.reply_capacity());
         let mut bytes: usize = lines.iter().map(Vec::len).sum();
         while bytes > capacity {
             let newest = match keep {
@@ -181,53 +201,14 @@ impl Worker {
         (found == 0 || !lines.is_empty()).then(|| lines.into_iter().flatten().collect())
     }
 
-    /// CHATHISTORY TARGETS: the user's channels and direct conversations whose last message was
-    /// sent between the two times.
-    fn history_targets(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        from: UnixMillis,
-        to: UnixMillis,
-        limit: usize,
-    ) {
-        let (earlier, later) = (from.min(to).0, from.max(to).0);
-        let mut targets: Vec<(u64, &str)> = self
-            .replicas
-            .conversations(identity.user)
-            .filter(|(at_ms, _)| earlier < *at_ms && *at_ms < later)
-            .collect();
-        targets.sort_unstable();
-        // The limit counts from the first of the two times.
-        let surplus = targets.len().saturating_sub(limit);
-        if from <= to {
-            targets.truncate(limit);
-        } else {
-            targets.drain(..surplus);
-        }
-        let batch = self.connections.get(id).has(Capability::Batch);
-        let mut lines = Vec::new();
-        for (at_ms, target) in targets {
-            let line = LineWriter::begin(&mut lines);
-            let line = if batch { line.tag("batch", BATCH) } else { line };
-            line.command(Source::Server(&self.config.server_name), "CHATHISTORY")
-                .param("TARGETS")
-                .param(target)
-                .param(&UnixMillis(at_ms).to_string())
-                .finish();
-        }
-        self.history_batch(id, "draft/chathistory-targets", None, &lines);
-    }
-
     /// Sends lines that carry the batch tag, enclosed in their batch. For a client without batches
     /// the lines have no tag.
-    fn history_batch(&mut self, id: ConnectionId, kind: &str, target: Option<&str>, lines: &[u8]) {
-        let batch = self.connections.get(id).has(Capability::Batch);
-        let label = self.context;
-        if let Some(label) = label.filter(|_| batch) {
-            self.connections.get_mut(id).labels.set_own_batch(label);
+    fn history_batch(&mut self, kind: &str, target: Option<&str>, lines: &[u8]) {
+        let batch = self.connection().has(Capability::Batch);
+        if let Some(label) = self.label.filter(|_| batch) {
+            self.connection_mut().labels.set_own_batch(label);
         }
-        self.reply(id, |server, out| {
+        self.reply(|server, out| {
             if batch {
                 LineWriter::begin(out)
                     .command(Source::Server(server), "BATCH")
@@ -242,6 +223,20 @@ impl Worker {
                     .finish();
             }
         });
+    }
+}
+
+impl Worker {
+    /// A mailbox has closed, because its owner has come as another user. Clients that ask for history have done so
+    /// already, so all get its messages.
+    pub(crate) fn empty_mailbox(&mut self, mailbox: UserId) {
+        let directory = &self.replicas.directory;
+        let Some(account) = directory.account_of_former(mailbox) else { return };
+        for user in directory.users_of_account(&account.name) {
+            for id in self.connections.of_user(user).to_vec() {
+                self.to(id).play_back(mailbox, 0);
+            }
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use chat_protocol::{Capability, Line, LineError, numeric};
 
 use crate::{
-    connection::Phase,
+    connection::{Phase, pending::Asker},
     service::Service,
     types::{ConnectionId, Flow, Now},
     worker::Worker,
@@ -32,7 +32,7 @@ impl Worker {
         if let Some(identity) = connection.identity().filter(|_| was_asked)
             && Line::parse(line).is_ok_and(|line| line.is("PONG") && line.label().is_none())
         {
-            self.handle_pong(id, identity);
+            self.to(id).of(identity).handle_pong();
             return;
         }
         if connection.input.is_empty() && self.run(id, line) == Flow::Done {
@@ -67,7 +67,7 @@ impl Worker {
             connection.paused = true;
             self.throttled.push(id);
         }
-        self.numeric_text(id, numeric::ERR_INPUTTOOLONG, &[], TOO_LONG);
+        self.to(id).numeric_text(numeric::ERR_INPUTTOOLONG, &[], TOO_LONG);
     }
 
     /// Runs the queued lines of connections that can continue.
@@ -125,7 +125,7 @@ impl Worker {
                 // In Latin-1, the last letter may have been a whole one.
                 if is_cut && flow == Flow::Done {
                     let text = "The last letter of your line is not complete in UTF-8, and was left out";
-                    self.standard_reply(id, "WARN", "*", "INVALID_UTF8", &[], text);
+                    self.to(id).standard_reply("WARN", "*", "INVALID_UTF8", &[], text);
                 }
                 flow
             }
@@ -140,7 +140,7 @@ impl Worker {
 
     fn run_line(&mut self, id: ConnectionId, line: &Line<'_>) -> Flow {
         match self.connections.get(id).identity() {
-            None => self.register(id, line),
+            None => self.to(id).register(line),
             Some(identity) => self.run_command(id, identity, line),
         }
     }
@@ -152,26 +152,27 @@ impl Worker {
             return Flow::Wait;
         }
         let label = label_of(bytes).filter(|_| connection.has(Capability::LabeledResponse));
-        self.context = label.map(|label| connection.labels.begin(&label));
-        self.reject_line(id, error);
-        if let Some(label) = self.context.take() {
+        let label = label.map(|label| connection.labels.begin(&label));
+        self.reject_line(Asker { id, label }, error);
+        if let Some(label) = label {
             self.end_of_labelled(id, label, Flow::Done, 0);
         }
         Flow::Done
     }
 
-    fn reject_line(&mut self, id: ConnectionId, error: LineError) {
+    fn reject_line(&mut self, asker: Asker, error: LineError) {
+        let mut request = self.answer(asker);
         match error {
-            LineError::TooLong => self.numeric_text(id, numeric::ERR_INPUTTOOLONG, &[], TOO_LONG),
+            LineError::TooLong => request.numeric_text(numeric::ERR_INPUTTOOLONG, &[], TOO_LONG),
             LineError::InvalidUtf8 => {
-                self.fail(id, "*", "INVALID_UTF8", &[], "Message rejected: it is not UTF-8");
+                request.fail("*", "INVALID_UTF8", &[], "Message rejected: it is not UTF-8");
             }
             LineError::ForbiddenByte => {
                 let text = "Message rejected: it contains NUL, CR or LF";
-                if self.connections.get(id).has(Capability::StandardReplies) {
-                    self.fail(id, "*", "INVALID_LINE", &[], text);
+                if request.connection().has(Capability::StandardReplies) {
+                    request.fail("*", "INVALID_LINE", &[], text);
                 } else {
-                    self.numeric_text(id, numeric::ERR_UNKNOWNERROR, &["*"], text);
+                    request.numeric_text(numeric::ERR_UNKNOWNERROR, &["*"], text);
                 }
             }
             // The client did not ask for anything that needs a reply.

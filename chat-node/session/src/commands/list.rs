@@ -11,32 +11,33 @@ use chat_state::channels::{Channel, ChannelShard};
 use crate::{
     commands::{channel::visible, long_reply::WorkBudget},
     replicas::Replicas,
-    types::{ConnectionId, Identity},
+    request::Request,
     worker::Worker,
 };
 
 const MINUTE_MS: u64 = 60_000;
 
-impl Worker {
-    pub(crate) fn list(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+impl Request<'_> {
+    pub(crate) fn list(&mut self, line: &Line<'_>) {
         // Names and conditions may be two parameters, or one.
         let asked = line.params.iter().take(2).copied().collect::<Vec<_>>().join(",");
         let request = ListRequest::parse(Some(&asked));
-        self.numeric_text(id, numeric::RPL_LISTSTART, &["Channel"], numeric::RPL_LISTSTART.text());
-        let client = self.client_name(id);
-        let mut answer = self.long_reply(id);
+        self.numeric_text(numeric::RPL_LISTSTART, &["Channel"], numeric::RPL_LISTSTART.text());
+        let client = self.client_name();
+        let mut answer = self.long_reply();
         let budget = WorkBudget::new();
         let shown = self
+            .worker
             .replicas
             .listed(&request)
             .take_while(|channel| budget.spend(WorkBudget::SCAN + request.cost(channel.name.len())))
-            .filter(|channel| visible(channel, Some(identity.user)))
-            .filter(|channel| request.accepts(&self.summary(channel)));
+            .filter(|channel| visible(channel, Some(self.identity.user)))
+            .filter(|channel| request.accepts(&self.worker.summary(channel)));
         for channel in shown {
             let topic = channel.topic.as_ref().map_or("", |topic| &topic.text);
             let fits = answer.add_within(&budget, |out| {
                 LineWriter::begin(out)
-                    .numeric(&self.config.server_name, numeric::RPL_LIST, &client)
+                    .numeric(&self.worker.config.server_name, numeric::RPL_LIST, &client)
                     .param(&channel.name)
                     .param_display(channel.members.len())
                     .trailing(topic);
@@ -46,10 +47,12 @@ impl Worker {
             }
         }
         let answer = answer.cut_if_exhausted(&budget);
-        self.reply_long(id, "LIST", answer);
-        self.numeric(id, numeric::RPL_LISTEND, &[]);
+        self.reply_long("LIST", answer);
+        self.numeric(numeric::RPL_LISTEND, &[]);
     }
+}
 
+impl Worker {
     fn summary<'a>(&self, channel: &'a Channel) -> Listed<'a> {
         let minutes_ago = |at_ms: u64| self.now.unix_ms.saturating_sub(at_ms) / MINUTE_MS;
         Listed {

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use crate::{types::ConnectionId, worker::Worker};
+use crate::request::Request;
 
 /// The lines of one reply.
 pub(crate) struct LongReply {
@@ -67,29 +67,29 @@ impl LongReply {
     }
 }
 
-impl Worker {
-    pub(crate) fn long_reply(&self, id: ConnectionId) -> LongReply {
-        LongReply { lines: Vec::new(), capacity: self.reply_capacity(id), truncated: false }
+impl<Who> Request<'_, Who> {
+    pub(crate) fn long_reply(&self) -> LongReply {
+        LongReply { lines: Vec::new(), capacity: self.reply_capacity(), truncated: false }
     }
 
     /// A list of members may use more of the space: nobody can ask for a part of it.
-    pub(super) fn names_reply(&self, id: ConnectionId) -> LongReply {
-        let capacity = self.reply_capacity(id);
-        LongReply { capacity: capacity + capacity / 2, ..self.long_reply(id) }
+    pub(super) fn names_reply(&self) -> LongReply {
+        let capacity = self.reply_capacity();
+        LongReply { capacity: capacity + capacity / 2, ..self.long_reply() }
     }
 
     /// Maximum size of a long reply in bytes: half of the free space in the connection's output.
     /// The rest is left for messages that arrive meanwhile, and for the tags that a label adds.
-    pub(crate) fn reply_capacity(&self, id: ConnectionId) -> usize {
-        self.config.limits.max_waiting_output.saturating_sub(self.connections.get(id).waiting_output()) / 2
+    pub(crate) fn reply_capacity(&self) -> usize {
+        self.worker.config.limits.max_waiting_output.saturating_sub(self.connection().waiting_output()) / 2
     }
 
     /// Sends the lines, with a NOTE if the reply was truncated.
-    pub(crate) fn reply_long(&mut self, id: ConnectionId, verb: &str, answer: LongReply) {
-        self.reply(id, |_, out| *out = answer.lines);
+    pub(crate) fn reply_long(&mut self, verb: &str, answer: LongReply) {
+        self.reply(|_, out| *out = answer.lines);
         if answer.truncated {
             let text = "There may be more matches than fit into one reply; narrow your request";
-            self.standard_reply(id, "NOTE", verb, "TOO_MANY_MATCHES", &[], text);
+            self.standard_reply("NOTE", verb, "TOO_MANY_MATCHES", &[], text);
         }
     }
 }

@@ -13,8 +13,9 @@ use crate::{
     limits::MAX_TARGETS,
     lines::{ID_TAG, shown_rank},
     replicas::Replicas,
+    request::Request,
     service::Service,
-    types::{ConnectionId, Flow, Identity},
+    types::Flow,
     worker::Worker,
 };
 
@@ -28,15 +29,15 @@ struct Recipient {
     away: Option<String>,
 }
 
-impl Worker {
-    pub(crate) fn message(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) -> Flow {
+impl Request<'_> {
+    pub(crate) fn message(&mut self, line: &Line<'_>) -> Flow {
         let (verb, kind) = match &*line.verb_upper() {
             "PRIVMSG" => ("PRIVMSG", MessageKind::Privmsg),
             "NOTICE" => ("NOTICE", MessageKind::Notice),
             _ => ("TAGMSG", MessageKind::Tagmsg),
         };
         let Some(targets) = line.params.filled(0) else {
-            self.no_recipient(id, verb);
+            self.no_recipient(verb);
             return Flow::Done;
         };
         let text = match (kind, line.params.at(1)) {
@@ -44,22 +45,21 @@ impl Worker {
             (_, Some(text)) if !text.is_empty() => text,
             _ => {
                 if kind == MessageKind::Privmsg {
-                    self.numeric(id, numeric::ERR_NOTEXTTOSEND, &[]);
+                    self.numeric(numeric::ERR_NOTEXTTOSEND, &[]);
                 }
                 return Flow::Done;
             }
         };
-        let tags = if self.connections.get(id).has(Capability::MessageTags) {
+        let tags = if self.connection().has(Capability::MessageTags) {
             line.tags.client_only_raw()
         } else {
             String::new()
         };
-        if kind == MessageKind::Tagmsg
-            && (tags.is_empty() || !self.connections.get(id).has(Capability::MessageTags))
+        if kind == MessageKind::Tagmsg && (tags.is_empty() || !self.connection().has(Capability::MessageTags))
         {
             return Flow::Done;
         }
-        let id_text = line.tags.get(ID_TAG).filter(|_| self.connections.get(id).has(Capability::MessageId));
+        let id_text = line.tags.get(ID_TAG).filter(|_| self.connection().has(Capability::MessageId));
         let message_id = match &id_text {
             None => None,
             // Digits only: `parse` would accept a sign as well.
@@ -67,7 +67,6 @@ impl Worker {
                 Ok(number) if number > 0 && text.bytes().all(|byte| byte.is_ascii_digit()) => Some(number),
                 _ => {
                     self.fail(
-                        id,
                         verb,
                         "INVALID_ID",
                         &[text],
@@ -79,7 +78,7 @@ impl Worker {
         };
         let written: Vec<&str> = targets.split(',').filter(|target| !target.is_empty()).collect();
         if written.is_empty() {
-            self.no_recipient(id, verb);
+            self.no_recipient(verb);
             return Flow::Done;
         }
         if let [target] = written[..]
@@ -88,39 +87,32 @@ impl Worker {
             match service {
                 // RFC 2812 section 3.3.2: a NOTICE must never get an automatic reply.
                 _ if kind != MessageKind::Privmsg => {}
-                Service::NickServ => self.nick_serv(id, identity, text),
-                Service::ChanServ => return self.chan_serv(id, identity, text),
+                Service::NickServ => self.nick_serv(text),
+                Service::ChanServ => return self.chan_serv(text),
             }
             return Flow::Done;
         }
         if let (Some(text), true) = (&id_text, written.len() > 1) {
-            self.fail(id, verb, "INVALID_TARGET", &[text], "A message with an id can only have one target");
+            self.fail(verb, "INVALID_TARGET", &[text], "A message with an id can only have one target");
             return Flow::Done;
         }
         if written.len() > MAX_TARGETS {
-            self.numeric(id, numeric::ERR_TOOMANYTARGETS, &[targets]);
+            self.numeric(numeric::ERR_TOOMANYTARGETS, &[targets]);
             return Flow::Done;
         }
-        if !self.may_write(id, verb) {
+        if !self.may_write(verb) {
             return Flow::Done;
         }
-        self.send_to(id, identity, &written, verb, &Draft { kind, text, tags: &tags, id: message_id })
+        self.send_to(&written, verb, &Draft { kind, text, tags: &tags, id: message_id })
     }
 
-    fn send_to(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        written: &[&str],
-        verb: &'static str,
-        draft: &Draft<'_>,
-    ) -> Flow {
-        let has_mailboxes = self.config.offline_messages && self.knows_devices();
+    fn send_to(&mut self, written: &[&str], verb: &'static str, draft: &Draft<'_>) -> Flow {
+        let has_mailboxes = self.worker.config.offline_messages && self.worker.knows_devices();
         let found: Vec<Result<Recipient, &str>> = written
             .iter()
-            .map(|target| self.replicas.recipient(target, has_mailboxes).ok_or(*target))
+            .map(|target| self.worker.replicas.recipient(target, has_mailboxes).ok_or(*target))
             .collect();
-        let pending = !self.connections.get(id).pending.is_empty();
+        let pending = !self.connection().pending.is_empty();
         if pending && found.iter().any(Result::is_err) {
             // An error must not overtake the replies to earlier messages.
             return Flow::Wait;
@@ -129,20 +121,21 @@ impl Worker {
         let mut unknown = found.iter().filter_map(|recipient| recipient.as_ref().err());
         if has_mailboxes
             && draft.kind != MessageKind::Tagmsg
-            && let Some(account) = unknown.find(|nick| self.has_owner(nick))
+            && let Some(account) = unknown.find(|nick| self.worker.has_owner(nick))
         {
-            self.open_mailbox(id, account);
+            self.open_mailbox(account);
             return Flow::Wait;
         }
         let shards: Vec<ShardId> = found.iter().flatten().map(|recipient| recipient.shard).collect();
-        let user = self.replicas.directory.user(identity.user);
+        let user = self.worker.replicas.directory.user(self.identity.user);
         if pending && user.is_some_and(|user| shards.iter().any(|shard| !user.reach.contains(shard))) {
             return Flow::Wait;
         }
-        if !self.reaches(id, identity, &shards) {
+        if !self.reaches(&shards) {
             return Flow::Wait;
         }
-        let Some(prefix) = self.replicas.directory.user(identity.user).map(|user| Arc::clone(&user.prefix))
+        let Some(prefix) =
+            self.worker.replicas.directory.user(self.identity.user).map(|user| Arc::clone(&user.prefix))
         else {
             return Flow::Done;
         };
@@ -154,45 +147,45 @@ impl Worker {
                     let away = away.filter(|_| draft.kind == MessageKind::Privmsg);
                     let kind = PendingKind::Message { verb, target: written, id: draft.id, away };
                     let command = Command::Channel(ChannelCommand::Message { target, message });
-                    self.propose(id, identity, shard, command, kind);
+                    self.propose(shard, command, kind);
                 }
-                Err(target) => self.no_such_target(id, verb, target),
+                Err(target) => self.no_such_target(verb, target),
             }
         }
         Flow::Done
     }
 
-    /// Whether the nick is the name of one person's account.
-    fn has_owner(&self, nick: &str) -> bool {
-        self.replicas.directory.account(nick).is_some() && !self.is_guest_account(nick)
-    }
-
-    fn open_mailbox(&mut self, id: ConnectionId, account: &str) {
+    fn open_mailbox(&mut self, account: &str) {
         // The label belongs to the line, which will run again.
-        let context = self.context.take();
         let command =
-            DirectoryCommand::OpenMailbox { account: account.to_owned(), shards: self.config.shards };
-        self.propose_account(id, command, PendingKind::OpenMailbox);
-        self.context = context;
+            DirectoryCommand::OpenMailbox { account: account.to_owned(), shards: self.worker.config.shards };
+        self.unlabelled().propose_account(command, PendingKind::OpenMailbox);
     }
 
-    fn no_recipient(&mut self, id: ConnectionId, verb: &str) {
+    fn no_recipient(&mut self, verb: &str) {
         if verb != "NOTICE" {
             let text = format!("No recipient given ({verb})");
-            self.numeric_text(id, numeric::ERR_NORECIPIENT, &[], &text);
+            self.numeric_text(numeric::ERR_NORECIPIENT, &[], &text);
         }
     }
 
-    fn no_such_target(&mut self, id: ConnectionId, verb: &str, target: &str) {
+    fn no_such_target(&mut self, verb: &str, target: &str) {
         // RFC 2812 section 3.3.2: a NOTICE must never get an automatic reply.
         if verb == "NOTICE" {
             return;
         }
         if name::names_channel(target.trim_start_matches(['@', '+'])) {
-            self.numeric(id, numeric::ERR_NOSUCHCHANNEL, &[target]);
+            self.numeric(numeric::ERR_NOSUCHCHANNEL, &[target]);
         } else {
-            self.numeric(id, numeric::ERR_NOSUCHNICK, &[target]);
+            self.numeric(numeric::ERR_NOSUCHNICK, &[target]);
         }
+    }
+}
+
+impl Worker {
+    /// Whether the nick is the name of one person's account.
+    fn has_owner(&self, nick: &str) -> bool {
+        self.replicas.directory.account(nick).is_some() && !self.is_guest_account(nick)
     }
 }
 

@@ -30,13 +30,101 @@ use chat_state::{
 };
 
 use crate::{
-    connection::{credential_check::CredentialCheck, pending::PendingKind},
+    connection::{
+        credential_check::CredentialCheck,
+        pending::{Asker, PendingKind},
+    },
+    request::Request,
     types::{ConnectionId, Flow, Identity},
     worker::Worker,
 };
 
 /// Maximum number of messages that one session may have in flight.
 const MAX_PENDING: usize = 1024;
+
+impl Request<'_> {
+    fn dispatch(&mut self, verb: &str, line: &Line<'_>) -> Flow {
+        match verb {
+            "PRIVMSG" | "NOTICE" | "TAGMSG" => return self.message(line),
+            "JOIN" => return self.join(line),
+            "CHANSERV" | "CS" => return self.chan_serv(&line.params.join(" ")),
+            "PART" => self.part(line),
+            "TOPIC" => self.topic(line),
+            "NAMES" => self.names(line),
+            "NICK" => self.nick(line),
+            "QUIT" => self.quit(line),
+            "PING" => self.handle_ping(line),
+            "PONG" => self.handle_pong(),
+            "CAP" => self.cap(line),
+            "MODE" => self.mode(line),
+            "AUTHENTICATE" => self.authenticate(line),
+            "REGISTER" => self.register_account(&self.worker.replicas.nick_or(self.identity.user, ""), line),
+            "SIGNOUT" => self.sign_out(line),
+            "NICKSERV" | "NS" => self.nick_serv(&line.params.join(" ")),
+            "OPER" => self.oper(line),
+            "KILL" => self.kill(line),
+            "WALLOPS" => self.announce(line),
+            "KLINE" => self.ban_from_server(line),
+            "UNKLINE" => self.unban_from_server(line),
+            "MONITOR" => self.monitor(line),
+            "KICK" => self.kick(line),
+            "INVITE" => self.invite(line),
+            "LIST" => self.list(line),
+            "WHO" => self.who(line),
+            "WHOIS" => self.whois(line),
+            "WHOWAS" => self.whowas(line),
+            "ISON" => self.ison(line),
+            "USERHOST" => self.userhost(line),
+            "AWAY" => self.away(line),
+            "SETNAME" => self.set_name(line),
+            "MARKREAD" => self.mark_read(line),
+            "CHATHISTORY" => self.chat_history(line),
+            "STATS" => self.stats(line),
+            "HELP" => self.help(line),
+            "LUSERS" => self.lusers(),
+            "INFO" => self.info(),
+            "LINKS" => self.links(),
+            "MOTD" | "VERSION" | "TIME" | "ADMIN" => self.about_server(verb, line),
+            "USER" | "PASS" | "RESUME" | "WEBIRC" => self.numeric(numeric::ERR_ALREADYREGISTERED, &[]),
+            _ => self.numeric(numeric::ERR_UNKNOWNCOMMAND, &[verb]),
+        }
+        Flow::Done
+    }
+
+    /// Whether the user may propose to these shards. If not, requests access; the line must then
+    /// run again.
+    pub(crate) fn reaches(&mut self, shards: &[ShardId]) -> bool {
+        let Some(user) = self.worker.replicas.directory.user(self.identity.user) else { return false };
+        let mut missing: Vec<ShardId> =
+            shards.iter().copied().filter(|shard| !user.reach.contains(shard)).collect();
+        missing.sort_unstable();
+        missing.dedup();
+        if missing.is_empty() {
+            return true;
+        }
+        // The label belongs to the line, which will run again.
+        let command = Command::Directory(DirectoryCommand::Reach { shards: missing });
+        self.unlabelled().propose(ShardId::DIRECTORY, command, PendingKind::Reach);
+        false
+    }
+}
+
+impl<Who> Request<'_, Who> {
+    pub(crate) fn need_more_params(&mut self, verb: &str) {
+        self.numeric(numeric::ERR_NEEDMOREPARAMS, &[verb]);
+    }
+
+    /// Whether the log accepts requests. If not, the client is told why.
+    pub(crate) fn may_write(&mut self, verb: &str) -> bool {
+        match self.worker.read_only.clone() {
+            Some(reason) => {
+                self.fail(verb, "READ_ONLY", &[], &reason);
+                false
+            }
+            None => true,
+        }
+    }
+}
 
 impl Worker {
     pub(crate) fn run_command(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) -> Flow {
@@ -51,10 +139,8 @@ impl Worker {
             }
             _ => None,
         };
-        self.context = label;
         let before = self.connections.get(id).pending.len();
-        let flow = self.dispatch(id, identity, &verb, line);
-        self.context = None;
+        let flow = self.answer(Asker { id, label }).of(identity).dispatch(&verb, line);
         if let Some(label) = label {
             self.end_of_labelled(id, label, flow, before);
         }
@@ -91,88 +177,6 @@ impl Worker {
         let mut lines = Vec::new();
         connection.labels.finish_command(label, remaining, single, &self.config.server_name, &mut lines);
         self.send(id, &lines);
-    }
-
-    fn dispatch(&mut self, id: ConnectionId, identity: Identity, verb: &str, line: &Line<'_>) -> Flow {
-        match verb {
-            "PRIVMSG" | "NOTICE" | "TAGMSG" => return self.message(id, identity, line),
-            "JOIN" => return self.join(id, identity, line),
-            "CHANSERV" | "CS" => return self.chan_serv(id, identity, &line.params.join(" ")),
-            "PART" => self.part(id, identity, line),
-            "TOPIC" => self.topic(id, identity, line),
-            "NAMES" => self.names(id, line),
-            "NICK" => self.nick(id, identity, line),
-            "QUIT" => self.quit(id, identity, line),
-            "PING" => self.handle_ping(id, line),
-            "PONG" => self.handle_pong(id, identity),
-            "CAP" => self.cap(id, line),
-            "MODE" => self.mode(id, identity, line),
-            "AUTHENTICATE" => self.authenticate(id, line),
-            "REGISTER" => self.register_account(id, &self.replicas.nick_or(identity.user, ""), line),
-            "SIGNOUT" => self.sign_out(id, identity, line),
-            "NICKSERV" | "NS" => self.nick_serv(id, identity, &line.params.join(" ")),
-            "OPER" => self.oper(id, identity, line),
-            "KILL" => self.kill(id, identity, line),
-            "WALLOPS" => self.announce(id, identity, line),
-            "KLINE" => self.ban_from_server(id, identity, line),
-            "UNKLINE" => self.unban_from_server(id, identity, line),
-            "MONITOR" => self.monitor(id, line),
-            "KICK" => self.kick(id, identity, line),
-            "INVITE" => self.invite(id, identity, line),
-            "LIST" => self.list(id, identity, line),
-            "WHO" => self.who(id, identity, line),
-            "WHOIS" => self.whois(id, identity, line),
-            "WHOWAS" => self.whowas(id, line),
-            "ISON" => self.ison(id, line),
-            "USERHOST" => self.userhost(id, line),
-            "AWAY" => self.away(id, identity, line),
-            "SETNAME" => self.set_name(id, identity, line),
-            "MARKREAD" => self.mark_read(id, identity, line),
-            "CHATHISTORY" => self.chat_history(id, identity, line),
-            "STATS" => self.stats(id, identity, line),
-            "HELP" => self.help(id, line),
-            "LUSERS" => self.lusers(id),
-            "INFO" => self.info(id),
-            "LINKS" => self.links(id),
-            "MOTD" | "VERSION" | "TIME" | "ADMIN" => self.about_server(id, verb, line),
-            "USER" | "PASS" | "RESUME" | "WEBIRC" => self.numeric(id, numeric::ERR_ALREADYREGISTERED, &[]),
-            _ => self.numeric(id, numeric::ERR_UNKNOWNCOMMAND, &[verb]),
-        }
-        Flow::Done
-    }
-
-    pub(crate) fn need_more_params(&mut self, id: ConnectionId, verb: &str) {
-        self.numeric(id, numeric::ERR_NEEDMOREPARAMS, &[verb]);
-    }
-
-    /// Whether the log accepts requests. If not, the client is told why.
-    pub(crate) fn may_write(&mut self, id: ConnectionId, verb: &str) -> bool {
-        match self.read_only.clone() {
-            Some(reason) => {
-                self.fail(id, verb, "READ_ONLY", &[], &reason);
-                false
-            }
-            None => true,
-        }
-    }
-
-    /// Whether the user may propose to these shards. If not, requests access; the line must then
-    /// run again.
-    pub(crate) fn reaches(&mut self, id: ConnectionId, identity: Identity, shards: &[ShardId]) -> bool {
-        let Some(user) = self.replicas.directory.user(identity.user) else { return false };
-        let mut missing: Vec<ShardId> =
-            shards.iter().copied().filter(|shard| !user.reach.contains(shard)).collect();
-        missing.sort_unstable();
-        missing.dedup();
-        if missing.is_empty() {
-            return true;
-        }
-        // The label belongs to the line, which will run again.
-        let context = self.context.take();
-        let command = Command::Directory(DirectoryCommand::Reach { shards: missing });
-        self.propose(id, identity, ShardId::DIRECTORY, command, PendingKind::Reach);
-        self.context = context;
-        false
     }
 }
 

@@ -21,36 +21,35 @@ use crate::{
     limits::MAX_MODES,
     lines::{channel_flag, flag_letter, mode_text, shown_rank},
     replicas::{ChannelRef, Replicas},
-    types::{ConnectionId, Identity},
-    worker::Worker,
+    request::Request,
 };
 
-impl Worker {
-    pub(crate) fn mode(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+impl Request<'_> {
+    pub(crate) fn mode(&mut self, line: &Line<'_>) {
         let Some(target) = line.params.filled(0) else {
-            self.need_more_params(id, "MODE");
+            self.need_more_params("MODE");
             return;
         };
         if name::names_channel(target) {
-            self.mode_of_channel(id, identity, target, line);
+            self.mode_of_channel(target, line);
         } else {
-            self.mode_of_user(id, identity, target, line.params.filled(1));
+            self.mode_of_user(target, line.params.filled(1));
         }
     }
 
-    fn mode_of_channel(&mut self, id: ConnectionId, identity: Identity, name: &str, line: &Line<'_>) {
-        let Some(channel_ref) = self.channel_or_403(id, identity, name) else { return };
+    fn mode_of_channel(&mut self, name: &str, line: &Line<'_>) {
+        let Some(channel_ref) = self.channel_or_403(name) else { return };
         let Some(modes) = line.params.filled(1) else {
-            self.channel_modes(id, identity, &channel_ref);
+            self.channel_modes(&channel_ref);
             return;
         };
-        let key_length = usize::from(self.replicas.directory.settings().limits.key_length);
+        let key_length = usize::from(self.worker.replicas.directory.settings().limits.key_length);
         let items = parse_channel_modes(modes, &line.params[2..], MAX_MODES, key_length);
         let asks_only = |item: &ChannelModeItem<'_>| {
             matches!(item, ChannelModeItem::Query(_) | ChannelModeItem::Unknown(_))
         };
         // Everybody may give up a rank.
-        let own = self.replicas.nick_or(identity.user, "");
+        let own = self.worker.replicas.nick_or(self.identity.user, "");
         let gives_up = |item: &ChannelModeItem<'_>| match item {
             ChannelModeItem::Change(ChannelModeChange::Rank { sign: Sign::Remove, nick, .. }) => {
                 casemap::same(nick, &own)
@@ -58,70 +57,56 @@ impl Worker {
             _ => false,
         };
         let may_change = items.iter().all(asks_only)
-            || ((items.iter().all(gives_up) || self.is_operator(id, identity, &channel_ref))
-                && self.may_write(id, "MODE"));
+            || ((items.iter().all(gives_up) || self.is_operator(&channel_ref)) && self.may_write("MODE"));
         let mut changes = Vec::new();
         for item in items {
             match item {
-                ChannelModeItem::Query(list) => self.show_list(id, identity, &channel_ref, list),
+                ChannelModeItem::Query(list) => self.show_list(&channel_ref, list),
                 ChannelModeItem::Unknown(letter) => {
-                    self.numeric(id, numeric::ERR_UNKNOWNMODE, &[&letter.to_string()]);
+                    self.numeric(numeric::ERR_UNKNOWNMODE, &[&letter.to_string()]);
                 }
                 _ if !may_change => {}
                 ChannelModeItem::MissingParam(letter) => {
-                    self.bad_mode_param(id, &channel_ref, letter, "*", "This mode needs a parameter");
+                    self.bad_mode_param(&channel_ref, letter, "*", "This mode needs a parameter");
                 }
                 ChannelModeItem::BadLimit(given) => {
-                    self.bad_mode_param(id, &channel_ref, 'l', given, "The limit must be a number from 1");
+                    self.bad_mode_param(&channel_ref, 'l', given, "The limit must be a number from 1");
                 }
                 ChannelModeItem::BadFlood(given) => {
                     let text = "Write the messages and the seconds, such as 5:10";
-                    self.bad_mode_param(id, &channel_ref, FLOOD_LETTER, given, text);
+                    self.bad_mode_param(&channel_ref, FLOOD_LETTER, given, text);
                 }
-                ChannelModeItem::BadKey(_) => self.numeric(id, numeric::ERR_INVALIDKEY, &[&channel_ref.name]),
+                ChannelModeItem::BadKey(_) => self.numeric(numeric::ERR_INVALIDKEY, &[&channel_ref.name]),
                 ChannelModeItem::Change(change) => {
-                    changes.extend(self.mode_change(id, &channel_ref, change, &changes));
+                    changes.extend(self.mode_change(&channel_ref, change, &changes));
                 }
             }
         }
-        self.propose_modes(id, identity, &channel_ref, without_repeats(&changes));
+        self.propose_modes(&channel_ref, without_repeats(&changes));
     }
 
     /// Whether the user is a half-operator, an operator or a server operator. If not, sends 482,
     /// which Modern IRC also uses for users outside the channel.
-    pub(super) fn is_operator(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        channel_ref: &ChannelRef,
-    ) -> bool {
-        let channel = self.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
+    pub(super) fn is_operator(&mut self, channel_ref: &ChannelRef) -> bool {
+        let channel = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
         let operator = channel
-            .is_some_and(|channel| channel.is_at_least(identity.user, MemberPrefix::HalfOperator))
-            || self.is_server_operator(identity.user);
+            .is_some_and(|channel| channel.is_at_least(self.identity.user, MemberPrefix::HalfOperator))
+            || self.worker.is_server_operator(self.identity.user);
         if !operator {
-            self.numeric(id, numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
+            self.numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
         }
         operator
     }
 
-    fn bad_mode_param(
-        &mut self,
-        id: ConnectionId,
-        channel_ref: &ChannelRef,
-        letter: char,
-        given: &str,
-        text: &str,
-    ) {
+    fn bad_mode_param(&mut self, channel_ref: &ChannelRef, letter: char, given: &str, text: &str) {
         let params = [&*channel_ref.name, &letter.to_string(), given];
-        self.numeric_text(id, numeric::ERR_INVALIDMODEPARAM, &params, text);
+        self.numeric_text(numeric::ERR_INVALIDMODEPARAM, &params, text);
     }
 
     /// Converts a requested change for the state machine. `before` holds the earlier changes of the
     /// same command.
     fn mode_change(
         &mut self,
-        id: ConnectionId,
         channel_ref: &ChannelRef,
         change: ChannelModeChange<'_>,
         before: &[ModeChange],
@@ -129,18 +114,19 @@ impl Worker {
         Some(match change {
             ChannelModeChange::Rank { sign, rank, nick } => {
                 let known = MemberPrefix::ALL.into_iter().find(|known| shown_rank(*known) == rank);
-                let Some(prefix) = known.filter(|known| known.since() <= self.replicas.level()) else {
-                    self.numeric(id, numeric::ERR_UNKNOWNMODE, &[&rank.letter().to_string()]);
+                let Some(prefix) = known.filter(|known| known.since() <= self.worker.replicas.level()) else {
+                    self.numeric(numeric::ERR_UNKNOWNMODE, &[&rank.letter().to_string()]);
                     return None;
                 };
-                let Some(user) = self.replicas.directory.user_by_nick(Folded::new(nick).as_str()) else {
-                    self.numeric(id, numeric::ERR_NOSUCHNICK, &[nick]);
+                let Some(user) = self.worker.replicas.directory.user_by_nick(Folded::new(nick).as_str())
+                else {
+                    self.numeric(numeric::ERR_NOSUCHNICK, &[nick]);
                     return None;
                 };
-                let nick = self.replicas.nick_or(user, nick);
-                let channel = self.replicas.shard(channel_ref.id.shard).channel(channel_ref.id)?;
+                let nick = self.worker.replicas.nick_or(user, nick);
+                let channel = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id)?;
                 if channel.member(user).is_none() {
-                    self.numeric(id, numeric::ERR_USERNOTINCHANNEL, &[&nick, &channel_ref.name]);
+                    self.numeric(numeric::ERR_USERNOTINCHANNEL, &[&nick, &channel_ref.name]);
                     return None;
                 }
                 ModeChange::Member { prefix, user, nick, set: sign == Sign::Add }
@@ -150,20 +136,23 @@ impl Worker {
                 let mask = match Mask::complete(mask) {
                     Ok(mask) => mask,
                     Err(error) => {
-                        self.bad_mode_param(id, channel_ref, list.letter(), mask, &error.to_string());
+                        self.bad_mode_param(channel_ref, list.letter(), mask, &error.to_string());
                         return None;
                     }
                 };
-                if set && !self.replicas.has_list_capacity(channel_ref, &mask, list_kind(list), before) {
+                if set && !self.worker.replicas.has_list_capacity(channel_ref, &mask, list_kind(list), before)
+                {
                     let params = [&*channel_ref.name, &list.letter().to_string()];
-                    self.numeric(id, numeric::ERR_BANLISTFULL, &params);
+                    self.numeric(numeric::ERR_BANLISTFULL, &params);
                     return None;
                 }
                 ModeChange::List { list: list_kind(list), mask: mask.to_string(), set }
             }
             // Nodes at a lower feature level could not read it.
-            ChannelModeChange::Flag { flag, .. } if channel_flag(flag).since() > self.replicas.level() => {
-                self.numeric(id, numeric::ERR_UNKNOWNMODE, &[&flag.letter().to_string()]);
+            ChannelModeChange::Flag { flag, .. }
+                if channel_flag(flag).since() > self.worker.replicas.level() =>
+            {
+                self.numeric(numeric::ERR_UNKNOWNMODE, &[&flag.letter().to_string()]);
                 return None;
             }
             ChannelModeChange::Flag { sign, flag } => {
@@ -174,9 +163,9 @@ impl Worker {
             ChannelModeChange::SetLimit(limit) => ModeChange::Limit { limit: Some(limit) },
             ChannelModeChange::RemoveLimit => ModeChange::Limit { limit: None },
             ChannelModeChange::SetFlood(..) | ChannelModeChange::RemoveFlood
-                if FloodLimit::SINCE > self.replicas.level() =>
+                if FloodLimit::SINCE > self.worker.replicas.level() =>
             {
-                self.numeric(id, numeric::ERR_UNKNOWNMODE, &[&FLOOD_LETTER.to_string()]);
+                self.numeric(numeric::ERR_UNKNOWNMODE, &[&FLOOD_LETTER.to_string()]);
                 return None;
             }
             ChannelModeChange::SetFlood(messages, seconds) => {
@@ -188,14 +177,8 @@ impl Worker {
 
     /// Proposes the changes in as few commands as possible, each of which fits into one line for
     /// every recipient.
-    fn propose_modes(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        channel_ref: &ChannelRef,
-        changes: Vec<ModeChange>,
-    ) {
-        let Some(prefix) = self.replicas.prefix_of(identity) else { return };
+    fn propose_modes(&mut self, channel_ref: &ChannelRef, changes: Vec<ModeChange>) {
+        let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
         let around = 1 + prefix.len() + " MODE ".len() + channel_ref.name.len() + 1;
         let capacity = wire_sizes::BODY_TEXT_BYTES.saturating_sub(around);
         let mut line: Vec<ModeChange> = Vec::new();
@@ -210,80 +193,85 @@ impl Worker {
         lines.push(line);
         for changes in lines.into_iter().filter(|changes| !changes.is_empty()) {
             let command = ChannelCommand::Mode { channel: channel_ref.id, changes, prefix: prefix.clone() };
-            let command = self.with_authority(identity, command);
+            let command = self.worker.with_authority(self.identity, command);
             let kind = PendingKind::Mode { name: channel_ref.name.to_string() };
-            self.propose(id, identity, channel_ref.id.shard, Command::Channel(command), kind);
+            self.propose(channel_ref.id.shard, Command::Channel(command), kind);
         }
     }
 
     /// Sends 324 and 329. Only members see the key.
-    pub(crate) fn channel_modes(&mut self, id: ConnectionId, identity: Identity, channel_ref: &ChannelRef) {
-        let Some(channel) = self.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else { return };
+    pub(crate) fn channel_modes(&mut self, channel_ref: &ChannelRef) {
+        let Some(channel) = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else {
+            return;
+        };
         let mut letters: String =
             std::iter::once('+').chain(channel.flags.iter().map(|flag| flag_letter(*flag))).collect();
         let mut params = Vec::new();
         if let Some(key) = &channel.key {
             letters.push('k');
-            let inside = channel.member(identity.user).is_some();
+            let inside = channel.member(self.identity.user).is_some();
             params.push(if inside { key.clone() } else { "*".to_owned() });
         }
         if let Some(limit) = channel.limit {
             letters.push('l');
             params.push(limit.to_string());
         }
-        if let Some(flood) = self.replicas.shard(channel_ref.id.shard).flood_limit(channel_ref.id) {
+        if let Some(flood) = self.worker.replicas.shard(channel_ref.id.shard).flood_limit(channel_ref.id) {
             letters.push(FLOOD_LETTER);
             params.push(flood.to_string());
         }
         let seconds = (channel.created_ms / 1000).to_string();
         let words: Vec<&str> =
             [&*channel_ref.name, &letters].into_iter().chain(params.iter().map(String::as_str)).collect();
-        self.numeric_words(id, numeric::RPL_CHANNELMODEIS, &words);
-        self.numeric_words(id, numeric::RPL_CREATIONTIME, &[&channel_ref.name, &seconds]);
+        self.numeric_words(numeric::RPL_CHANNELMODEIS, &words);
+        self.numeric_words(numeric::RPL_CREATIONTIME, &[&channel_ref.name, &seconds]);
     }
 
     /// Sends a list of masks. Everyone who can see the channel may see its bans; only operators may
     /// see the two lists of exceptions.
-    fn show_list(&mut self, id: ConnectionId, identity: Identity, channel_ref: &ChannelRef, list: ListMode) {
-        let Some(channel) = self.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else { return };
+    fn show_list(&mut self, channel_ref: &ChannelRef, list: ListMode) {
+        let Some(channel) = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else {
+            return;
+        };
         let (line, end) = match list {
             ListMode::Ban => (numeric::RPL_BANLIST, numeric::RPL_ENDOFBANLIST),
             ListMode::Except => (numeric::RPL_EXCEPTLIST, numeric::RPL_ENDOFEXCEPTLIST),
             ListMode::InviteExcept => (numeric::RPL_INVEXLIST, numeric::RPL_ENDOFINVEXLIST),
         };
-        let is_server_operator = self.is_server_operator(identity.user);
-        if list == ListMode::Ban && !is_server_operator && !visible(channel, Some(identity.user)) {
-            self.numeric(id, numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
+        let is_server_operator = self.worker.is_server_operator(self.identity.user);
+        if list == ListMode::Ban && !is_server_operator && !visible(channel, Some(self.identity.user)) {
+            self.numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
             return;
         }
         if list != ListMode::Ban
             && !is_server_operator
-            && !channel.is_at_least(identity.user, MemberPrefix::HalfOperator)
+            && !channel.is_at_least(self.identity.user, MemberPrefix::HalfOperator)
         {
-            self.numeric(id, numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
+            self.numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
             return;
         }
         for entry in channel.list(list_kind(list)).clone() {
             let seconds = (entry.at_ms / 1000).to_string();
-            self.numeric_words(id, line, &[&channel_ref.name, &entry.mask, &entry.by, &seconds]);
+            self.numeric_words(line, &[&channel_ref.name, &entry.mask, &entry.by, &seconds]);
         }
-        self.numeric(id, end, &[&channel_ref.name]);
+        self.numeric(end, &[&channel_ref.name]);
     }
 
-    fn mode_of_user(&mut self, id: ConnectionId, identity: Identity, nick: &str, modes: Option<&str>) {
+    fn mode_of_user(&mut self, nick: &str, modes: Option<&str>) {
         let folded = Folded::new(nick);
-        match self.replicas.directory.user_by_nick(folded.as_str()) {
-            Some(user) if user == identity.user => {}
-            Some(_) => return self.numeric(id, numeric::ERR_USERSDONTMATCH, &[]),
-            None => return self.numeric(id, numeric::ERR_NOSUCHNICK, &[nick]),
+        match self.worker.replicas.directory.user_by_nick(folded.as_str()) {
+            Some(user) if user == self.identity.user => {}
+            Some(_) => return self.numeric(numeric::ERR_USERSDONTMATCH, &[]),
+            None => return self.numeric(numeric::ERR_NOSUCHNICK, &[nick]),
         }
-        let Some(present) = self.replicas.directory.user(identity.user).map(|user| user.modes) else {
+        let Some(present) = self.worker.replicas.directory.user(self.identity.user).map(|user| user.modes)
+        else {
             return;
         };
-        let is_operator = self.is_server_operator(identity.user);
+        let is_operator = self.worker.is_server_operator(self.identity.user);
         let Some(modes) = modes else {
             let letters = format!("+{}{}", user_mode_letters(present), if is_operator { "o" } else { "" });
-            self.numeric_words(id, numeric::RPL_UMODEIS, &[&letters]);
+            self.numeric_words(numeric::RPL_UMODEIS, &[&letters]);
             return;
         };
         let (mut set, mut clear) = (UserModes::default(), UserModes::default());
@@ -291,7 +279,7 @@ impl Worker {
             match item {
                 UserModeItem::Change(Sign::Remove, UserMode::Operator) if is_operator => {
                     let command = DirectoryCommand::ServerOperator { is_operator: false };
-                    self.propose_account(id, command, PendingKind::ServerOperator);
+                    self.propose_account(command, PendingKind::ServerOperator);
                 }
                 // OPER sets it.
                 UserModeItem::Change(_, UserMode::Operator) => {}
@@ -305,15 +293,15 @@ impl Worker {
                         *change = holds(present, mode) != wanted;
                     }
                 }
-                UserModeItem::Unknown(_) => self.numeric(id, numeric::ERR_UMODEUNKNOWNFLAG, &[]),
+                UserModeItem::Unknown(_) => self.numeric(numeric::ERR_UMODEUNKNOWNFLAG, &[]),
             }
         }
         let nothing = UserModes::default();
-        if (set == nothing && clear == nothing) || !self.may_write(id, "MODE") {
+        if (set == nothing && clear == nothing) || !self.may_write("MODE") {
             return;
         }
         let command = Command::Directory(DirectoryCommand::UserModes { set, clear });
-        self.propose(id, identity, ShardId::DIRECTORY, command, PendingKind::UserModes);
+        self.propose(ShardId::DIRECTORY, command, PendingKind::UserModes);
     }
 }
 

@@ -3,68 +3,72 @@
 use chat_protocol::{Capability, Folded, Line, Numeric, numeric, wire_sizes, write::pack_words};
 use chat_state::ids::UserId;
 
-use crate::{limits::MAX_MONITORED, types::ConnectionId, worker::Worker};
+use crate::{limits::MAX_MONITORED, request::Request, types::ConnectionId, worker::Worker};
 
-impl Worker {
-    pub(crate) fn monitor(&mut self, id: ConnectionId, line: &Line<'_>) {
+impl Request<'_> {
+    pub(crate) fn monitor(&mut self, line: &Line<'_>) {
         let Some(action) = line.params.filled(0) else {
-            return self.need_more_params(id, "MONITOR");
+            return self.need_more_params("MONITOR");
         };
         let nicks: Vec<&str> =
             line.params.at(1).unwrap_or_default().split(',').filter(|nick| !nick.is_empty()).collect();
         match &*action.to_ascii_uppercase() {
             "+" => {
-                let capacity = MAX_MONITORED.saturating_sub(self.monitors.list(id).len());
+                let capacity = MAX_MONITORED.saturating_sub(self.worker.monitors.list(self.id).len());
                 let (added, left) = nicks.split_at(capacity.min(nicks.len()));
                 for nick in added {
-                    self.monitors.add(id, nick);
+                    self.worker.monitors.add(self.id, nick);
                 }
-                self.show_monitored(id, added.iter().map(|nick| (*nick).to_owned()).collect());
+                self.show_monitored(added.iter().map(|nick| (*nick).to_owned()).collect());
                 if !left.is_empty() {
                     let params = [&*MAX_MONITORED.to_string(), &left.join(",")];
-                    self.numeric(id, numeric::ERR_MONLISTFULL, &params);
+                    self.numeric(numeric::ERR_MONLISTFULL, &params);
                 }
             }
             "-" => {
                 for nick in nicks {
-                    self.monitors.remove(id, Folded::new(nick).as_str());
+                    self.worker.monitors.remove(self.id, Folded::new(nick).as_str());
                 }
             }
-            "C" => self.monitors.clear(id),
+            "C" => self.worker.monitors.clear(self.id),
             "L" => {
-                let list = self.monitors.list(id);
-                self.list_nicks(id, numeric::RPL_MONLIST, list);
-                self.numeric(id, numeric::RPL_ENDOFMONLIST, &[]);
+                let list = self.worker.monitors.list(self.id);
+                self.list_nicks(numeric::RPL_MONLIST, list);
+                self.numeric(numeric::RPL_ENDOFMONLIST, &[]);
             }
             "S" => {
-                let list = self.monitors.list(id);
-                self.show_monitored(id, list);
+                let list = self.worker.monitors.list(self.id);
+                self.show_monitored(list);
             }
-            _ => self.need_more_params(id, "MONITOR"),
+            _ => self.need_more_params("MONITOR"),
         }
     }
+}
 
+impl<Who> Request<'_, Who> {
     /// Tells the client which of these nicks are here.
-    fn show_monitored(&mut self, id: ConnectionId, nicks: Vec<String>) {
+    fn show_monitored(&mut self, nicks: Vec<String>) {
         let (mut online, mut offline) = (Vec::new(), Vec::new());
         for nick in nicks {
-            match self.replicas.user_named(&nick) {
+            match self.worker.replicas.user_named(&nick) {
                 Some((_, user)) => online.push(user.prefix.to_string()),
                 None => offline.push(nick),
             }
         }
-        self.list_nicks(id, numeric::RPL_MONONLINE, online);
-        self.list_nicks(id, numeric::RPL_MONOFFLINE, offline);
+        self.list_nicks(numeric::RPL_MONONLINE, online);
+        self.list_nicks(numeric::RPL_MONOFFLINE, offline);
     }
 
-    fn list_nicks(&mut self, id: ConnectionId, numeric: Numeric, nicks: Vec<String>) {
-        let around = self.config.server_name.len() + self.client_name(id).len() + 9;
+    fn list_nicks(&mut self, numeric: Numeric, nicks: Vec<String>) {
+        let around = self.worker.config.server_name.len() + self.client_name().len() + 9;
         let capacity = wire_sizes::BODY_TEXT_BYTES.saturating_sub(around);
         for text in pack_words(nicks, capacity) {
-            self.numeric_text(id, numeric, &[], &text.replace(' ', ","));
+            self.numeric_text(numeric, &[], &text.replace(' ', ","));
         }
     }
+}
 
+impl Worker {
     /// Those who are told when the account, the status or the real name of a user changes: with
     /// `extended-monitor`, also clients that share no channel with it.
     pub(crate) fn told_of_details(&mut self, user: UserId) -> Vec<ConnectionId> {
@@ -81,7 +85,7 @@ impl Worker {
             self.monitors.watchers.get(Folded::new(nick).as_str()).cloned().unwrap_or_default();
         watchers.retain(|id| self.connections.get(*id).identity().is_some());
         for id in watchers {
-            self.show_monitored(id, vec![nick.to_owned()]);
+            self.to(id).show_monitored(vec![nick.to_owned()]);
         }
     }
 }

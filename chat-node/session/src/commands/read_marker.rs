@@ -7,42 +7,52 @@ use chat_state::{
 };
 
 use crate::{
-    connection::pending::PendingKind,
-    types::{ConnectionId, Identity},
+    connection::pending::{Asker, PendingKind},
+    request::Request,
     worker::Worker,
 };
 
-impl Worker {
-    pub(crate) fn mark_read(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+impl Request<'_> {
+    pub(crate) fn mark_read(&mut self, line: &Line<'_>) {
         let Some(target) = line.params.filled(0) else {
-            return self.fail(id, "MARKREAD", "NEED_MORE_PARAMS", &[], "Name a channel or a nick");
+            return self.fail("MARKREAD", "NEED_MORE_PARAMS", &[], "Name a channel or a nick");
         };
-        let limits = self.replicas.directory.settings().limits;
+        let limits = self.worker.replicas.directory.settings().limits;
         let is_channel = name::is_channel(target, usize::from(limits.channel_length));
         if !is_channel && !name::is_nick(target, usize::from(limits.nick_length)) {
             let text = "This is neither a channel nor a nick";
-            return self.fail(id, "MARKREAD", "INVALID_PARAMS", &[target], text);
+            return self.fail("MARKREAD", "INVALID_PARAMS", &[target], text);
         }
-        let Some(at) = line.params.filled(1) else { return self.send_read_marker(id, identity.user, target) };
+        let Some(at) = line.params.filled(1) else {
+            return self.send_read_marker(self.identity.user, target);
+        };
         let Some(UnixMillis(at_ms)) = at.strip_prefix("timestamp=").and_then(|at| at.parse().ok()) else {
             let text = "Write the time as timestamp=YYYY-MM-DDThh:mm:ss.sssZ";
-            return self.fail(id, "MARKREAD", "INVALID_PARAMS", &[target, at], text);
+            return self.fail("MARKREAD", "INVALID_PARAMS", &[target, at], text);
         };
-        if self.replicas.directory.read_marker(identity.user, target).is_some_and(|marker| marker >= at_ms) {
-            return self.send_read_marker(id, identity.user, target);
+        if self
+            .worker
+            .replicas
+            .directory
+            .read_marker(self.identity.user, target)
+            .is_some_and(|marker| marker >= at_ms)
+        {
+            return self.send_read_marker(self.identity.user, target);
         }
-        if self.may_write(id, "MARKREAD") {
+        if self.may_write("MARKREAD") {
             let command = DirectoryCommand::MarkRead { target: target.to_owned(), at_ms };
             let kind = PendingKind::MarkRead { target: target.to_owned() };
-            self.propose(id, identity, ShardId::DIRECTORY, Command::Directory(command), kind);
+            self.propose(ShardId::DIRECTORY, Command::Directory(command), kind);
         }
     }
+}
 
-    pub(crate) fn send_read_marker(&mut self, id: ConnectionId, user: UserId, target: &str) {
-        let marker = self.replicas.directory.read_marker(user, target);
+impl<Who> Request<'_, Who> {
+    pub(crate) fn send_read_marker(&mut self, user: UserId, target: &str) {
+        let marker = self.worker.replicas.directory.read_marker(user, target);
         let marker =
             marker.map_or_else(|| "*".to_owned(), |at_ms| format!("timestamp={}", UnixMillis(at_ms)));
-        self.reply(id, |server, out| {
+        self.reply(|server, out| {
             LineWriter::begin(out)
                 .command(Source::Server(server), "MARKREAD")
                 .param(target)
@@ -50,18 +60,18 @@ impl Worker {
                 .finish();
         });
     }
+}
 
+impl Worker {
     /// Tells all clients of the user. The one that asked gets its answer in any case.
-    pub(crate) fn read_marked(&mut self, user: UserId, target: &str, own: Option<ConnectionId>) {
-        if let Some(id) = own {
-            self.send_read_marker(id, user, target);
+    pub(crate) fn read_marked(&mut self, user: UserId, target: &str, own: Option<Asker>) {
+        if let Some(own) = own {
+            self.answer(own).send_read_marker(user, target);
         }
-        let context = self.context.take();
         for id in self.connections.of_user(user).to_vec() {
-            if Some(id) != own && self.connections.get(id).has(Capability::ReadMarker) {
-                self.send_read_marker(id, user, target);
+            if own.is_none_or(|own| own.id != id) && self.connections.get(id).has(Capability::ReadMarker) {
+                self.to(id).send_read_marker(user, target);
             }
         }
-        self.context = context;
     }
 }

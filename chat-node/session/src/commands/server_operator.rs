@@ -11,121 +11,122 @@ use chat_state::{
     directory::{Account, ServerBan, User},
     ids::UserId,
 };
-
 use contract::duration::Span;
 
 use crate::{
     connection::{credential_check::Purpose, pending::PendingKind},
     replicas::Replicas,
-    types::{ConnectionId, Identity},
+    request::Request,
+    types::Identity,
     worker::Worker,
 };
 
 /// Maximum length of an announcement in bytes.
 const MAX_ANNOUNCEMENT: usize = 350;
 
-impl Worker {
+impl Request<'_> {
     /// OPER with the name of an account that the configuration names. Somebody who is signed in to it
     /// needs no password.
-    pub(crate) fn oper(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
-        let own = self.replicas.directory.account_of(identity.user).map(|account| account.name.to_string());
+    pub(crate) fn oper(&mut self, line: &Line<'_>) {
+        let own = self
+            .worker
+            .replicas
+            .directory
+            .account_of(self.identity.user)
+            .map(|account| account.name.to_string());
         let is_own = |account: &str| own.as_ref().is_some_and(|own| casemap::same(own, account));
         let (account, password) = (line.params.filled(0), line.params.filled(1));
         let Some(account) = account.filter(|account| password.is_some() || is_own(account)) else {
-            return self.need_more_params(id, "OPER");
+            return self.need_more_params("OPER");
         };
-        let is_listed = self.config.server_operators.iter().any(|name| casemap::same(name, account));
-        let may_have_rights = self.replicas.directory.account(account).is_some_and(Account::can_have_rights);
-        if !is_listed || !may_have_rights || !self.offers_accounts() {
+        let is_listed = self.worker.config.server_operators.iter().any(|name| casemap::same(name, account));
+        let may_have_rights =
+            self.worker.replicas.directory.account(account).is_some_and(Account::can_have_rights);
+        if !is_listed || !may_have_rights || !self.worker.offers_accounts() {
             let text = "This account may not become a server operator";
-            return self.numeric_text(id, numeric::ERR_NOOPERHOST, &[], text);
+            return self.numeric_text(numeric::ERR_NOOPERHOST, &[], text);
         }
-        if !self.may_write(id, "OPER") {
+        if !self.may_write("OPER") {
             return;
         }
         match password {
-            Some(password) => self.check_password(id, account, password, Purpose::ServerOperator),
-            None if self.replicas.directory.has_current_sign_in(identity.user) => {
+            Some(password) => self.check_password(account, password, Purpose::ServerOperator),
+            None if self.worker.replicas.directory.has_current_sign_in(self.identity.user) => {
                 let command = DirectoryCommand::ServerOperator { is_operator: true };
-                self.propose_account(id, command, PendingKind::ServerOperator);
+                self.propose_account(command, PendingKind::ServerOperator);
             }
             None => {
                 let text = "The password has changed since you signed in: add it";
-                self.numeric_text(id, numeric::ERR_PASSWDMISMATCH, &[], text);
+                self.numeric_text(numeric::ERR_PASSWDMISMATCH, &[], text);
             }
         }
     }
 
     /// The first parameter of a command for server operators. If it is missing, or the user is none, sends
     /// the client an error.
-    fn operator_param<'l>(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        line: &Line<'l>,
-        verb: &str,
-    ) -> Option<&'l str> {
+    fn operator_param<'l>(&mut self, line: &Line<'l>, verb: &str) -> Option<&'l str> {
         let param = line.params.filled(0);
         if param.is_none() {
-            self.need_more_params(id, verb);
-        } else if !self.is_server_operator(identity.user) {
-            self.numeric(id, numeric::ERR_NOPRIVILEGES, &[]);
+            self.need_more_params(verb);
+        } else if !self.worker.is_server_operator(self.identity.user) {
+            self.numeric(numeric::ERR_NOPRIVILEGES, &[]);
             return None;
         }
         param
     }
 
-    pub(crate) fn kill(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
-        let Some(nick) = self.operator_param(id, identity, line, "KILL") else { return };
-        let Some((user, nick)) = self.user_or_401(id, nick) else { return };
-        if !self.may_write(id, "KILL") {
+    pub(crate) fn kill(&mut self, line: &Line<'_>) {
+        let Some(nick) = self.operator_param(line, "KILL") else { return };
+        let Some((user, nick)) = self.user_or_401(nick) else { return };
+        if !self.may_write("KILL") {
             return;
         }
-        let limit = usize::from(self.replicas.directory.settings().limits.kick_length);
-        let by = self.client_name(id);
+        let limit = usize::from(self.worker.replicas.directory.settings().limits.kick_length);
+        let by = self.client_name();
         let reason = name::cut(line.params.filled(1).unwrap_or("No reason given"), limit);
         let reason = format!("{KILLED} ({by} ({reason}))");
         tracing::info!(operator = by, user = nick, reason, "a server operator disconnected a user");
-        self.propose_account(id, DirectoryCommand::Kill { user, reason }, PendingKind::Kill { nick });
+        self.propose_account(DirectoryCommand::Kill { user, reason }, PendingKind::Kill { nick });
     }
 
     /// WALLOPS: tells everybody something. On other servers, only those read it who asked for it.
-    pub(crate) fn announce(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
-        let Some(text) = self.operator_param(id, identity, line, "WALLOPS") else { return };
-        if self.may_write(id, "WALLOPS") {
-            tracing::info!(operator = self.client_name(id), text, "a server operator announced something");
+    pub(crate) fn announce(&mut self, line: &Line<'_>) {
+        let Some(text) = self.operator_param(line, "WALLOPS") else { return };
+        if self.may_write("WALLOPS") {
+            tracing::info!(operator = self.client_name(), text, "a server operator announced something");
             // The line has the operator's prefix, too.
             let text = name::cut(text, MAX_ANNOUNCEMENT).to_owned();
-            self.propose_account(id, DirectoryCommand::Announce { text }, PendingKind::Announce);
+            self.propose_account(DirectoryCommand::Announce { text }, PendingKind::Announce);
         }
     }
 
     /// KLINE: bans a mask from the server, and disconnects whom it matches.
-    pub(crate) fn ban_from_server(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
-        let Some(first) = self.operator_param(id, identity, line, "KLINE") else { return };
+    pub(crate) fn ban_from_server(&mut self, line: &Line<'_>) {
+        let Some(first) = self.operator_param(line, "KLINE") else { return };
         let (seconds, typed, reason) = match duration(first) {
             Some(seconds) => (Some(seconds), line.params.filled(1), line.params.filled(2)),
             None => (None, Some(first), line.params.filled(1)),
         };
-        let Some(typed) = typed else { return self.need_more_params(id, "KLINE") };
-        let Some(mask) = self.replicas.server_mask(typed) else {
+        let Some(typed) = typed else { return self.need_more_params("KLINE") };
+        let Some(mask) = self.worker.replicas.server_mask(typed) else {
             let text = "Name a nick, user@host, an address, a network such as 192.0.2.0/24, or an account as ~a:name";
-            return self.fail(id, "KLINE", "INVALID_MASK", &[typed], text);
+            return self.fail("KLINE", "INVALID_MASK", &[typed], text);
         };
         let matched: Vec<(UserId, String)> = self
+            .worker
             .replicas
             .directory
             .users()
-            .filter(|(id, user)| self.replicas.matches(&mask, *id, user))
+            .filter(|(id, user)| self.worker.replicas.matches(&mask, *id, user))
             .map(|(user, found)| (user, found.nick.clone()))
             .collect();
-        if matched.iter().any(|(user, _)| *user == identity.user) {
-            return self.fail(id, "KLINE", "INVALID_MASK", &[typed], "This would ban you, too");
+        if matched.iter().any(|(user, _)| *user == self.identity.user) {
+            return self.fail("KLINE", "INVALID_MASK", &[typed], "This would ban you, too");
         }
-        if !self.may_write(id, "KLINE") {
+        if !self.may_write("KLINE") {
             return;
         }
-        let (by, reason) = (self.client_name(id), reason.unwrap_or("No reason given").to_owned());
+        let (by, reason) = (self.client_name(), reason.unwrap_or("No reason given").to_owned());
         tracing::info!(
             operator = by,
             mask,
@@ -135,37 +136,39 @@ impl Worker {
             "a server operator banned a mask"
         );
         let command = DirectoryCommand::BanFromServer { mask: mask.clone(), seconds, reason: reason.clone() };
-        self.propose_account(id, command, PendingKind::ServerBan { mask });
+        self.propose_account(command, PendingKind::ServerBan { mask });
         for (user, nick) in matched {
             let reason = format!("{KILLED} ({by} ({reason}))");
-            self.propose_account(id, DirectoryCommand::Kill { user, reason }, PendingKind::Kill { nick });
+            self.propose_account(DirectoryCommand::Kill { user, reason }, PendingKind::Kill { nick });
         }
     }
 
     /// UNKLINE
-    pub(crate) fn unban_from_server(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
-        let Some(typed) = self.operator_param(id, identity, line, "UNKLINE") else { return };
-        let mask = self.replicas.server_mask(typed).unwrap_or_else(|| typed.to_owned());
-        if !self.replicas.directory.server_bans().any(|ban| casemap::same(&ban.mask, &mask)) {
-            return self.fail(id, "UNKLINE", "INVALID_MASK", &[typed], "There is no such ban: see STATS k");
+    pub(crate) fn unban_from_server(&mut self, line: &Line<'_>) {
+        let Some(typed) = self.operator_param(line, "UNKLINE") else { return };
+        let mask = self.worker.replicas.server_mask(typed).unwrap_or_else(|| typed.to_owned());
+        if !self.worker.replicas.directory.server_bans().any(|ban| casemap::same(&ban.mask, &mask)) {
+            return self.fail("UNKLINE", "INVALID_MASK", &[typed], "There is no such ban: see STATS k");
         }
-        if self.may_write(id, "UNKLINE") {
-            tracing::info!(operator = self.client_name(id), mask, "a server operator removed a ban");
+        if self.may_write("UNKLINE") {
+            tracing::info!(operator = self.client_name(), mask, "a server operator removed a ban");
             let command = DirectoryCommand::UnbanFromServer { mask: mask.clone() };
-            self.propose_account(id, command, PendingKind::ServerBan { mask });
+            self.propose_account(command, PendingKind::ServerBan { mask });
         }
     }
 
     /// STATS k: the server bans, for server operators.
-    pub(crate) fn list_server_bans(&mut self, id: ConnectionId) {
-        let bans: Vec<ServerBan> = self.replicas.directory.server_bans().cloned().collect();
+    pub(crate) fn list_server_bans(&mut self) {
+        let bans: Vec<ServerBan> = self.worker.replicas.directory.server_bans().cloned().collect();
         for ban in bans {
             let until = ban.until_ms.map_or_else(|| "*".to_owned(), |ms| UnixMillis(ms).to_string());
             let text = format!("{} (by {})", ban.reason, ban.by);
-            self.numeric_text(id, numeric::RPL_STATSKLINE, &["K", &ban.mask, &until], &text);
+            self.numeric_text(numeric::RPL_STATSKLINE, &["K", &ban.mask, &until], &text);
         }
     }
+}
 
+impl Worker {
     pub(crate) fn is_server_operator(&self, user: UserId) -> bool {
         self.replicas.directory.is_server_operator(user)
     }

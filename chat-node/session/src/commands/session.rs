@@ -7,69 +7,66 @@ use chat_state::{
     ids::ShardId,
 };
 
-use crate::{
-    connection::pending::PendingKind,
-    service::Service,
-    types::{ConnectionId, Identity},
-    worker::Worker,
-};
+use crate::{connection::pending::PendingKind, request::Request, service::Service, types::Identity};
 
-impl Worker {
+impl Request<'_> {
+    pub(crate) fn nick(&mut self, line: &Line<'_>) {
+        let Some(nick) = self.requested_nick(line) else { return };
+        if !self.may_write("NICK") {
+            return;
+        }
+        let command = Command::Directory(DirectoryCommand::Nick { nick: nick.to_owned() });
+        self.propose(ShardId::DIRECTORY, command, PendingKind::Nick { nick: nick.to_owned() });
+    }
+
+    pub(crate) fn quit(&mut self, line: &Line<'_>) {
+        let limit = usize::from(self.worker.replicas.directory.settings().limits.kick_length);
+        let reason = match line.params.filled(0) {
+            Some(text) => format!("{QUIT}: {}", name::cut(text, limit)),
+            None => QUIT.to_owned(),
+        };
+        let Identity { session, generation, .. } = self.identity;
+        let command = DirectoryCommand::Close { session, generation, reason };
+        self.propose(ShardId::DIRECTORY, Command::Directory(command), PendingKind::Quit);
+    }
+
+    /// Handles a PONG. If its PING followed a resume token, the token has arrived and the previous
+    /// one becomes invalid.
+    pub(crate) fn handle_pong(&mut self) {
+        let connection = self.connection_mut();
+        if !std::mem::take(&mut connection.token_unconfirmed) {
+            return;
+        }
+        connection.is_returning = false;
+        let Identity { session, generation, .. } = self.identity;
+        let command = Command::Directory(DirectoryCommand::ConfirmToken { session, generation });
+        self.propose(ShardId::DIRECTORY, command, PendingKind::ConfirmToken);
+    }
+}
+
+impl<Who> Request<'_, Who> {
     /// The nick that a NICK asks for, before or after registration. If it is missing or invalid,
     /// sends the client an error.
-    pub(crate) fn requested_nick<'l>(&mut self, id: ConnectionId, line: &Line<'l>) -> Option<&'l str> {
+    pub(crate) fn requested_nick<'l>(&mut self, line: &Line<'l>) -> Option<&'l str> {
         let Some(nick) = line.params.filled(0) else {
-            self.numeric(id, numeric::ERR_NONICKNAMEGIVEN, &[]);
+            self.numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
             return None;
         };
-        let limit = usize::from(self.replicas.directory.settings().limits.nick_length);
+        let limit = usize::from(self.worker.replicas.directory.settings().limits.nick_length);
         if !name::is_nick(nick, limit) || Service::named(nick).is_some() {
-            self.numeric(id, numeric::ERR_ERRONEUSNICKNAME, &[nick]);
+            self.numeric(numeric::ERR_ERRONEUSNICKNAME, &[nick]);
             return None;
         }
         Some(nick)
     }
 
-    pub(crate) fn nick(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
-        let Some(nick) = self.requested_nick(id, line) else { return };
-        if !self.may_write(id, "NICK") {
-            return;
-        }
-        let command = Command::Directory(DirectoryCommand::Nick { nick: nick.to_owned() });
-        self.propose(id, identity, ShardId::DIRECTORY, command, PendingKind::Nick { nick: nick.to_owned() });
-    }
-
-    pub(crate) fn quit(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
-        let limit = usize::from(self.replicas.directory.settings().limits.kick_length);
-        let reason = match line.params.filled(0) {
-            Some(text) => format!("{QUIT}: {}", name::cut(text, limit)),
-            None => QUIT.to_owned(),
-        };
-        let Identity { session, generation, .. } = identity;
-        let command = DirectoryCommand::Close { session, generation, reason };
-        self.propose(id, identity, ShardId::DIRECTORY, Command::Directory(command), PendingKind::Quit);
-    }
-
-    pub(crate) fn handle_ping(&mut self, id: ConnectionId, line: &Line<'_>) {
+    pub(crate) fn handle_ping(&mut self, line: &Line<'_>) {
         let Some(token) = line.params.at(0) else {
-            self.need_more_params(id, "PING");
+            self.need_more_params("PING");
             return;
         };
-        self.reply(id, |server, out| {
+        self.reply(|server, out| {
             LineWriter::begin(out).command(Source::Server(server), "PONG").param(server).trailing(token);
         });
-    }
-
-    /// Handles a PONG. If its PING followed a resume token, the token has arrived and the previous
-    /// one becomes invalid.
-    pub(crate) fn handle_pong(&mut self, id: ConnectionId, identity: Identity) {
-        let connection = self.connections.get_mut(id);
-        if !std::mem::take(&mut connection.token_unconfirmed) {
-            return;
-        }
-        connection.is_returning = false;
-        let Identity { session, generation, .. } = identity;
-        let command = Command::Directory(DirectoryCommand::ConfirmToken { session, generation });
-        self.propose(id, identity, ShardId::DIRECTORY, command, PendingKind::ConfirmToken);
     }
 }

@@ -80,6 +80,6 @@ impl Worker {
 
     pub(crate) fn ping(&mut self, id: ConnectionId) {
         self.connections.get_mut(id).ping_sent_ms.get_or_insert(self.now.monotonic_ms);
-        self.reply(id, |server, out| LineWriter::begin(out).bare_command("PING").trailing(server));
+        self.to(id).reply(|server, out| LineWriter::begin(out).bare_command("PING").trailing(server));
     }
 }

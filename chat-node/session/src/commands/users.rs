@@ -13,12 +13,8 @@ use chat_state::{
 };
 
 use crate::{
-    commands::channel::rank_symbols,
-    connection::pending::PendingKind,
-    limits::REAL_NAME_LENGTH,
-    replicas::Replicas,
-    types::{ConnectionId, Identity},
-    worker::Worker,
+    commands::channel::rank_symbols, connection::pending::PendingKind, limits::REAL_NAME_LENGTH,
+    replicas::Replicas, request::Request, worker::Worker,
 };
 
 /// WHOWAS: maximum number of users in one reply.
@@ -37,78 +33,76 @@ struct FormerUser {
 /// USERHOST: maximum number of nicks in one command.
 const USERHOST_NICKS: usize = 5;
 
-impl Worker {
-    pub(crate) fn whois(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+impl Request<'_> {
+    pub(crate) fn whois(&mut self, line: &Line<'_>) {
         let (server, nicks) = match (line.params.filled(0), line.params.filled(1)) {
             (None, _) => {
-                self.numeric(id, numeric::ERR_NONICKNAMEGIVEN, &[]);
+                self.numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
                 return;
             }
             (Some(nicks), None) => (None, nicks),
             (server, Some(nicks)) => (server, nicks),
         };
-        if let Some(server) = server.filter(|server| !self.is_this_server(server)) {
-            self.numeric(id, numeric::ERR_NOSUCHSERVER, &[server]);
+        if let Some(server) = server.filter(|server| !self.worker.is_this_server(server)) {
+            self.numeric(numeric::ERR_NOSUCHSERVER, &[server]);
             return;
         }
         let asked = nicks.split(',').next().unwrap_or_default();
-        let Some((target, user)) = self.replicas.user_named(asked) else {
-            self.numeric(id, numeric::ERR_NOSUCHNICK, &[asked]);
-            self.numeric(id, numeric::RPL_ENDOFWHOIS, &[asked]);
+        let Some((target, user)) = self.worker.replicas.user_named(asked) else {
+            self.numeric(numeric::ERR_NOSUCHNICK, &[asked]);
+            self.numeric(numeric::RPL_ENDOFWHOIS, &[asked]);
             return;
         };
-        self.whois_user(id, identity.user, target, &user.clone());
+        self.whois_user(self.identity.user, target, &user.clone());
     }
 
-    fn whois_user(&mut self, id: ConnectionId, requester: UserId, target: UserId, user: &User) {
+    fn whois_user(&mut self, requester: UserId, target: UserId, user: &User) {
         let nick = &*user.nick;
         let params = [nick, &user.username, &user.host, "*"];
-        self.numeric_text(id, numeric::RPL_WHOISUSER, &params, &user.real_name);
-        let channels = self.channels_shown(id, requester, target, user);
-        let around = self.config.server_name.len() + self.client_name(id).len() + nick.len() + 9;
+        self.numeric_text(numeric::RPL_WHOISUSER, &params, &user.real_name);
+        let channels = self.channels_shown(requester, target, user);
+        let around = self.worker.config.server_name.len() + self.client_name().len() + nick.len() + 9;
         for text in pack_words(channels, wire_sizes::BODY_TEXT_BYTES.saturating_sub(around)) {
-            self.numeric_text(id, numeric::RPL_WHOISCHANNELS, &[nick], &text);
+            self.numeric_text(numeric::RPL_WHOISCHANNELS, &[nick], &text);
         }
-        let (server, network) = (self.config.server_name.clone(), self.config.network.clone());
-        self.numeric_text(id, numeric::RPL_WHOISSERVER, &[nick, &server], &network);
+        let (server, network) = (self.worker.config.server_name.clone(), self.worker.config.network.clone());
+        self.numeric_text(numeric::RPL_WHOISSERVER, &[nick, &server], &network);
         if let Some(away) = user.absence() {
-            self.numeric_text(id, numeric::RPL_AWAY, &[nick], away);
+            self.numeric_text(numeric::RPL_AWAY, &[nick], away);
         }
-        if self.is_server_operator(target) {
-            self.numeric(id, numeric::RPL_WHOISOPERATOR, &[nick]);
+        if self.worker.is_server_operator(target) {
+            self.numeric(numeric::RPL_WHOISOPERATOR, &[nick]);
         }
-        if let Some(account) = self.replicas.directory.account_of(target) {
+        if let Some(account) = self.worker.replicas.directory.account_of(target) {
             let account = Arc::clone(&account.name);
-            self.numeric(id, numeric::RPL_WHOISACCOUNT, &[nick, &account]);
+            self.numeric(numeric::RPL_WHOISACCOUNT, &[nick, &account]);
         }
         if user.modes.bot {
-            self.numeric(id, numeric::RPL_WHOISBOT, &[nick]);
+            self.numeric(numeric::RPL_WHOISBOT, &[nick]);
         }
-        let mut sessions =
-            user.sessions.iter().filter_map(|session| self.replicas.directory.session(*session)).peekable();
+        let mut sessions = user
+            .sessions
+            .iter()
+            .filter_map(|session| self.worker.replicas.directory.session(*session))
+            .peekable();
         if sessions.peek().is_some() && sessions.all(|session| session.secure) {
-            self.numeric(id, numeric::RPL_WHOISSECURE, &[nick]);
+            self.numeric(numeric::RPL_WHOISSECURE, &[nick]);
         }
-        if requester == target || self.is_server_operator(requester) {
-            let address = self.replicas.directory.address_of(target, user).to_owned();
-            self.numeric(id, numeric::RPL_WHOISACTUALLY, &[nick, &address]);
+        if requester == target || self.worker.is_server_operator(requester) {
+            let address = self.worker.replicas.directory.address_of(target, user).to_owned();
+            self.numeric(numeric::RPL_WHOISACTUALLY, &[nick, &address]);
         }
-        let idle_ms = self.now.unix_ms.saturating_sub(self.recent.idle_since_ms(target, user));
+        let idle_ms = self.worker.now.unix_ms.saturating_sub(self.worker.recent.idle_since_ms(target, user));
         let [idle, since] = [idle_ms, user.opened_at_ms].map(|ms| (ms / 1000).to_string());
-        self.numeric(id, numeric::RPL_WHOISIDLE, &[nick, &idle, &since]);
-        self.numeric(id, numeric::RPL_ENDOFWHOIS, &[nick]);
+        self.numeric(numeric::RPL_WHOISIDLE, &[nick, &idle, &since]);
+        self.numeric(numeric::RPL_ENDOFWHOIS, &[nick]);
     }
 
     /// The channels that both users are in, and the public channels of a user who is not invisible.
-    fn channels_shown(
-        &self,
-        id: ConnectionId,
-        requester: UserId,
-        target: UserId,
-        user: &User,
-    ) -> Vec<String> {
-        let all_prefixes = self.connections.get(id).has(Capability::MultiPrefix);
+    fn channels_shown(&self, requester: UserId, target: UserId, user: &User) -> Vec<String> {
+        let all_prefixes = self.connection().has(Capability::MultiPrefix);
         let channels = self
+            .worker
             .replicas
             .channels
             .iter()
@@ -126,88 +120,92 @@ impl Worker {
     }
 
     /// Lists the last users of a nick, newest first, as far back as the room keeps events for resumes.
-    pub(crate) fn whowas(&mut self, id: ConnectionId, line: &Line<'_>) {
+    pub(crate) fn whowas(&mut self, line: &Line<'_>) {
         let Some(nick) = line.params.filled(0) else {
-            self.numeric(id, numeric::ERR_NONICKNAMEGIVEN, &[]);
+            self.numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
             return;
         };
         let most = line.params.at(1).and_then(|count| count.parse().ok()).filter(|count| *count > 0);
-        let former = self.replicas.former_users(nick, most.unwrap_or(WHOWAS_USERS).min(WHOWAS_USERS));
+        let former = self.worker.replicas.former_users(nick, most.unwrap_or(WHOWAS_USERS).min(WHOWAS_USERS));
         if former.is_empty() {
-            self.numeric(id, numeric::ERR_WASNOSUCHNICK, &[nick]);
+            self.numeric(numeric::ERR_WASNOSUCHNICK, &[nick]);
         }
-        let server = self.config.server_name.clone();
+        let server = self.worker.config.server_name.clone();
         for FormerUser { nick, username, host, at, left } in former {
-            let real_name = self.recent.real_name_at(at).to_owned();
-            self.numeric_text(id, numeric::RPL_WHOWASUSER, &[&nick, &username, &host, "*"], &real_name);
-            self.numeric_text(id, numeric::RPL_WHOISSERVER, &[&nick, &server], &left.to_string());
+            let real_name = self.worker.recent.real_name_at(at).to_owned();
+            self.numeric_text(numeric::RPL_WHOWASUSER, &[&nick, &username, &host, "*"], &real_name);
+            self.numeric_text(numeric::RPL_WHOISSERVER, &[&nick, &server], &left.to_string());
         }
-        self.numeric(id, numeric::RPL_ENDOFWHOWAS, &[nick]);
+        self.numeric(numeric::RPL_ENDOFWHOWAS, &[nick]);
     }
 
-    pub(crate) fn ison(&mut self, id: ConnectionId, line: &Line<'_>) {
+    pub(crate) fn ison(&mut self, line: &Line<'_>) {
         if line.params.filled(0).is_none() {
-            self.need_more_params(id, "ISON");
+            self.need_more_params("ISON");
             return;
         }
         let asked = line.params.iter().flat_map(|words| words.split(' ')).filter(|word| !word.is_empty());
-        let online: Vec<&str> =
-            asked.filter_map(|nick| self.replicas.user_named(nick)).map(|(_, user)| &*user.nick).collect();
+        let online: Vec<&str> = asked
+            .filter_map(|nick| self.worker.replicas.user_named(nick))
+            .map(|(_, user)| &*user.nick)
+            .collect();
         let text = online.join(" ");
-        self.numeric_text(id, numeric::RPL_ISON, &[], &text);
+        self.numeric_text(numeric::RPL_ISON, &[], &text);
     }
 
-    pub(crate) fn userhost(&mut self, id: ConnectionId, line: &Line<'_>) {
+    pub(crate) fn userhost(&mut self, line: &Line<'_>) {
         if line.params.filled(0).is_none() {
-            self.need_more_params(id, "USERHOST");
+            self.need_more_params("USERHOST");
             return;
         }
         let found: Vec<String> = line
             .params
             .iter()
             .take(USERHOST_NICKS)
-            .filter_map(|nick| self.replicas.user_named(nick))
+            .filter_map(|nick| self.worker.replicas.user_named(nick))
             .map(|(_, user)| {
                 let away = if user.absence().is_some() { '-' } else { '+' };
                 format!("{}={away}{}@{}", user.nick, user.username, user.host)
             })
             .collect();
-        self.numeric_text(id, numeric::RPL_USERHOST, &[], &found.join(" "));
+        self.numeric_text(numeric::RPL_USERHOST, &[], &found.join(" "));
     }
 
-    pub(crate) fn away(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+    pub(crate) fn away(&mut self, line: &Line<'_>) {
         // This client is there without its user, as in the background of a phone. Nothing would take the status back
         // when it has left, and the user may be writing elsewhere.
         if line.params.at(0) == Some("*") {
-            return self.numeric(id, numeric::RPL_NOWAWAY, &[]);
+            return self.numeric(numeric::RPL_NOWAWAY, &[]);
         }
-        if !self.may_write(id, "AWAY") {
+        if !self.may_write("AWAY") {
             return;
         }
-        let limit = usize::from(self.replicas.directory.settings().limits.away_length);
+        let limit = usize::from(self.worker.replicas.directory.settings().limits.away_length);
         let message = line.params.filled(0).map(|text| name::cut(text, limit).to_owned());
         let command = Command::Directory(DirectoryCommand::Away { message });
-        self.propose(id, identity, ShardId::DIRECTORY, command, PendingKind::Away);
+        self.propose(ShardId::DIRECTORY, command, PendingKind::Away);
     }
 
-    pub(crate) fn set_name(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+    pub(crate) fn set_name(&mut self, line: &Line<'_>) {
         let Some(real_name) = line.params.filled(0) else {
-            self.need_more_params(id, "SETNAME");
+            self.need_more_params("SETNAME");
             return;
         };
         if real_name.len() > REAL_NAME_LENGTH || real_name.chars().any(char::is_control) {
             let text =
                 format!("A real name must have at most {REAL_NAME_LENGTH} bytes and no control characters");
-            self.fail(id, "SETNAME", "INVALID_REALNAME", &[], &text);
+            self.fail("SETNAME", "INVALID_REALNAME", &[], &text);
             return;
         }
-        if !self.may_write(id, "SETNAME") {
+        if !self.may_write("SETNAME") {
             return;
         }
         let command = Command::Directory(DirectoryCommand::RealName { real_name: real_name.to_owned() });
-        self.propose(id, identity, ShardId::DIRECTORY, command, PendingKind::RealName);
+        self.propose(ShardId::DIRECTORY, command, PendingKind::RealName);
     }
+}
 
+impl Worker {
     /// Whether a target means this server: its name, a matching mask, or the nick of a user, since
     /// all users are on it.
     pub(crate) fn is_this_server(&self, target: &str) -> bool {

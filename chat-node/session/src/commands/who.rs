@@ -20,8 +20,7 @@ use crate::{
         long_reply::WorkBudget,
     },
     replicas::Replicas,
-    types::{ConnectionId, Identity},
-    worker::Worker,
+    request::Request,
 };
 
 /// The address that WHOX shows for a hidden one.
@@ -43,29 +42,29 @@ struct Style<'a> {
     all_prefixes: bool,
 }
 
-impl Worker {
-    pub(crate) fn who(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
+impl Request<'_> {
+    pub(crate) fn who(&mut self, line: &Line<'_>) {
         let request = WhoRequest::parse(&line.params);
-        let client = self.client_name(id);
+        let client = self.client_name();
         let style = Style {
-            server: &self.config.server_name,
+            server: &self.worker.config.server_name,
             client: &client,
             whox: request.whox,
-            all_prefixes: self.connections.get(id).has(Capability::MultiPrefix),
+            all_prefixes: self.connection().has(Capability::MultiPrefix),
         };
-        let mut answer = self.long_reply(id);
+        let mut answer = self.long_reply();
         let budget = WorkBudget::new();
-        let rows = self.replicas.rows(identity.user, request.mask, &budget);
+        let rows = self.worker.replicas.rows(self.identity.user, request.mask, &budget);
         for row in rows.filter(|row| request.who == Who::Everyone || row.is_server_operator) {
             if !answer.add_within(&budget, |out| style.write(&row, out)) {
                 break;
             }
         }
         let answer = answer.cut_if_exhausted(&budget);
-        self.reply_long(id, "WHO", answer);
+        self.reply_long("WHO", answer);
         // `0` means everybody, and clients look for what they sent.
         let asked = line.params.filled(0).unwrap_or(request.mask);
-        self.numeric(id, numeric::RPL_ENDOFWHO, &[asked]);
+        self.numeric(numeric::RPL_ENDOFWHO, &[asked]);
     }
 }
 

@@ -96,3 +96,23 @@ pub(crate) struct Requester {
     pub(crate) id: ConnectionId,
     pub(crate) pending: Option<Pending>,
 }
+
+impl Requester {
+    pub(crate) fn asker(&self) -> Asker {
+        Asker { id: self.id, label: self.pending.as_ref().and_then(|pending| pending.label) }
+    }
+}
+
+/// The connection that a reply is for, and the label of the command that it answers.
+#[derive(Clone, Copy)]
+pub(crate) struct Asker {
+    pub(crate) id: ConnectionId,
+    pub(crate) label: Option<u32>,
+}
+
+impl Asker {
+    /// One of several connections that get a line: for the one that asked, it is the reply.
+    pub(crate) fn among(id: ConnectionId, own: Option<Self>) -> Self {
+        own.filter(|own| own.id == id).unwrap_or(Self { id, label: None })
+    }
+}

@@ -12,7 +12,7 @@ use chat_state::{
 };
 
 use crate::{
-    connection::pending::{PendingKind, Requester},
+    connection::pending::{Asker, PendingKind, Requester},
     lines::{Body, status},
     replicas::ChannelRef,
     types::ConnectionId,
@@ -26,7 +26,7 @@ impl Worker {
         event: &Arc<Event>,
         requester: Option<&Requester>,
     ) {
-        let own = requester.map(|requester| requester.id);
+        let own = requester.map(Requester::asker);
         // A closing user keeps its last prefix.
         let live = event.actor.and_then(|actor| self.replicas.directory.prefix(actor)).cloned();
         let prefix_or = |stored: &Arc<str>| live.clone().unwrap_or_else(|| Arc::clone(stored));
@@ -43,9 +43,7 @@ impl Worker {
                 self.send_away_notify(shard, event, told, actor);
                 let known = ChannelRef { id: *channel, name: Arc::clone(name) };
                 for id in newcomers {
-                    let context = if Some(id) == own { self.context } else { self.context.take() };
-                    self.send_topic_and_names(id, &known);
-                    self.context = context;
+                    self.answer(Asker::among(id, own)).send_topic_and_names(&known);
                 }
                 if own.is_some() {
                     self.claim_rank(actor, &known);
@@ -87,12 +85,12 @@ impl Worker {
                 recipients
                     .extend(members.filter(|id| self.connections.get(**id).has(Capability::InviteNotify)));
                 let body = Body::Invite { prefix: &prefix, nick: &nick, name };
-                self.broadcast(shard, event, &recipients, own, &body);
-                if let Some(id) = own {
-                    self.numeric_words(id, numeric::RPL_INVITING, &[&nick, name]);
+                self.broadcast(shard, event, &recipients, own.map(|own| own.id), &body);
+                if let Some(own) = own {
+                    self.answer(own).numeric_words(numeric::RPL_INVITING, &[&nick, name]);
                     let user = self.replicas.directory.user(*target);
                     if let Some(away) = user.and_then(User::absence).map(str::to_owned) {
-                        self.numeric_text(id, numeric::RPL_AWAY, &[&nick], &away);
+                        self.answer(own).numeric_text(numeric::RPL_AWAY, &[&nick], &away);
                     }
                 }
             }
@@ -151,13 +149,19 @@ impl Worker {
         // connection had missed was sent to it before this line.
         if let Some(id) = sender.filter(|id| self.connections.get(*id).has(Capability::EchoMessage)) {
             let id_tag = message.id.filter(|_| self.connections.get(id).has(Capability::MessageId));
-            self.send_to_requester(shard, event, id, &body, id_tag);
+            self.send_to_requester(
+                shard,
+                event,
+                Asker::among(id, requester.map(Requester::asker)),
+                &body,
+                id_tag,
+            );
         }
-        let Some(Requester { id, pending: Some(pending) }) = requester else { return };
+        let Some(requester @ Requester { pending: Some(pending), .. }) = requester else { return };
         self.counters.acknowledged += 1;
         let PendingKind::Message { away, .. } = &pending.kind else { return };
         if let (Some(away), MessageKind::Privmsg) = (away, message.kind) {
-            self.numeric_text(*id, numeric::RPL_AWAY, &[&shown], away);
+            self.answer(requester.asker()).numeric_text(numeric::RPL_AWAY, &[&shown], away);
         }
     }
 

@@ -9,6 +9,7 @@ use chat_state::{
 };
 
 use crate::{
+    connection::pending::Asker,
     lines::{
         Body, Meta, RecipientTags,
         encode::{Variant, frame},
@@ -27,7 +28,7 @@ impl Worker {
         shard: ShardId,
         event: &Event,
         channel: ChannelId,
-        own: Option<ConnectionId>,
+        own: Option<Asker>,
         body: &Body<'_>,
     ) {
         let receivers = self.connections.of_channel(channel).to_vec();
@@ -40,12 +41,12 @@ impl Worker {
         shard: ShardId,
         event: &Event,
         receivers: &[ConnectionId],
-        own: Option<ConnectionId>,
+        own: Option<Asker>,
         body: &Body<'_>,
     ) {
-        self.broadcast(shard, event, receivers, own, body);
-        if let Some(id) = own {
-            self.send_to_requester(shard, event, id, body, None);
+        self.broadcast(shard, event, receivers, own.map(|own| own.id), body);
+        if let Some(own) = own {
+            self.send_to_requester(shard, event, own, body, None);
         }
     }
 
@@ -93,16 +94,16 @@ impl Worker {
         &mut self,
         shard: ShardId,
         event: &Event,
-        id: ConnectionId,
+        Asker { id, label }: Asker,
         body: &Body<'_>,
         id_tag: Option<u64>,
     ) {
-        let (meta, context) = (self.replicas.meta(shard, event), self.context);
+        let meta = self.replicas.meta(shard, event);
         let Some(connection) = self.connections.find_mut(id) else { return };
         if body.required_capability().is_some_and(|capability| !connection.has(capability)) {
             return;
         }
-        let tag = context.and_then(|label| connection.labels.tag(label));
+        let tag = label.and_then(|label| connection.labels.tag(label));
         let mut line = Vec::new();
         body.write(meta, connection.variant, RecipientTags { tag: tag.as_ref(), id: id_tag }, &mut line);
         self.send(id, &line);

@@ -20,7 +20,7 @@ use chat_state::{
 use crate::{
     connection::{
         Connection,
-        pending::{Pending, PendingKind, Requester},
+        pending::{Asker, Pending, PendingKind, Requester},
     },
     lines::{Body, nick_of},
     replicas::Replicas,
@@ -135,9 +135,7 @@ impl Worker {
         if let Some(PendingKind::Join { rest, .. }) = pending.map(|pending| pending.kind)
             && let Some(identity) = self.connections.find(id).and_then(Connection::identity)
         {
-            self.context = label;
-            answered += self.join_next(id, identity, rest);
-            self.context = None;
+            answered += self.answer(Asker { id, label }).of(identity).join_next(rest);
         }
         let Some(connection) = self.connections.find(id) else { return };
         if connection.is_closed() {
@@ -179,8 +177,7 @@ impl Worker {
         requester: Option<&Requester>,
         ours: bool,
     ) {
-        let own = requester.map(|requester| requester.id);
-        self.context = requester.and_then(|requester| requester.pending.as_ref()?.label);
+        let own = requester.map(Requester::asker);
         self.recent.note(event, &self.replicas.directory);
         match &event.kind {
             EventKind::NodeRegistered { incarnation, .. } => {
@@ -212,9 +209,9 @@ impl Worker {
                     self.account_changed(requester, account);
                     match &proposal.command {
                         Command::Directory(DirectoryCommand::SignIn(signed_in)) => {
-                            self.remember_sign_in(requester.id, signed_in);
+                            self.to(requester.id).remember_sign_in(signed_in);
                         }
-                        _ => self.remember_device(requester.id, account),
+                        _ => self.to(requester.id).remember_device(account),
                     }
                 }
             }
@@ -222,8 +219,8 @@ impl Worker {
                 self.early_account_done(*request, Ok(account));
             }
             EventKind::DevicesChanged => {
-                if let Some(Requester { id, pending: Some(pending) }) = requester {
-                    self.devices_changed(*id, &pending.kind);
+                if let Some(requester @ Requester { pending: Some(pending), .. }) = requester {
+                    self.answer(requester.asker()).devices_changed(&pending.kind);
                 }
             }
             EventKind::SignedOut { sessions } => self.signed_out(sessions),
@@ -234,26 +231,28 @@ impl Worker {
                     let body = Body::Account { prefix: &prefix, account: None };
                     self.broadcast(shard, event, &receivers, None, &body);
                 }
-                if let Some(Requester { id, pending: Some(pending) }) = requester {
+                if let Some(requester @ Requester { id, pending: Some(pending) }) = requester {
                     if let PendingKind::DeleteAccount { of: Some(_) } = pending.kind {
                         let operator = self.client_name(*id);
                         tracing::info!(operator, account, "a server operator deleted an account");
                     } else {
-                        self.numeric(*id, numeric::RPL_LOGGEDOUT, &[&self.own_prefix(*id)]);
+                        let prefix = self.own_prefix(*id);
+                        self.answer(requester.asker()).numeric(numeric::RPL_LOGGEDOUT, &[&prefix]);
                     }
-                    self.notice_from_service(*id, &format!("The account {account} is deleted."));
+                    self.answer(requester.asker())
+                        .notice_from_service(&format!("The account {account} is deleted."));
                 }
             }
             EventKind::AlwaysOnChanged { is_on, .. } => {
-                if let Some(id) = own {
-                    self.notice_from_service(id, if *is_on { ALWAYS_ON } else { NOT_ALWAYS_ON });
+                if let Some(own) = own {
+                    self.answer(own).notice_from_service(if *is_on { ALWAYS_ON } else { NOT_ALWAYS_ON });
                 }
             }
             EventKind::CertificateChanged { account, signs_in } => {
-                if let Some(id) = own {
+                if let Some(own) = own {
                     let when = if *signs_in { "from now on" } else { "no longer" };
                     let text = format!("This certificate signs you in as {account} {when}.");
-                    self.notice_from_service(id, &text);
+                    self.answer(own).notice_from_service(&text);
                 }
             }
             EventKind::Announced { prefix, text } => {
@@ -264,31 +263,32 @@ impl Worker {
             EventKind::Erased => {}
             EventKind::ReadMarked { user, target } => self.read_marked(*user, target, own),
             EventKind::RegistrationChanged { .. } => {
-                if let Some(Requester { id, pending: Some(pending) }) = requester
+                if let Some(requester @ Requester { pending: Some(pending), .. }) = requester
                     && let PendingKind::Registration { done, .. } = &pending.kind
                 {
-                    self.notice_from(Service::ChanServ, *id, done);
+                    self.answer(requester.asker()).notice_from(Service::ChanServ, done);
                 }
             }
             EventKind::PasswordChanged { account } => {
                 self.sign_in_limits.forget(account);
-                if let Some(Requester { id, pending: Some(pending) }) = requester {
+                if let Some(requester @ Requester { id, pending: Some(pending) }) = requester {
                     if let PendingKind::SetPassword { of: Some(account) } = &pending.kind {
                         let operator = self.client_name(*id);
                         tracing::info!(operator, account, "a server operator changed a password");
-                        self.notice_from_service(*id, &format!("The password of {account} is changed."));
+                        self.answer(requester.asker())
+                            .notice_from_service(&format!("The password of {account} is changed."));
                     } else {
-                        self.notice_from_service(*id, "Your password is changed.");
-                        self.remember_device(*id, account);
+                        self.answer(requester.asker()).notice_from_service("Your password is changed.");
+                        self.answer(requester.asker()).remember_device(account);
                     }
                 }
             }
             EventKind::ServerOperatorChanged { is_operator, .. } => {
-                if let Some(id) = own {
+                if let Some(own) = own {
                     if *is_operator {
-                        self.numeric(id, numeric::RPL_YOUREOPER, &[]);
+                        self.answer(own).numeric(numeric::RPL_YOUREOPER, &[]);
                     }
-                    self.send_user_modes(id, if *is_operator { "+o" } else { "-o" });
+                    self.send_user_modes(own, if *is_operator { "+o" } else { "-o" });
                 }
             }
             EventKind::Attached { user, session, generation, request } => {
@@ -322,7 +322,7 @@ impl Worker {
                 self.away_changed(own, message.is_some());
                 // The requester gets the numeric instead.
                 let receivers = self.told_of_details(*user);
-                self.broadcast(shard, event, &receivers, own, &body);
+                self.broadcast(shard, event, &receivers, own.map(|own| own.id), &body);
             }
             EventKind::RealNameChanged { user, prefix, real_name } => {
                 let receivers = self.told_of_details(*user);
@@ -359,21 +359,20 @@ impl Worker {
             | EventKind::AccountRegistered { .. }
             | EventKind::Copied { .. } => {}
         }
-        self.context = None;
         self.notify_of_presence(&event.kind);
     }
 
-    fn away_changed(&mut self, own: Option<ConnectionId>, away: bool) {
-        let Some(id) = own else { return };
+    fn away_changed(&mut self, own: Option<Asker>, away: bool) {
+        let Some(own) = own else { return };
         if away {
-            self.numeric(id, numeric::RPL_NOWAWAY, &[]);
+            self.answer(own).numeric(numeric::RPL_NOWAWAY, &[]);
         } else {
-            self.numeric(id, numeric::RPL_UNAWAY, &[]);
+            self.answer(own).numeric(numeric::RPL_UNAWAY, &[]);
         }
     }
 
-    fn user_modes_changed(&mut self, own: Option<ConnectionId>, proposal: &Proposal) {
-        let (Some(id), Command::Directory(DirectoryCommand::UserModes { set, clear })) =
+    fn user_modes_changed(&mut self, own: Option<Asker>, proposal: &Proposal) {
+        let (Some(own), Command::Directory(DirectoryCommand::UserModes { set, clear })) =
             (own, &proposal.command)
         else {
             return;
@@ -389,13 +388,13 @@ impl Worker {
                 text.push_str(&letters);
             }
         }
-        self.send_user_modes(id, &text);
+        self.send_user_modes(own, &text);
     }
 
     /// Tells a client that its own modes have changed.
-    fn send_user_modes(&mut self, id: ConnectionId, changes: &str) {
-        let nick = self.client_name(id);
-        self.reply(id, |_, out| {
+    fn send_user_modes(&mut self, own: Asker, changes: &str) {
+        let nick = self.client_name(own.id);
+        self.answer(own).reply(|_, out| {
             LineWriter::begin(out).command(Source::Server(&nick), "MODE").param(&nick).trailing(changes);
         });
     }

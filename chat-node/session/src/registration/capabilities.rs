@@ -6,17 +6,17 @@ use chat_protocol::{
     numeric, wire_sizes,
 };
 
-use crate::{lines::encode::Variant, types::ConnectionId, worker::Worker};
+use crate::{lines::encode::Variant, request::Request, worker::Worker};
 
-impl Worker {
-    pub(crate) fn cap(&mut self, id: ConnectionId, line: &Line<'_>) {
+impl<Who> Request<'_, Who> {
+    pub(crate) fn cap(&mut self, line: &Line<'_>) {
         let Some(subcommand) = line.params.filled(0) else {
-            self.need_more_params(id, "CAP");
+            self.need_more_params("CAP");
             return;
         };
         match &*subcommand.to_ascii_uppercase() {
             "LS" => {
-                let connection = self.connections.get_mut(id);
+                let connection = self.connection_mut();
                 connection.negotiate(true);
                 // A lower version sent later does not revoke the higher one.
                 let version = CapVersion::parse(line.params.at(1));
@@ -24,27 +24,31 @@ impl Worker {
                 if version == CapVersion::V302 {
                     connection.requested = connection.requested.with(Capability::CapNotify);
                 }
-                let offered = self.offered_capabilities();
-                self.cap_lists(id, "LS", offered, version);
+                let offered = self.worker.offered_capabilities();
+                self.cap_lists("LS", offered, version);
             }
             "LIST" => {
-                let connection = self.connections.get(id);
-                self.cap_lists(id, "LIST", connection.requested, connection.cap_version);
+                let connection = self.connection();
+                self.cap_lists("LIST", connection.requested, connection.cap_version);
             }
-            "REQ" => self.cap_request(id, line.params.at(1).unwrap_or_default()),
-            "END" => self.connections.get_mut(id).negotiate(false),
-            _ => self.numeric(id, numeric::ERR_INVALIDCAPCMD, &[subcommand]),
+            "REQ" => self.cap_request(line.params.at(1).unwrap_or_default()),
+            "END" => self.connection_mut().negotiate(false),
+            _ => self.numeric(numeric::ERR_INVALIDCAPCMD, &[subcommand]),
         }
     }
 
-    fn cap_request(&mut self, id: ConnectionId, list: &str) {
+    fn cap_request(&mut self, list: &str) {
         // The resume token is created with the session, so a session without one can never be
         // resumed.
-        let no_token = self.connections.get(id).identity().is_some_and(|identity| {
-            self.replicas.directory.session(identity.session).is_none_or(|session| !session.resumable())
+        let no_token = self.connection().identity().is_some_and(|identity| {
+            self.worker
+                .replicas
+                .directory
+                .session(identity.session)
+                .is_none_or(|session| !session.resumable())
         });
-        let offered = self.offered_capabilities();
-        let connection = self.connections.get_mut(id);
+        let offered = self.worker.offered_capabilities();
+        let connection = self.connection_mut();
         connection.negotiate(true);
         let granted = capability::request(list, connection.requested, offered, connection.cap_version);
         let answer = match granted {
@@ -61,8 +65,8 @@ impl Worker {
             }
             Err(Nak) => "NAK",
         };
-        let client = self.client_name(id);
-        self.reply(id, |server, out| {
+        let client = self.client_name();
+        self.reply(|server, out| {
             LineWriter::begin(out)
                 .command(Source::Server(server), "CAP")
                 .param(&client)
@@ -71,16 +75,16 @@ impl Worker {
         });
     }
 
-    fn cap_lists(&mut self, id: ConnectionId, subcommand: &str, set: Capabilities, version: CapVersion) {
-        let client = self.client_name(id);
+    fn cap_lists(&mut self, subcommand: &str, set: Capabilities, version: CapVersion) {
+        let client = self.client_name();
         // `sts` cannot be requested, and means nothing without its value.
         let offers = subcommand == "LS" && version == CapVersion::V302;
         let sts = offers
-            .then(|| self.strict_transport.capability_value(&self.connections.get(id).client_info))
+            .then(|| self.worker.strict_transport.capability_value(&self.connection().client_info))
             .flatten();
-        let mechanisms = self.sasl_mechanisms(id);
-        let is_early = self.offers_early_registration();
-        self.reply(id, |server, out| {
+        let mechanisms = self.sasl_mechanisms();
+        let is_early = self.worker.offers_early_registration();
+        self.reply(|server, out| {
             let capacity = wire_sizes::BODY_TEXT_BYTES - server.len() - client.len() - subcommand.len() - 12;
             let words = capability::words(set, version, |capability| match capability {
                 Capability::Sasl if offers => Some(mechanisms.clone()),

@@ -10,51 +10,47 @@ use chat_state::{
 
 use crate::{
     connection::credential_check::{Purpose, Via},
+    request::Request,
     sign_in::accounts::signed_in_to,
-    types::ConnectionId,
     worker::Worker,
 };
+
+impl<Who> Request<'_, Who> {
+    pub(crate) fn register_early(&mut self, line: &Line<'_>) {
+        if !self.worker.offers_early_registration() {
+            let text = "Connect with the nick that you want to register, then register it";
+            return self.fail("REGISTER", "COMPLETE_CONNECTION_REQUIRED", &[], text);
+        }
+        let connection = self.connection_mut();
+        let is_signed_in = connection.registration().signed_in.is_some();
+        let host = connection.client_info.host.clone();
+        match connection.wanted_nick().map(str::to_owned) {
+            Some(nick) if self.worker.replicas.directory.ban_of_client(&nick, &host).is_some() => {
+                self.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[&nick], "You are banned from this server");
+            }
+            None => self.fail("REGISTER", "NEED_NICK", &["*"], "Send NICK first: it names the account"),
+            Some(nick) if is_signed_in => {
+                self.fail("REGISTER", "ALREADY_AUTHENTICATED", &[&nick], "You are signed in already");
+            }
+            Some(nick) => self.register_account(&nick, line),
+        }
+    }
+
+    /// The password is hashed.
+    pub(crate) fn request_early_account(&mut self, password: PasswordKeys) {
+        let account = self.client_name();
+        let check = self.begin_check(&account, Purpose::Register(Via::Command));
+        let request = self.worker.new_open_request();
+        self.worker.early_registrations.insert(request, (self.id, check));
+        let command = DirectoryCommand::RegisterBeforeOpen { request, account, password };
+        self.worker.request(ShardId::DIRECTORY, None, Command::Directory(command));
+    }
+}
 
 impl Worker {
     /// Where an account is required, it would let everybody in.
     pub(crate) fn offers_early_registration(&self) -> bool {
         self.knows_devices() && !self.config.account_required
-    }
-
-    pub(crate) fn register_early(&mut self, id: ConnectionId, line: &Line<'_>) {
-        if !self.offers_early_registration() {
-            let text = "Connect with the nick that you want to register, then register it";
-            return self.fail(id, "REGISTER", "COMPLETE_CONNECTION_REQUIRED", &[], text);
-        }
-        let connection = self.connections.get_mut(id);
-        let is_signed_in = connection.registration().signed_in.is_some();
-        let host = connection.client_info.host.clone();
-        match connection.wanted_nick().map(str::to_owned) {
-            Some(nick) if self.replicas.directory.ban_of_client(&nick, &host).is_some() => {
-                self.fail(
-                    id,
-                    "REGISTER",
-                    "TEMPORARILY_UNAVAILABLE",
-                    &[&nick],
-                    "You are banned from this server",
-                );
-            }
-            None => self.fail(id, "REGISTER", "NEED_NICK", &["*"], "Send NICK first: it names the account"),
-            Some(nick) if is_signed_in => {
-                self.fail(id, "REGISTER", "ALREADY_AUTHENTICATED", &[&nick], "You are signed in already");
-            }
-            Some(nick) => self.register_account(id, &nick, line),
-        }
-    }
-
-    /// The password is hashed.
-    pub(crate) fn request_early_account(&mut self, id: ConnectionId, password: PasswordKeys) {
-        let account = self.client_name(id);
-        let check = self.begin_check(id, &account, Purpose::Register(Via::Command));
-        let request = self.new_open_request();
-        self.early_registrations.insert(request, (id, check));
-        let command = DirectoryCommand::RegisterBeforeOpen { request, account, password };
-        self.request(ShardId::DIRECTORY, None, Command::Directory(command));
     }
 
     /// Answers the request. An error has the directory's refusal, if it came that far.
@@ -63,7 +59,8 @@ impl Worker {
         let Some(check) = self.take_check(id, number) else { return };
         let nick = self.client_name(id);
         if let Some(account) = outcome.ok().and_then(|name| self.replicas.directory.account(name)) {
-            self.signed_in(id, signed_in_to(account), Via::Command);
+            let signed_in = signed_in_to(account);
+            self.to(id).signed_in(signed_in, Via::Command);
         } else {
             let (code, text) = match outcome {
                 Err(Some(Refusal::AccountExists)) => ("ACCOUNT_EXISTS", "This account exists already"),
@@ -75,7 +72,7 @@ impl Worker {
                 }
                 _ => ("TEMPORARILY_UNAVAILABLE", "The account could not be stored, please try again"),
             };
-            self.fail(id, "REGISTER", code, &[&nick], text);
+            self.to(id).fail("REGISTER", code, &[&nick], text);
         }
         self.end_check(id, &check);
     }

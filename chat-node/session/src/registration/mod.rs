@@ -19,6 +19,7 @@ use crate::{
         registration::{Registration, Resume},
     },
     limits::{REAL_NAME_LENGTH, USERNAME_LENGTH},
+    request::Request,
     types::{ConnectionId, Flow},
     worker::Worker,
 };
@@ -60,49 +61,49 @@ fn is_http_method(verb: &str) -> bool {
     )
 }
 
-impl Worker {
+impl<Who> Request<'_, Who> {
     /// Runs one line of a connection that is not registered yet.
-    pub(crate) fn register(&mut self, id: ConnectionId, line: &Line<'_>) -> Flow {
+    pub(crate) fn register(&mut self, line: &Line<'_>) -> Flow {
         let params = &line.params;
         match &*line.verb_upper() {
-            "CAP" => self.cap(id, line),
-            "NICK" => self.set_nick(id, line),
-            "USER" => self.set_user(id, line),
+            "CAP" => self.cap(line),
+            "NICK" => self.set_nick(line),
+            "USER" => self.set_user(line),
             "PASS" => {
                 let Some(password) = params.filled(0) else {
-                    self.need_more_params(id, "PASS");
+                    self.need_more_params("PASS");
                     return Flow::Done;
                 };
-                self.connections.get_mut(id).registration().pass = Some(password.to_owned());
+                self.connection_mut().registration().pass = Some(password.to_owned());
             }
-            "WEBIRC" => return self.name_client(id, line),
-            "AUTHENTICATE" => self.authenticate(id, line),
-            "REGISTER" => self.register_early(id, line),
-            "AWAY" => self.set_away(id, line),
-            "RESUME" => self.set_resume(id, line),
-            "PING" => self.handle_ping(id, line),
+            "WEBIRC" => return self.name_client(line),
+            "AUTHENTICATE" => self.authenticate(line),
+            "REGISTER" => self.register_early(line),
+            "AWAY" => self.set_away(line),
+            "RESUME" => self.set_resume(line),
+            "PING" => self.handle_ping(line),
             "PONG" => {}
             "QUIT" => {
-                self.close(id, 1000, "Quit");
+                self.worker.close(self.id, 1000, "Quit");
                 return Flow::Done;
             }
             verb => {
                 // A web browser that was pointed at the IRC port, possibly by a malicious page.
                 if is_http_method(verb) {
-                    self.close(id, 4500, "This is an IRC port, not a web server");
+                    self.worker.close(self.id, 4500, "This is an IRC port, not a web server");
                     return Flow::Done;
                 }
-                self.numeric(id, numeric::ERR_NOTREGISTERED, &[]);
+                self.numeric(numeric::ERR_NOTREGISTERED, &[]);
             }
         }
-        self.try_to_register(id);
+        self.worker.try_to_register(self.id);
         Flow::Done
     }
 
     /// `WEBIRC <password> <gateway> <host> <address> [<options>]`: a gateway names the client behind it.
     /// Its address is what makes it trustworthy, so the password does not matter.
-    fn name_client(&mut self, id: ConnectionId, line: &Line<'_>) -> Flow {
-        let client_info = &mut self.connections.get_mut(id).client_info;
+    fn name_client(&mut self, line: &Line<'_>) -> Flow {
+        let client_info = &mut self.connection_mut().client_info;
         let address = line.params.filled(3).and_then(|text| text.parse::<IpAddr>().ok());
         let problem = match address {
             _ if !client_info.is_gateway => {
@@ -121,86 +122,114 @@ impl Worker {
                 let options = line.params.at(4).unwrap_or_default();
                 client_info.secure &=
                     options.split(' ').any(|option| option.split('=').next() == Some("secure"));
-                self.outbox.named_clients.push((id, address));
+                self.worker.outbox.named_clients.push((self.id, address));
                 return Flow::Done;
             }
         };
-        self.close(id, 4500, &problem);
+        self.worker.close(self.id, 4500, &problem);
         Flow::Done
     }
 
-    fn set_nick(&mut self, id: ConnectionId, line: &Line<'_>) {
-        if let Some(nick) = self.requested_nick(id, line) {
-            self.connections.get_mut(id).registration().nick = Some(nick.to_owned());
+    fn set_nick(&mut self, line: &Line<'_>) {
+        if let Some(nick) = self.requested_nick(line) {
+            self.connection_mut().registration().nick = Some(nick.to_owned());
         }
     }
 
-    fn set_user(&mut self, id: ConnectionId, line: &Line<'_>) {
+    fn set_user(&mut self, line: &Line<'_>) {
         let (Some(username), Some(real_name)) = (line.params.filled(0), line.params.at(3)) else {
-            self.need_more_params(id, "USER");
+            self.need_more_params("USER");
             return;
         };
         // Colours and other control characters are removed: at this point no reply could tell the
         // client what is wrong with its real name.
         let real_name: String = real_name.chars().filter(|char| !char.is_control()).collect();
-        let registration = self.connections.get_mut(id).registration();
+        let registration = self.connection_mut().registration();
         registration.username = Some(name::username(username, USERNAME_LENGTH));
         registration.real_name = name::cut(&real_name, REAL_NAME_LENGTH).to_owned();
     }
 
     /// `draft/pre-away`. A status is set, and answered, as the first command of the session.
-    fn set_away(&mut self, id: ConnectionId, line: &Line<'_>) {
+    fn set_away(&mut self, line: &Line<'_>) {
         let text = line.params.filled(0);
-        self.connections.get_mut(id).registration().away =
-            text.filter(|text| *text != "*").map(str::to_owned);
+        self.connection_mut().registration().away = text.filter(|text| *text != "*").map(str::to_owned);
         match text {
-            None => self.numeric(id, numeric::RPL_UNAWAY, &[]),
-            Some("*") => self.numeric(id, numeric::RPL_NOWAWAY, &[]),
+            None => self.numeric(numeric::RPL_UNAWAY, &[]),
+            Some("*") => self.numeric(numeric::RPL_NOWAWAY, &[]),
             Some(_) => {}
         }
     }
 
     /// Stores what the client wants to resume. A refused RESUME also discards the earlier ones that
     /// it continues.
-    fn set_resume(&mut self, id: ConnectionId, line: &Line<'_>) {
-        if !self.connections.get(id).has(Capability::Resume) {
-            self.fail(
-                id,
-                "RESUME",
-                "NEED_CAPABILITY",
-                &[],
-                "Request the capability chatroom.dev/resume first",
-            );
+    fn set_resume(&mut self, line: &Line<'_>) {
+        if !self.connection().has(Capability::Resume) {
+            self.fail("RESUME", "NEED_CAPABILITY", &[], "Request the capability chatroom.dev/resume first");
             return;
         }
         let (Some(token), Some(list)) = (line.params.filled(0), line.params.filled(1)) else {
-            self.need_more_params(id, "RESUME");
+            self.need_more_params("RESUME");
             return;
         };
-        let earlier = self.connections.get_mut(id).registration().resume.take();
+        let earlier = self.connection_mut().registration().resume.take();
         let mut resume = match (token, earlier) {
             ("+", Some(resume)) => resume,
             ("+", None) => {
                 let text = "RESUME + continues a RESUME with a token, but none was sent before it";
-                self.fail(id, "RESUME", "NEED_TOKEN", &[], text);
+                self.fail("RESUME", "NEED_TOKEN", &[], text);
                 return;
             }
             (token, _) => Resume { token: token.to_owned(), seen: Vec::new() },
         };
         for text in list.split(',').filter(|text| *text != "*") {
-            let Some(at) = MsgId::from_str(text).ok().and_then(|msgid| self.cursor_at(msgid)) else {
-                self.fail(id, "RESUME", "INVALID_MSGID", &[text], "This is not a msgid of this network");
+            let Some(at) = MsgId::from_str(text).ok().and_then(|msgid| self.worker.cursor_at(msgid)) else {
+                self.fail("RESUME", "INVALID_MSGID", &[text], "This is not a msgid of this network");
                 return;
             };
             resume.seen.push(at);
         }
         if resume.seen.len() > MAX_CURSORS {
-            self.fail(id, "RESUME", "TOO_MANY", &[], "Too many msgids: name each stream only once");
+            self.fail("RESUME", "TOO_MANY", &[], "Too many msgids: name each stream only once");
             return;
         }
-        self.connections.get_mut(id).registration().resume = Some(resume);
+        self.connection_mut().registration().resume = Some(resume);
     }
 
+    /// Checks the password of a PASS, if it is for an account: `ACCOUNT:PASSWORD`, or the password of
+    /// the account that the nick belongs to. Clients without SASL sign in like this. Any other one may be
+    /// the password for everybody. Returns whether the registration has to wait.
+    fn sign_in_by_pass(&mut self) -> bool {
+        let registration = self.connection_mut().registration();
+        let (Some(pass), None) = (registration.pass.take(), &registration.signed_in) else { return false };
+        let nick = registration.nick.clone().unwrap_or_default();
+        let known = |name: &str| {
+            self.worker.offers_accounts() && self.worker.replicas.directory.account(name).is_some()
+        };
+        let (account, password) = match pass.split_once(':') {
+            Some((account, password)) if known(account) => (account, password),
+            _ if known(&nick) => (&*nick, &*pass),
+            _ => {
+                let Some(guests) = self.worker.config.guest_account.clone() else {
+                    if !self.worker.config.account_required {
+                        let text = "You are not signed in: this account does not exist. Check its name, or register it";
+                        self.standard_reply("WARN", "PASS", "ACCOUNT_UNKNOWN", &[], text);
+                    }
+                    return false;
+                };
+                self.check_password(&guests, &pass, Purpose::Enter);
+                return true;
+            }
+        };
+        self.check_password(account, password, Purpose::SignIn(Via::Pass));
+        true
+    }
+
+    pub(crate) fn let_in(&mut self, guests: SignedIn) {
+        self.connection_mut().registration().let_in = Some(guests);
+    }
+}
+
+impl Worker {
     pub(crate) fn try_to_register(&mut self, id: ConnectionId) {
         let Phase::Registering(registration) = &self.connections.get(id).phase else { return };
         if registration.negotiating || self.connections.get(id).credential_check.is_some() {
@@ -208,40 +237,11 @@ impl Worker {
         }
         if registration.resume.is_some() {
             self.attach(id);
-        } else if registration.nick.is_some() && registration.username.is_some() && !self.sign_in_by_pass(id)
+        } else if registration.nick.is_some()
+            && registration.username.is_some()
+            && !self.to(id).sign_in_by_pass()
         {
             self.open(id);
         }
-    }
-
-    /// Checks the password of a PASS, if it is for an account: `ACCOUNT:PASSWORD`, or the password of
-    /// the account that the nick belongs to. Clients without SASL sign in like this. Any other one may be
-    /// the password for everybody. Returns whether the registration has to wait.
-    fn sign_in_by_pass(&mut self, id: ConnectionId) -> bool {
-        let registration = self.connections.get_mut(id).registration();
-        let (Some(pass), None) = (registration.pass.take(), &registration.signed_in) else { return false };
-        let nick = registration.nick.clone().unwrap_or_default();
-        let known = |name: &str| self.offers_accounts() && self.replicas.directory.account(name).is_some();
-        let (account, password) = match pass.split_once(':') {
-            Some((account, password)) if known(account) => (account, password),
-            _ if known(&nick) => (&*nick, &*pass),
-            _ => {
-                let Some(guests) = self.config.guest_account.clone() else {
-                    if !self.config.account_required {
-                        let text = "You are not signed in: this account does not exist. Check its name, or register it";
-                        self.standard_reply(id, "WARN", "PASS", "ACCOUNT_UNKNOWN", &[], text);
-                    }
-                    return false;
-                };
-                self.check_password(id, &guests, &pass, Purpose::Enter);
-                return true;
-            }
-        };
-        self.check_password(id, account, password, Purpose::SignIn(Via::Pass));
-        true
-    }
-
-    pub(crate) fn let_in(&mut self, id: ConnectionId, guests: SignedIn) {
-        self.connections.get_mut(id).registration().let_in = Some(guests);
     }
 }

@@ -38,7 +38,7 @@ impl Worker {
 
     fn refuse_while_read_only(&mut self, id: ConnectionId) -> bool {
         if let Some(reason) = self.read_only.clone() {
-            self.fail(id, "*", "READ_ONLY", &[], &reason);
+            self.to(id).fail("*", "READ_ONLY", &[], &reason);
             self.close(id, 1013, "The server cannot accept new sessions now, please try again");
             return true;
         }
@@ -47,7 +47,7 @@ impl Worker {
 
     pub(crate) fn open(&mut self, id: ConnectionId) {
         if self.connections.get_mut(id).sasl.take().is_some() {
-            self.numeric(id, numeric::ERR_SASLABORTED, &[]);
+            self.to(id).numeric(numeric::ERR_SASLABORTED, &[]);
         }
         if self.refuse_while_read_only(id) {
             return;
@@ -67,7 +67,7 @@ impl Worker {
             } else {
                 "You need an account on this network: sign in with SASL, or send PASS <account>:<password>"
             };
-            self.fail(id, "*", "ACCOUNT_REQUIRED", &[], text);
+            self.to(id).fail("*", "ACCOUNT_REQUIRED", &[], text);
             self.close(id, 4500, text);
             return;
         }
@@ -135,7 +135,7 @@ impl Worker {
     }
 
     pub(crate) fn defer_resume(&mut self, id: ConnectionId, reason: &str) {
-        self.fail(id, "RESUME", "TRY_AGAIN", &[], reason);
+        self.to(id).fail("RESUME", "TRY_AGAIN", &[], reason);
         self.close(id, 1013, "Please try again later");
     }
 
@@ -170,13 +170,13 @@ impl Worker {
         let connection = self.connections.get_mut(id);
         (connection.arrival, connection.is_new) = (Arrival::begin(), true);
         self.outbox.opened.push(id);
-        self.welcome(id);
+        self.to(id).welcome();
         if let Phase::Opening { token, registration, .. } = phase {
             if let Some(token) = token {
                 self.send_resume_token(id, &token);
             }
             if let Some(signed_in) = registration.signed_in.or(registration.let_in) {
-                self.remember_sign_in(id, &signed_in);
+                self.to(id).remember_sign_in(&signed_in);
             }
             if let Some(text) = registration.away {
                 let (connection, line) = (self.connections.get_mut(id), format!("AWAY :{text}"));
@@ -200,12 +200,12 @@ impl Worker {
         for known in self.replicas.joined_channels(user) {
             self.connections.subscribe(id, known.id);
             self.show_own_join(id, user, &known);
-            self.send_topic_and_names(id, &known);
+            self.to(id).send_topic_and_names(&known);
         }
         if let Some(since_ms) =
             absent_since_ms.filter(|_| !self.connections.get(id).has(Capability::ChatHistory))
         {
-            self.play_back(id, user, since_ms);
+            self.to(id).play_back(user, since_ms);
         }
     }
 
@@ -245,28 +245,28 @@ impl Worker {
             connection.refused_nick.get_or_insert_with(|| nick.as_str().into());
         }
         match refusal {
-            Refusal::NickInUse => self.numeric(id, numeric::ERR_NICKNAMEINUSE, &[&nick]),
+            Refusal::NickInUse => self.to(id).numeric(numeric::ERR_NICKNAMEINUSE, &[&nick]),
             Refusal::NickOwned => {
-                self.numeric_text(id, numeric::ERR_NICKNAMEINUSE, &[&nick], NICK_OWNED);
+                self.to(id).numeric_text(numeric::ERR_NICKNAMEINUSE, &[&nick], NICK_OWNED);
             }
             Refusal::SignInOutdated | Refusal::AccountExists => {
                 self.close(id, 4500, "Your account has changed while you signed in, please reconnect");
             }
             Refusal::BannedFromServer { reason } => {
-                self.numeric_text(id, numeric::ERR_YOUREBANNEDCREEP, &[], reason);
+                self.to(id).numeric_text(numeric::ERR_YOUREBANNEDCREEP, &[], reason);
                 self.close(id, 4500, &format!("You are banned from this server: {reason}"));
             }
             Refusal::ListFull => {
                 self.close(id, 4500, "Your account has too many connections: close one of them");
             }
-            _ => self.numeric(id, numeric::ERR_ERRONEUSNICKNAME, &[&nick]),
+            _ => self.to(id).numeric(numeric::ERR_ERRONEUSNICKNAME, &[&nick]),
         }
         self.runnable.push(id);
     }
 
     /// Sends the client its resume token.
     pub(crate) fn send_resume_token(&mut self, id: ConnectionId, token: &Token) {
-        self.reply(id, |server, out| {
+        self.to(id).reply(|server, out| {
             LineWriter::begin(out)
                 .command(Source::Server(server), "RESUME")
                 .param("TOKEN")

@@ -9,87 +9,87 @@ use chat_state::{
 use crate::{
     limits::{MAX_HISTORY, MAX_MODES, MAX_MONITORED, MAX_TARGETS, REAL_NAME_LENGTH, USERNAME_LENGTH},
     replicas::Replicas,
-    types::ConnectionId,
-    worker::Worker,
+    request::Request,
 };
 
 /// TARGMAX of the commands that accept any number of targets: more than fit into a line.
 const ANY: usize = wire_sizes::BODY_TEXT_BYTES / 2;
 
-impl Worker {
-    pub(crate) fn welcome(&mut self, id: ConnectionId) {
-        let (network, server) = (self.config.network.clone(), self.config.server_name.clone());
-        let (version, created) = (self.config.version.clone(), self.config.created.clone());
-        let identity = self.connections.get(id).attached();
-        let prefix = identity.and_then(|identity| self.replicas.prefix_of(identity)).unwrap_or_default();
+impl<Who> Request<'_, Who> {
+    pub(crate) fn welcome(&mut self) {
+        let (network, server) = (self.worker.config.network.clone(), self.worker.config.server_name.clone());
+        let (version, created) = (self.worker.config.version.clone(), self.worker.config.created.clone());
+        let identity = self.connection().attached();
+        let prefix =
+            identity.and_then(|identity| self.worker.replicas.prefix_of(identity)).unwrap_or_default();
         let text = format!("Welcome to the {network} network, {prefix}");
-        self.numeric_text(id, numeric::RPL_WELCOME, &[], &text);
+        self.numeric_text(numeric::RPL_WELCOME, &[], &text);
         let text = format!("Your host is {server}, running version {version}");
-        self.numeric_text(id, numeric::RPL_YOURHOST, &[], &text);
-        self.numeric_text(id, numeric::RPL_CREATED, &[], &format!("This server was started {created}"));
-        let (modes, with_parameter) = if self.replicas.has_all_modes() {
+        self.numeric_text(numeric::RPL_YOURHOST, &[], &text);
+        self.numeric_text(numeric::RPL_CREATED, &[], &format!("This server was started {created}"));
+        let (modes, with_parameter) = if self.worker.replicas.has_all_modes() {
             ("abCefhIiklmnoqRstv", "abefhIkloqv")
         } else {
             ("beIiklmnostv", "beIklov")
         };
-        self.numeric_words(id, numeric::RPL_MYINFO, &[&server, &version, "Bio", modes, with_parameter]);
-        self.isupport(id);
-        self.lusers(id);
-        self.motd(id);
+        self.numeric_words(numeric::RPL_MYINFO, &[&server, &version, "Bio", modes, with_parameter]);
+        self.isupport();
+        self.lusers();
+        self.motd();
     }
 
-    pub(crate) fn isupport(&mut self, id: ConnectionId) {
-        let (flags, ranks) = if self.replicas.has_all_modes() {
+    pub(crate) fn isupport(&mut self) {
+        let (flags, ranks) = if self.worker.replicas.has_all_modes() {
             ("fl,CRimnst", Rank::ALL)
         } else {
             ("l,imnst", &[Rank::Op, Rank::Voice][..])
         };
-        let limits = &self.replicas.directory.settings().limits;
-        let tokens = isupport(&self.config.network, limits, flags, ranks);
-        let tokens = if self.offers_accounts() {
+        let limits = &self.worker.replicas.directory.settings().limits;
+        let tokens = isupport(&self.worker.config.network, limits, flags, ranks);
+        let tokens = if self.worker.offers_accounts() {
             tokens.token("EXTBAN", "~,aq").token("ACCOUNTEXTBAN", "a")
         } else {
             tokens
         };
-        let client = self.client_name(id);
-        self.reply(id, |server, out| tokens.write(out, server, &client));
+        let client = self.client_name();
+        self.reply(|server, out| tokens.write(out, server, &client));
     }
 
-    pub(crate) fn lusers(&mut self, id: ConnectionId) {
-        let users = self.replicas.directory.user_count();
-        let invisible = self.invisible.len();
+    pub(crate) fn lusers(&mut self) {
+        let users = self.worker.replicas.directory.user_count();
+        let invisible = self.worker.invisible.len();
         let channels: usize =
-            self.replicas.channels.iter().map(chat_state::channels::ChannelShard::channel_count).sum();
+            self.worker.replicas.channels.iter().map(chat_state::channels::ChannelShard::channel_count).sum();
         let visible = users.saturating_sub(invisible);
         let text = format!("There are {visible} users and {invisible} invisible on 1 servers");
-        self.numeric_text(id, numeric::RPL_LUSERCLIENT, &[], &text);
-        let operators = self.replicas.directory.server_operator_count();
+        self.numeric_text(numeric::RPL_LUSERCLIENT, &[], &text);
+        let operators = self.worker.replicas.directory.server_operator_count();
         if operators > 0 {
-            self.numeric(id, numeric::RPL_LUSEROP, &[&operators.to_string()]);
+            self.numeric(numeric::RPL_LUSEROP, &[&operators.to_string()]);
         }
         if channels > 0 {
-            self.numeric(id, numeric::RPL_LUSERCHANNELS, &[&channels.to_string()]);
+            self.numeric(numeric::RPL_LUSERCHANNELS, &[&channels.to_string()]);
         }
-        self.numeric_text(id, numeric::RPL_LUSERME, &[], &format!("I have {users} clients and 0 servers"));
-        let (count, most) = (users.to_string(), self.max_users.max(users).to_string());
+        self.numeric_text(numeric::RPL_LUSERME, &[], &format!("I have {users} clients and 0 servers"));
+        let (count, most) = (users.to_string(), self.worker.max_users.max(users).to_string());
         let text = format!("Current local users {count}, max {most}");
-        self.numeric_text(id, numeric::RPL_LOCALUSERS, &[&count, &most], &text);
+        self.numeric_text(numeric::RPL_LOCALUSERS, &[&count, &most], &text);
         let text = format!("Current global users {count}, max {most}");
-        self.numeric_text(id, numeric::RPL_GLOBALUSERS, &[&count, &most], &text);
+        self.numeric_text(numeric::RPL_GLOBALUSERS, &[&count, &most], &text);
     }
 
-    pub(crate) fn motd(&mut self, id: ConnectionId) {
-        let settings = std::sync::Arc::clone(self.replicas.directory.settings());
+    pub(crate) fn motd(&mut self) {
+        let settings = std::sync::Arc::clone(self.worker.replicas.directory.settings());
         if settings.motd.trim().is_empty() {
-            self.numeric(id, numeric::ERR_NOMOTD, &[]);
+            self.numeric(numeric::ERR_NOMOTD, &[]);
             return;
         }
-        let server = self.config.server_name.clone();
-        self.numeric_text(id, numeric::RPL_MOTDSTART, &[], &format!("- {server} Message of the day -"));
+        let server = self.worker.config.server_name.clone();
+        self.numeric_text(numeric::RPL_MOTDSTART, &[], &format!("- {server} Message of the day -"));
         for line in settings.motd.lines() {
-            self.numeric_text(id, numeric::RPL_MOTD, &[], &format!("- {line}"));
+            self.numeric_text(numeric::RPL_MOTD, &[], &format!("- {line}"));
         }
-        self.numeric(id, numeric::RPL_ENDOFMOTD, &[]);
+        self.numeric(numeric::RPL_ENDOFMOTD, &[]);
     }
 }
 

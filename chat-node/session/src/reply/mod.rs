@@ -8,6 +8,7 @@ use crate::{
     connection::Connection,
     lines::{encode::frame, label::write_tagged},
     replicas::Replicas,
+    request::Request,
     types::ConnectionId,
     worker::Worker,
 };
@@ -15,18 +16,17 @@ use crate::{
 /// The client's name in numerics before it has a nick.
 const NOBODY: &str = "*";
 
-impl Worker {
+impl<Who> Request<'_, Who> {
     /// Sends lines, each ended by CR LF, to one connection. If the current command is labelled,
     /// they are part of its reply. `write` is given the server's name.
-    pub(crate) fn reply(&mut self, id: ConnectionId, write: impl FnOnce(&str, &mut Vec<u8>)) {
+    pub(crate) fn reply(&mut self, write: impl FnOnce(&str, &mut Vec<u8>)) {
         let mut lines = Vec::new();
-        write(&self.config.server_name, &mut lines);
+        write(&self.worker.config.server_name, &mut lines);
         if lines.is_empty() {
             return;
         }
-        let context = self.context;
-        let connection = self.connections.get_mut(id);
-        if let Some(label) = context {
+        let connection = self.worker.connections.get_mut(self.id);
+        if let Some(label) = self.label {
             if let Some(collected) = connection.labels.collecting(label) {
                 collected.extend_from_slice(&lines);
                 return;
@@ -37,29 +37,18 @@ impl Worker {
                 lines = tagged;
             }
         }
-        self.send(id, &lines);
-    }
-
-    /// Appends lines to a connection's output without adding tags.
-    pub(crate) fn send(&mut self, id: ConnectionId, lines: &[u8]) {
-        let connection = self.connections.get_mut(id);
-        if connection.has_ended {
-            return;
-        }
-        let framing = connection.framing();
-        frame(lines, framing, &mut connection.output);
-        self.mark_dirty(id);
+        self.worker.send(self.id, &lines);
     }
 
     /// Sends a numeric with its standard text.
-    pub(crate) fn numeric(&mut self, id: ConnectionId, numeric: Numeric, params: &[&str]) {
-        self.numeric_text(id, numeric, params, numeric.text());
+    pub(crate) fn numeric(&mut self, numeric: Numeric, params: &[&str]) {
+        self.numeric_text(numeric, params, numeric.text());
     }
 
     /// Sends a numeric with a text of the server or of a user.
-    pub(crate) fn numeric_text(&mut self, id: ConnectionId, numeric: Numeric, params: &[&str], text: &str) {
-        let client = self.client_name(id);
-        self.reply(id, |server, out| {
+    pub(crate) fn numeric_text(&mut self, numeric: Numeric, params: &[&str], text: &str) {
+        let client = self.client_name();
+        self.reply(|server, out| {
             LineWriter::begin(out)
                 .numeric(server, numeric, &client)
                 .params(params.iter().copied())
@@ -68,9 +57,9 @@ impl Worker {
     }
 
     /// Sends a numeric whose last parameter is a single word.
-    pub(crate) fn numeric_words(&mut self, id: ConnectionId, numeric: Numeric, params: &[&str]) {
-        let client = self.client_name(id);
-        self.reply(id, |server, out| {
+    pub(crate) fn numeric_words(&mut self, numeric: Numeric, params: &[&str]) {
+        let client = self.client_name();
+        self.reply(|server, out| {
             LineWriter::begin(out).numeric(server, numeric, &client).params(params.iter().copied()).finish();
         });
     }
@@ -79,18 +68,17 @@ impl Worker {
     /// them.
     pub(crate) fn standard_reply(
         &mut self,
-        id: ConnectionId,
         kind: &'static str,
         command: &str,
         code: &str,
         context: &[&str],
         text: &str,
     ) {
-        let connection = self.connections.get(id);
+        let connection = self.connection();
         let understood = connection.has(Capability::StandardReplies)
             || defines_replies(command).is_some_and(|capability| connection.has(capability));
-        let client = self.client_name(id);
-        self.reply(id, |server, out| {
+        let client = self.client_name();
+        self.reply(|server, out| {
             let line = LineWriter::begin(out);
             if understood {
                 line.command(Source::Server(server), kind)
@@ -111,8 +99,21 @@ impl Worker {
         });
     }
 
-    pub(crate) fn fail(&mut self, id: ConnectionId, command: &str, code: &str, context: &[&str], text: &str) {
-        self.standard_reply(id, "FAIL", command, code, context, text);
+    pub(crate) fn fail(&mut self, command: &str, code: &str, context: &[&str], text: &str) {
+        self.standard_reply("FAIL", command, code, context, text);
+    }
+}
+
+impl Worker {
+    /// Appends lines to a connection's output without adding tags.
+    pub(crate) fn send(&mut self, id: ConnectionId, lines: &[u8]) {
+        let connection = self.connections.get_mut(id);
+        if connection.has_ended {
+            return;
+        }
+        let framing = connection.framing();
+        frame(lines, framing, &mut connection.output);
+        self.mark_dirty(id);
     }
 
     /// The client's nick for numerics.

@@ -9,95 +9,73 @@ use chat_state::{
 };
 
 use crate::{
-    connection::pending::{PendingKind, Requester},
+    connection::pending::{Asker, PendingKind, Requester},
     lines::msgid,
-    types::{ConnectionId, Identity},
+    request::Request,
+    types::Identity,
     worker::Worker,
 };
 
 /// Why somebody cannot have a nick that is registered.
 pub(crate) const NICK_OWNED: &str = "This nick belongs to an account: sign in to it, or choose another one";
 
-impl Worker {
-    /// Replies that the state machine refused a session's command.
-    pub(crate) fn reply_refusal(&mut self, requester: &Requester, shard: ShardId, refusal: &Refusal) {
-        let Some(pending) = &requester.pending else { return };
-        let (id, kind) = (requester.id, &pending.kind);
-        self.context = pending.label;
-        match refusal {
-            Refusal::Duplicate { .. } | Refusal::DuplicateWindow | Refusal::IdReused => {
-                self.reply_message_id_refusal(id, shard, kind, refusal);
-            }
-            Refusal::StaleSession | Refusal::UnknownUser => {
-                self.context = None;
-                self.close(id, 4000, "Your session no longer exists");
-            }
-            _ if matches!(kind, PendingKind::RememberDevice(_) | PendingKind::OpenMailbox) => {}
-            Refusal::Gap { .. } | Refusal::UnknownNode => self.unknown_result(id, kind),
-            // The token was void already.
-            Refusal::NoChange if *kind == PendingKind::SignOut => self.devices_changed(id, kind),
-            refusal if self.reply_account_refusal(id, kind, refusal) => {}
-            _ => self.reply_rule_refusal(id, kind, refusal),
-        }
-        self.context = None;
-    }
-
-    fn reply_rule_refusal(&mut self, id: ConnectionId, kind: &PendingKind, refusal: &Refusal) {
+impl<Who> Request<'_, Who> {
+    fn reply_rule_refusal(&mut self, kind: &PendingKind, refusal: &Refusal) {
         let subject = kind.subject().to_owned();
         match refusal {
-            Refusal::NickInUse => self.numeric(id, numeric::ERR_NICKNAMEINUSE, &[&subject]),
+            Refusal::NickInUse => self.numeric(numeric::ERR_NICKNAMEINUSE, &[&subject]),
             Refusal::NickOwned => {
-                self.numeric_text(id, numeric::ERR_NICKNAMEINUSE, &[&subject], NICK_OWNED);
+                self.numeric_text(numeric::ERR_NICKNAMEINUSE, &[&subject], NICK_OWNED);
             }
-            Refusal::InvalidNick => self.numeric(id, numeric::ERR_ERRONEUSNICKNAME, &[&subject]),
+            Refusal::InvalidNick => self.numeric(numeric::ERR_ERRONEUSNICKNAME, &[&subject]),
             Refusal::NoSuchChannel if matches!(kind, PendingKind::Message { .. }) => {
-                self.cannot_send(id, kind);
+                self.cannot_send(kind);
             }
-            Refusal::NoSuchChannel => self.numeric(id, numeric::ERR_NOSUCHCHANNEL, &[&subject]),
+            Refusal::NoSuchChannel => self.numeric(numeric::ERR_NOSUCHCHANNEL, &[&subject]),
             Refusal::NoSuchNick => match kind {
                 PendingKind::Message { verb: "NOTICE", .. } => {}
-                _ => self.numeric(id, numeric::ERR_NOSUCHNICK, &[kind.nick().unwrap_or(&subject)]),
+                _ => self.numeric(numeric::ERR_NOSUCHNICK, &[kind.nick().unwrap_or(&subject)]),
             },
-            Refusal::CannotSend => self.cannot_send(id, kind),
+            Refusal::CannotSend => self.cannot_send(kind),
             Refusal::NoCtcp | Refusal::TooFast(_) if kind.command() == "NOTICE" => {}
             Refusal::TooFast(limit) => {
                 let FloodLimit { messages, seconds } = limit;
                 let text = format!("You may write {messages} messages in {seconds} seconds here (+f)");
-                self.numeric_text(id, numeric::ERR_CANNOTSENDTOCHAN, &[&subject], &text);
+                self.numeric_text(numeric::ERR_CANNOTSENDTOCHAN, &[&subject], &text);
             }
-            Refusal::NeedsAccount => self.numeric(id, numeric::ERR_NEEDREGGEDNICK, &[&subject]),
+            Refusal::NeedsAccount => self.numeric(numeric::ERR_NEEDREGGEDNICK, &[&subject]),
             Refusal::NoCtcp => {
                 let text = "This channel does not allow CTCP requests (+C)";
-                self.numeric_text(id, numeric::ERR_CANNOTSENDTOCHAN, &[&subject], text);
+                self.numeric_text(numeric::ERR_CANNOTSENDTOCHAN, &[&subject], text);
             }
-            Refusal::TooManyChannels => self.numeric(id, numeric::ERR_TOOMANYCHANNELS, &[&subject]),
+            Refusal::TooManyChannels => self.numeric(numeric::ERR_TOOMANYCHANNELS, &[&subject]),
             Refusal::UserNotInChannel => {
-                self.numeric(id, numeric::ERR_USERNOTINCHANNEL, &[kind.nick().unwrap_or("*"), &subject]);
+                self.numeric(numeric::ERR_USERNOTINCHANNEL, &[kind.nick().unwrap_or("*"), &subject]);
             }
-            Refusal::NotOnChannel => self.numeric(id, numeric::ERR_NOTONCHANNEL, &[&subject]),
+            Refusal::NotOnChannel => self.numeric(numeric::ERR_NOTONCHANNEL, &[&subject]),
             Refusal::UserOnChannel => {
-                self.numeric(id, numeric::ERR_USERONCHANNEL, &[kind.nick().unwrap_or("*"), &subject]);
+                self.numeric(numeric::ERR_USERONCHANNEL, &[kind.nick().unwrap_or("*"), &subject]);
             }
-            Refusal::ChannelFull => self.numeric(id, numeric::ERR_CHANNELISFULL, &[&subject]),
-            Refusal::InviteOnly => self.numeric(id, numeric::ERR_INVITEONLYCHAN, &[&subject]),
-            Refusal::Banned => self.numeric(id, numeric::ERR_BANNEDFROMCHAN, &[&subject]),
-            Refusal::BadKey => self.numeric(id, numeric::ERR_BADCHANNELKEY, &[&subject]),
-            Refusal::ListFull => self.numeric(id, numeric::ERR_BANLISTFULL, &[&subject, "*"]),
+            Refusal::ChannelFull => self.numeric(numeric::ERR_CHANNELISFULL, &[&subject]),
+            Refusal::InviteOnly => self.numeric(numeric::ERR_INVITEONLYCHAN, &[&subject]),
+            Refusal::Banned => self.numeric(numeric::ERR_BANNEDFROMCHAN, &[&subject]),
+            Refusal::BadKey => self.numeric(numeric::ERR_BADCHANNELKEY, &[&subject]),
+            Refusal::ListFull => self.numeric(numeric::ERR_BANLISTFULL, &[&subject, "*"]),
             Refusal::HigherRank => {
                 let text = "They have a higher rank than you";
-                self.numeric_text(id, numeric::ERR_CHANOPRIVSNEEDED, &[&subject], text);
+                self.numeric_text(numeric::ERR_CHANOPRIVSNEEDED, &[&subject], text);
             }
-            Refusal::NotOperator => self.numeric(id, numeric::ERR_CHANOPRIVSNEEDED, &[&subject]),
-            Refusal::BadChannelName => self.numeric(id, numeric::ERR_BADCHANMASK, &[&subject]),
+            Refusal::NotOperator => self.numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&subject]),
+            Refusal::BadChannelName => self.numeric(numeric::ERR_BADCHANMASK, &[&subject]),
             Refusal::NoChange if let PendingKind::MarkRead { target } = kind => {
-                if let Some(Identity { user, .. }) = self.connections.get(id).identity() {
-                    self.send_read_marker(id, user, target);
+                if let Some(Identity { user, .. }) = self.connection().identity() {
+                    self.send_read_marker(user, target);
                 }
             }
             Refusal::NoChange | Refusal::AlreadyJoined => {}
             Refusal::Malformed => {
                 tracing::error!(?kind, "the state machine refused a malformed proposal of this node");
-                self.numeric(id, numeric::ERR_UNKNOWNERROR, &[kind.command()]);
+                self.numeric(numeric::ERR_UNKNOWNERROR, &[kind.command()]);
             }
             // These concern sessions that do not exist yet, or are handled by the caller.
             Refusal::InvalidToken
@@ -118,47 +96,65 @@ impl Worker {
         }
     }
 
-    fn cannot_send(&mut self, id: ConnectionId, kind: &PendingKind) {
+    fn cannot_send(&mut self, kind: &PendingKind) {
         if kind.command() != "NOTICE" {
             let target = kind.subject().to_owned();
-            self.numeric(id, numeric::ERR_CANNOTSENDTOCHAN, &[&target]);
+            self.numeric(numeric::ERR_CANNOTSENDTOCHAN, &[&target]);
         }
     }
 
-    fn reply_message_id_refusal(
-        &mut self,
-        id: ConnectionId,
-        shard: ShardId,
-        kind: &PendingKind,
-        refusal: &Refusal,
-    ) {
+    fn reply_message_id_refusal(&mut self, shard: ShardId, kind: &PendingKind, refusal: &Refusal) {
         let PendingKind::Message { verb, id: Some(number), .. } = kind else { return };
         let number = number.to_string();
         match refusal {
             Refusal::Duplicate { position } => {
-                let at = msgid(shard, self.replicas.lineage_at(shard, *position), *position).to_string();
+                let at =
+                    msgid(shard, self.worker.replicas.lineage_at(shard, *position), *position).to_string();
                 let text = "This message was already stored";
-                self.standard_reply(id, "NOTE", verb, "DUPLICATE", &[&number, &at], text);
+                self.standard_reply("NOTE", verb, "DUPLICATE", &[&number, &at], text);
             }
             Refusal::DuplicateWindow => {
                 let text = "This id is too old to tell whether the message was stored; use higher ids";
-                self.fail(id, verb, "DUPLICATE_WINDOW", &[&number], text);
+                self.fail(verb, "DUPLICATE_WINDOW", &[&number], text);
             }
             _ => {
                 let text = "This id was already used for another message; use the next number";
-                self.fail(id, verb, "ID_REUSED", &[&number], text);
+                self.fail(verb, "ID_REUSED", &[&number], text);
             }
         }
     }
 
     /// Replies that it is unknown whether the command had an effect.
-    fn unknown_result(&mut self, id: ConnectionId, kind: &PendingKind) {
+    fn unknown_result(&mut self, kind: &PendingKind) {
         let number = match kind {
             PendingKind::Message { id: Some(number), .. } => number.to_string(),
             _ => "*".to_owned(),
         };
         let text = "It is unknown whether this took effect; it is safe to send it again with the same id";
-        self.fail(id, kind.command(), "UNKNOWN_RESULT", &[&number], text);
+        self.fail(kind.command(), "UNKNOWN_RESULT", &[&number], text);
+    }
+}
+
+impl Worker {
+    /// Replies that the state machine refused a session's command.
+    pub(crate) fn reply_refusal(&mut self, requester: &Requester, shard: ShardId, refusal: &Refusal) {
+        let Some(pending) = &requester.pending else { return };
+        let (id, kind) = (requester.id, &pending.kind);
+        let mut request = self.answer(requester.asker());
+        match refusal {
+            Refusal::Duplicate { .. } | Refusal::DuplicateWindow | Refusal::IdReused => {
+                request.reply_message_id_refusal(shard, kind, refusal);
+            }
+            Refusal::StaleSession | Refusal::UnknownUser => {
+                self.close(id, 4000, "Your session no longer exists");
+            }
+            _ if matches!(kind, PendingKind::RememberDevice(_) | PendingKind::OpenMailbox) => {}
+            Refusal::Gap { .. } | Refusal::UnknownNode => request.unknown_result(kind),
+            // The token was void already.
+            Refusal::NoChange if *kind == PendingKind::SignOut => request.devices_changed(kind),
+            refusal if request.reply_account_refusal(kind, refusal) => {}
+            _ => request.reply_rule_refusal(kind, refusal),
+        }
     }
 
     /// Answers a request of this worker that was not committed. `refused` is the log's reason, or
@@ -181,7 +177,7 @@ impl Worker {
         if matches!(command, Command::Directory(DirectoryCommand::Attach(_))) {
             self.defer_resume(id, reason);
         } else {
-            self.fail(id, "*", "READ_ONLY", &[], reason);
+            self.to(id).fail("*", "READ_ONLY", &[], reason);
             self.close(id, 1013, "The server cannot accept new sessions now, please try again");
         }
     }
@@ -191,10 +187,9 @@ impl Worker {
         let connection = self.connections.get_mut(id);
         let at = connection.pending.iter().position(|pending| pending.request == origin.request);
         let Some(pending) = at.and_then(|at| connection.pending.remove(at)) else { return };
-        self.context = pending.label;
+        let asker = Asker { id, label: pending.label };
         match &pending.kind {
             PendingKind::Quit => {
-                self.context = None;
                 self.close(id, 1000, "Quit");
             }
             // The client did not request this; its next PONG confirms the token as well.
@@ -208,12 +203,11 @@ impl Worker {
                         _ => Vec::new(),
                     };
                     let context: Vec<&str> = context.iter().map(String::as_str).collect();
-                    self.fail(id, kind.command(), "READ_ONLY", &context, reason);
+                    self.answer(asker).fail(kind.command(), "READ_ONLY", &context, reason);
                 }
-                None => self.unknown_result(id, kind),
+                None => self.answer(asker).unknown_result(kind),
             },
         }
-        self.context = None;
         self.complete_request(Requester { id, pending: Some(pending) });
     }
 }

@@ -82,7 +82,7 @@ impl Worker {
                 Gap::Direct { shard, oldest } => (self.client_name(id), *shard, oldest),
             };
             let oldest = msgid(shard, self.replicas.lineage_at(shard, *oldest), *oldest).to_string();
-            self.reply(id, |server, out| {
+            self.to(id).reply(|server, out| {
                 LineWriter::begin(out)
                     .command(Source::Server(server), "RESUME")
                     .param("GAP")
@@ -97,11 +97,11 @@ impl Worker {
     /// Sends the current state of a channel.
     pub(crate) fn resync_channel(&mut self, id: ConnectionId, identity: Identity, known: &ChannelRef) {
         let Some(prefix) = self.replicas.prefix_of(identity) else { return };
-        self.reply(id, |_, out| {
+        self.to(id).reply(|_, out| {
             LineWriter::begin(out).command(crate::lines::source(&prefix), "JOIN").param(&known.name).finish();
         });
-        self.channel_modes(id, identity, known);
-        self.send_topic_and_names(id, known);
+        self.to(id).of(identity).channel_modes(known);
+        self.to(id).send_topic_and_names(known);
     }
 }
 

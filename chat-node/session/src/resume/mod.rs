@@ -44,7 +44,7 @@ impl Worker {
         };
         connection.phase = Phase::Registering(registration);
         let text = "This session no longer exists: register with NICK and USER";
-        self.fail(id, "RESUME", "INVALID_TOKEN", &[], text);
+        self.to(id).fail("RESUME", "INVALID_TOKEN", &[], text);
         self.runnable.push(id);
     }
 
@@ -117,7 +117,7 @@ impl Worker {
                 }
             } else if self.now.monotonic_ms >= since.monotonic_ms + CATCH_UP_MS {
                 self.detach(id, "Node is too far behind");
-                self.fail(id, "RESUME", "TRY_AGAIN", &[], "This node is too far behind, please try again");
+                self.to(id).fail("RESUME", "TRY_AGAIN", &[], "This node is too far behind, please try again");
                 self.finish(id, 1013, "Please try again later");
             } else {
                 self.catching_up.push_back(id);
@@ -140,7 +140,7 @@ impl Worker {
             self.connections.subscribe(id, channel);
         }
         let nick = self.client_name(id);
-        self.reply(id, |server, out| {
+        self.to(id).reply(|server, out| {
             LineWriter::begin(out)
                 .command(Source::Server(server), "RESUME")
                 .param("SUCCESS")
@@ -184,7 +184,7 @@ impl Worker {
         }
         if self.connections.get(id).has(Capability::ReadMarker) {
             for known in self.replicas.joined_channels(identity.user) {
-                self.send_read_marker(id, identity.user, &known.name);
+                self.to(id).send_read_marker(identity.user, &known.name);
             }
         }
         // The PING is the last line of the resume: a client that answers it has received
@@ -212,7 +212,7 @@ impl Worker {
     }
 
     fn batch(&mut self, id: ConnectionId, open: bool) {
-        self.reply(id, |server, out| {
+        self.to(id).reply(|server, out| {
             let line = LineWriter::begin(out).command(Source::Server(server), "BATCH");
             if open {
                 line.param(&format!("+{BATCH}")).param(Capability::Resume.name()).finish();

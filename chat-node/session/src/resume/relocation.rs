@@ -108,7 +108,7 @@ impl Worker {
         self.connections.get_mut(id).is_drained = true;
         if self.connections.get(id).has(Capability::Resume) && self.connections.get(id).identity().is_some() {
             let host = self.config.reconnect_to.clone();
-            self.reply(id, |server, out| {
+            self.to(id).reply(|server, out| {
                 LineWriter::begin(out)
                     .command(Source::Server(server), "RECONNECT")
                     .param(&host)

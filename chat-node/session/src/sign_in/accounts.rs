@@ -3,7 +3,7 @@
 
 use chat_protocol::{Folded, LineWriter, Source, casemap, numeric};
 use chat_state::{
-    command::{Command, DirectoryCommand, Proof, SignedIn},
+    command::{Command, DirectoryCommand, PasswordKeys, Proof, SignedIn},
     directory::{Account, Accounts},
     ids::ShardId,
     outcome::Refusal,
@@ -13,8 +13,9 @@ use crate::{
     connection::{
         Phase,
         credential_check::{CredentialCheck, Purpose, Via},
-        pending::{PendingKind, Requester},
+        pending::{Asker, PendingKind, Requester},
     },
+    request::Request,
     service::Service,
     types::{ConnectionId, Identity, Now},
     worker::{
@@ -31,235 +32,126 @@ pub(crate) fn signed_in_to(account: &Account) -> SignedIn {
     SignedIn { account: account.name.to_string(), proof: Proof::PasswordSetAt(account.password_set_at) }
 }
 
-impl Worker {
-    /// Whether the room can have accounts: every node knows them.
-    pub(crate) fn offers_accounts(&self) -> bool {
-        self.replicas.directory.level() >= Accounts::SINCE
-    }
-
+impl<Who> Request<'_, Who> {
     /// Hashes a password to compare it with that of an account. The result is the same, and takes as
     /// long, whether the account does not exist or the password is wrong.
-    pub(crate) fn check_password(
-        &mut self,
-        id: ConnectionId,
-        account: &str,
-        password: &str,
-        purpose: Purpose,
-    ) {
-        let host = &self.connections.get(id).client_info.host;
-        if !self.sign_in_limits.allow(host, account, self.now.monotonic_ms) {
+    pub(crate) fn check_password(&mut self, account: &str, password: &str, purpose: Purpose) {
+        let host = &self.connection().client_info.host;
+        if !self.worker.sign_in_limits.allow(host, account, self.worker.now.monotonic_ms) {
             let text = "Too many wrong passwords, try again in a few minutes";
-            return self.reply_not_signed_in(id, &purpose, text);
+            return self.reply_not_signed_in(&purpose, text);
         }
-        let known = self.replicas.directory.account(account).and_then(|account| account.password.as_ref());
+        let known =
+            self.worker.replicas.directory.account(account).and_then(|account| account.password.as_ref());
         let (salt, iterations) = match known {
             Some(password) => (password.salt, password.iterations),
-            None => (self.made_up_salt(account), self.config.password_iterations),
+            None => (self.worker.made_up_salt(account), self.worker.config.password_iterations),
         };
-        self.hash_password(id, account, password, (salt, iterations), purpose);
+        self.hash_password(account, password, (salt, iterations), purpose);
     }
 
     /// Hashes a new password.
-    pub(crate) fn hash_new_password(&mut self, id: ConnectionId, password: &str, purpose: Purpose) {
+    pub(crate) fn hash_new_password(&mut self, password: &str, purpose: Purpose) {
         let mut salt = [0; 16];
-        self.random.fill(&mut salt);
-        self.hash_password(id, "", password, (salt, self.config.password_iterations), purpose);
+        self.worker.random.fill(&mut salt);
+        self.hash_password("", password, (salt, self.worker.config.password_iterations), purpose);
     }
 
     fn hash_password(
         &mut self,
-        id: ConnectionId,
         account: &str,
         password: &str,
         (salt, iterations): ([u8; 16], u32),
         purpose: Purpose,
     ) {
-        let number = self.begin_check(id, account, purpose);
+        let number = self.begin_check(account, purpose);
         let password = password.to_owned();
-        self.outbox.password_jobs.push(PasswordJob { connection: id, number, password, salt, iterations });
+        self.worker.outbox.password_jobs.push(PasswordJob {
+            connection: self.id,
+            number,
+            password,
+            salt,
+            iterations,
+        });
     }
 
     /// Makes the connection wait until [`Self::take_check`]. Returns the number of the check.
-    pub(crate) fn begin_check(&mut self, id: ConnectionId, account: &str, purpose: Purpose) -> u64 {
-        self.last_check += 1;
-        let (number, label, account) = (self.last_check, self.context, account.to_owned());
-        self.connections.get_mut(id).credential_check =
+    pub(crate) fn begin_check(&mut self, account: &str, purpose: Purpose) -> u64 {
+        self.worker.last_check += 1;
+        let (number, label, account) = (self.worker.last_check, self.label, account.to_owned());
+        self.connection_mut().credential_check =
             Some(CredentialCheck { number, purpose, account, label, pending: 0 });
         number
     }
 
-    /// The check of this number, if the client still waits for it. Replies then belong to its command.
-    pub(crate) fn take_check(&mut self, id: ConnectionId, number: u64) -> Option<CredentialCheck> {
-        let connection = self.connections.find_mut(id)?;
-        let mut check = connection.credential_check.take_if(|check| check.number == number)?;
-        if connection.is_closed() {
-            return None;
-        }
-        check.pending = connection.pending.len();
-        self.context = check.label;
-        Some(check)
-    }
-
-    /// Continues with the lines that waited, or with the registration.
-    pub(crate) fn finish_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
-        self.end_check(id, check);
-        self.run_waiting();
-    }
-
-    /// The same while an entry is applied: the lines run after that.
-    pub(crate) fn end_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
-        self.context = None;
-        if let Some(label) = check.label
-            && self.connections.get(id).pending.len() == check.pending
-        {
-            self.complete_label(id, label);
-        }
-        self.runnable.push(id);
-        self.try_to_register(id);
-    }
-
-    /// A password was hashed.
-    pub fn password_hashed(&mut self, hashed: HashedPassword, now: Now) {
-        self.now = now;
-        let HashedPassword { connection: id, number, keys } = hashed;
-        let Some(check) = self.take_check(id, number) else { return };
-        match check.purpose.clone() {
-            Purpose::Register(_) if self.is_registering(id) => self.request_early_account(id, keys),
-            Purpose::Register(via) => {
-                let command = DirectoryCommand::RegisterAccount { password: keys };
-                self.propose_account(id, command, PendingKind::Register(via));
-            }
-            Purpose::SetPassword => {
-                let command = DirectoryCommand::SetPassword { password: keys };
-                self.propose_account(id, command, PendingKind::SetPassword { of: None });
-            }
-            Purpose::ResetPassword(account) => {
-                let kind = PendingKind::SetPassword { of: Some(account.clone()) };
-                let command = DirectoryCommand::ModerateAccount { account, password: Some(keys) };
-                self.propose_account(id, command, kind);
-            }
-            purpose => {
-                let account = self.replicas.directory.account(&check.account);
-                let verified =
-                    account.filter(|account| account.password.as_ref() == Some(&keys)).map(signed_in_to);
-                match (verified, purpose) {
-                    (Some(signed_in), Purpose::SignIn(via)) => self.signed_in(id, signed_in, via),
-                    (Some(guests), Purpose::Enter) => self.let_in(id, guests),
-                    (Some(_), _) => {
-                        let command = DirectoryCommand::ServerOperator { is_operator: true };
-                        self.propose_account(id, command, PendingKind::ServerOperator);
-                    }
-                    (None, purpose) => {
-                        self.record_wrong_password(id, &check.account);
-                        self.reply_not_signed_in(id, &purpose, "Wrong account name or password");
-                    }
-                }
-            }
-        }
-        self.finish_check(id, &check);
-    }
-
-    pub(crate) fn is_guest_account(&self, account: &str) -> bool {
-        self.config.guest_account.as_ref().is_some_and(|guests| casemap::same(guests, account))
-    }
-
-    pub(crate) fn record_wrong_password(&mut self, id: ConnectionId, account: &str) {
-        let host = self.connections.get(id).client_info.host.clone();
-        let is_shared = self.is_guest_account(account);
-        self.sign_in_limits.record_failure(&host, account, is_shared, self.now.monotonic_ms);
+    pub(crate) fn record_wrong_password(&mut self, account: &str) {
+        let host = self.connection().client_info.host.clone();
+        let is_shared = self.worker.is_guest_account(account);
+        self.worker.sign_in_limits.record_failure(&host, account, is_shared, self.worker.now.monotonic_ms);
     }
 
     /// The client has proved to know the password of an account. Before it is registered, this only
     /// has to be remembered.
-    pub(crate) fn signed_in(&mut self, id: ConnectionId, signed_in: SignedIn, via: Via) {
+    pub(crate) fn signed_in(&mut self, signed_in: SignedIn, via: Via) {
         // People who share an account would share its private conversations, too.
-        if self.is_guest_account(&signed_in.account) {
-            if let Phase::Registering(_) = self.connections.get(id).phase {
-                self.let_in(id, signed_in.clone());
-                return self.reply_signed_in(id, &signed_in.account, &via);
+        if self.worker.is_guest_account(&signed_in.account) {
+            if let Phase::Registering(_) = self.connection().phase {
+                self.let_in(signed_in.clone());
+                return self.reply_signed_in(&signed_in.account, &via);
             }
             let text = "Everybody has the password of this account, so nobody can sign in to it";
-            return self.reply_not_signed_in(id, &Purpose::SignIn(via), text);
+            return self.reply_not_signed_in(&Purpose::SignIn(via), text);
         }
-        if let Phase::Registering(registration) = &mut self.connections.get_mut(id).phase {
+        if let Phase::Registering(registration) = &mut self.connection_mut().phase {
             let account = signed_in.account.clone();
             registration.signed_in = Some(signed_in);
-            return self.reply_signed_in(id, &account, &via);
+            return self.reply_signed_in(&account, &via);
         }
-        self.propose_account(id, DirectoryCommand::SignIn(signed_in), PendingKind::SignIn(via));
+        self.propose_account(DirectoryCommand::SignIn(signed_in), PendingKind::SignIn(via));
     }
 
-    pub(crate) fn propose_account(&mut self, id: ConnectionId, command: DirectoryCommand, kind: PendingKind) {
-        if let Some(identity) = self.connections.get(id).identity() {
-            self.propose(id, identity, ShardId::DIRECTORY, Command::Directory(command), kind);
+    pub(crate) fn propose_account(&mut self, command: DirectoryCommand, kind: PendingKind) {
+        if let Some(identity) = self.connection().identity() {
+            self.of(identity).propose(ShardId::DIRECTORY, Command::Directory(command), kind);
         }
     }
 
     /// Replies that the client is signed in.
-    pub(crate) fn reply_signed_in(&mut self, id: ConnectionId, account: &str, via: &Via) {
-        let identity = self.connections.get(id).identity();
-        let prefix = identity.and_then(|identity| self.replicas.prefix_of(identity));
-        let prefix = prefix.unwrap_or_else(|| format!("{}!*@*", self.client_name(id)).into());
+    pub(crate) fn reply_signed_in(&mut self, account: &str, via: &Via) {
+        let identity = self.connection().identity();
+        let prefix = identity.and_then(|identity| self.worker.replicas.prefix_of(identity));
+        let prefix = prefix.unwrap_or_else(|| format!("{}!*@*", self.client_name()).into());
         let text = format!("You are now logged in as {account}");
-        self.numeric_text(id, numeric::RPL_LOGGEDIN, &[&prefix, account], &text);
+        self.numeric_text(numeric::RPL_LOGGEDIN, &[&prefix, account], &text);
         match via {
-            Via::Sasl => self.numeric(id, numeric::RPL_SASLSUCCESS, &[]),
+            Via::Sasl => self.numeric(numeric::RPL_SASLSUCCESS, &[]),
             Via::Pass => {}
-            Via::Command => self.reply(id, |server, out| {
+            Via::Command => self.reply(|server, out| {
                 LineWriter::begin(out)
                     .command(Source::Server(server), "REGISTER")
                     .param("SUCCESS")
                     .param(account)
                     .trailing("The account is registered, and you are signed in");
             }),
-            Via::NickServ { .. } => self.notice_from_service(id, &format!("You are signed in as {account}.")),
+            Via::NickServ { .. } => self.notice_from_service(&format!("You are signed in as {account}.")),
         }
     }
 
-    fn reply_not_signed_in(&mut self, id: ConnectionId, purpose: &Purpose, text: &str) {
+    fn reply_not_signed_in(&mut self, purpose: &Purpose, text: &str) {
         match purpose {
-            Purpose::SignIn(Via::Sasl) => self.numeric_text(id, numeric::ERR_SASLFAIL, &[], text),
+            Purpose::SignIn(Via::Sasl) => self.numeric_text(numeric::ERR_SASLFAIL, &[], text),
             Purpose::SignIn(Via::Pass) | Purpose::Enter => {
-                self.numeric_text(id, numeric::ERR_PASSWDMISMATCH, &[], text);
-                self.close(id, 4500, text);
+                self.numeric_text(numeric::ERR_PASSWDMISMATCH, &[], text);
+                self.worker.close(self.id, 4500, text);
             }
-            Purpose::ServerOperator => self.numeric_text(id, numeric::ERR_PASSWDMISMATCH, &[], text),
-            _ => self.notice_from_service(id, &format!("{text}.")),
-        }
-    }
-
-    /// The directory signed the user in, or registered its account.
-    pub(crate) fn account_changed(&mut self, requester: &Requester, account: &str) {
-        let id = requester.id;
-        let Some(PendingKind::SignIn(via) | PendingKind::Register(via)) =
-            requester.pending.as_ref().map(|pending| &pending.kind)
-        else {
-            return;
-        };
-        self.reply_signed_in(id, account, via);
-        if let Some(Identity { user, .. }) = self.connections.get(id).identity() {
-            for channel in self.replicas.joined_channels(user) {
-                self.claim_rank(user, &channel);
-            }
-        }
-        if let (Via::NickServ { then_nick: Some(nick) }, Some(identity)) =
-            (via, self.connections.get(id).identity())
-        {
-            let (nick, context) = (nick.clone(), self.context.take());
-            let command = Command::Directory(DirectoryCommand::Nick { nick: nick.clone() });
-            self.propose(id, identity, ShardId::DIRECTORY, command, PendingKind::Nick { nick });
-            self.context = context;
+            Purpose::ServerOperator => self.numeric_text(numeric::ERR_PASSWDMISMATCH, &[], text),
+            _ => self.notice_from_service(&format!("{text}.")),
         }
     }
 
     /// Replies that the directory refused a change of an account. Returns false if the refusal has
     /// nothing to do with accounts.
-    pub(crate) fn reply_account_refusal(
-        &mut self,
-        id: ConnectionId,
-        kind: &PendingKind,
-        refusal: &Refusal,
-    ) -> bool {
+    pub(crate) fn reply_account_refusal(&mut self, kind: &PendingKind, refusal: &Refusal) -> bool {
         let (code, text) = match refusal {
             Refusal::AccountExists if matches!(kind, PendingKind::SignIn(_)) => {
                 ("TEMPORARILY_UNAVAILABLE", "The account has changed, please try again")
@@ -283,33 +175,140 @@ impl Worker {
                 ("TEMPORARILY_UNAVAILABLE", "This network has no space for more accounts")
             }
             Refusal::NotServerOperator => {
-                self.numeric(id, numeric::ERR_NOPRIVILEGES, &[]);
+                self.numeric(numeric::ERR_NOPRIVILEGES, &[]);
                 return true;
             }
             _ => return false,
         };
         match kind {
-            PendingKind::SignIn(Via::Sasl) => self.numeric_text(id, numeric::ERR_SASLFAIL, &[], text),
+            PendingKind::SignIn(Via::Sasl) => self.numeric_text(numeric::ERR_SASLFAIL, &[], text),
             PendingKind::Register(Via::Command) => {
-                let account = self.client_name(id);
-                self.fail(id, "REGISTER", code, &[&account], text);
+                let account = self.client_name();
+                self.fail("REGISTER", code, &[&account], text);
             }
-            _ => self.notice_from_service(id, &format!("{text}.")),
+            _ => self.notice_from_service(&format!("{text}.")),
         }
         true
     }
 
-    /// Sends a NOTICE of `NickServ`.
-    pub(crate) fn notice_from_service(&mut self, id: ConnectionId, text: &str) {
-        self.notice_from(Service::NickServ, id, text);
-    }
-
-    pub(crate) fn notice_from(&mut self, service: Service, id: ConnectionId, text: &str) {
-        let client = self.client_name(id);
-        self.reply(id, |server, out| {
+    pub(crate) fn notice_from(&mut self, service: Service, text: &str) {
+        let client = self.client_name();
+        self.reply(|server, out| {
             let source = Source::User { nick: service.name(), user: "services", host: server };
             LineWriter::begin(out).command(source, "NOTICE").param(&client).trailing(text);
         });
+    }
+
+    fn use_password(&mut self, check: &CredentialCheck, keys: PasswordKeys) {
+        match check.purpose.clone() {
+            Purpose::Register(_) if self.worker.is_registering(self.id) => self.request_early_account(keys),
+            Purpose::Register(via) => {
+                let command = DirectoryCommand::RegisterAccount { password: keys };
+                self.propose_account(command, PendingKind::Register(via));
+            }
+            Purpose::SetPassword => {
+                let command = DirectoryCommand::SetPassword { password: keys };
+                self.propose_account(command, PendingKind::SetPassword { of: None });
+            }
+            Purpose::ResetPassword(account) => {
+                let kind = PendingKind::SetPassword { of: Some(account.clone()) };
+                let command = DirectoryCommand::ModerateAccount { account, password: Some(keys) };
+                self.propose_account(command, kind);
+            }
+            purpose => {
+                let account = self.worker.replicas.directory.account(&check.account);
+                let verified =
+                    account.filter(|account| account.password.as_ref() == Some(&keys)).map(signed_in_to);
+                match (verified, purpose) {
+                    (Some(signed_in), Purpose::SignIn(via)) => self.signed_in(signed_in, via),
+                    (Some(guests), Purpose::Enter) => self.let_in(guests),
+                    (Some(_), _) => {
+                        let command = DirectoryCommand::ServerOperator { is_operator: true };
+                        self.propose_account(command, PendingKind::ServerOperator);
+                    }
+                    (None, purpose) => {
+                        self.record_wrong_password(&check.account);
+                        self.reply_not_signed_in(&purpose, "Wrong account name or password");
+                    }
+                }
+            }
+        }
+    }
+
+    /// Sends a NOTICE of `NickServ`.
+    pub(crate) fn notice_from_service(&mut self, text: &str) {
+        self.notice_from(Service::NickServ, text);
+    }
+}
+
+impl Worker {
+    /// Whether the room can have accounts: every node knows them.
+    pub(crate) fn offers_accounts(&self) -> bool {
+        self.replicas.directory.level() >= Accounts::SINCE
+    }
+
+    /// The check of this number, if the client still waits for it.
+    pub(crate) fn take_check(&mut self, id: ConnectionId, number: u64) -> Option<CredentialCheck> {
+        let connection = self.connections.find_mut(id)?;
+        let mut check = connection.credential_check.take_if(|check| check.number == number)?;
+        if connection.is_closed() {
+            return None;
+        }
+        check.pending = connection.pending.len();
+        Some(check)
+    }
+
+    /// Continues with the lines that waited, or with the registration.
+    pub(crate) fn finish_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
+        self.end_check(id, check);
+        self.run_waiting();
+    }
+
+    /// The same while an entry is applied: the lines run after that.
+    pub(crate) fn end_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
+        if let Some(label) = check.label
+            && self.connections.get(id).pending.len() == check.pending
+        {
+            self.complete_label(id, label);
+        }
+        self.runnable.push(id);
+        self.try_to_register(id);
+    }
+
+    /// A password was hashed.
+    pub fn password_hashed(&mut self, hashed: HashedPassword, now: Now) {
+        self.now = now;
+        let HashedPassword { connection: id, number, keys } = hashed;
+        let Some(check) = self.take_check(id, number) else { return };
+        self.answer(Asker { id, label: check.label }).use_password(&check, keys);
+        self.finish_check(id, &check);
+    }
+
+    pub(crate) fn is_guest_account(&self, account: &str) -> bool {
+        self.config.guest_account.as_ref().is_some_and(|guests| casemap::same(guests, account))
+    }
+
+    /// The directory signed the user in, or registered its account.
+    pub(crate) fn account_changed(&mut self, requester: &Requester, account: &str) {
+        let id = requester.id;
+        let Some(PendingKind::SignIn(via) | PendingKind::Register(via)) =
+            requester.pending.as_ref().map(|pending| &pending.kind)
+        else {
+            return;
+        };
+        self.answer(requester.asker()).reply_signed_in(account, via);
+        if let Some(Identity { user, .. }) = self.connections.get(id).identity() {
+            for channel in self.replicas.joined_channels(user) {
+                self.claim_rank(user, &channel);
+            }
+        }
+        if let (Via::NickServ { then_nick: Some(nick) }, Some(identity)) =
+            (via, self.connections.get(id).identity())
+        {
+            let nick = nick.clone();
+            let command = Command::Directory(DirectoryCommand::Nick { nick: nick.clone() });
+            self.to(id).of(identity).propose(ShardId::DIRECTORY, command, PendingKind::Nick { nick });
+        }
     }
 
     /// Whether administrators give this account rights, so that nobody else may register it.

@@ -9,9 +9,9 @@ use chat_state::{
 
 use crate::{
     connection::{credential_check::Via, pending::PendingKind},
+    request::Request,
     sign_in::accounts::signed_in_to,
     token::{self, Token},
-    types::{ConnectionId, Identity},
     worker::Worker,
 };
 
@@ -23,45 +23,71 @@ const MAX_DEVICES: u16 = 20;
 /// The same for the account whose password everybody has.
 const MAX_GUEST_DEVICES: u16 = 10_000;
 
-impl Worker {
-    /// Whether every node knows the tokens of devices, and mailboxes.
-    pub(crate) fn knows_devices(&self) -> bool {
-        self.replicas.directory.level() >= DirectoryCommand::DEVICES_SINCE
+impl Request<'_> {
+    /// `SIGNOUT <token>`, or `SIGNOUT *` for all devices and sessions of the account.
+    pub(crate) fn sign_out(&mut self, line: &Line<'_>) {
+        match line.params.filled(0) {
+            None => self.need_more_params("SIGNOUT"),
+            Some("*") => self.sign_out_everywhere(),
+            Some(text) if self.may_sign_out() => {
+                let account = token::account(text).to_owned();
+                let command = DirectoryCommand::ForgetDevice { account, token: token::hash(text) };
+                self.propose_account(command, PendingKind::SignOut);
+            }
+            Some(_) => {}
+        }
     }
 
+    pub(crate) fn sign_out_everywhere(&mut self) {
+        if self.worker.replicas.directory.account_of(self.identity.user).is_none() {
+            self.fail("SIGNOUT", "ACCOUNT_REQUIRED", &[], "You are not signed in");
+        } else if self.may_sign_out() {
+            self.propose_account(DirectoryCommand::SignOutEverywhere, PendingKind::SignOut);
+        }
+    }
+
+    fn may_sign_out(&mut self) -> bool {
+        if !self.worker.knows_devices() {
+            let text = "This is possible once every node of this network runs the new version";
+            self.fail("SIGNOUT", "TEMPORARILY_UNAVAILABLE", &[], text);
+            return false;
+        }
+        self.may_write("SIGNOUT")
+    }
+}
+
+impl<Who> Request<'_, Who> {
     /// The client has just signed in with this. It gets a token, unless it came with one: that would last for ever.
-    pub(crate) fn remember_sign_in(&mut self, id: ConnectionId, signed_in: &SignedIn) {
-        let account = self.replicas.directory.account(&signed_in.account);
+    pub(crate) fn remember_sign_in(&mut self, signed_in: &SignedIn) {
+        let account = self.worker.replicas.directory.account(&signed_in.account);
         let earns_token = match signed_in.proof {
             Proof::PasswordSetAt(at) => account.is_some_and(|account| account.password_set_at == at),
             Proof::Identity(_) => true,
             Proof::Device(_) => false,
         };
         if earns_token {
-            self.remember_device(id, &signed_in.account);
+            self.remember_device(&signed_in.account);
         }
     }
 
     /// Gives a client that wants one a token for the account, whose present password it knows.
-    pub(crate) fn remember_device(&mut self, id: ConnectionId, account: &str) {
-        let is_wanted = self.connections.get(id).has(Capability::SignIn) && self.config.stay_signed_in_ms > 0;
+    pub(crate) fn remember_device(&mut self, account: &str) {
+        let is_wanted = self.connection().has(Capability::SignIn) && self.worker.config.stay_signed_in_ms > 0;
         let Some(signed_in) =
-            self.replicas.directory.account(account).filter(|_| is_wanted).map(signed_in_to)
+            self.worker.replicas.directory.account(account).filter(|_| is_wanted).map(signed_in_to)
         else {
             return;
         };
-        let token = Token::of_account(&signed_in.account, &mut *self.random);
-        let most = if self.is_guest_account(account) { MAX_GUEST_DEVICES } else { MAX_DEVICES };
+        let token = Token::of_account(&signed_in.account, &mut *self.worker.random);
+        let most = if self.worker.is_guest_account(account) { MAX_GUEST_DEVICES } else { MAX_DEVICES };
         let command = DirectoryCommand::RememberDevice { signed_in, token: token.hash(), most };
         // No command of the client asked for it.
-        let context = self.context.take();
-        self.propose_account(id, command, PendingKind::RememberDevice(token));
-        self.context = context;
+        self.worker.to(self.id).propose_account(command, PendingKind::RememberDevice(token));
     }
 
     /// Answers a request about a device, which has taken effect.
-    pub(crate) fn devices_changed(&mut self, id: ConnectionId, kind: &PendingKind) {
-        self.reply(id, |server, out| {
+    pub(crate) fn devices_changed(&mut self, kind: &PendingKind) {
+        self.reply(|server, out| {
             let line = LineWriter::begin(out);
             match kind {
                 PendingKind::RememberDevice(token) => {
@@ -75,58 +101,29 @@ impl Worker {
         });
     }
 
-    pub(crate) fn sign_in_by_token(&mut self, id: ConnectionId, text: &str) {
-        let (directory, token) = (&self.replicas.directory, token::hash(text));
+    pub(crate) fn sign_in_by_token(&mut self, text: &str) {
+        let (directory, token) = (&self.worker.replicas.directory, token::hash(text));
         let account = directory.account(token::account(text)).filter(|account| {
-            let age_ms = directory.device_age_ms(&account.name, &token, self.now.unix_ms);
-            age_ms.is_some_and(|age_ms| age_ms < self.config.stay_signed_in_ms)
+            let age_ms = directory.device_age_ms(&account.name, &token, self.worker.now.unix_ms);
+            age_ms.is_some_and(|age_ms| age_ms < self.worker.config.stay_signed_in_ms)
         });
         let Some(account) = account else {
-            return self.numeric_text(
-                id,
-                numeric::ERR_SASLFAIL,
-                &[],
-                "Your sign-in has ended: sign in again",
-            );
+            return self.numeric_text(numeric::ERR_SASLFAIL, &[], "Your sign-in has ended: sign in again");
         };
         let signed_in = SignedIn { account: account.name.to_string(), proof: Proof::Device(token) };
-        if self.is_guest_account(&signed_in.account) && self.is_registering(id) {
-            self.let_in(id, signed_in);
-            self.numeric(id, numeric::RPL_SASLSUCCESS, &[]);
+        if self.worker.is_guest_account(&signed_in.account) && self.worker.is_registering(self.id) {
+            self.let_in(signed_in);
+            self.numeric(numeric::RPL_SASLSUCCESS, &[]);
         } else {
-            self.signed_in(id, signed_in, Via::Sasl);
+            self.signed_in(signed_in, Via::Sasl);
         }
     }
+}
 
-    /// `SIGNOUT <token>`, or `SIGNOUT *` for all devices and sessions of the account.
-    pub(crate) fn sign_out(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) {
-        match line.params.filled(0) {
-            None => self.need_more_params(id, "SIGNOUT"),
-            Some("*") => self.sign_out_everywhere(id, identity),
-            Some(text) if self.may_sign_out(id) => {
-                let account = token::account(text).to_owned();
-                let command = DirectoryCommand::ForgetDevice { account, token: token::hash(text) };
-                self.propose_account(id, command, PendingKind::SignOut);
-            }
-            Some(_) => {}
-        }
-    }
-
-    pub(crate) fn sign_out_everywhere(&mut self, id: ConnectionId, identity: Identity) {
-        if self.replicas.directory.account_of(identity.user).is_none() {
-            self.fail(id, "SIGNOUT", "ACCOUNT_REQUIRED", &[], "You are not signed in");
-        } else if self.may_sign_out(id) {
-            self.propose_account(id, DirectoryCommand::SignOutEverywhere, PendingKind::SignOut);
-        }
-    }
-
-    fn may_sign_out(&mut self, id: ConnectionId) -> bool {
-        if !self.knows_devices() {
-            let text = "This is possible once every node of this network runs the new version";
-            self.fail(id, "SIGNOUT", "TEMPORARILY_UNAVAILABLE", &[], text);
-            return false;
-        }
-        self.may_write(id, "SIGNOUT")
+impl Worker {
+    /// Whether every node knows the tokens of devices, and mailboxes.
+    pub(crate) fn knows_devices(&self) -> bool {
+        self.replicas.directory.level() >= DirectoryCommand::DEVICES_SINCE
     }
 
     /// The owner of these sessions has signed out everywhere.

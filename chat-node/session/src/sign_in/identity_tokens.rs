@@ -4,9 +4,13 @@ use chat_protocol::casemap;
 use chat_state::command::{Proof, SignedIn};
 
 use crate::{
-    connection::credential_check::{Purpose, Step, Via},
+    connection::{
+        credential_check::{Purpose, Step, Via},
+        pending::Asker,
+    },
+    request::Request,
     service::Service,
-    types::{ConnectionId, Now},
+    types::Now,
     worker::{
         Worker,
         token_job::{Person, TokenJob, VerifiedToken},
@@ -22,31 +26,19 @@ fn token_in(message: &str) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim()).filter(|token| !token.is_empty())
 }
 
-impl Worker {
+impl<Who> Request<'_, Who> {
     /// Has the token in a client's message verified. Without one, the client learns where to get it.
-    pub(crate) fn verify_token(&mut self, id: ConnectionId, message: &str) {
+    pub(crate) fn verify_token(&mut self, message: &str) {
         let Some(token) = token_in(message).map(str::to_owned) else {
-            return self.reject_token(id, "A token of the identity provider is needed");
+            return self.reject_token("A token of the identity provider is needed");
         };
-        let number = self.begin_check(id, "", Purpose::SignIn(Via::Sasl));
-        self.outbox.token_jobs.push(TokenJob { connection: id, number, token });
+        let number = self.begin_check("", Purpose::SignIn(Via::Sasl));
+        self.worker.outbox.token_jobs.push(TokenJob { connection: self.id, number, token });
     }
 
-    /// A token was verified.
-    pub fn token_verified(&mut self, verified: VerifiedToken, now: Now) {
-        self.now = now;
-        let VerifiedToken { connection: id, number, result } = verified;
-        let Some(check) = self.take_check(id, number) else { return };
-        match result.and_then(|person| self.account_of_person(id, person)) {
-            Ok(signed_in) => self.signed_in(id, signed_in, Via::Sasl),
-            Err(text) => self.reject_token(id, &text),
-        }
-        self.finish_check(id, &check);
-    }
-
-    fn account_of_person(&self, id: ConnectionId, person: Person) -> Result<SignedIn, String> {
+    fn account_of_person(&self, person: Person) -> Result<SignedIn, String> {
         let Person { identity, account: name } = person;
-        let directory = &self.replicas.directory;
+        let directory = &self.worker.replicas.directory;
         let known = directory.account_of_identity(&identity).map(|account| account.name.to_string());
         let account = known.as_ref().unwrap_or(&name);
         if Service::named(account).is_some() {
@@ -58,7 +50,7 @@ impl Worker {
             if present.can_have_rights() {
                 return Err(format!("The account {account} belongs to somebody else: ask an administrator"));
             }
-            let user = self.connections.get(id).identity().map(|identity| identity.user);
+            let user = self.connection().identity().map(|identity| identity.user);
             let own = user.and_then(|user| directory.account_of(user));
             if !own.is_some_and(|own| casemap::same(&own.name, account)) {
                 return Err(format!(
@@ -71,12 +63,27 @@ impl Worker {
 
     /// Tells the client why, in the form that programs understand. It has to answer before it learns
     /// that it is not signed in.
-    fn reject_token(&mut self, id: ConnectionId, text: &str) {
-        let configuration = self.config.identity_provider.clone().unwrap_or_default();
+    fn reject_token(&mut self, text: &str) {
+        let configuration = self.worker.config.identity_provider.clone().unwrap_or_default();
         let error = format!(
             r#"{{"status":"invalid_token","scope":"openid profile","openid-configuration":"{configuration}"}}"#
         );
-        self.challenge(id, Step::TokenRejected(text.to_owned()), &error);
+        self.challenge(Step::TokenRejected(text.to_owned()), &error);
+    }
+}
+
+impl Worker {
+    /// A token was verified.
+    pub fn token_verified(&mut self, verified: VerifiedToken, now: Now) {
+        self.now = now;
+        let VerifiedToken { connection: id, number, result } = verified;
+        let Some(check) = self.take_check(id, number) else { return };
+        let mut request = self.answer(Asker { id, label: check.label });
+        match result.and_then(|person| request.account_of_person(person)) {
+            Ok(signed_in) => request.signed_in(signed_in, Via::Sasl),
+            Err(text) => request.reject_token(&text),
+        }
+        self.finish_check(id, &check);
     }
 }
 

@@ -6,8 +6,8 @@ use chat_protocol::{Capability, Line, LineWriter, casemap, numeric};
 
 use crate::{
     connection::credential_check::{Exchange, Purpose, Scram, Step, Via},
+    request::Request,
     sign_in::{accounts::signed_in_to, devices},
-    types::ConnectionId,
     worker::{
         Worker,
         passwords::{derived_salt, verify_proof},
@@ -21,22 +21,22 @@ const MAX_MESSAGE: usize = 4 * CHUNK;
 /// The same for a token, which may list all groups of a person.
 const MAX_TOKEN_MESSAGE: usize = 40 * CHUNK;
 
-impl Worker {
-    pub(crate) fn authenticate(&mut self, id: ConnectionId, line: &Line<'_>) {
+impl<Who> Request<'_, Who> {
+    pub(crate) fn authenticate(&mut self, line: &Line<'_>) {
         let Some(text) = line.params.filled(0) else {
-            self.need_more_params(id, "AUTHENTICATE");
+            self.need_more_params("AUTHENTICATE");
             return;
         };
-        if !self.offers_accounts() {
-            self.numeric(id, numeric::ERR_SASLFAIL, &[]);
+        if !self.worker.offers_accounts() {
+            self.numeric(numeric::ERR_SASLFAIL, &[]);
             return;
         }
-        let Some(mut exchange) = self.connections.get_mut(id).sasl.take() else {
-            self.begin_exchange(id, text);
+        let Some(mut exchange) = self.connection_mut().sasl.take() else {
+            self.begin_exchange(text);
             return;
         };
         if text == "*" {
-            self.numeric(id, numeric::ERR_SASLABORTED, &[]);
+            self.numeric(numeric::ERR_SASLABORTED, &[]);
             return;
         }
         if text != "+" {
@@ -44,26 +44,26 @@ impl Worker {
         }
         let limit = if let Step::Bearer = exchange.next { MAX_TOKEN_MESSAGE } else { MAX_MESSAGE };
         if text.len() > CHUNK || exchange.received.len() > limit {
-            self.numeric(id, numeric::ERR_SASLTOOLONG, &[]);
+            self.numeric(numeric::ERR_SASLTOOLONG, &[]);
         } else if text.len() == CHUNK {
-            self.connections.get_mut(id).sasl = Some(exchange);
+            self.connection_mut().sasl = Some(exchange);
         } else {
             let message =
                 STANDARD.decode(&exchange.received).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-            let outcome = message.and_then(|message| self.continue_exchange(id, exchange.next, &message));
+            let outcome = message.and_then(|message| self.continue_exchange(exchange.next, &message));
             if outcome.is_none() {
-                self.numeric(id, numeric::ERR_SASLFAIL, &[]);
+                self.numeric(numeric::ERR_SASLFAIL, &[]);
             }
         }
     }
 
     /// The mechanisms that this client can use, as they are listed.
-    pub(crate) fn sasl_mechanisms(&self, id: ConnectionId) -> String {
-        let certificate = self.connections.get(id).client_info.certificate;
+    pub(crate) fn sasl_mechanisms(&self) -> String {
+        let certificate = self.connection().client_info.certificate;
         let all = [
-            (devices::MECHANISM, self.connections.get(id).has(Capability::SignIn)),
+            (devices::MECHANISM, self.connection().has(Capability::SignIn)),
             ("EXTERNAL", certificate.is_some()),
-            ("OAUTHBEARER", self.config.identity_provider.is_some()),
+            ("OAUTHBEARER", self.worker.config.identity_provider.is_some()),
             ("PLAIN", true),
             ("SCRAM-SHA-256", true),
         ];
@@ -72,8 +72,8 @@ impl Worker {
         offered.join(",")
     }
 
-    fn begin_exchange(&mut self, id: ConnectionId, mechanism: &str) {
-        let mechanisms = self.sasl_mechanisms(id);
+    fn begin_exchange(&mut self, mechanism: &str) {
+        let mechanisms = self.sasl_mechanisms();
         let mechanism = mechanism.to_ascii_uppercase();
         let is_offered = mechanisms.split(',').any(|offered| offered == mechanism);
         let next = match &*mechanism {
@@ -82,74 +82,74 @@ impl Worker {
             devices::MECHANISM if is_offered => Step::Device,
             "PLAIN" => Step::Plain,
             "SCRAM-SHA-256" => Step::ScramFirst,
-            "*" => return self.numeric(id, numeric::ERR_SASLABORTED, &[]),
+            "*" => return self.numeric(numeric::ERR_SASLABORTED, &[]),
             _ => {
-                self.numeric(id, numeric::RPL_SASLMECHS, &[&mechanisms]);
-                return self.numeric(id, numeric::ERR_SASLFAIL, &[]);
+                self.numeric(numeric::RPL_SASLMECHS, &[&mechanisms]);
+                return self.numeric(numeric::ERR_SASLFAIL, &[]);
             }
         };
-        self.challenge(id, next, "");
+        self.challenge(next, "");
     }
 
     /// Sends the server's next message and waits for the client's.
-    pub(crate) fn challenge(&mut self, id: ConnectionId, next: Step, message: &str) {
-        self.connections.get_mut(id).sasl = Some(Exchange { next, received: String::new() });
+    pub(crate) fn challenge(&mut self, next: Step, message: &str) {
+        self.connection_mut().sasl = Some(Exchange { next, received: String::new() });
         let text = STANDARD.encode(message);
         // The last chunk is not full, so it may be empty.
         for start in (0..=text.len()).step_by(CHUNK) {
             let chunk = if start == text.len() { "+" } else { &text[start..text.len().min(start + CHUNK)] };
-            self.reply(id, |_, out| {
+            self.reply(|_, out| {
                 LineWriter::begin(out).bare_command("AUTHENTICATE").param(chunk).finish();
             });
         }
     }
 
     /// Handles a message of the client. `None` if it is invalid or wrong.
-    fn continue_exchange(&mut self, id: ConnectionId, next: Step, message: &str) -> Option<()> {
+    fn continue_exchange(&mut self, next: Step, message: &str) -> Option<()> {
         match next {
             // The message may name the account.
             Step::External => {
-                let certificate = self.connections.get(id).client_info.certificate?;
-                let account = self.replicas.directory.account_of_certificate(&certificate)?;
+                let certificate = self.connection().client_info.certificate?;
+                let account = self.worker.replicas.directory.account_of_certificate(&certificate)?;
                 if !message.is_empty() && !casemap::same(message, &account.name) {
                     return None;
                 }
                 let signed_in = signed_in_to(account);
-                self.signed_in(id, signed_in, Via::Sasl);
+                self.signed_in(signed_in, Via::Sasl);
             }
-            Step::Device => self.sign_in_by_token(id, message),
-            Step::Bearer => self.verify_token(id, message),
-            Step::TokenRejected(text) => self.numeric_text(id, numeric::ERR_SASLFAIL, &[], &text),
+            Step::Device => self.sign_in_by_token(message),
+            Step::Bearer => self.verify_token(message),
+            Step::TokenRejected(text) => self.numeric_text(numeric::ERR_SASLFAIL, &[], &text),
             Step::Plain => {
                 let mut parts = message.split('\0');
                 let (for_account, account, password) = (parts.next()?, parts.next()?, parts.next()?);
                 if parts.next().is_some() {
                     return None;
                 }
-                if self.may_act_as(id, for_account, account) {
-                    self.check_password(id, account, password, Purpose::SignIn(Via::Sasl));
+                if self.may_act_as(for_account, account) {
+                    self.check_password(account, password, Purpose::SignIn(Via::Sasl));
                 }
             }
-            Step::ScramFirst => self.scram_first(id, message)?,
-            Step::ScramFinal(scram) => self.scram_final(id, *scram, message)?,
-            Step::ScramEnd(signed_in) => self.signed_in(id, signed_in, Via::Sasl),
+            Step::ScramFirst => self.scram_first(message)?,
+            Step::ScramFinal(scram) => self.scram_final(*scram, message)?,
+            Step::ScramEnd(signed_in) => self.signed_in(signed_in, Via::Sasl),
         }
         Some(())
     }
 
     /// Whether the authorization identity means the account itself; some clients send their nick as that. If not,
     /// sends 904.
-    fn may_act_as(&mut self, id: ConnectionId, asked: &str, account: &str) -> bool {
+    fn may_act_as(&mut self, asked: &str, account: &str) -> bool {
         let is_own =
-            asked.is_empty() || casemap::same(asked, account) || casemap::same(asked, &self.client_name(id));
+            asked.is_empty() || casemap::same(asked, account) || casemap::same(asked, &self.client_name());
         if !is_own {
             let text = "Nobody can sign in for somebody else: leave the authorization identity empty";
-            self.numeric_text(id, numeric::ERR_SASLFAIL, &[], text);
+            self.numeric_text(numeric::ERR_SASLFAIL, &[], text);
         }
         is_own
     }
 
-    fn scram_first(&mut self, id: ConnectionId, message: &str) -> Option<()> {
+    fn scram_first(&mut self, message: &str) -> Option<()> {
         // Without channel binding: `n` if the client does not support it, `y` if it thinks that the
         // server does not.
         let (for_account, bare) =
@@ -158,29 +158,29 @@ impl Worker {
         let (name, nonce) = bare.strip_prefix("n=")?.split_once(",r=")?;
         let nonce = nonce.split(',').next().filter(|nonce| !nonce.is_empty())?;
         let account = name.replace("=2C", ",").replace("=3D", "=");
-        if !self.may_act_as(id, for_account.strip_prefix("a=").unwrap_or(for_account), &account) {
+        if !self.may_act_as(for_account.strip_prefix("a=").unwrap_or(for_account), &account) {
             return Some(());
         }
-        let host = &self.connections.get(id).client_info.host;
-        if !self.sign_in_limits.allow(host, &account, self.now.monotonic_ms) {
+        let host = &self.connection().client_info.host;
+        if !self.worker.sign_in_limits.allow(host, &account, self.worker.now.monotonic_ms) {
             return None;
         }
         let mut random = [0; 18];
-        self.random.fill(&mut random);
+        self.worker.random.fill(&mut random);
         let nonce = format!("{nonce}{}", STANDARD.encode(random));
-        let known = self.replicas.directory.account(&account);
+        let known = self.worker.replicas.directory.account(&account);
         let known = known.and_then(|account| Some((account.password.clone()?, signed_in_to(account))));
         let (salt, iterations) = match &known {
             Some((keys, _)) => (keys.salt, keys.iterations),
-            None => (self.made_up_salt(&account), self.config.password_iterations),
+            None => (self.worker.made_up_salt(&account), self.worker.config.password_iterations),
         };
         let answer = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
         let scram = Scram { account, binding, messages: format!("{bare},{answer}"), nonce, known };
-        self.challenge(id, Step::ScramFinal(Box::new(scram)), &answer);
+        self.challenge(Step::ScramFinal(Box::new(scram)), &answer);
         Some(())
     }
 
-    fn scram_final(&mut self, id: ConnectionId, scram: Scram, message: &str) -> Option<()> {
+    fn scram_final(&mut self, scram: Scram, message: &str) -> Option<()> {
         let (without_proof, proof) = message.rsplit_once(",p=")?;
         let (binding, rest) = without_proof.strip_prefix("c=")?.split_once(",r=")?;
         let is_same_exchange = binding == scram.binding && rest.split(',').next() == Some(&scram.nonce);
@@ -188,13 +188,15 @@ impl Worker {
         let messages = format!("{},{without_proof}", scram.messages);
         let signature = scram.known.as_ref().and_then(|(keys, _)| verify_proof(keys, &messages, &proof));
         let (Some(signature), Some((_, signed_in)), true) = (signature, scram.known, is_same_exchange) else {
-            self.record_wrong_password(id, &scram.account);
+            self.record_wrong_password(&scram.account);
             return None;
         };
-        self.challenge(id, Step::ScramEnd(signed_in), &format!("v={}", STANDARD.encode(signature)));
+        self.challenge(Step::ScramEnd(signed_in), &format!("v={}", STANDARD.encode(signature)));
         Some(())
     }
+}
 
+impl Worker {
     /// The salt of an account that does not exist: always the same, so that nobody can tell.
     pub(crate) fn made_up_salt(&self, account: &str) -> [u8; 16] {
         derived_salt(&[&self.salt_secret[..], account.to_ascii_lowercase().as_bytes()].concat())

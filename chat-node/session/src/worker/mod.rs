@@ -29,16 +29,9 @@ use chat_state::{
 };
 
 use crate::{
-    connection::{
-        Connection, Phase,
-        pending::{Pending, PendingKind},
-        rate_limit::TokenBucket,
-        table::Connections,
-    },
+    connection::{Connection, Phase, rate_limit::TokenBucket, table::Connections},
     replicas::Replicas,
-    types::{
-        ClientInfo, Close, ConnectionId, Counters, Identity, Now, Random, SessionConfig, StrictTransport,
-    },
+    types::{ClientInfo, Close, ConnectionId, Counters, Now, Random, SessionConfig, StrictTransport},
     worker::{
         allowance::Allowance,
         leaving::Relocation,
@@ -97,8 +90,6 @@ pub struct Worker {
     /// Highest number of users since the node started, for LUSERS.
     pub(crate) max_users: usize,
     pub(crate) recent: Recent,
-    /// Label of the command whose replies are being written.
-    pub(crate) context: Option<u32>,
 
     pub(crate) outbox: Outbox,
     /// Connections whose next queued line may run.
@@ -153,7 +144,6 @@ impl Worker {
             next_open_request: 0,
             invisible,
             max_users: 0,
-            context: None,
             outbox: Outbox::default(),
             runnable: Vec::new(),
             throttled: Vec::new(),
@@ -431,24 +421,6 @@ impl Worker {
         ));
     }
 
-    /// Proposes a command for a session and remembers it as pending.
-    pub(crate) fn propose(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        shard: ShardId,
-        command: Command,
-        kind: PendingKind,
-    ) {
-        let label = self.context;
-        let connection = self.connections.get_mut(id);
-        connection.next_request = connection.next_request.wrapping_add(1);
-        let request = connection.next_request;
-        connection.pending.push_back(Pending { shard, request, kind, label });
-        let Identity { user, session, generation } = identity;
-        self.request(shard, Some(Origin { user, session, generation, request }), command);
-    }
-
     pub(crate) fn mark_dirty(&mut self, id: ConnectionId) {
         let (limit, now) = (self.config.limits.max_waiting_output, self.now);
         let connection = self.connections.get_mut(id);
@@ -487,13 +459,9 @@ impl Worker {
     /// with.
     pub(crate) fn finish(&mut self, id: ConnectionId, web_socket_code: u16, reason: &str) {
         self.connections.get_mut(id).phase = Phase::Closed;
-        // The command of another connection may have filled this one's output: that command's
-        // replies keep their label.
-        let context = self.context.take();
-        self.reply(id, |_, out| {
+        self.to(id).reply(|_, out| {
             out.extend_from_slice(format!("ERROR :Closing link: {reason}\r\n").as_bytes());
         });
-        self.context = context;
         self.connections.get_mut(id).has_ended = true;
         self.outbox.closing.push((id, Close { web_socket_code, reason: reason.to_owned() }));
     }

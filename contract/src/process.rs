@@ -13,8 +13,9 @@ pub const ZONE_VARIABLE: &str = "CHAT_NODE_ZONE";
 /// IPv4 and IPv6 addresses, while older versions, which ignore the variable, can still use the file
 /// where the kernel has no IPv6.
 pub const ANY_ADDRESS_VARIABLE: &str = "CHAT_ANY_ADDRESS";
-/// If it is set, the node has the route [`CRASH`](crate::status::CRASH).
-pub const MAY_CRASH_VARIABLE: &str = "CHAT_NODE_MAY_CRASH";
+/// If it is set, the node has the route [`CRASH`](crate::status::CRASH). Experiments set it in `podTemplate`, where
+/// names that begin with `CHAT_` are refused.
+pub const MAY_CRASH_VARIABLE: &str = "EXPERIMENT_MAY_CRASH";
 
 /// Exit code of a node that cannot use its configuration, which includes its store. The message on
 /// stderr names the file and the key.

@@ -152,6 +152,11 @@ impl<'a> Params<'a> {
         self.at(index).filter(|param| !param.is_empty())
     }
 
+    /// A parameter that is known to be there; empty otherwise.
+    pub fn text(&self, index: usize) -> &'a str {
+        self.at(index).unwrap_or_default()
+    }
+
     /// All parameters.
     pub fn as_slice(&self) -> &[&'a str] {
         &self.items[..self.count]

@@ -37,6 +37,10 @@ const NO_SPACES: &str = "Nothing was registered: write REGISTER and a password w
     type /quote REGISTER * * :your password";
 
 impl Request<'_> {
+    pub(crate) fn register_own_nick(&mut self, line: &Line<'_>) {
+        self.register_account(&self.worker.replicas.nick_or(self.identity.user, ""), line);
+    }
+
     /// A message to the service, or the parameters of `NICKSERV`.
     pub(crate) fn nick_serv(&mut self, text: &str) {
         let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();

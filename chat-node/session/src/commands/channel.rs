@@ -32,10 +32,7 @@ pub(super) fn distinct(list: &str) -> Vec<&str> {
 
 impl Request<'_> {
     pub(crate) fn join(&mut self, line: &Line<'_>) -> Flow {
-        let Some(names) = line.params.filled(0) else {
-            self.need_more_params("JOIN");
-            return Flow::Done;
-        };
+        let names = line.params.text(0);
         if !self.may_write("JOIN") {
             return Flow::Done;
         }
@@ -43,7 +40,7 @@ impl Request<'_> {
             self.part_all();
             return Flow::Done;
         }
-        let mut keys = line.params.at(1).unwrap_or_default().split(',');
+        let mut keys = line.params.text(1).split(',');
         let keys: Vec<_> = names.split(',').map(|name| (name, keys.next().unwrap_or_default())).collect();
         let names = distinct(names);
         let limits = self.worker.replicas.directory.settings().limits;
@@ -106,10 +103,7 @@ impl Request<'_> {
     }
 
     pub(crate) fn part(&mut self, line: &Line<'_>) {
-        let Some(names) = line.params.filled(0) else {
-            self.need_more_params("PART");
-            return;
-        };
+        let names = line.params.text(0);
         if !self.may_write("PART") {
             return;
         }
@@ -147,10 +141,7 @@ impl Request<'_> {
     }
 
     pub(crate) fn topic(&mut self, line: &Line<'_>) {
-        let Some(name) = line.params.filled(0) else {
-            self.need_more_params("TOPIC");
-            return;
-        };
+        let name = line.params.text(0);
         let Some(channel) = self.channel_or_403(name) else { return };
         match line.params.at(1) {
             None => self.show_topic(&channel),

@@ -3,6 +3,7 @@
 use chat_protocol::{Capability, Line, LineError, numeric};
 
 use crate::{
+    commands::table,
     connection::{Phase, pending::Asker},
     service::Service,
     types::{ConnectionId, Flow, Now},
@@ -113,7 +114,9 @@ impl Worker {
             Err(LineError::InvalidUtf8) => (without_half_letter(bytes).ok_or(LineError::InvalidUtf8), true),
             line => (line, false),
         };
-        let is_extra = line.as_ref().is_ok_and(returns_to_channel) && connection.arrival.take(ticks);
+        let command = line.as_ref().ok().and_then(table::find);
+        let is_extra =
+            command.is_some_and(|command| command.is_for_each_channel) && connection.arrival.take(ticks);
         connection.throttled = !is_extra && !connection.bucket.take(&limits, now);
         if connection.throttled {
             self.throttled.push(id);
@@ -121,7 +124,7 @@ impl Worker {
         }
         let flow = match line {
             Ok(line) => {
-                let flow = self.run_line(id, &line);
+                let flow = self.run_command(id, command, &line);
                 // In Latin-1, the last letter may have been a whole one.
                 if is_cut && flow == Flow::Done {
                     let text = "The last letter of your line is not complete in UTF-8, and was left out";
@@ -136,13 +139,6 @@ impl Worker {
             if is_extra { connection.arrival.refund() } else { connection.bucket.refund() }
         }
         flow
-    }
-
-    fn run_line(&mut self, id: ConnectionId, line: &Line<'_>) -> Flow {
-        match self.connections.get(id).identity() {
-            None => self.to(id).register(line),
-            Some(identity) => self.run_command(id, identity, line),
-        }
     }
 
     /// Rejects a line in its turn, and with its label: the client waits for the answer to that.
@@ -216,9 +212,4 @@ fn without_half_letter(bytes: &[u8]) -> Option<Line<'_>> {
         _ => return None,
     };
     line.params.filled(text_at).is_some().then_some(line)
-}
-
-/// Whether a client sends this command for each of its channels when it returns to them.
-fn returns_to_channel(line: &Line<'_>) -> bool {
-    ["JOIN", "MODE", "WHO", "NAMES", "TOPIC", "CHATHISTORY"].iter().any(|verb| line.is(verb))
 }

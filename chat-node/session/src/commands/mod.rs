@@ -1,4 +1,4 @@
-//! Commands of registered clients: dispatch, and the order in which commands run.
+//! Commands: dispatch by the [`table`], and the order in which commands run.
 //!
 //! Commands take effect in the order in which they were sent. Messages may be in flight in the log
 //! together. Every other command, and a message behind one, waits until everything before it has
@@ -19,6 +19,7 @@ mod read_marker;
 mod server;
 mod server_operator;
 mod session;
+mod table;
 pub(crate) mod timers;
 mod users;
 mod who;
@@ -30,12 +31,13 @@ use chat_state::{
 };
 
 use crate::{
+    commands::table::{CommandInfo, Handler},
     connection::{
         credential_check::CredentialCheck,
         pending::{Asker, PendingKind},
     },
     request::Request,
-    types::{ConnectionId, Flow, Identity},
+    types::{ConnectionId, Flow},
     worker::Worker,
 };
 
@@ -43,50 +45,13 @@ use crate::{
 const MAX_PENDING: usize = 1024;
 
 impl Request<'_> {
-    fn dispatch(&mut self, verb: &str, line: &Line<'_>) -> Flow {
-        match verb {
-            "PRIVMSG" | "NOTICE" | "TAGMSG" => return self.message(line),
-            "JOIN" => return self.join(line),
-            "CHANSERV" | "CS" => return self.chan_serv(&line.params.join(" ")),
-            "PART" => self.part(line),
-            "TOPIC" => self.topic(line),
-            "NAMES" => self.names(line),
-            "NICK" => self.nick(line),
-            "QUIT" => self.quit(line),
-            "PING" => self.handle_ping(line),
-            "PONG" => self.handle_pong(),
-            "CAP" => self.cap(line),
-            "MODE" => self.mode(line),
-            "AUTHENTICATE" => self.authenticate(line),
-            "REGISTER" => self.register_account(&self.worker.replicas.nick_or(self.identity.user, ""), line),
-            "SIGNOUT" => self.sign_out(line),
-            "NICKSERV" | "NS" => self.nick_serv(&line.params.join(" ")),
-            "OPER" => self.oper(line),
-            "KILL" => self.kill(line),
-            "WALLOPS" => self.announce(line),
-            "KLINE" => self.ban_from_server(line),
-            "UNKLINE" => self.unban_from_server(line),
-            "MONITOR" => self.monitor(line),
-            "KICK" => self.kick(line),
-            "INVITE" => self.invite(line),
-            "LIST" => self.list(line),
-            "WHO" => self.who(line),
-            "WHOIS" => self.whois(line),
-            "WHOWAS" => self.whowas(line),
-            "ISON" => self.ison(line),
-            "USERHOST" => self.userhost(line),
-            "AWAY" => self.away(line),
-            "SETNAME" => self.set_name(line),
-            "MARKREAD" => self.mark_read(line),
-            "CHATHISTORY" => self.chat_history(line),
-            "STATS" => self.stats(line),
-            "HELP" => self.help(line),
-            "LUSERS" => self.lusers(),
-            "INFO" => self.info(),
-            "LINKS" => self.links(),
-            "MOTD" | "VERSION" | "TIME" | "ADMIN" => self.about_server(verb, line),
-            "USER" | "PASS" | "RESUME" | "WEBIRC" => self.numeric(numeric::ERR_ALREADYREGISTERED, &[]),
-            _ => self.numeric(numeric::ERR_UNKNOWNCOMMAND, &[verb]),
+    fn dispatch(&mut self, command: Option<&CommandInfo>, line: &Line<'_>) -> Flow {
+        match command.map(|command| (command, command.handler)) {
+            None => self.numeric(numeric::ERR_UNKNOWNCOMMAND, &[&line.verb_upper()]),
+            Some((_, None)) => self.numeric(numeric::ERR_ALREADYREGISTERED, &[]),
+            Some((command, _)) if command.lacks_parameters(line) => self.need_more_params(command.name),
+            Some((_, Some(Handler::Runs(run)))) => run(self, line),
+            Some((_, Some(Handler::MayWait(run)))) => return run(self, line),
         }
         Flow::Done
     }
@@ -127,10 +92,32 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    pub(crate) fn run_command(&mut self, id: ConnectionId, identity: Identity, line: &Line<'_>) -> Flow {
-        let verb = line.verb_upper();
-        let is_message = matches!(&*verb, "PRIVMSG" | "NOTICE" | "TAGMSG");
-        if !self.may_run(id, is_message) {
+    /// Runs one line of a connection that is not registered yet.
+    fn run_early(&mut self, id: ConnectionId, command: Option<&CommandInfo>, line: &Line<'_>) {
+        let mut request = self.to(id);
+        match command.and_then(|command| Some((command, command.early?))) {
+            Some((command, _)) if command.lacks_parameters(line) => request.need_more_params(command.name),
+            Some((_, run)) => run(&mut request, line),
+            // A web browser that was pointed at the IRC port, possibly by a malicious page.
+            None if is_http_method(&line.verb_upper()) => {
+                self.close(id, 4500, "This is an IRC port, not a web server");
+            }
+            None => request.numeric(numeric::ERR_NOTREGISTERED, &[]),
+        }
+        self.try_to_register(id);
+    }
+
+    pub(crate) fn run_command(
+        &mut self,
+        id: ConnectionId,
+        command: Option<&CommandInfo>,
+        line: &Line<'_>,
+    ) -> Flow {
+        let Some(identity) = self.connections.get(id).identity() else {
+            self.run_early(id, command, line);
+            return Flow::Done;
+        };
+        if !self.may_run(id, command.is_some_and(|command| command.is_message)) {
             return Flow::Wait;
         }
         let label = match line.label() {
@@ -140,7 +127,7 @@ impl Worker {
             _ => None,
         };
         let before = self.connections.get(id).pending.len();
-        let flow = self.answer(Asker { id, label }).of(identity).dispatch(&verb, line);
+        let flow = self.answer(Asker { id, label }).of(identity).dispatch(command, line);
         if let Some(label) = label {
             self.end_of_labelled(id, label, flow, before);
         }
@@ -197,4 +184,12 @@ impl PendingKind {
             _ => true,
         }
     }
+}
+
+/// `PRI` starts an HTTP/2 connection.
+fn is_http_method(verb: &str) -> bool {
+    matches!(
+        verb,
+        "GET" | "POST" | "HEAD" | "PUT" | "OPTIONS" | "CONNECT" | "DELETE" | "PATCH" | "TRACE" | "PRI"
+    )
 }

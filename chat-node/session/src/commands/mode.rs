@@ -26,10 +26,7 @@ use crate::{
 
 impl Request<'_> {
     pub(crate) fn mode(&mut self, line: &Line<'_>) {
-        let Some(target) = line.params.filled(0) else {
-            self.need_more_params("MODE");
-            return;
-        };
+        let target = line.params.text(0);
         if name::names_channel(target) {
             self.mode_of_channel(target, line);
         } else {

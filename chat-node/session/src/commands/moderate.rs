@@ -12,10 +12,7 @@ use crate::{
 
 impl Request<'_> {
     pub(crate) fn kick(&mut self, line: &Line<'_>) {
-        let (Some(name), Some(nicks)) = (line.params.filled(0), line.params.filled(1)) else {
-            self.need_more_params("KICK");
-            return;
-        };
+        let (name, nicks) = (line.params.text(0), line.params.text(1));
         let Some(channel_ref) = self.channel_or_403(name) else { return };
         if !self.may_act(&channel_ref) || !self.may_write("KICK") {
             return;

@@ -7,11 +7,8 @@ use crate::{limits::MAX_MONITORED, request::Request, types::ConnectionId, worker
 
 impl Request<'_> {
     pub(crate) fn monitor(&mut self, line: &Line<'_>) {
-        let Some(action) = line.params.filled(0) else {
-            return self.need_more_params("MONITOR");
-        };
-        let nicks: Vec<&str> =
-            line.params.at(1).unwrap_or_default().split(',').filter(|nick| !nick.is_empty()).collect();
+        let action = line.params.text(0);
+        let nicks: Vec<&str> = line.params.text(1).split(',').filter(|nick| !nick.is_empty()).collect();
         match &*action.to_ascii_uppercase() {
             "+" => {
                 let capacity = MAX_MONITORED.saturating_sub(self.worker.monitors.list(self.id).len());

@@ -2,60 +2,10 @@
 
 use chat_protocol::{Line, UnixMillis, numeric};
 
-use crate::request::Request;
-
-/// Commands and their parameters, as shown by HELP.
-const COMMANDS: &[(&str, &str)] = &[
-    ("ADMIN", ""),
-    ("AUTHENTICATE", "PLAIN|SCRAM-SHA-256|EXTERNAL|OAUTHBEARER|*|<response>"),
-    ("AWAY", "[<message>]"),
-    ("CAP", "LS|LIST|REQ|END [<parameter>]"),
-    ("CHANSERV", "REGISTER|OP|VOICE|ACCESS|INFO|DROP <channel> [<parameter>]"),
-    ("CHATHISTORY", "BEFORE|AFTER|LATEST|AROUND|BETWEEN|TARGETS <target> <from> [<to>] <limit>"),
-    ("HELP", "[<command>]"),
-    ("INFO", ""),
-    ("INVITE", "[<nick> <channel>]"),
-    ("ISON", "<nick> [<nick> ...]"),
-    ("JOIN", "<channel>{,<channel>} [<key>{,<key>}] | 0"),
-    ("KICK", "<channel> <nick>{,<nick>} [<reason>]"),
-    ("KILL", "<nick> [<reason>]"),
-    ("KLINE", "[<duration>] <nick, user@host or network> [<reason>]"),
-    ("LINKS", ""),
-    ("LIST", "[<channels and masks>] [<conditions>]"),
-    ("LUSERS", ""),
-    ("MARKREAD", "<channel or nick> [timestamp=<time>]"),
-    ("MODE", "<channel or own nick> [<modes> [<parameters>]]"),
-    ("MONITOR", "+|- <nick>{,<nick>} | C|L|S"),
-    ("MOTD", ""),
-    ("NAMES", "<channel>{,<channel>}"),
-    ("NICK", "<nick>"),
-    ("NICKSERV", "REGISTER|IDENTIFY|REGAIN|PASSWD|SET|CERT|INFO|DROP [<parameter>]"),
-    ("NOTICE", "<target>{,<target>} <text>"),
-    ("OPER", "<account> [<password>]"),
-    ("PART", "<channel>{,<channel>} [<reason>]"),
-    ("PASS", "[<account>:]<password>"),
-    ("PING", "<token>"),
-    ("PONG", "<token>"),
-    ("PRIVMSG", "<target>{,<target>} <text>"),
-    ("QUIT", "[<reason>]"),
-    ("REGISTER", "<nick or *> <email or *> <password>"),
-    ("RESUME", "<token or +> <msgid>{,<msgid>}|*"),
-    ("SETNAME", "<real name>"),
-    ("SIGNOUT", "<token>|*"),
-    ("STATS", "u|k"),
-    ("TAGMSG", "<target>{,<target>}"),
-    ("TIME", ""),
-    ("TOPIC", "<channel> [<topic>]"),
-    ("UNKLINE", "<mask>"),
-    ("USER", "<username> 0 * <real name>"),
-    ("USERHOST", "<nick> [<nick> ...]"),
-    ("VERSION", ""),
-    ("WALLOPS", "<text>"),
-    ("WEBIRC", "<password> <gateway> <host> <address> [<options>]"),
-    ("WHO", "<channel, nick or mask> [%<fields>[,<token>]]"),
-    ("WHOIS", "<nick>"),
-    ("WHOWAS", "<nick>"),
-];
+use crate::{
+    commands::table::{COMMANDS, CommandInfo},
+    request::Request,
+};
 
 /// Number of command names per line of HELP.
 const NAMES_PER_LINE: usize = 8;
@@ -72,25 +22,20 @@ impl Request<'_> {
         }
     }
 
-    pub(crate) fn about_server(&mut self, verb: &str, line: &Line<'_>) {
-        if !self.asks_this_server(line, 0) {
-            return;
-        }
-        match verb {
-            "MOTD" => self.motd(),
-            "VERSION" => self.version(),
-            "TIME" => self.time(),
-            _ => self.admin(),
+    /// Answers a question that may name the server.
+    pub(crate) fn about_server(&mut self, line: &Line<'_>, answer: fn(&mut Self)) {
+        if self.asks_this_server(line, 0) {
+            answer(self);
         }
     }
 
-    fn version(&mut self) {
+    pub(crate) fn version(&mut self) {
         let (version, server) = (self.worker.config.version.clone(), self.worker.config.server_name.clone());
         self.numeric_text(numeric::RPL_VERSION, &[&version, &server], &self.worker.config.network.clone());
         self.isupport();
     }
 
-    fn time(&mut self) {
+    pub(crate) fn time(&mut self) {
         let (server, now) = (self.worker.config.server_name.clone(), UnixMillis(self.worker.now.unix_ms));
         let seconds = now.seconds().to_string();
         self.numeric_text(numeric::RPL_TIME, &[&server, &seconds, "0"], &now.to_string());
@@ -105,7 +50,7 @@ impl Request<'_> {
         self.numeric(numeric::RPL_ENDOFINFO, &[]);
     }
 
-    fn admin(&mut self) {
+    pub(crate) fn admin(&mut self) {
         let (server, network) = (self.worker.config.server_name.clone(), self.worker.config.network.clone());
         let Some(contact) = self.worker.config.contact.clone() else {
             return self.numeric(numeric::ERR_NOADMININFO, &[&server]);
@@ -123,10 +68,7 @@ impl Request<'_> {
     }
 
     pub(crate) fn stats(&mut self, line: &Line<'_>) {
-        let Some(query) = line.params.filled(0) else {
-            self.need_more_params("STATS");
-            return;
-        };
+        let query = line.params.text(0);
         if !self.asks_this_server(line, 1) {
             return;
         }
@@ -153,22 +95,22 @@ impl Request<'_> {
             );
             self.numeric_text(numeric::RPL_HELPTXT, &["*"], "");
             for names in COMMANDS.chunks(NAMES_PER_LINE) {
-                let text = names.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(" ");
+                let text = names.iter().map(|command| command.name).collect::<Vec<_>>().join(" ");
                 self.numeric_text(numeric::RPL_HELPTXT, &["*"], &text);
             }
             self.numeric(numeric::RPL_ENDOFHELP, &["*"]);
             return;
         };
-        match COMMANDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(subject)) {
-            Some((name, params)) => {
+        match COMMANDS.iter().find(|command| command.name.eq_ignore_ascii_case(subject)) {
+            Some(CommandInfo { name, parameters, .. }) => {
                 self.numeric_text(numeric::RPL_HELPSTART, &[name], &format!("The command {name}"));
                 self.numeric_text(numeric::RPL_HELPTXT, &[name], "");
-                self.numeric_text(numeric::RPL_HELPTXT, &[name], format!("{name} {params}").trim_end());
+                self.numeric_text(numeric::RPL_HELPTXT, &[name], format!("{name} {parameters}").trim_end());
                 self.numeric(numeric::RPL_ENDOFHELP, &[name]);
             }
             // A subject with spaces cannot be sent back as one parameter.
             None => {
-                self.numeric(numeric::ERR_HELPNOTFOUND, &[if subject.contains(' ') { "*" } else { subject }])
+                self.numeric(numeric::ERR_HELPNOTFOUND, &[if subject.contains(' ') { "*" } else { subject }]);
             }
         }
     }

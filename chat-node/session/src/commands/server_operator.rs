@@ -62,21 +62,17 @@ impl Request<'_> {
         }
     }
 
-    /// The first parameter of a command for server operators. If it is missing, or the user is none, sends
-    /// the client an error.
-    fn operator_param<'l>(&mut self, line: &Line<'l>, verb: &str) -> Option<&'l str> {
-        let param = line.params.filled(0);
-        if param.is_none() {
-            self.need_more_params(verb);
-        } else if !self.worker.is_server_operator(self.identity.user) {
+    /// The first parameter of a command for server operators. If the user is none, sends the client an error.
+    fn operator_param<'l>(&mut self, line: &Line<'l>) -> Option<&'l str> {
+        if !self.worker.is_server_operator(self.identity.user) {
             self.numeric(numeric::ERR_NOPRIVILEGES, &[]);
             return None;
         }
-        param
+        Some(line.params.text(0))
     }
 
     pub(crate) fn kill(&mut self, line: &Line<'_>) {
-        let Some(nick) = self.operator_param(line, "KILL") else { return };
+        let Some(nick) = self.operator_param(line) else { return };
         let Some((user, nick)) = self.user_or_401(nick) else { return };
         if !self.may_write("KILL") {
             return;
@@ -91,7 +87,7 @@ impl Request<'_> {
 
     /// WALLOPS: tells everybody something. On other servers, only those read it who asked for it.
     pub(crate) fn announce(&mut self, line: &Line<'_>) {
-        let Some(text) = self.operator_param(line, "WALLOPS") else { return };
+        let Some(text) = self.operator_param(line) else { return };
         if self.may_write("WALLOPS") {
             tracing::info!(operator = self.client_name(), text, "a server operator announced something");
             // The line has the operator's prefix, too.
@@ -102,7 +98,7 @@ impl Request<'_> {
 
     /// KLINE: bans a mask from the server, and disconnects whom it matches.
     pub(crate) fn ban_from_server(&mut self, line: &Line<'_>) {
-        let Some(first) = self.operator_param(line, "KLINE") else { return };
+        let Some(first) = self.operator_param(line) else { return };
         let (seconds, typed, reason) = match duration(first) {
             Some(seconds) => (Some(seconds), line.params.filled(1), line.params.filled(2)),
             None => (None, Some(first), line.params.filled(1)),
@@ -145,7 +141,7 @@ impl Request<'_> {
 
     /// UNKLINE
     pub(crate) fn unban_from_server(&mut self, line: &Line<'_>) {
-        let Some(typed) = self.operator_param(line, "UNKLINE") else { return };
+        let Some(typed) = self.operator_param(line) else { return };
         let mask = self.worker.replicas.server_mask(typed).unwrap_or_else(|| typed.to_owned());
         if !self.worker.replicas.directory.server_bans().any(|ban| casemap::same(&ban.mask, &mask)) {
             return self.fail("UNKLINE", "INVALID_MASK", &[typed], "There is no such ban: see STATS k");

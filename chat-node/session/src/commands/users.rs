@@ -140,10 +140,6 @@ impl Request<'_> {
     }
 
     pub(crate) fn ison(&mut self, line: &Line<'_>) {
-        if line.params.filled(0).is_none() {
-            self.need_more_params("ISON");
-            return;
-        }
         let asked = line.params.iter().flat_map(|words| words.split(' ')).filter(|word| !word.is_empty());
         let online: Vec<&str> = asked
             .filter_map(|nick| self.worker.replicas.user_named(nick))
@@ -154,10 +150,6 @@ impl Request<'_> {
     }
 
     pub(crate) fn userhost(&mut self, line: &Line<'_>) {
-        if line.params.filled(0).is_none() {
-            self.need_more_params("USERHOST");
-            return;
-        }
         let found: Vec<String> = line
             .params
             .iter()
@@ -187,10 +179,7 @@ impl Request<'_> {
     }
 
     pub(crate) fn set_name(&mut self, line: &Line<'_>) {
-        let Some(real_name) = line.params.filled(0) else {
-            self.need_more_params("SETNAME");
-            return;
-        };
+        let real_name = line.params.text(0);
         if real_name.len() > REAL_NAME_LENGTH || real_name.chars().any(char::is_control) {
             let text =
                 format!("A real name must have at most {REAL_NAME_LENGTH} bytes and no control characters");

@@ -10,10 +10,7 @@ use crate::{lines::encode::Variant, request::Request, worker::Worker};
 
 impl<Who> Request<'_, Who> {
     pub(crate) fn cap(&mut self, line: &Line<'_>) {
-        let Some(subcommand) = line.params.filled(0) else {
-            self.need_more_params("CAP");
-            return;
-        };
+        let subcommand = line.params.text(0);
         match &*subcommand.to_ascii_uppercase() {
             "LS" => {
                 let connection = self.connection_mut();
@@ -31,7 +28,7 @@ impl<Who> Request<'_, Who> {
                 let connection = self.connection();
                 self.cap_lists("LIST", connection.requested, connection.cap_version);
             }
-            "REQ" => self.cap_request(line.params.at(1).unwrap_or_default()),
+            "REQ" => self.cap_request(line.params.text(1)),
             "END" => self.connection_mut().negotiate(false),
             _ => self.numeric(numeric::ERR_INVALIDCAPCMD, &[subcommand]),
         }

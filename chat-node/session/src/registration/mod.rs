@@ -20,7 +20,7 @@ use crate::{
     },
     limits::{REAL_NAME_LENGTH, USERNAME_LENGTH},
     request::Request,
-    types::{ConnectionId, Flow},
+    types::ConnectionId,
     worker::Worker,
 };
 
@@ -53,56 +53,14 @@ impl Connection {
     }
 }
 
-/// `PRI` starts an HTTP/2 connection.
-fn is_http_method(verb: &str) -> bool {
-    matches!(
-        verb,
-        "GET" | "POST" | "HEAD" | "PUT" | "OPTIONS" | "CONNECT" | "DELETE" | "PATCH" | "TRACE" | "PRI"
-    )
-}
-
 impl<Who> Request<'_, Who> {
-    /// Runs one line of a connection that is not registered yet.
-    pub(crate) fn register(&mut self, line: &Line<'_>) -> Flow {
-        let params = &line.params;
-        match &*line.verb_upper() {
-            "CAP" => self.cap(line),
-            "NICK" => self.set_nick(line),
-            "USER" => self.set_user(line),
-            "PASS" => {
-                let Some(password) = params.filled(0) else {
-                    self.need_more_params("PASS");
-                    return Flow::Done;
-                };
-                self.connection_mut().registration().pass = Some(password.to_owned());
-            }
-            "WEBIRC" => return self.name_client(line),
-            "AUTHENTICATE" => self.authenticate(line),
-            "REGISTER" => self.register_early(line),
-            "AWAY" => self.set_away(line),
-            "RESUME" => self.set_resume(line),
-            "PING" => self.handle_ping(line),
-            "PONG" => {}
-            "QUIT" => {
-                self.worker.close(self.id, 1000, "Quit");
-                return Flow::Done;
-            }
-            verb => {
-                // A web browser that was pointed at the IRC port, possibly by a malicious page.
-                if is_http_method(verb) {
-                    self.worker.close(self.id, 4500, "This is an IRC port, not a web server");
-                    return Flow::Done;
-                }
-                self.numeric(numeric::ERR_NOTREGISTERED, &[]);
-            }
-        }
-        self.worker.try_to_register(self.id);
-        Flow::Done
+    pub(crate) fn set_pass(&mut self, line: &Line<'_>) {
+        self.connection_mut().registration().pass = Some(line.params.text(0).to_owned());
     }
 
     /// `WEBIRC <password> <gateway> <host> <address> [<options>]`: a gateway names the client behind it.
     /// Its address is what makes it trustworthy, so the password does not matter.
-    fn name_client(&mut self, line: &Line<'_>) -> Flow {
+    pub(crate) fn name_client(&mut self, line: &Line<'_>) {
         let client_info = &mut self.connection_mut().client_info;
         let address = line.params.filled(3).and_then(|text| text.parse::<IpAddr>().ok());
         let problem = match address {
@@ -119,24 +77,23 @@ impl<Who> Request<'_, Who> {
                 client_info.is_gateway = false;
                 client_info.host = name::host_of(address);
                 // The client's connection is as secure as both of its parts.
-                let options = line.params.at(4).unwrap_or_default();
+                let options = line.params.text(4);
                 client_info.secure &=
                     options.split(' ').any(|option| option.split('=').next() == Some("secure"));
                 self.worker.outbox.named_clients.push((self.id, address));
-                return Flow::Done;
+                return;
             }
         };
         self.worker.close(self.id, 4500, &problem);
-        Flow::Done
     }
 
-    fn set_nick(&mut self, line: &Line<'_>) {
+    pub(crate) fn set_nick(&mut self, line: &Line<'_>) {
         if let Some(nick) = self.requested_nick(line) {
             self.connection_mut().registration().nick = Some(nick.to_owned());
         }
     }
 
-    fn set_user(&mut self, line: &Line<'_>) {
+    pub(crate) fn set_user(&mut self, line: &Line<'_>) {
         let (Some(username), Some(real_name)) = (line.params.filled(0), line.params.at(3)) else {
             self.need_more_params("USER");
             return;
@@ -150,7 +107,7 @@ impl<Who> Request<'_, Who> {
     }
 
     /// `draft/pre-away`. A status is set, and answered, as the first command of the session.
-    fn set_away(&mut self, line: &Line<'_>) {
+    pub(crate) fn set_away(&mut self, line: &Line<'_>) {
         let text = line.params.filled(0);
         self.connection_mut().registration().away = text.filter(|text| *text != "*").map(str::to_owned);
         match text {
@@ -162,7 +119,7 @@ impl<Who> Request<'_, Who> {
 
     /// Stores what the client wants to resume. A refused RESUME also discards the earlier ones that
     /// it continues.
-    fn set_resume(&mut self, line: &Line<'_>) {
+    pub(crate) fn set_resume(&mut self, line: &Line<'_>) {
         if !self.connection().has(Capability::Resume) {
             self.fail("RESUME", "NEED_CAPABILITY", &[], "Request the capability chatroom.dev/resume first");
             return;

@@ -26,15 +26,14 @@ const MAX_GUEST_DEVICES: u16 = 10_000;
 impl Request<'_> {
     /// `SIGNOUT <token>`, or `SIGNOUT *` for all devices and sessions of the account.
     pub(crate) fn sign_out(&mut self, line: &Line<'_>) {
-        match line.params.filled(0) {
-            None => self.need_more_params("SIGNOUT"),
-            Some("*") => self.sign_out_everywhere(),
-            Some(text) if self.may_sign_out() => {
+        match line.params.text(0) {
+            "*" => self.sign_out_everywhere(),
+            text if self.may_sign_out() => {
                 let account = token::account(text).to_owned();
                 let command = DirectoryCommand::ForgetDevice { account, token: token::hash(text) };
                 self.propose_account(command, PendingKind::SignOut);
             }
-            Some(_) => {}
+            _ => {}
         }
     }
 

@@ -23,10 +23,7 @@ const MAX_TOKEN_MESSAGE: usize = 40 * CHUNK;
 
 impl<Who> Request<'_, Who> {
     pub(crate) fn authenticate(&mut self, line: &Line<'_>) {
-        let Some(text) = line.params.filled(0) else {
-            self.need_more_params("AUTHENTICATE");
-            return;
-        };
+        let text = line.params.text(0);
         if !self.worker.offers_accounts() {
             self.numeric(numeric::ERR_SASLFAIL, &[]);
             return;

@@ -1,4 +1,6 @@
 //! A worker's copy of the room's state, and what commands look up in it.
+//!
+//! Entries change it in one place; everything else can only read it. Delivery gets the outcome of each proposal.
 
 use std::sync::Arc;
 
@@ -6,22 +8,61 @@ use chat_protocol::Folded;
 use chat_state::{
     channels::{Channel, ChannelShard},
     directory::{Directory, User},
+    entry::{Entry, Proposal},
     ids::{
         ChannelId, FeatureLevel, Lineage, Position, PositionStatus, ShardId, UserId, channel_shard,
         home_shard,
     },
+    outcome::Outcome,
 };
 
 use crate::types::Identity;
 
 /// One replica of every shard.
 pub(crate) struct Replicas {
-    pub(crate) directory: Directory,
+    directory: Directory,
     /// Shards 1..=S, in order.
-    pub(crate) channels: Vec<ChannelShard>,
+    channels: Vec<ChannelShard>,
+}
+
+/// The only way in which the replicas change.
+impl Replicas {
+    pub(crate) fn new(directory: Directory, channels: Vec<ChannelShard>) -> Self {
+        Self { directory, channels }
+    }
+
+    /// Begins an entry. [`Self::apply`] follows for each of its proposals, then [`Self::end`].
+    pub(crate) fn begin(&mut self, shard: ShardId, entry: &Arc<Entry>) {
+        match shard {
+            ShardId::DIRECTORY => self.directory.begin(entry),
+            ShardId(n) => self.channels[usize::from(n) - 1].begin(entry),
+        }
+    }
+
+    pub(crate) fn apply(&mut self, shard: ShardId, proposal: &Proposal) -> Outcome {
+        match shard {
+            ShardId::DIRECTORY => self.directory.apply_one(proposal),
+            ShardId(n) => self.channels[usize::from(n) - 1].apply_one(proposal),
+        }
+    }
+
+    pub(crate) fn end(&mut self, shard: ShardId) {
+        match shard {
+            ShardId::DIRECTORY => self.directory.end(),
+            ShardId(n) => self.channels[usize::from(n) - 1].end(),
+        }
+    }
 }
 
 impl Replicas {
+    pub(crate) fn directory(&self) -> &Directory {
+        &self.directory
+    }
+
+    pub(crate) fn channels(&self) -> &[ChannelShard] {
+        &self.channels
+    }
+
     pub(crate) fn shard(&self, shard: ShardId) -> &ChannelShard {
         &self.channels[usize::from(shard.0) - 1]
     }

@@ -43,8 +43,8 @@ pub(crate) fn drop_ended_incarnations(
     job_requests: &mut JobRequests<'_>,
 ) {
     for (incarnation, _) in shard.producers().open() {
-        let known = worker.replicas.directory.position().0 >= incarnation.0;
-        if incarnation != own && known && worker.replicas.directory.node(incarnation).is_none() {
+        let known = worker.replicas.directory().position().0 >= incarnation.0;
+        if incarnation != own && known && worker.replicas.directory().node(incarnation).is_none() {
             let command = Command::Common(CommonCommand::DropNode(incarnation));
             job_requests.once(Job::Drop(shard.shard(), incarnation), shard.shard(), command);
         }

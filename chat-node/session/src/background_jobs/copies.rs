@@ -15,7 +15,7 @@ impl BackgroundJobs {
         worker: &Worker,
         mut requests: Vec<(ShardId, Request)>,
     ) -> Vec<(ShardId, Request)> {
-        for source in &worker.replicas.channels {
+        for source in worker.replicas.channels() {
             if self.scanned_to.get(&source.shard()) == Some(&source.position()) {
                 continue;
             }
@@ -56,7 +56,7 @@ impl BackgroundJobs {
             let command = Command::Channel(command);
             requests.push((
                 dest,
-                Request { origin: None, directory_position: worker.replicas.directory.position(), command },
+                Request { origin: None, directory_position: worker.replicas.directory().position(), command },
             ));
         }
         self.copied.insert(pair, upto);

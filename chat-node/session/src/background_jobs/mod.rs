@@ -152,12 +152,12 @@ impl BackgroundJobs {
         let mut job_requests = JobRequests {
             requested_at: &mut self.requested_at,
             now,
-            directory_position: worker.replicas.directory.position(),
+            directory_position: worker.replicas.directory().position(),
             requests: Vec::new(),
         };
         if worker.incarnation().is_none() {
             // The node must support at least the room's current level.
-            let level = self.level.max(worker.replicas.directory.level());
+            let level = self.level.max(worker.replicas.directory().level());
             let register = DirectoryCommand::RegisterNode { member: self.member, nonce: self.nonce, level };
             job_requests.once(Job::Register, ShardId::DIRECTORY, Command::Directory(register));
             return job_requests.requests;
@@ -165,7 +165,7 @@ impl BackgroundJobs {
         if !self.leadership.leads {
             return job_requests.requests;
         }
-        for (user, closing) in worker.replicas.directory.closing() {
+        for (user, closing) in worker.replicas.directory().closing() {
             close(worker, user, closing, &mut job_requests);
         }
         let requests = job_requests.requests;
@@ -176,35 +176,35 @@ impl BackgroundJobs {
     pub fn tick(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
         let mut requests = self.run(worker, now);
         let Some(incarnation) = worker.incarnation() else { return requests };
-        let desired = self.desired_settings(&worker.replicas.directory);
-        let tolerance = self.proposed_tolerance(&worker.replicas.directory, incarnation);
+        let desired = self.desired_settings(worker.replicas.directory());
+        let tolerance = self.proposed_tolerance(worker.replicas.directory(), incarnation);
         self.requested_at.retain(|_, asked_ms| now.monotonic_ms.saturating_sub(*asked_ms) < RETRY_AFTER_MS);
         let mut job_requests = JobRequests {
             requested_at: &mut self.requested_at,
             now,
-            directory_position: worker.replicas.directory.position(),
+            directory_position: worker.replicas.directory().position(),
             requests: Vec::new(),
         };
         let all = [(
             ShardId::DIRECTORY,
-            worker.replicas.directory.index(),
-            worker.replicas.directory.settings().revision,
-            worker.replicas.directory.level(),
+            worker.replicas.directory().index(),
+            worker.replicas.directory().settings().revision,
+            worker.replicas.directory().level(),
         )];
         let all = all.into_iter().chain(
             worker
                 .replicas
-                .channels
+                .channels()
                 .iter()
                 .map(|shard| (shard.shard(), shard.index(), shard.settings().revision, shard.level())),
         );
         let supported =
-            worker.replicas.directory.nodes().map(|(_, node)| node.level).min().unwrap_or_default();
+            worker.replicas.directory().nodes().map(|(_, node)| node.level).min().unwrap_or_default();
         for (shard, index, revision, level) in all {
             // Once the directory has been raised, it admits no node with a lower level. The other
             // shards must not get ahead of it.
             let supported =
-                if shard == ShardId::DIRECTORY { supported } else { worker.replicas.directory.level() };
+                if shard == ShardId::DIRECTORY { supported } else { worker.replicas.directory().level() };
             if revision < desired.revision {
                 let command = Command::Common(CommonCommand::Settings(Arc::clone(&desired)));
                 job_requests.once(Job::Settings(shard, desired.revision), shard, command);
@@ -229,7 +229,7 @@ impl BackgroundJobs {
             }
         }
         if let Some(wanted) = self.managed_accounts.take_if(|_| worker.offers_accounts()) {
-            let changes = account_changes(&worker.replicas.directory, &wanted);
+            let changes = account_changes(worker.replicas.directory(), &wanted);
             if !changes.is_empty() {
                 self.managed_accounts = Some(wanted);
             }
@@ -247,25 +247,25 @@ impl BackgroundJobs {
         let unannounced = |shard: &&ChannelShard| {
             shard.producers().get(incarnation).is_none() || shard.needs_proposal_from(incarnation)
         };
-        for shard in worker.replicas.channels.iter().filter(unannounced) {
+        for shard in worker.replicas.channels().iter().filter(unannounced) {
             let command = Command::Common(CommonCommand::RaiseLevel(shard.level()));
             job_requests.once(Job::Announce(shard.shard()), shard.shard(), command);
         }
         if self.leadership.leads {
-            for user in worker.replicas.directory.ended_absences(now.unix_ms) {
+            for user in worker.replicas.directory().ended_absences(now.unix_ms) {
                 let command = Command::Directory(DirectoryCommand::EndAbsence { user });
                 job_requests.once(Job::EndAbsence(user), ShardId::DIRECTORY, command);
             }
-            for shard in &worker.replicas.channels {
+            for shard in worker.replicas.channels() {
                 drop_ended_incarnations(worker, shard, incarnation, &mut job_requests);
                 set_declared_modes(worker, shard, &mut job_requests);
             }
             erase_messages(worker, &mut job_requests);
             // One shard each second, since a shard may have many registered channels.
             let turn =
-                usize::try_from(now.unix_ms / 1000).unwrap_or_default() % worker.replicas.channels.len();
-            let shard = &worker.replicas.channels[turn];
-            for channel in shard.abandoned_channels(&worker.replicas.directory) {
+                usize::try_from(now.unix_ms / 1000).unwrap_or_default() % worker.replicas.channels().len();
+            let shard = &worker.replicas.channels()[turn];
+            for channel in shard.abandoned_channels(worker.replicas.directory()) {
                 let command = Command::Channel(ChannelCommand::Abandon { channel });
                 job_requests.once(Job::Abandon(channel), shard.shard(), command);
             }
@@ -286,10 +286,10 @@ impl BackgroundJobs {
 
     /// Whether the node is registered and its settings are in effect in every shard.
     pub fn is_initialized(&self, worker: &Worker) -> bool {
-        let desired = self.desired_settings(&worker.replicas.directory).revision;
+        let desired = self.desired_settings(worker.replicas.directory()).revision;
         worker.incarnation().is_some()
-            && worker.replicas.directory.settings().revision >= desired
-            && worker.replicas.channels.iter().all(|shard| {
+            && worker.replicas.directory().settings().revision >= desired
+            && worker.replicas.channels().iter().all(|shard| {
                 let known = worker.incarnation().and_then(|incarnation| shard.producers().get(incarnation));
                 shard.settings().revision >= desired && known.is_some()
             })
@@ -301,7 +301,7 @@ impl BackgroundJobs {
     pub fn tolerated_failures(&self, worker: &Worker) -> Option<u16> {
         worker.incarnation()?;
         let (_, configured) = self.tolerance?;
-        Some(worker.replicas.directory.tolerance().map_or(configured, |tolerance| tolerance.node_failures))
+        Some(worker.replicas.directory().tolerance().map_or(configured, |tolerance| tolerance.node_failures))
     }
 
     /// The command that replaces the room's tolerance by that of this node, if it has to be replaced.

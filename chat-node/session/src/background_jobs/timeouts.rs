@@ -21,15 +21,15 @@ impl BackgroundJobs {
     /// Ends sessions that have been detached for longer than the resume window, measured by this
     /// node's own clock.
     pub(crate) fn expire(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
-        let window_ms = worker.replicas.directory.settings().resume_window_ms;
+        let window_ms = worker.replicas.directory().settings().resume_window_ms;
         let mut since = BTreeMap::new();
         let mut job_requests = JobRequests {
             requested_at: &mut self.requested_at,
             now,
-            directory_position: worker.replicas.directory.position(),
+            directory_position: worker.replicas.directory().position(),
             requests: Vec::new(),
         };
-        for (session, known) in worker.replicas.directory.detached() {
+        for (session, known) in worker.replicas.directory().detached() {
             let key = (session, known.generation);
             let seen_ms = self.detached.get(&key).copied().unwrap_or(now.monotonic_ms);
             since.insert(key, seen_ms);
@@ -54,12 +54,12 @@ impl BackgroundJobs {
         let mut job_requests = JobRequests {
             requested_at: &mut self.requested_at,
             now,
-            directory_position: worker.replicas.directory.position(),
+            directory_position: worker.replicas.directory().position(),
             requests: Vec::new(),
         };
         let Some(alive) = &self.leadership.alive else { return job_requests.requests };
         let mut unresponsive_since = BTreeMap::new();
-        for (incarnation, _) in worker.replicas.directory.nodes() {
+        for (incarnation, _) in worker.replicas.directory().nodes() {
             if incarnation == own || alive.contains(&incarnation) {
                 continue;
             }
@@ -75,7 +75,7 @@ impl BackgroundJobs {
         let requests = job_requests.requests;
         self.unresponsive_since = unresponsive_since;
         self.ever_alive.retain(|incarnation| {
-            alive.contains(incarnation) || worker.replicas.directory.node(*incarnation).is_some()
+            alive.contains(incarnation) || worker.replicas.directory().node(*incarnation).is_some()
         });
         requests
     }

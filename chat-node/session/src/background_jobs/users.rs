@@ -36,7 +36,7 @@ pub(crate) fn close(worker: &Worker, user: UserId, closing: &Closing, job_reques
             Some(mark) => forgotten.push((*shard, mark.at)),
             None => {
                 let (prefix, reason) = (Arc::clone(&closing.user.prefix), closing.reason.clone());
-                let has_account = worker.replicas.directory.account_of_former(user).is_some();
+                let has_account = worker.replicas.directory().account_of_former(user).is_some();
                 let command = if has_account && worker.replicas.shard(*shard).level() >= Accounts::SINCE {
                     ChannelCommand::ForgetSignedIn { user, closing: closing.at, prefix, reason }
                 } else {
@@ -54,12 +54,12 @@ pub(crate) fn close(worker: &Worker, user: UserId, closing: &Closing, job_reques
 
 /// Removes what the users of deleted accounts wrote.
 pub(crate) fn erase_messages(worker: &Worker, job_requests: &mut JobRequests<'_>) {
-    let users = worker.replicas.directory.to_erase();
+    let users = worker.replicas.directory().to_erase();
     if users.is_empty() {
         return;
     }
     let mut is_done = true;
-    for shard in worker.replicas.channels.iter().filter(|shard| shard.has_messages_of(users)) {
+    for shard in worker.replicas.channels().iter().filter(|shard| shard.has_messages_of(users)) {
         is_done = false;
         let command = ChannelCommand::Erase { users: users.clone() };
         job_requests.once(Job::Erase(shard.shard()), shard.shard(), Command::Channel(command));

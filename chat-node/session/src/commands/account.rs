@@ -69,7 +69,7 @@ impl Request<'_> {
                 }
             },
             ("IDENTIFY" | "LOGIN", [account, _, ..])
-                if self.worker.replicas.directory.account(account).is_some() =>
+                if self.worker.replicas.directory().account(account).is_some() =>
             {
                 self.identify(account, after_word(after_word(text)), None);
             }
@@ -120,7 +120,7 @@ impl Request<'_> {
     fn identify_by_nick(&mut self, password: &str) {
         let nick = self.worker.replicas.nick_or(self.identity.user, "");
         let refused = self.connection().refused_nick.clone();
-        match refused.filter(|_| self.worker.replicas.directory.account(&nick).is_none()) {
+        match refused.filter(|_| self.worker.replicas.directory().account(&nick).is_none()) {
             Some(wanted) => {
                 // Another client of the account keeps the nick.
                 let then_nick =
@@ -136,7 +136,7 @@ impl Request<'_> {
     }
 
     fn regain(&mut self, nick: &str) {
-        let account = self.worker.replicas.directory.account_of(self.identity.user);
+        let account = self.worker.replicas.directory().account_of(self.identity.user);
         if account.is_none_or(|account| !casemap::same(&account.name, nick)) {
             return self.notice_from_service(&format!("{nick} is not your account. Add its password."));
         }
@@ -145,7 +145,7 @@ impl Request<'_> {
     }
 
     fn change_password(&mut self, password: &str) {
-        if self.worker.replicas.directory.account_of(self.identity.user).is_none() {
+        if self.worker.replicas.directory().account_of(self.identity.user).is_none() {
             self.notice_from_service("You are not signed in.");
         } else {
             self.replace_password(password, Purpose::SetPassword);
@@ -182,7 +182,7 @@ impl Request<'_> {
     }
 
     fn account_info(&mut self, name: &str) {
-        let text = match self.worker.replicas.directory.account(name) {
+        let text = match self.worker.replicas.directory().account(name) {
             Some(account) => {
                 let since = chat_protocol::UnixMillis(account.registered_at_ms);
                 format!("{} was registered at {since}.", account.name)
@@ -195,7 +195,7 @@ impl Request<'_> {
     /// Deletes the user's own account, or any account for a server operator. The name has to be
     /// repeated, since nothing brings the account back.
     fn drop_account(&mut self, name: &str, with_messages: bool) {
-        let account = self.worker.replicas.directory.account_of(self.identity.user);
+        let account = self.worker.replicas.directory().account_of(self.identity.user);
         let is_own = account.is_some_and(|account| casemap::same(&account.name, name));
         if !is_own && !self.worker.is_server_operator(self.identity.user) {
             return self.notice_from_service(&format!("You are not signed in as {name}."));
@@ -249,7 +249,7 @@ impl Worker {
             let text = "Only administrators can create this account".to_owned();
             return Some(("TEMPORARILY_UNAVAILABLE", text));
         }
-        if self.replicas.directory.account(nick).is_some() {
+        if self.replicas.directory().account(nick).is_some() {
             return Some(("ACCOUNT_EXISTS", format!("{nick} is registered already")));
         }
         unacceptable(password).map(|text| ("UNACCEPTABLE_PASSWORD", text))

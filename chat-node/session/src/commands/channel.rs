@@ -43,7 +43,7 @@ impl Request<'_> {
         let mut keys = line.params.text(1).split(',');
         let keys: Vec<_> = names.split(',').map(|name| (name, keys.next().unwrap_or_default())).collect();
         let names = distinct(names);
-        let limits = self.worker.replicas.directory.settings().limits;
+        let limits = self.worker.replicas.directory().settings().limits;
         let valid = |name: &str| name::is_channel(name, usize::from(limits.channel_length));
         let shards: Vec<ShardId> =
             names.iter().filter(|name| valid(name)).map(|name| self.worker.replicas.shard_of(name)).collect();
@@ -69,11 +69,11 @@ impl Request<'_> {
     /// Joins the first of these channels, and the others once that is answered: clients open their
     /// windows in the order of the answers. Returns the number of those that were answered at once.
     pub(crate) fn join_next(&mut self, mut targets: JoinTargets) -> usize {
-        let Some(user) = self.worker.replicas.directory.user(self.identity.user) else {
+        let Some(user) = self.worker.replicas.directory().user(self.identity.user) else {
             return targets.len();
         };
         let (prefix, real_name) = (Arc::clone(&user.prefix), user.real_name.to_string());
-        let limit = usize::from(self.worker.replicas.directory.settings().limits.channels_per_user);
+        let limit = usize::from(self.worker.replicas.directory().settings().limits.channels_per_user);
         let is_full = self.worker.replicas.channels_of(self.identity.user).count() >= limit;
         if is_full {
             for (name, _) in &targets {
@@ -84,7 +84,7 @@ impl Request<'_> {
         if let Some((name, key)) = targets.pop_front() {
             let shard = self.worker.replicas.shard_of(&name);
             let join = ChannelCommand::Join { name: name.clone(), key, prefix, real_name };
-            let directory = &self.worker.replicas.directory;
+            let directory = self.worker.replicas.directory();
             let address = directory.hidden_address(self.identity.user);
             let address = address.map(|_| self.connection().client_info.host.as_str().into());
             let account = directory.account_of(self.identity.user).map(|account| Arc::clone(&account.name));
@@ -149,7 +149,7 @@ impl Request<'_> {
                 if !self.may_act(&channel) || !self.may_write("TOPIC") {
                     return;
                 }
-                let limit = usize::from(self.worker.replicas.directory.settings().limits.topic_length);
+                let limit = usize::from(self.worker.replicas.directory().settings().limits.topic_length);
                 let topic = name::cut(text, limit).to_owned();
                 let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
                 let command = ChannelCommand::Topic { channel: channel.id, topic, prefix };
@@ -280,7 +280,7 @@ impl<Who> Request<'_, Who> {
             }
             has_space = has_space && (text.is_empty() || add(&text));
             let own = requester
-                .and_then(|own| Some((self.worker.replicas.directory.user(own)?, channel.member(own)?)));
+                .and_then(|own| Some((self.worker.replicas.directory().user(own)?, channel.member(own)?)));
             if let Some((user, member)) = own.filter(|_| !has_space) {
                 // Without its own name, a client would believe that it has been removed.
                 text.clear();
@@ -315,7 +315,7 @@ impl Worker {
 
     /// The rank that the configuration or the channel's registration gives the user's account.
     pub(crate) fn rank_of_account(&self, user: UserId, known: &ChannelRef) -> Option<MemberPrefix> {
-        let account = self.replicas.directory.account_of(user)?;
+        let account = self.replicas.directory().account_of(user)?;
         if let Some(registration) = self.replicas.shard(known.id.shard).registration(known.id) {
             return registration.rank_of(&account.id());
         }
@@ -337,7 +337,7 @@ impl Replicas {
     ) -> impl Iterator<Item = (&'a User, &'a Member)> {
         let inside = requester.is_some_and(|requester| channel.members.contains_key(&requester));
         channel.members.iter().filter_map(move |(user, member)| {
-            let user = self.directory.user(*user)?;
+            let user = self.directory().user(*user)?;
             (inside || !user.modes.invisible).then_some((user, member))
         })
     }

@@ -54,7 +54,7 @@ impl Request<'_> {
         if !self.reaches(&[channel.id.shard]) {
             return Flow::Wait;
         }
-        let account = self.worker.replicas.directory.account_of(self.identity.user).map(Account::id);
+        let account = self.worker.replicas.directory().account_of(self.identity.user).map(Account::id);
         let subject = Subject { channel: &channel, account };
         let answer = match (&*command.to_ascii_uppercase(), words) {
             ("REGISTER", _) => self.register_channel(&subject),
@@ -97,7 +97,7 @@ impl Request<'_> {
         if !found.is_some_and(|channel| channel.is_at_least(self.identity.user, MemberPrefix::Operator)) {
             return Err(format!("Only an operator of {name} can register it."));
         }
-        let registrations = self.worker.replicas.channels.iter().flat_map(ChannelShard::registrations);
+        let registrations = self.worker.replicas.channels().iter().flat_map(ChannelShard::registrations);
         if registrations.filter(|(_, found)| found.founder == founder).count() >= CHANNELS_PER_ACCOUNT {
             return Err(format!("An account can register {CHANNELS_PER_ACCOUNT} channels. Drop one first."));
         }
@@ -155,7 +155,7 @@ impl Request<'_> {
     ) -> Result<(), String> {
         let by = self.as_founder(subject)?;
         let name = &subject.channel.name;
-        let found = self.worker.replicas.directory.account(account);
+        let found = self.worker.replicas.directory().account(account);
         let rank = match (&*change.to_ascii_uppercase(), rank) {
             ("DEL", []) => None,
             ("ADD", [rank]) if rank_named(rank).is_some() => rank_named(rank),

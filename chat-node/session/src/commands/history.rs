@@ -230,7 +230,7 @@ impl Worker {
     /// A mailbox has closed, because its owner has come as another user. Clients that ask for history have done so
     /// already, so all get its messages.
     pub(crate) fn empty_mailbox(&mut self, mailbox: UserId) {
-        let directory = &self.replicas.directory;
+        let directory = self.replicas.directory();
         let Some(account) = directory.account_of_former(mailbox) else { return };
         for user in directory.users_of_account(&account.name) {
             for id in self.connections.of_user(user).to_vec() {
@@ -250,7 +250,7 @@ impl Replicas {
             }
             return self
                 .direct_peers(identity.user)
-                .filter(|(_, peer)| self.directory.user(*peer).is_none())
+                .filter(|(_, peer)| self.directory().user(*peer).is_none())
                 .filter_map(|(own, peer)| Some((peer, self.last_message_with(own, peer)?)))
                 .filter(|(_, last)| casemap::same(last.nick, target))
                 .max_by_key(|(_, last)| last.at_ms)
@@ -263,7 +263,7 @@ impl Replicas {
 
     /// Everybody who is or was the same person as this user: those of its account.
     fn person(&self, user: UserId) -> Vec<UserId> {
-        let directory = &self.directory;
+        let directory = self.directory();
         let account = directory.account_of(user).or_else(|| directory.account_of_former(user));
         let former = account.into_iter().flat_map(|account| directory.former_users(&account.name));
         [user].into_iter().chain(former.filter(move |former| *former != user)).collect()
@@ -312,12 +312,12 @@ impl Replicas {
 
     /// The user, or the one who has its account now.
     fn present_user(&self, user: UserId) -> Option<(UserId, &User)> {
-        if let Some(found) = self.directory.user(user) {
+        if let Some(found) = self.directory().user(user) {
             return Some((user, found));
         }
-        let account = self.directory.account_of_former(user)?;
+        let account = self.directory().account_of_former(user)?;
         let found = self.addressee(&account.name)?;
-        self.directory.account_of(found.0).is_some_and(|other| other.name == account.name).then_some(found)
+        self.directory().account_of(found.0).is_some_and(|other| other.name == account.name).then_some(found)
     }
 
     /// Returns the messages, oldest first, or the selector that has no position in this
@@ -378,7 +378,7 @@ impl Replicas {
     /// by.
     fn conversations(&self, own: UserId) -> impl Iterator<Item = (u64, &str)> {
         let last = |conversation: &Conversation| conversation.newest().map(|record| record.event.time_ms);
-        let channels = self.channels.iter().flat_map(move |shard| {
+        let channels = self.channels().iter().flat_map(move |shard| {
             shard.channels_of(own).filter_map(move |channel| {
                 Some((last(shard.history(channel)?)?, &*shard.channel(channel)?.name))
             })

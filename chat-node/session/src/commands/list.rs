@@ -68,7 +68,7 @@ impl Replicas {
     /// The channels that can match: the named ones, or all.
     fn listed<'a>(&'a self, request: &ListRequest<'a>) -> Box<dyn Iterator<Item = &'a Channel> + 'a> {
         if request.names.is_empty() || request.names.iter().any(|name| has_wildcard(name)) {
-            return Box::new(self.channels.iter().flat_map(ChannelShard::channels));
+            return Box::new(self.channels().iter().flat_map(ChannelShard::channels));
         }
         let mut names: Vec<Folded> = request.names.iter().map(|name| Folded::new(name)).collect();
         names.sort_unstable();

@@ -127,7 +127,7 @@ impl Request<'_> {
             return Flow::Wait;
         }
         let shards: Vec<ShardId> = found.iter().flatten().map(|recipient| recipient.shard).collect();
-        let user = self.worker.replicas.directory.user(self.identity.user);
+        let user = self.worker.replicas.directory().user(self.identity.user);
         if pending && user.is_some_and(|user| shards.iter().any(|shard| !user.reach.contains(shard))) {
             return Flow::Wait;
         }
@@ -135,7 +135,7 @@ impl Request<'_> {
             return Flow::Wait;
         }
         let Some(prefix) =
-            self.worker.replicas.directory.user(self.identity.user).map(|user| Arc::clone(&user.prefix))
+            self.worker.replicas.directory().user(self.identity.user).map(|user| Arc::clone(&user.prefix))
         else {
             return Flow::Done;
         };
@@ -185,7 +185,7 @@ impl Request<'_> {
 impl Worker {
     /// Whether the nick is the name of one person's account.
     fn has_owner(&self, nick: &str) -> bool {
-        self.replicas.directory.account(nick).is_some() && !self.is_guest_account(nick)
+        self.replicas.directory().account(nick).is_some() && !self.is_guest_account(nick)
     }
 }
 

@@ -59,7 +59,7 @@ impl Request<'_> {
     /// Whether the user may propose to these shards. If not, requests access; the line must then
     /// run again.
     pub(crate) fn reaches(&mut self, shards: &[ShardId]) -> bool {
-        let Some(user) = self.worker.replicas.directory.user(self.identity.user) else { return false };
+        let Some(user) = self.worker.replicas.directory().user(self.identity.user) else { return false };
         let mut missing: Vec<ShardId> =
             shards.iter().copied().filter(|shard| !user.reach.contains(shard)).collect();
         missing.sort_unstable();

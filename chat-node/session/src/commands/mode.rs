@@ -40,7 +40,7 @@ impl Request<'_> {
             self.channel_modes(&channel_ref);
             return;
         };
-        let key_length = usize::from(self.worker.replicas.directory.settings().limits.key_length);
+        let key_length = usize::from(self.worker.replicas.directory().settings().limits.key_length);
         let items = parse_channel_modes(modes, &line.params[2..], MAX_MODES, key_length);
         let asks_only = |item: &ChannelModeItem<'_>| {
             matches!(item, ChannelModeItem::Query(_) | ChannelModeItem::Unknown(_))
@@ -115,7 +115,7 @@ impl Request<'_> {
                     self.numeric(numeric::ERR_UNKNOWNMODE, &[&rank.letter().to_string()]);
                     return None;
                 };
-                let Some(user) = self.worker.replicas.directory.user_by_nick(Folded::new(nick).as_str())
+                let Some(user) = self.worker.replicas.directory().user_by_nick(Folded::new(nick).as_str())
                 else {
                     self.numeric(numeric::ERR_NOSUCHNICK, &[nick]);
                     return None;
@@ -256,12 +256,12 @@ impl Request<'_> {
 
     fn mode_of_user(&mut self, nick: &str, modes: Option<&str>) {
         let folded = Folded::new(nick);
-        match self.worker.replicas.directory.user_by_nick(folded.as_str()) {
+        match self.worker.replicas.directory().user_by_nick(folded.as_str()) {
             Some(user) if user == self.identity.user => {}
             Some(_) => return self.numeric(numeric::ERR_USERSDONTMATCH, &[]),
             None => return self.numeric(numeric::ERR_NOSUCHNICK, &[nick]),
         }
-        let Some(present) = self.worker.replicas.directory.user(self.identity.user).map(|user| user.modes)
+        let Some(present) = self.worker.replicas.directory().user(self.identity.user).map(|user| user.modes)
         else {
             return;
         };
@@ -323,7 +323,7 @@ impl Replicas {
             before.iter().filter(|change| matches!(change, ModeChange::List { set: true, .. })).count();
         let removed =
             before.iter().filter(|change| matches!(change, ModeChange::List { set: false, .. })).count();
-        let limit = usize::from(self.directory.settings().limits.list_entries);
+        let limit = usize::from(self.directory().settings().limits.list_entries);
         (held + added).saturating_sub(removed) < limit
     }
 }

@@ -20,7 +20,7 @@ impl Request<'_> {
         if !self.is_operator(&channel_ref) {
             return;
         }
-        let limit = usize::from(self.worker.replicas.directory.settings().limits.kick_length);
+        let limit = usize::from(self.worker.replicas.directory().settings().limits.kick_length);
         let by = self.client_name();
         let reason = name::cut(line.params.filled(2).unwrap_or(&by), limit).to_owned();
         for nick in distinct(nicks) {
@@ -67,7 +67,7 @@ impl Request<'_> {
     /// Sends 336 and 337: the channels to which the user was invited and that it has not joined.
     fn show_invitations(&mut self) {
         let channels =
-            self.worker.replicas.channels.iter().flat_map(chat_state::channels::ChannelShard::channels);
+            self.worker.replicas.channels().iter().flat_map(chat_state::channels::ChannelShard::channels);
         let invited: Vec<ChannelRef> = channels
             .filter(|channel| channel.invited.contains(&self.identity.user))
             .map(ChannelRef::of)
@@ -79,7 +79,7 @@ impl Request<'_> {
     }
 
     pub(crate) fn user_or_401(&mut self, nick: &str) -> Option<(UserId, String)> {
-        let user = self.worker.replicas.directory.user_by_nick(Folded::new(nick).as_str());
+        let user = self.worker.replicas.directory().user_by_nick(Folded::new(nick).as_str());
         let Some(user) = user else {
             self.numeric(numeric::ERR_NOSUCHNICK, &[nick]);
             return None;

@@ -17,7 +17,7 @@ impl Request<'_> {
         let Some(target) = line.params.filled(0) else {
             return self.fail("MARKREAD", "NEED_MORE_PARAMS", &[], "Name a channel or a nick");
         };
-        let limits = self.worker.replicas.directory.settings().limits;
+        let limits = self.worker.replicas.directory().settings().limits;
         let is_channel = name::is_channel(target, usize::from(limits.channel_length));
         if !is_channel && !name::is_nick(target, usize::from(limits.nick_length)) {
             let text = "This is neither a channel nor a nick";
@@ -33,7 +33,7 @@ impl Request<'_> {
         if self
             .worker
             .replicas
-            .directory
+            .directory()
             .read_marker(self.identity.user, target)
             .is_some_and(|marker| marker >= at_ms)
         {
@@ -49,7 +49,7 @@ impl Request<'_> {
 
 impl<Who> Request<'_, Who> {
     pub(crate) fn send_read_marker(&mut self, user: UserId, target: &str) {
-        let marker = self.worker.replicas.directory.read_marker(user, target);
+        let marker = self.worker.replicas.directory().read_marker(user, target);
         let marker =
             marker.map_or_else(|| "*".to_owned(), |at_ms| format!("timestamp={}", UnixMillis(at_ms)));
         self.reply(|server, out| {

@@ -75,8 +75,10 @@ impl Request<'_> {
         if query.eq_ignore_ascii_case("k") && self.worker.is_server_operator(self.identity.user) {
             self.list_server_bans();
         }
-        let node =
-            self.worker.incarnation.and_then(|incarnation| self.worker.replicas.directory.node(incarnation));
+        let node = self
+            .worker
+            .incarnation
+            .and_then(|incarnation| self.worker.replicas.directory().node(incarnation));
         if let (Some(node), "u") = (node, query) {
             let seconds = self.worker.now.unix_ms.saturating_sub(node.registered_at_ms) / 1000;
             let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);

@@ -31,7 +31,7 @@ impl Request<'_> {
         let own = self
             .worker
             .replicas
-            .directory
+            .directory()
             .account_of(self.identity.user)
             .map(|account| account.name.to_string());
         let is_own = |account: &str| own.as_ref().is_some_and(|own| casemap::same(own, account));
@@ -41,7 +41,7 @@ impl Request<'_> {
         };
         let is_listed = self.worker.config.server_operators.iter().any(|name| casemap::same(name, account));
         let may_have_rights =
-            self.worker.replicas.directory.account(account).is_some_and(Account::can_have_rights);
+            self.worker.replicas.directory().account(account).is_some_and(Account::can_have_rights);
         if !is_listed || !may_have_rights || !self.worker.offers_accounts() {
             let text = "This account may not become a server operator";
             return self.numeric_text(numeric::ERR_NOOPERHOST, &[], text);
@@ -51,7 +51,7 @@ impl Request<'_> {
         }
         match password {
             Some(password) => self.check_password(account, password, Purpose::ServerOperator),
-            None if self.worker.replicas.directory.has_current_sign_in(self.identity.user) => {
+            None if self.worker.replicas.directory().has_current_sign_in(self.identity.user) => {
                 let command = DirectoryCommand::ServerOperator { is_operator: true };
                 self.propose_account(command, PendingKind::ServerOperator);
             }
@@ -77,7 +77,7 @@ impl Request<'_> {
         if !self.may_write("KILL") {
             return;
         }
-        let limit = usize::from(self.worker.replicas.directory.settings().limits.kick_length);
+        let limit = usize::from(self.worker.replicas.directory().settings().limits.kick_length);
         let by = self.client_name();
         let reason = name::cut(line.params.filled(1).unwrap_or("No reason given"), limit);
         let reason = format!("{KILLED} ({by} ({reason}))");
@@ -111,7 +111,7 @@ impl Request<'_> {
         let matched: Vec<(UserId, String)> = self
             .worker
             .replicas
-            .directory
+            .directory()
             .users()
             .filter(|(id, user)| self.worker.replicas.matches(&mask, *id, user))
             .map(|(user, found)| (user, found.nick.clone()))
@@ -143,7 +143,7 @@ impl Request<'_> {
     pub(crate) fn unban_from_server(&mut self, line: &Line<'_>) {
         let Some(typed) = self.operator_param(line) else { return };
         let mask = self.worker.replicas.server_mask(typed).unwrap_or_else(|| typed.to_owned());
-        if !self.worker.replicas.directory.server_bans().any(|ban| casemap::same(&ban.mask, &mask)) {
+        if !self.worker.replicas.directory().server_bans().any(|ban| casemap::same(&ban.mask, &mask)) {
             return self.fail("UNKLINE", "INVALID_MASK", &[typed], "There is no such ban: see STATS k");
         }
         if self.may_write("UNKLINE") {
@@ -155,7 +155,7 @@ impl Request<'_> {
 
     /// STATS k: the server bans, for server operators.
     pub(crate) fn list_server_bans(&mut self) {
-        let bans: Vec<ServerBan> = self.worker.replicas.directory.server_bans().cloned().collect();
+        let bans: Vec<ServerBan> = self.worker.replicas.directory().server_bans().cloned().collect();
         for ban in bans {
             let until = ban.until_ms.map_or_else(|| "*".to_owned(), |ms| UnixMillis(ms).to_string());
             let text = format!("{} (by {})", ban.reason, ban.by);
@@ -166,7 +166,7 @@ impl Request<'_> {
 
 impl Worker {
     pub(crate) fn is_server_operator(&self, user: UserId) -> bool {
-        self.replicas.directory.is_server_operator(user)
+        self.replicas.directory().is_server_operator(user)
     }
 
     /// The command with the rights of a server operator, if the user is one.
@@ -182,9 +182,9 @@ impl Worker {
 impl Replicas {
     /// Whether the mask names the user, by the shown host or by the address.
     fn matches(&self, mask: &str, id: UserId, user: &User) -> bool {
-        let address = self.directory.address_of(id, user);
+        let address = self.directory().address_of(id, user);
         let with_address = format!("{}!{}@{address}", user.nick, user.username);
-        let account = self.directory.account_of(id).map(|account| &*account.name);
+        let account = self.directory().account_of(id).map(|account| &*account.name);
         names(mask, [&*user.prefix, &with_address], account)
     }
 
@@ -196,7 +196,7 @@ impl Replicas {
         }
         let is_host = !typed.contains('@') && typed.contains(['.', ':']);
         let host = match self.user_named(typed) {
-            Some((id, user)) => Some(self.directory.address_of(id, user)),
+            Some((id, user)) => Some(self.directory().address_of(id, user)),
             None => is_host.then_some(typed),
         };
         let text = host.map_or_else(|| typed.to_owned(), |host| format!("*@{host}"));

@@ -20,7 +20,7 @@ impl Request<'_> {
     }
 
     pub(crate) fn quit(&mut self, line: &Line<'_>) {
-        let limit = usize::from(self.worker.replicas.directory.settings().limits.kick_length);
+        let limit = usize::from(self.worker.replicas.directory().settings().limits.kick_length);
         let reason = match line.params.filled(0) {
             Some(text) => format!("{QUIT}: {}", name::cut(text, limit)),
             None => QUIT.to_owned(),
@@ -52,7 +52,7 @@ impl<Who> Request<'_, Who> {
             self.numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
             return None;
         };
-        let limit = usize::from(self.worker.replicas.directory.settings().limits.nick_length);
+        let limit = usize::from(self.worker.replicas.directory().settings().limits.nick_length);
         if !name::is_nick(nick, limit) || Service::named(nick).is_some() {
             self.numeric(numeric::ERR_ERRONEUSNICKNAME, &[nick]);
             return None;

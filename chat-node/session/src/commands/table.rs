@@ -30,7 +30,10 @@ pub(crate) enum Handler {
 }
 
 /// In the order of their names.
-#[expect(clippy::redundant_closure_for_method_calls, reason = "a method's path is not general over its lifetime")]
+#[expect(
+    clippy::redundant_closure_for_method_calls,
+    reason = "a method's path is not general over its lifetime"
+)]
 pub(crate) const COMMANDS: &[CommandInfo] = &[
     command("ADMIN", "").runs(|request, line| request.about_server(line, Request::admin)),
     command("AUTHENTICATE", "PLAIN|SCRAM-SHA-256|EXTERNAL|OAUTHBEARER|*|<response>")

@@ -73,7 +73,7 @@ impl Request<'_> {
         if self.worker.is_server_operator(target) {
             self.numeric(numeric::RPL_WHOISOPERATOR, &[nick]);
         }
-        if let Some(account) = self.worker.replicas.directory.account_of(target) {
+        if let Some(account) = self.worker.replicas.directory().account_of(target) {
             let account = Arc::clone(&account.name);
             self.numeric(numeric::RPL_WHOISACCOUNT, &[nick, &account]);
         }
@@ -83,13 +83,13 @@ impl Request<'_> {
         let mut sessions = user
             .sessions
             .iter()
-            .filter_map(|session| self.worker.replicas.directory.session(*session))
+            .filter_map(|session| self.worker.replicas.directory().session(*session))
             .peekable();
         if sessions.peek().is_some() && sessions.all(|session| session.secure) {
             self.numeric(numeric::RPL_WHOISSECURE, &[nick]);
         }
         if requester == target || self.worker.is_server_operator(requester) {
-            let address = self.worker.replicas.directory.address_of(target, user).to_owned();
+            let address = self.worker.replicas.directory().address_of(target, user).to_owned();
             self.numeric(numeric::RPL_WHOISACTUALLY, &[nick, &address]);
         }
         let idle_ms = self.worker.now.unix_ms.saturating_sub(self.worker.recent.idle_since_ms(target, user));
@@ -104,7 +104,7 @@ impl Request<'_> {
         let channels = self
             .worker
             .replicas
-            .channels
+            .channels()
             .iter()
             .flat_map(|shard| shard.channels_of(target).filter_map(|channel| shard.channel(channel)));
         let shown = channels.filter(|channel| {
@@ -172,7 +172,7 @@ impl Request<'_> {
         if !self.may_write("AWAY") {
             return;
         }
-        let limit = usize::from(self.worker.replicas.directory.settings().limits.away_length);
+        let limit = usize::from(self.worker.replicas.directory().settings().limits.away_length);
         let message = line.params.filled(0).map(|text| name::cut(text, limit).to_owned());
         let command = Command::Directory(DirectoryCommand::Away { message });
         self.propose(ShardId::DIRECTORY, command, PendingKind::Away);
@@ -205,7 +205,7 @@ impl Worker {
 impl Replicas {
     /// The last users of a nick, newest first.
     fn former_users(&self, nick: &str, most: usize) -> Vec<FormerUser> {
-        let events = self.directory.replay_buffer().after(Position(0));
+        let events = self.directory().replay_buffer().after(Position(0));
         let mut former: Vec<FormerUser> = events
             .filter_map(|event| {
                 let (EventKind::NickReleased { prefix, .. } | EventKind::NickChanged { prefix, .. }) =

@@ -82,8 +82,8 @@ impl Replicas {
         let row = move |id: UserId, user: &'a User| {
             self.row(id, user, self.shown_channel(id, user, requester, &own))
         };
-        let named = self.directory.user_by_nick(Folded::new(mask).as_str());
-        if let Some((id, user)) = named.and_then(|id| Some((id, self.directory.user(id)?))) {
+        let named = self.directory().user_by_nick(Folded::new(mask).as_str());
+        if let Some((id, user)) = named.and_then(|id| Some((id, self.directory().user(id)?))) {
             return Box::new(std::iter::once(row(id, user)));
         }
         let mask = Glob::new(mask);
@@ -91,7 +91,7 @@ impl Replicas {
         let looked_at = move |user| {
             budget.spend(WorkBudget::SCAN + texts(user).into_iter().map(String::len).sum::<usize>())
         };
-        let users = self.directory.users().take_while(move |(_, user)| looked_at(user));
+        let users = self.directory().users().take_while(move |(_, user)| looked_at(user));
         let matching = users.filter(move |(_, user)| texts(user).into_iter().any(|text| mask.matches(text)));
         Box::new(matching.filter_map(move |(id, user)| {
             let row = row(id, user);
@@ -103,8 +103,8 @@ impl Replicas {
     fn row<'a>(&'a self, id: UserId, user: &'a User, channel: Option<(&'a Channel, &'a Member)>) -> Row<'a> {
         Row {
             user,
-            account: self.directory.account_of(id).map(|account| &*account.name),
-            is_server_operator: self.directory.is_server_operator(id),
+            account: self.directory().account_of(id).map(|account| &*account.name),
+            is_server_operator: self.directory().is_server_operator(id),
             channel,
         }
     }
@@ -120,7 +120,7 @@ impl Replicas {
             let inside = channel.member(requester).is_some();
             let members = channel.members.iter().take_while(|_| budget.spend(WorkBudget::SCAN));
             members.filter_map(move |(id, member)| {
-                let user = self.directory.user(*id)?;
+                let user = self.directory().user(*id)?;
                 (inside || !user.modes.invisible).then(|| self.row(*id, user, Some((channel, member))))
             })
         })

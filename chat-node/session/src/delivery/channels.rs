@@ -28,7 +28,7 @@ impl Worker {
     ) {
         let own = requester.map(Requester::asker);
         // A closing user keeps its last prefix.
-        let live = event.actor.and_then(|actor| self.replicas.directory.prefix(actor)).cloned();
+        let live = event.actor.and_then(|actor| self.replicas.directory().prefix(actor)).cloned();
         let prefix_or = |stored: &Arc<str>| live.clone().unwrap_or_else(|| Arc::clone(stored));
         match &event.kind {
             EventKind::Joined { channel, name, prefix, real_name, .. } => {
@@ -36,7 +36,7 @@ impl Worker {
                 let newcomers = self.connections.of_user(actor).to_vec();
                 self.connections.subscribe_user(actor, *channel);
                 let prefix = prefix_or(prefix);
-                let seen = self.replicas.directory_cursor(event, self.replicas.directory.position());
+                let seen = self.replicas.directory_cursor(event, self.replicas.directory().position());
                 let body = Body::Join { prefix: &prefix, name, real_name, seen };
                 let told = self.told_in_channel(*channel, actor);
                 self.send_to_all(shard, event, &told, own, &body);
@@ -88,7 +88,7 @@ impl Worker {
                 self.broadcast(shard, event, &recipients, own.map(|own| own.id), &body);
                 if let Some(own) = own {
                     self.answer(own).numeric_words(numeric::RPL_INVITING, &[&nick, name]);
-                    let user = self.replicas.directory.user(*target);
+                    let user = self.replicas.directory().user(*target);
                     if let Some(away) = user.and_then(User::absence).map(str::to_owned) {
                         self.answer(own).numeric_text(numeric::RPL_AWAY, &[&nick], &away);
                     }
@@ -191,7 +191,7 @@ impl Worker {
         mut receivers: Vec<ConnectionId>,
         user: UserId,
     ) {
-        let Some(user) = self.replicas.directory.user(user) else { return };
+        let Some(user) = self.replicas.directory().user(user) else { return };
         let Some(away) = user.away.clone() else { return };
         let prefix = Arc::clone(&user.prefix);
         receivers

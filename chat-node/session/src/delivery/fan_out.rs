@@ -119,8 +119,8 @@ impl Replicas {
 
     /// The same for a msgid that another shard gave the event.
     pub(crate) fn meta_with(&self, event: &Event, msgid: MsgId) -> Meta<'_> {
-        let account = event.actor.and_then(|actor| self.directory.account_of(actor));
-        let sender = event.actor.and_then(|actor| self.directory.user(actor));
+        let account = event.actor.and_then(|actor| self.directory().account_of(actor));
+        let sender = event.actor.and_then(|actor| self.directory().user(actor));
         Meta {
             time_ms: event.time_ms,
             msgid,
@@ -135,7 +135,7 @@ impl Replicas {
     /// the JOIN itself is sufficient.
     pub(crate) fn directory_cursor(&self, event: &Event, directory_at: Position) -> Option<MsgId> {
         let is_ahead = directory_at > event.directory_position
-            && names_changed(&self.directory, event.directory_position, directory_at);
-        is_ahead.then(|| msgid(ShardId::DIRECTORY, self.directory.lineage_at(directory_at), directory_at))
+            && names_changed(self.directory(), event.directory_position, directory_at);
+        is_ahead.then(|| msgid(ShardId::DIRECTORY, self.directory().lineage_at(directory_at), directory_at))
     }
 }

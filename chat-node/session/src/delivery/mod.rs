@@ -36,25 +36,14 @@ const NOT_ALWAYS_ON: &str = "From now on, you leave your channels when you disco
 impl Worker {
     /// Applies an entry that is due, proposal by proposal, and handles the outcome of each.
     pub(crate) fn deliver(&mut self, shard: ShardId, entry: &Arc<Entry>) {
-        match shard {
-            ShardId::DIRECTORY => self.replicas.directory.begin(entry),
-            ShardId(n) => self.replicas.channels[usize::from(n) - 1].begin(entry),
-        }
+        self.replicas.begin(shard, entry);
         for proposal in &entry.proposals {
             self.before_attach = self.replicas.before_attach(&proposal.command);
-            let outcome = match shard {
-                ShardId::DIRECTORY => self.replicas.directory.apply_one(proposal),
-                ShardId(n) => self.replicas.channels[usize::from(n) - 1].apply_one(proposal),
-            };
+            let outcome = self.replicas.apply(shard, proposal);
             self.handle_outcome(shard, proposal, outcome);
         }
-        match shard {
-            ShardId::DIRECTORY => {
-                self.replicas.directory.end();
-                self.max_users = self.max_users.max(self.replicas.directory.user_count());
-            }
-            ShardId(n) => self.replicas.channels[usize::from(n) - 1].end(),
-        }
+        self.replicas.end(shard);
+        self.max_users = self.max_users.max(self.replicas.directory().user_count());
     }
 
     fn mark_declared_dead(&mut self) {
@@ -178,7 +167,7 @@ impl Worker {
         ours: bool,
     ) {
         let own = requester.map(Requester::asker);
-        self.recent.note(event, &self.replicas.directory);
+        self.recent.note(event, self.replicas.directory());
         match &event.kind {
             EventKind::NodeRegistered { incarnation, .. } => {
                 if let Command::Directory(DirectoryCommand::RegisterNode { member, nonce, .. }) =
@@ -227,7 +216,7 @@ impl Worker {
             EventKind::AccountDeleted { account, users } => {
                 for user in users {
                     let receivers = self.told_of_details(*user);
-                    let prefix = self.replicas.directory.prefix(*user).cloned().unwrap_or_default();
+                    let prefix = self.replicas.directory().prefix(*user).cloned().unwrap_or_default();
                     let body = Body::Account { prefix: &prefix, account: None };
                     self.broadcast(shard, event, &receivers, None, &body);
                 }
@@ -418,13 +407,14 @@ impl Replicas {
         let Command::Directory(DirectoryCommand::Attach(attach)) = command else {
             return BeforeAttach::default();
         };
-        let session = self.directory.session_by_token(&attach.shown);
-        session.and_then(|session| self.directory.session(session)).map_or_else(Default::default, |session| {
-            BeforeAttach {
+        let session = self.directory().session_by_token(&attach.shown);
+        session.and_then(|session| self.directory().session(session)).map_or_else(
+            Default::default,
+            |session| BeforeAttach {
                 is_unconfirmed: session.previous_token.is_some(),
                 is_detached: session.is_detached(),
-            }
-        })
+            },
+        )
     }
 
     /// Replaces nicks that have changed since the mode change was requested.

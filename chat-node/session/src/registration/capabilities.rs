@@ -40,7 +40,7 @@ impl<Who> Request<'_, Who> {
         let no_token = self.connection().identity().is_some_and(|identity| {
             self.worker
                 .replicas
-                .directory
+                .directory()
                 .session(identity.session)
                 .is_none_or(|session| !session.resumable())
         });

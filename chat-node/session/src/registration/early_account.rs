@@ -25,7 +25,7 @@ impl<Who> Request<'_, Who> {
         let is_signed_in = connection.registration().signed_in.is_some();
         let host = connection.client_info.host.clone();
         match connection.wanted_nick().map(str::to_owned) {
-            Some(nick) if self.worker.replicas.directory.ban_of_client(&nick, &host).is_some() => {
+            Some(nick) if self.worker.replicas.directory().ban_of_client(&nick, &host).is_some() => {
                 self.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[&nick], "You are banned from this server");
             }
             None => self.fail("REGISTER", "NEED_NICK", &["*"], "Send NICK first: it names the account"),
@@ -58,7 +58,7 @@ impl Worker {
         let Some((id, number)) = self.early_registrations.remove(&request) else { return };
         let Some(check) = self.take_check(id, number) else { return };
         let nick = self.client_name(id);
-        if let Some(account) = outcome.ok().and_then(|name| self.replicas.directory.account(name)) {
+        if let Some(account) = outcome.ok().and_then(|name| self.replicas.directory().account(name)) {
             let signed_in = signed_in_to(account);
             self.to(id).signed_in(signed_in, Via::Command);
         } else {

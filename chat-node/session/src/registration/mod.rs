@@ -160,7 +160,7 @@ impl<Who> Request<'_, Who> {
         let (Some(pass), None) = (registration.pass.take(), &registration.signed_in) else { return false };
         let nick = registration.nick.clone().unwrap_or_default();
         let known = |name: &str| {
-            self.worker.offers_accounts() && self.worker.replicas.directory.account(name).is_some()
+            self.worker.offers_accounts() && self.worker.replicas.directory().account(name).is_some()
         };
         let (account, password) = match pass.split_once(':') {
             Some((account, password)) if known(account) => (account, password),

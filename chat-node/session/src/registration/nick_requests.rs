@@ -77,9 +77,9 @@ impl Replicas {
                 _ => None,
             },
             Outcome::Refused(Refusal::NickInUse) => self
-                .directory
+                .directory()
                 .nick_owner(Folded::new(nick).as_str())
-                .filter(|owner| self.directory.closing_user(*owner).is_some()),
+                .filter(|owner| self.directory().closing_user(*owner).is_some()),
             _ => None,
         }
     }

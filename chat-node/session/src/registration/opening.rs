@@ -99,7 +99,7 @@ impl Worker {
 
     /// The key for hidden hosts, or a new one for a room that has none; none if addresses are shown.
     fn host_key(&mut self) -> Option<HostKey> {
-        let directory = &self.replicas.directory;
+        let directory = self.replicas.directory();
         let is_hidden = self.config.hide_addresses && directory.level() >= HiddenHosts::SINCE;
         is_hidden.then(|| {
             directory.host_key().cloned().unwrap_or_else(|| {
@@ -212,13 +212,13 @@ impl Worker {
     /// Sends the client a JOIN of its own user, who joined with another client. When the client
     /// resumes, it names the position of this line.
     fn show_own_join(&mut self, id: ConnectionId, user: UserId, known: &ChannelRef) {
-        let Some(found) = self.replicas.directory.user(user) else { return };
+        let Some(found) = self.replicas.directory().user(user) else { return };
         let (shard, directory) = (known.id.shard, ShardId::DIRECTORY);
         let at = |shard| {
             let position = self.replicas.position(shard);
             msgid(shard, self.replicas.lineage_at(shard, position), position)
         };
-        let account = self.replicas.directory.account_of(user).map(|account| &*account.name);
+        let account = self.replicas.directory().account_of(user).map(|account| &*account.name);
         let meta = Meta { time_ms: self.now.unix_ms, msgid: at(shard), account, is_bot: found.modes.bot };
         let (name, real_name) = (&*known.name, &*found.real_name);
         let body = Body::Join { prefix: &found.prefix, name, real_name, seen: Some(at(directory)) };
@@ -241,7 +241,7 @@ impl Worker {
             (registration.since_ms, registration.is_choosing_nick) = (now.monotonic_ms, true);
         }
         connection.phase = Phase::Registering(registration);
-        if self.replicas.directory.account(&nick).is_some() {
+        if self.replicas.directory().account(&nick).is_some() {
             connection.refused_nick.get_or_insert_with(|| nick.as_str().into());
         }
         match refusal {

@@ -44,7 +44,7 @@ impl<Who> Request<'_, Who> {
         } else {
             ("l,imnst", &[Rank::Op, Rank::Voice][..])
         };
-        let limits = &self.worker.replicas.directory.settings().limits;
+        let limits = &self.worker.replicas.directory().settings().limits;
         let tokens = isupport(&self.worker.config.network, limits, flags, ranks);
         let tokens = if self.worker.offers_accounts() {
             tokens.token("EXTBAN", "~,aq").token("ACCOUNTEXTBAN", "a")
@@ -56,14 +56,19 @@ impl<Who> Request<'_, Who> {
     }
 
     pub(crate) fn lusers(&mut self) {
-        let users = self.worker.replicas.directory.user_count();
+        let users = self.worker.replicas.directory().user_count();
         let invisible = self.worker.invisible.len();
-        let channels: usize =
-            self.worker.replicas.channels.iter().map(chat_state::channels::ChannelShard::channel_count).sum();
+        let channels: usize = self
+            .worker
+            .replicas
+            .channels()
+            .iter()
+            .map(chat_state::channels::ChannelShard::channel_count)
+            .sum();
         let visible = users.saturating_sub(invisible);
         let text = format!("There are {visible} users and {invisible} invisible on 1 servers");
         self.numeric_text(numeric::RPL_LUSERCLIENT, &[], &text);
-        let operators = self.worker.replicas.directory.server_operator_count();
+        let operators = self.worker.replicas.directory().server_operator_count();
         if operators > 0 {
             self.numeric(numeric::RPL_LUSEROP, &[&operators.to_string()]);
         }
@@ -79,7 +84,7 @@ impl<Who> Request<'_, Who> {
     }
 
     pub(crate) fn motd(&mut self) {
-        let settings = std::sync::Arc::clone(self.worker.replicas.directory.settings());
+        let settings = std::sync::Arc::clone(self.worker.replicas.directory().settings());
         if settings.motd.trim().is_empty() {
             self.numeric(numeric::ERR_NOMOTD, &[]);
             return;

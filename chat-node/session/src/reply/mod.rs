@@ -125,7 +125,7 @@ impl Worker {
 impl Replicas {
     fn nick_of<'a>(&'a self, connection: &'a Connection) -> Option<&'a str> {
         match connection.attached() {
-            Some(identity) => self.directory.user(identity.user).map(|user| &*user.nick),
+            Some(identity) => self.directory().user(identity.user).map(|user| &*user.nick),
             None => connection.wanted_nick(),
         }
     }

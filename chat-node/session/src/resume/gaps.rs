@@ -48,7 +48,7 @@ impl Worker {
     /// is missing here is no longer part of the log.
     fn has_applied_since(&self, shard: ShardId, directory_at: Position) -> bool {
         let directory_seen = match shard {
-            ShardId::DIRECTORY => Some(self.replicas.directory.position()),
+            ShardId::DIRECTORY => Some(self.replicas.directory().position()),
             shard => {
                 let own = self.incarnation.and_then(|own| self.replicas.shard(shard).producers().get(own));
                 own.map(|producer| producer.directory_seen)
@@ -217,7 +217,7 @@ impl Replicas {
             self.add_all_channels(user, to_resync);
             return;
         }
-        let all = gaps(user, &self.directory, &self.channels, &BTreeMap::new());
+        let all = gaps(user, self.directory(), self.channels(), &BTreeMap::new());
         if missed_own_rename(&all) {
             self.add_all_channels(user, to_resync);
             return;
@@ -226,7 +226,7 @@ impl Replicas {
             Gap::Channel { channel, .. } => Some(channel),
             Gap::Direct { .. } => None,
         });
-        let lost = self.channels.iter().filter(|shard| diverged_shards.contains(&shard.shard()));
+        let lost = self.channels().iter().filter(|shard| diverged_shards.contains(&shard.shard()));
         self.add_channels(user, with_gaps.chain(lost.flat_map(|shard| shard.channels_of(user))), to_resync);
     }
 

@@ -73,7 +73,7 @@ impl Worker {
             return;
         };
         let BeforeAttach { is_unconfirmed: unconfirmed, is_detached } = self.before_attach;
-        let (since, attached_at) = (self.now, self.replicas.directory.position());
+        let (since, attached_at) = (self.now, self.replicas.directory().position());
         let connection = self.connections.get_mut(id);
         let Phase::Attaching { token, seen, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
         else {
@@ -102,7 +102,7 @@ impl Worker {
                 continue;
             };
             let (identity, since) = (*identity, *since);
-            let present = self.replicas.directory.session(identity.session);
+            let present = self.replicas.directory().session(identity.session);
             if present.is_none_or(|session| session.generation != identity.generation) {
                 self.finish(id, 4501, "Resumed on another connection");
                 continue;
@@ -153,7 +153,7 @@ impl Worker {
         self.counters.resumed_after_loss += u64::from(!lost.is_empty());
         #[cfg(feature = "mutations")]
         let seen = off_by_one(seen);
-        let mut missed = replay(identity.user, &self.replicas.directory, &self.replicas.channels, &seen);
+        let mut missed = replay(identity.user, self.replicas.directory(), self.replicas.channels(), &seen);
         missed
             .events
             .retain(|missed| seen.contains_key(&missed.shard) || self.is_since_opened(identity, missed));
@@ -169,8 +169,8 @@ impl Worker {
         self.batch(id, true);
         let begins_at = missed.events.iter().map(|replayed| replayed.directory_at).min();
         let nick_history = NickHistory::since(
-            &self.replicas.directory,
-            begins_at.unwrap_or_else(|| self.replicas.directory.position()),
+            self.replicas.directory(),
+            begins_at.unwrap_or_else(|| self.replicas.directory().position()),
         );
         for replayed in &missed.events {
             self.replay_event(id, identity, replayed, &nick_history);
@@ -199,7 +199,7 @@ impl Worker {
     fn is_since_opened(&self, identity: Identity, missed: &Replayed) -> bool {
         let Replayed { shard, event, .. } = missed;
         let opened_at_ms =
-            self.replicas.directory.session(identity.session).map_or(0, |session| session.opened_at_ms);
+            self.replicas.directory().session(identity.session).map_or(0, |session| session.opened_at_ms);
         // Clocks may be wrong. An event that follows the opening in the order of the log came after it.
         let follows = match *shard {
             ShardId::DIRECTORY => event.position.0 >= identity.session.0,
@@ -247,7 +247,7 @@ impl Worker {
         }
         let Some(mut body) = historical_body(event, &target) else { return };
         body = body.with_seen(self.replicas.directory_cursor(event, *directory_at));
-        let present = |user| nick_history.prefix(&self.replicas.directory, user, *directory_at);
+        let present = |user| nick_history.prefix(self.replicas.directory(), user, *directory_at);
         let (actor, recipient) = match shard {
             ShardId::DIRECTORY => (None, None),
             _ => (event.actor.and_then(present), recipient(&event.kind).and_then(present)),
@@ -374,7 +374,7 @@ impl Worker {
     /// Detaches a session. If it is to be kept, the limits on detached sessions do not apply: the client was
     /// sent away, or the session was detached before, and its client gave up before it got everything.
     fn request_detach(&mut self, session: SessionId, generation: Generation, reason: String, is_kept: bool) {
-        let command = if is_kept && self.replicas.directory.level() >= DirectoryCommand::SEND_AWAY_SINCE {
+        let command = if is_kept && self.replicas.directory().level() >= DirectoryCommand::SEND_AWAY_SINCE {
             DirectoryCommand::SendAway { session, generation, reason }
         } else {
             DirectoryCommand::Detach { session, generation, reason }

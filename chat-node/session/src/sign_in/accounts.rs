@@ -42,7 +42,7 @@ impl<Who> Request<'_, Who> {
             return self.reply_not_signed_in(&purpose, text);
         }
         let known =
-            self.worker.replicas.directory.account(account).and_then(|account| account.password.as_ref());
+            self.worker.replicas.directory().account(account).and_then(|account| account.password.as_ref());
         let (salt, iterations) = match known {
             Some(password) => (password.salt, password.iterations),
             None => (self.worker.made_up_salt(account), self.worker.config.password_iterations),
@@ -216,7 +216,7 @@ impl<Who> Request<'_, Who> {
                 self.propose_account(command, kind);
             }
             purpose => {
-                let account = self.worker.replicas.directory.account(&check.account);
+                let account = self.worker.replicas.directory().account(&check.account);
                 let verified =
                     account.filter(|account| account.password.as_ref() == Some(&keys)).map(signed_in_to);
                 match (verified, purpose) {
@@ -244,7 +244,7 @@ impl<Who> Request<'_, Who> {
 impl Worker {
     /// Whether the room can have accounts: every node knows them.
     pub(crate) fn offers_accounts(&self) -> bool {
-        self.replicas.directory.level() >= Accounts::SINCE
+        self.replicas.directory().level() >= Accounts::SINCE
     }
 
     /// The check of this number, if the client still waits for it.

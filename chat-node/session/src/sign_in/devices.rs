@@ -38,7 +38,7 @@ impl Request<'_> {
     }
 
     pub(crate) fn sign_out_everywhere(&mut self) {
-        if self.worker.replicas.directory.account_of(self.identity.user).is_none() {
+        if self.worker.replicas.directory().account_of(self.identity.user).is_none() {
             self.fail("SIGNOUT", "ACCOUNT_REQUIRED", &[], "You are not signed in");
         } else if self.may_sign_out() {
             self.propose_account(DirectoryCommand::SignOutEverywhere, PendingKind::SignOut);
@@ -58,7 +58,7 @@ impl Request<'_> {
 impl<Who> Request<'_, Who> {
     /// The client has just signed in with this. It gets a token, unless it came with one: that would last for ever.
     pub(crate) fn remember_sign_in(&mut self, signed_in: &SignedIn) {
-        let account = self.worker.replicas.directory.account(&signed_in.account);
+        let account = self.worker.replicas.directory().account(&signed_in.account);
         let earns_token = match signed_in.proof {
             Proof::PasswordSetAt(at) => account.is_some_and(|account| account.password_set_at == at),
             Proof::Identity(_) => true,
@@ -73,7 +73,7 @@ impl<Who> Request<'_, Who> {
     pub(crate) fn remember_device(&mut self, account: &str) {
         let is_wanted = self.connection().has(Capability::SignIn) && self.worker.config.stay_signed_in_ms > 0;
         let Some(signed_in) =
-            self.worker.replicas.directory.account(account).filter(|_| is_wanted).map(signed_in_to)
+            self.worker.replicas.directory().account(account).filter(|_| is_wanted).map(signed_in_to)
         else {
             return;
         };
@@ -101,7 +101,7 @@ impl<Who> Request<'_, Who> {
     }
 
     pub(crate) fn sign_in_by_token(&mut self, text: &str) {
-        let (directory, token) = (&self.worker.replicas.directory, token::hash(text));
+        let (directory, token) = (self.worker.replicas.directory(), token::hash(text));
         let account = directory.account(token::account(text)).filter(|account| {
             let age_ms = directory.device_age_ms(&account.name, &token, self.worker.now.unix_ms);
             age_ms.is_some_and(|age_ms| age_ms < self.worker.config.stay_signed_in_ms)
@@ -122,7 +122,7 @@ impl<Who> Request<'_, Who> {
 impl Worker {
     /// Whether every node knows the tokens of devices, and mailboxes.
     pub(crate) fn knows_devices(&self) -> bool {
-        self.replicas.directory.level() >= DirectoryCommand::DEVICES_SINCE
+        self.replicas.directory().level() >= DirectoryCommand::DEVICES_SINCE
     }
 
     /// The owner of these sessions has signed out everywhere.

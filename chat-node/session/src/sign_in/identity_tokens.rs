@@ -38,7 +38,7 @@ impl<Who> Request<'_, Who> {
 
     fn account_of_person(&self, person: Person) -> Result<SignedIn, String> {
         let Person { identity, account: name } = person;
-        let directory = &self.worker.replicas.directory;
+        let directory = self.worker.replicas.directory();
         let known = directory.account_of_identity(&identity).map(|account| account.name.to_string());
         let account = known.as_ref().unwrap_or(&name);
         if Service::named(account).is_some() {

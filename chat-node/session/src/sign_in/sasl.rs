@@ -107,7 +107,7 @@ impl<Who> Request<'_, Who> {
             // The message may name the account.
             Step::External => {
                 let certificate = self.connection().client_info.certificate?;
-                let account = self.worker.replicas.directory.account_of_certificate(&certificate)?;
+                let account = self.worker.replicas.directory().account_of_certificate(&certificate)?;
                 if !message.is_empty() && !casemap::same(message, &account.name) {
                     return None;
                 }
@@ -165,7 +165,7 @@ impl<Who> Request<'_, Who> {
         let mut random = [0; 18];
         self.worker.random.fill(&mut random);
         let nonce = format!("{nonce}{}", STANDARD.encode(random));
-        let known = self.worker.replicas.directory.account(&account);
+        let known = self.worker.replicas.directory().account(&account);
         let known = known.and_then(|account| Some((account.password.clone()?, signed_in_to(account))));
         let (salt, iterations) = match &known {
             Some((keys, _)) => (keys.salt, keys.iterations),

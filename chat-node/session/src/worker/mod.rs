@@ -127,7 +127,7 @@ impl Worker {
             random,
             now: Now::default(),
             recent: Recent::new(&directory),
-            replicas: Replicas { directory, channels },
+            replicas: Replicas::new(directory, channels),
             reorder_buffer: ReorderBuffer::default(),
             has_local_log: false,
             strict_transport: StrictTransport::default(),
@@ -371,11 +371,11 @@ impl Worker {
     }
 
     pub fn directory(&self) -> &Directory {
-        &self.replicas.directory
+        self.replicas.directory()
     }
 
     pub fn channels(&self) -> &[ChannelShard] {
-        &self.replicas.channels
+        self.replicas.channels()
     }
 
     /// Number of connections that have not been forgotten yet.
@@ -417,7 +417,7 @@ impl Worker {
     pub(crate) fn request(&mut self, shard: ShardId, origin: Option<Origin>, command: Command) {
         self.outbox.requests.push((
             shard,
-            Request { origin, directory_position: self.replicas.directory.position(), command },
+            Request { origin, directory_position: self.replicas.directory().position(), command },
         ));
     }
 

@@ -38,16 +38,16 @@ pub(crate) struct Options {
     etcd: Option<PathBuf>,
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Measure only rows whose name contains this.
+    /// Measure only rows whose name contains this. Can be given several times.
     #[arg(long)]
-    only: Option<String>,
+    only: Vec<String>,
 }
 
 const IN_FLIGHT: [usize; 3] = [1, 64, 512];
 /// Maximum number of clients. They share the messages in flight.
 const MAX_CLIENTS: usize = 16;
-/// Nodes and shards of the rooms that flush to a majority.
-const ROOMS: [(usize, u16); 5] = [(3, 1), (3, 4), (3, 16), (5, 4), (7, 4)];
+/// Nodes and shards of the rooms whose log is Raft.
+const ROOMS: [(usize, u16); 6] = [(1, 4), (3, 1), (3, 4), (3, 16), (5, 4), (7, 4)];
 const STREAMS: [u16; 2] = [1, 4];
 
 /// A system that is measured.
@@ -67,7 +67,8 @@ impl Subject {
             Self::Redis => Some((Self::SingleNode, "2.00, 1.00")),
             Self::JetStream { streams, .. } => Some((Self::Room { nodes: 3, shards: streams }, "3.00, 0.50")),
             Self::Etcd { .. } => Some((Self::Room { nodes: 3, shards: 4 }, "10.00, none")),
-            Self::SingleNode | Self::Room { .. } => None,
+            Self::SingleNode => Some((Self::Room { nodes: 1, shards: SingleNode::SHARDS }, "0.95, 1.05")),
+            Self::Room { .. } => None,
         }
     }
 }
@@ -93,7 +94,7 @@ impl Row {
 
     fn class(&self) -> Class {
         match self.subject {
-            Subject::SingleNode | Subject::Redis => Class::OneDisk,
+            Subject::SingleNode | Subject::Room { nodes: 1, .. } | Subject::Redis => Class::OneDisk,
             _ => Class::Majority,
         }
     }
@@ -104,13 +105,13 @@ fn plural(count: usize, what: &str) -> String {
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let single_node = format!("a room of one node, `local`, {} shards", SingleNode::SHARDS);
+    let single_node = format!("a chat node alone, `local`, {} shards", SingleNode::SHARDS);
     let mut rows = vec![
         Row::new(single_node, Subject::SingleNode),
         Row::new("redis, RPUSH, AOF always".to_owned(), Subject::Redis),
     ];
     rows.extend(ROOMS.map(|(nodes, shards)| {
-        let name = format!("a room of {nodes} nodes, `raft`, {}", plural(shards.into(), "shard"));
+        let name = format!("a room of {}, `raft`, {}", plural(nodes, "node"), plural(shards.into(), "shard"));
         Row::new(name, Subject::Room { nodes, shards })
     }));
     if let Some(program) = &options.nats_server {
@@ -122,10 +123,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(program) = &options.etcd {
         rows.push(Row::new("etcd, three servers".to_owned(), Subject::Etcd { program: program.clone() }));
     }
-    if let Some(words) = &options.only {
-        rows.retain(|row| row.name.contains(words));
-        ensure!(!rows.is_empty(), "no row has {words:?} in its name");
+    for words in &options.only {
+        ensure!(rows.iter().any(|row| row.name.contains(words)), "no row has {words:?} in its name");
     }
+    rows.retain(|row| options.only.is_empty() || options.only.iter().any(|words| row.name.contains(words)));
     for round in 0..options.rounds {
         eprintln!("round {} of {}", round + 1, options.rounds);
         for turn in 0..rows.len() {

@@ -70,9 +70,9 @@ pub(crate) enum Bench {
         /// Number of rounds. They are interleaved.
         #[arg(long, default_value_t = 5)]
         rounds: u32,
-        /// Measure only rows whose name contains this.
+        /// Measure only rows whose name contains this. Can be given several times.
         #[arg(long)]
-        only: Option<String>,
+        only: Vec<String>,
     },
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn run(bench: &Bench) -> Result<()> {
         Bench::Commit { rounds, only } => {
             heading("rooms that keep their own log, compared with stores");
             let mut step = step("commit", *rounds);
-            if let Some(words) = only {
+            for words in only {
                 step = step.args(["--only", words]);
             }
             for peer in ["nats-server", "etcd"] {

@@ -19,10 +19,10 @@ use crate::{
     backoff,
     cli::RunOptions,
     health::{self, Health},
-    lead::lead,
-    leader::{self, Candidate},
+    lease::{self, Candidate},
     managed_rooms::ManagedRooms,
     metrics::Metrics,
+    scope_controller::lead,
     upgrades::Upgrades,
     watch_scope::WatchScope,
 };
@@ -78,7 +78,7 @@ async fn operate(
     let scopes = WatchScope::of(&options.watch_namespaces);
     let operator = Arc::new(Operator {
         client: Client::try_from(config.clone())?,
-        lease_client: leader::lease_client(&config)?,
+        lease_client: lease::lease_client(&config)?,
         upgrades: Arc::new(Upgrades::new(Duration::from_secs(options.rollout_pause.as_secs()))),
         options,
         health,
@@ -166,7 +166,7 @@ mod tests {
             stream.write_all(answer.as_bytes()).await.expect("sent");
             std::future::pending::<()>().await;
         };
-        let client = leader::lease_client(&Config::new(url.parse().expect("a URL"))).expect("a client");
+        let client = lease::lease_client(&Config::new(url.parse().expect("a URL"))).expect("a client");
         let health = Health::default();
         tokio::select! {
             () = wait_for_crd(&client, &WatchScope::AllNamespaces, &health) => {}

@@ -29,11 +29,10 @@ use crate::{
     api::ChatExperiment,
     backoff, controller,
     error::{Error, rejection},
-    jobs,
-    lead::log,
-    names,
+    jobs, names,
     observe::{managed_by_another, refused_pods},
     pods,
+    scope_controller::log,
     watch_scope::WatchScope,
 };
 

@@ -10,13 +10,13 @@ use super::{
     nodes::{self, Nodes},
     stateful,
     status::ReconcileResult,
-    store, volumes,
+    steps, store, volumes,
 };
 use crate::{
     apply::Outcome,
     build, names,
     observe::Observed,
-    plan::{RecreateReason, StatefulView, Step, backup::holds_nodes, membership, rollout, scale, settings},
+    plan::{StatefulView, backup::holds_nodes, membership, rollout, scale, settings},
     pods::Problem,
     reason::{ReasonAndMessage, kubectl},
     validate::{Room, Shape, Store, UserError},
@@ -284,87 +284,8 @@ fn reconciling_reason(
         return Some(ReasonAndMessage::new(condition_types::NODE_REFUSES, message));
     }
     if let Some(step) = &outcome.step_taken {
-        return Some(match step {
-            Step::Bootstrap { pod, .. } => ReasonAndMessage::new(
-                condition_types::BOOTSTRAPPING,
-                format!("node {pod} is bootstrapping the room"),
-            ),
-            Step::RemoveMember { name, because, .. } => ReasonAndMessage::new(
-                condition_types::CHANGING_MEMBERS,
-                format!("node {name} is being removed from the room: {because}"),
-            ),
-            Step::UnsafeRecovery { pod, .. } => ReasonAndMessage::new(
-                condition_types::UNSAFE_RECOVERY,
-                format!(
-                    "unsafe recovery: node {pod} restarts and continues the room alone, with the data that it has"
-                ),
-            ),
-            Step::RestartRemoved { target } => ReasonAndMessage::new(
-                condition_types::CHANGING_MEMBERS,
-                format!("pod {} is being replaced, so that its node joins the room again", target.name),
-            ),
-            Step::DeleteClaim { target, because } => ReasonAndMessage::new(
-                condition_types::CHANGING_MEMBERS,
-                format!("PersistentVolumeClaim {} is being deleted: {because}", target.name),
-            ),
-            Step::MarkAdditional { target } => ReasonAndMessage::new(
-                condition_types::CHANGING_MEMBERS,
-                format!(
-                    "pod {} is marked as additional: it is removed when the other nodes are back",
-                    target.name
-                ),
-            ),
-            Step::MarkRestored { target } => ReasonAndMessage::new(
-                condition_types::CHANGING_MEMBERS,
-                format!("PersistentVolumeClaim {} is being marked as used by the room", target.name),
-            ),
-            Step::DeleteStuckPod { target, because } => ReasonAndMessage::new(
-                condition_types::ROLLING,
-                format!("pod {} is being replaced because it was stuck: {because}", target.name),
-            ),
-            Step::RestartNode { target } => ReasonAndMessage::new(
-                condition_types::CHANGING_MEMBERS,
-                format!(
-                    "pod {} is being restarted, so that its node reads the current configuration",
-                    target.name
-                ),
-            ),
-            Step::SetDeletionCosts { .. } => ReasonAndMessage::new(
-                condition_types::SCALING,
-                format!(
-                    "scaling down to {} nodes, starting with those that have the fewest clients",
-                    desired_nodes(room, observed)
-                ),
-            ),
-            Step::ExpandVolume { target, size } => ReasonAndMessage::new(
-                condition_types::GROWING,
-                format!("PersistentVolumeClaim {} is being expanded to {size}", target.name),
-            ),
-            Step::WithdrawExpansion { target, size } => ReasonAndMessage::new(
-                condition_types::GROWING,
-                format!("the request of PersistentVolumeClaim {} is being lowered to {size}", target.name),
-            ),
-            Step::SetClaimOwners { claims, .. } => ReasonAndMessage::new(
-                condition_types::GROWING,
-                format!("changing whether {} volumes are deleted together with the room", claims.len()),
-            ),
-            Step::ReplaceStatefulSet { target, because: RecreateReason::ClaimSize } => ReasonAndMessage::new(
-                condition_types::GROWING,
-                format!(
-                    "StatefulSet {} is being recreated with the new size in its volume claim template; its pods keep running",
-                    target.name
-                ),
-            ),
-            Step::ReplaceStatefulSet { target, because: RecreateReason::OldTemplate { pod } } => {
-                ReasonAndMessage::new(
-                    condition_types::ROLLING,
-                    format!(
-                        "StatefulSet {} is being recreated, so that pod {pod} gets the new template; the other pods keep running",
-                        target.name
-                    ),
-                )
-            }
-        });
+        let steps::Words { reason, message, .. } = steps::words(step, desired_nodes(room, observed));
+        return Some(ReasonAndMessage::new(reason, message));
     }
     if outcome.workload_written {
         let message = format!("the operator has just changed {}", workload(room));

@@ -9,13 +9,12 @@ use kube::{
 
 use super::{
     condition_types::{self, find, shortened},
-    nodes,
+    steps,
 };
 use crate::{
     api::{ChatRoomStatus, Failover},
     apply::Outcome,
     names,
-    plan::{RecreateReason, Step},
 };
 
 /// Longest note that the API server accepts.
@@ -49,118 +48,8 @@ pub fn of_outcome(outcome: &Outcome) -> Vec<Event> {
         ));
     }
     if let Some(step) = outcome.step_taken.as_ref().filter(|_| !outcome.is_duplicate_request) {
-        let (reason, action, note) = match step {
-            Step::Bootstrap { pod, member, .. } => (
-                "FoundedRoom",
-                "TellFounder",
-                format!("bootstrapped the room on node {pod} (member {member})"),
-            ),
-            Step::RemoveMember { member, name, because, .. } => (
-                "RemovingMember",
-                "RemoveMember",
-                format!("started to remove node {name} (member {member}) from the room: {because}"),
-            ),
-            Step::UnsafeRecovery { pod, request, loss, .. } => (
-                "RescuingRoom",
-                "Rescue",
-                format!(
-                    "started unsafe recovery on node {pod} (member {}), which abandons cluster {}. Data loss: {}",
-                    request.member,
-                    request.abandoned_cluster,
-                    loss.describe(nodes::time)
-                ),
-            ),
-            Step::RestartRemoved { target } => (
-                "RestartedRemovedNode",
-                "DeletePod",
-                format!(
-                    "deleted pod {}, so that its node joins the room again with an empty volume",
-                    target.name
-                ),
-            ),
-            Step::DeleteClaim { target, because } => (
-                "ReleasedVolume",
-                "DeleteClaim",
-                format!("deleted PersistentVolumeClaim {}: {because}", target.name),
-            ),
-            Step::MarkAdditional { target } => (
-                "MarkedAdditionalNode",
-                "MarkAdditional",
-                format!(
-                    "marked pod {} as additional: it is removed when the other nodes are back",
-                    target.name
-                ),
-            ),
-            Step::MarkRestored { target } => (
-                "RestoredVolume",
-                "MarkClaim",
-                format!(
-                    "the room uses PersistentVolumeClaim {}, whose volume was restored from a backup",
-                    target.name
-                ),
-            ),
-            Step::DeleteStuckPod { target, because } => (
-                "DeletedStuckPod",
-                "DeletePod",
-                format!("deleted stuck pod {}, which had an outdated spec: {because}", target.name),
-            ),
-            Step::RestartNode { target } => (
-                "RestartedNode",
-                "DeletePod",
-                format!("deleted pod {}, so that its node reads the current configuration", target.name),
-            ),
-            Step::SetDeletionCosts { deletion_costs } => {
-                let mut deletion_costs: Vec<_> = deletion_costs.iter().collect();
-                deletion_costs.sort_by_key(|entry| entry.cost);
-                let order: Vec<_> = deletion_costs.iter().map(|entry| entry.pod.name.as_str()).collect();
-                (
-                    "RankedNodes",
-                    "RankPods",
-                    format!(
-                        "nodes will be stopped in this order, those with the fewest clients first: {}",
-                        order.join(", ")
-                    ),
-                )
-            }
-            Step::ExpandVolume { target, size } => (
-                "GrowingVolume",
-                "GrowClaim",
-                format!("requested {size} for PersistentVolumeClaim {}", target.name),
-            ),
-            Step::WithdrawExpansion { target, size } => (
-                "WithdrewGrowth",
-                "GrowClaim",
-                format!("lowered the request of PersistentVolumeClaim {} to {size}", target.name),
-            ),
-            Step::SetClaimOwners { claims, keep } => {
-                let names: Vec<_> = claims.iter().map(|owned| owned.claim.name.as_str()).collect();
-                let what = if *keep {
-                    "are retained when the room is deleted"
-                } else {
-                    "are deleted together with the room"
-                };
-                (
-                    "OwnedVolumes",
-                    "OwnClaims",
-                    format!("from now on these volumes {what}: PersistentVolumeClaim {}", names.join(", ")),
-                )
-            }
-            Step::ReplaceStatefulSet { target, because } => {
-                let why = match because {
-                    RecreateReason::ClaimSize => "with the new size in its volume claim template".to_owned(),
-                    RecreateReason::OldTemplate { pod } => {
-                        format!(
-                            "with only the new pod template, as pod {pod} does not run with the previous one"
-                        )
-                    }
-                };
-                (
-                    "ReplacingStatefulSet",
-                    "DeleteStatefulSet",
-                    format!("deleted StatefulSet {} but not its pods, to recreate it {why}", target.name),
-                )
-            }
-        };
+        // Only the condition names the number of nodes.
+        let steps::Words { event: (reason, action), note, .. } = steps::words(step, 0);
         events.push(event(EventType::Normal, reason, action, &note));
     }
     events

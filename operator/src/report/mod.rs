@@ -12,6 +12,7 @@ pub mod nodes;
 mod places;
 mod stateful;
 pub mod status;
+mod steps;
 mod store;
 mod volumes;
 

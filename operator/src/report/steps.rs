@@ -1,0 +1,165 @@
+//! The words for each step of a plan: in the condition Reconciling while it takes effect, and in its event.
+
+use super::{condition_types, nodes};
+use crate::plan::{RecreateReason, Step};
+
+pub(super) struct Words {
+    /// Reason and message of the condition.
+    pub(super) reason: &'static str,
+    pub(super) message: String,
+    /// Reason and action of the event.
+    pub(super) event: (&'static str, &'static str),
+    pub(super) note: String,
+}
+
+pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
+    match step {
+        Step::Bootstrap { pod, member, .. } => Words {
+            reason: condition_types::BOOTSTRAPPING,
+            message: format!("node {pod} is bootstrapping the room"),
+            event: ("FoundedRoom", "TellFounder"),
+            note: format!("bootstrapped the room on node {pod} (member {member})"),
+        },
+        Step::RemoveMember { member, name, because, .. } => Words {
+            reason: condition_types::CHANGING_MEMBERS,
+            message: format!("node {name} is being removed from the room: {because}"),
+            event: ("RemovingMember", "RemoveMember"),
+            note: format!("started to remove node {name} (member {member}) from the room: {because}"),
+        },
+        Step::UnsafeRecovery { pod, request, loss, .. } => Words {
+            reason: condition_types::UNSAFE_RECOVERY,
+            message: format!(
+                "unsafe recovery: node {pod} restarts and continues the room alone, with the data that it has"
+            ),
+            event: ("RescuingRoom", "Rescue"),
+            note: format!(
+                "started unsafe recovery on node {pod} (member {}), which abandons cluster {}. Data loss: {}",
+                request.member,
+                request.abandoned_cluster,
+                loss.describe(nodes::time)
+            ),
+        },
+        Step::RestartRemoved { target } => Words {
+            reason: condition_types::CHANGING_MEMBERS,
+            message: format!("pod {} is being replaced, so that its node joins the room again", target.name),
+            event: ("RestartedRemovedNode", "DeletePod"),
+            note: format!(
+                "deleted pod {}, so that its node joins the room again with an empty volume",
+                target.name
+            ),
+        },
+        Step::DeleteClaim { target, because } => Words {
+            reason: condition_types::CHANGING_MEMBERS,
+            message: format!("PersistentVolumeClaim {} is being deleted: {because}", target.name),
+            event: ("ReleasedVolume", "DeleteClaim"),
+            note: format!("deleted PersistentVolumeClaim {}: {because}", target.name),
+        },
+        Step::MarkAdditional { target } => Words {
+            reason: condition_types::CHANGING_MEMBERS,
+            message: format!(
+                "pod {} is marked as additional: it is removed when the other nodes are back",
+                target.name
+            ),
+            event: ("MarkedAdditionalNode", "MarkAdditional"),
+            note: format!(
+                "marked pod {} as additional: it is removed when the other nodes are back",
+                target.name
+            ),
+        },
+        Step::MarkRestored { target } => Words {
+            reason: condition_types::CHANGING_MEMBERS,
+            message: format!("PersistentVolumeClaim {} is being marked as used by the room", target.name),
+            event: ("RestoredVolume", "MarkClaim"),
+            note: format!(
+                "the room uses PersistentVolumeClaim {}, whose volume was restored from a backup",
+                target.name
+            ),
+        },
+        Step::DeleteStuckPod { target, because } => Words {
+            reason: condition_types::ROLLING,
+            message: format!("pod {} is being replaced because it was stuck: {because}", target.name),
+            event: ("DeletedStuckPod", "DeletePod"),
+            note: format!("deleted stuck pod {}, which had an outdated spec: {because}", target.name),
+        },
+        Step::RestartNode { target } => Words {
+            reason: condition_types::CHANGING_MEMBERS,
+            message: format!(
+                "pod {} is being restarted, so that its node reads the current configuration",
+                target.name
+            ),
+            event: ("RestartedNode", "DeletePod"),
+            note: format!("deleted pod {}, so that its node reads the current configuration", target.name),
+        },
+        Step::SetDeletionCosts { deletion_costs } => {
+            let mut deletion_costs: Vec<_> = deletion_costs.iter().collect();
+            deletion_costs.sort_by_key(|entry| entry.cost);
+            let order: Vec<_> = deletion_costs.iter().map(|entry| entry.pod.name.as_str()).collect();
+            Words {
+                reason: condition_types::SCALING,
+                message: format!(
+                    "scaling down to {desired_nodes} nodes, starting with those that have the fewest clients"
+                ),
+                event: ("RankedNodes", "RankPods"),
+                note: format!(
+                    "nodes will be stopped in this order, those with the fewest clients first: {}",
+                    order.join(", ")
+                ),
+            }
+        }
+        Step::ExpandVolume { target, size } => Words {
+            reason: condition_types::GROWING,
+            message: format!("PersistentVolumeClaim {} is being expanded to {size}", target.name),
+            event: ("GrowingVolume", "GrowClaim"),
+            note: format!("requested {size} for PersistentVolumeClaim {}", target.name),
+        },
+        Step::WithdrawExpansion { target, size } => Words {
+            reason: condition_types::GROWING,
+            message: format!(
+                "the request of PersistentVolumeClaim {} is being lowered to {size}",
+                target.name
+            ),
+            event: ("WithdrewGrowth", "GrowClaim"),
+            note: format!("lowered the request of PersistentVolumeClaim {} to {size}", target.name),
+        },
+        Step::SetClaimOwners { claims, keep } => {
+            let names: Vec<_> = claims.iter().map(|owned| owned.claim.name.as_str()).collect();
+            let what = if *keep {
+                "are retained when the room is deleted"
+            } else {
+                "are deleted together with the room"
+            };
+            Words {
+                reason: condition_types::GROWING,
+                message: format!(
+                    "changing whether {} volumes are deleted together with the room",
+                    claims.len()
+                ),
+                event: ("OwnedVolumes", "OwnClaims"),
+                note: format!("from now on these volumes {what}: PersistentVolumeClaim {}", names.join(", ")),
+            }
+        }
+        Step::ReplaceStatefulSet { target, because } => {
+            let name = &target.name;
+            let (reason, message, why) = match because {
+                RecreateReason::ClaimSize => (
+                    condition_types::GROWING,
+                    format!(
+                        "StatefulSet {name} is being recreated with the new size in its volume claim template; its pods keep running"
+                    ),
+                    "with the new size in its volume claim template".to_owned(),
+                ),
+                RecreateReason::OldTemplate { pod } => (
+                    condition_types::ROLLING,
+                    format!(
+                        "StatefulSet {name} is being recreated, so that pod {pod} gets the new template; the other pods keep running"
+                    ),
+                    format!(
+                        "with only the new pod template, as pod {pod} does not run with the previous one"
+                    ),
+                ),
+            };
+            let note = format!("deleted StatefulSet {name} but not its pods, to recreate it {why}");
+            Words { reason, message, event: ("ReplacingStatefulSet", "DeleteStatefulSet"), note }
+        }
+    }
+}

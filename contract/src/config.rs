@@ -7,14 +7,15 @@ use std::{net::Ipv4Addr, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::duration::Span;
 pub use crate::{
+    chat::{CHANNEL_FLAGS, ChatLimits, DeclaredChannel, HistorySettings, MAX_HISTORY_MESSAGES},
     connection_limits::ConnectionLimits,
     listeners::{
         ControlListener, Listeners, PEER_NAME, PeerListener, PeerTls, SecureTcpListener, SecureWebListener,
         TcpListener, WebListener,
     },
 };
+use crate::{duration::Span, known_keys};
 
 /// The configuration file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -314,65 +315,12 @@ pub struct ChatSettings {
     /// Message of the day; may have several lines.
     pub motd: String,
     /// Channels that exist even when nobody is in them.
+    #[serde(deserialize_with = "known_keys::of_each")]
     pub channels: Vec<DeclaredChannel>,
+    #[serde(deserialize_with = "known_keys::of")]
     pub history: HistorySettings,
+    #[serde(deserialize_with = "known_keys::of")]
     pub limits: ChatLimits,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct DeclaredChannel {
-    /// Including the `#`.
-    pub name: String,
-    /// Set when the channel is first declared, and whenever this text changes.
-    #[serde(default)]
-    pub topic: String,
-    /// Managed accounts whose owners become operators of the channel when they join.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub operators: Vec<String>,
-    /// Letters out of [`CHANNEL_FLAGS`]: modes that are always on.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub modes: String,
-    /// Key that people need to join.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key: Option<String>,
-    /// How many messages members without a rank may write in how many seconds, such as `5:10`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub flood: Option<String>,
-}
-
-/// The letters of channel modes without a parameter.
-pub const CHANNEL_FLAGS: &str = "CRimnst";
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-pub struct HistorySettings {
-    /// Older messages are dropped.
-    pub max_age: Span,
-    /// Messages kept per channel.
-    pub max_messages: u32,
-}
-
-/// Limits announced to clients in `005` (ISUPPORT); numbers and bytes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-pub struct ChatLimits {
-    /// NICKLEN, bytes.
-    pub nick_length: u16,
-    /// CHANLIMIT: channels that a user may join.
-    pub channels_per_user: u16,
-    /// CHANNELLEN, bytes.
-    pub channel_length: u16,
-    /// TOPICLEN, bytes.
-    pub topic_length: u16,
-    /// KICKLEN, bytes.
-    pub kick_length: u16,
-    /// AWAYLEN, bytes.
-    pub away_length: u16,
-    /// KEYLEN, bytes.
-    pub key_length: u16,
-    /// MAXLIST: entries in each of a channel's lists b, e and I.
-    pub list_entries: u16,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -411,9 +359,6 @@ pub const MAX_WORKERS: u16 = 64;
 
 /// Largest value of the limits on the number of connections.
 pub const MAX_CONNECTIONS: u32 = 1_000_000;
-
-/// Largest number of messages that a channel may keep.
-pub const MAX_HISTORY_MESSAGES: u32 = 10_000_000;
 
 /// Largest number of lines in the message of the day.
 pub const MAX_MOTD_LINES: usize = 200;
@@ -472,41 +417,6 @@ impl Default for ChatSettings {
             channels: Vec::new(),
             history: HistorySettings::default(),
             limits: ChatLimits::default(),
-        }
-    }
-}
-
-impl Default for HistorySettings {
-    fn default() -> Self {
-        Self { max_age: Span::from_secs(7 * 86_400), max_messages: 10_000 }
-    }
-}
-
-impl ChatLimits {
-    /// The largest values that a node accepts.
-    pub const MAX: Self = Self {
-        nick_length: 64,
-        channels_per_user: 10_000,
-        channel_length: 200,
-        topic_length: 390,
-        kick_length: 390,
-        away_length: 390,
-        key_length: 100,
-        list_entries: 10_000,
-    };
-}
-
-impl Default for ChatLimits {
-    fn default() -> Self {
-        Self {
-            nick_length: 30,
-            channels_per_user: 100,
-            channel_length: 64,
-            topic_length: 390,
-            kick_length: 390,
-            away_length: 200,
-            key_length: 23,
-            list_entries: 100,
         }
     }
 }

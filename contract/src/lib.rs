@@ -6,10 +6,12 @@
 //! the other.
 
 pub mod backup;
+mod chat;
 pub mod config;
 mod connection_limits;
 pub mod duration;
 pub mod feature_level;
+mod known_keys;
 mod listeners;
 pub mod metrics;
 pub mod ports;

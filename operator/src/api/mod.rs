@@ -22,7 +22,7 @@ mod validation_rules;
 
 pub use autoscaling::{Autoscaling, Day, MAX_SCALING_DELAY, ScalingDecision, ScheduledMinimum};
 pub use backup::{Backup, BackupPlace, BackupVolume, LastBackup, Restore, RestoreResult, S3Bucket};
-pub use chat::{Accounts, Channel, Chat, ChatLimits, History, IdentityProvider, Registration};
+pub use chat::{Accounts, Chat, IdentityProvider, Registration};
 pub use crd::{custom_resource_definition, experiment_definition};
 pub use experiment::{
     Arm, ChatExperiment, ChatExperimentSpec, ChatExperimentStatus, Fault, Hpa, Load, Slo, Stage,

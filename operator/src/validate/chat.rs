@@ -13,32 +13,22 @@ use crate::{
 
 pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
     let api::Chat { motd, contact: _, channels, accounts: _, hide_addresses: _, history, limits } = chat;
-    let api::ChatLimits {
-        nick_length,
-        channels_per_user,
-        channel_length,
-        topic_length,
-        kick_length,
-        away_length,
-        key_length,
-        list_entries,
-    } = *limits;
     // Files from Windows have other line ends.
     let motd = motd.replace("\r\n", "\n");
     check_motd(&motd, errors);
-    check_channels(channels, channel_length, topic_length, errors);
+    check_channels(channels, limits.channel_length, limits.topic_length, errors);
     let largest = config::ChatLimits::MAX;
     for (field, length, largest) in [
-        ("spec.chat.limits.topicLength", topic_length, largest.topic_length),
-        ("spec.chat.limits.kickLength", kick_length, largest.kick_length),
-        ("spec.chat.limits.awayLength", away_length, largest.away_length),
+        ("spec.chat.limits.topicLength", limits.topic_length, largest.topic_length),
+        ("spec.chat.limits.kickLength", limits.kick_length, largest.kick_length),
+        ("spec.chat.limits.awayLength", limits.away_length, largest.away_length),
     ] {
         if length > largest {
             errors.spec(field, format!("{length} is too long: write at most {largest}"));
         }
     }
     for channel in channels {
-        if let Some(key) = channel.key.as_ref().filter(|key| key.len() > usize::from(key_length)) {
+        if let Some(key) = channel.key.as_ref().filter(|key| key.len() > usize::from(limits.key_length)) {
             errors.spec(
                 "spec.chat.channels",
                 format!(
@@ -51,17 +41,7 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
     }
     ChatSettings {
         motd,
-        channels: channels
-            .iter()
-            .map(|api::Channel { name, topic, operators, modes, key, flood }| config::DeclaredChannel {
-                name: name.clone(),
-                topic: topic.clone(),
-                operators: operators.clone(),
-                modes: modes.clone(),
-                key: key.clone(),
-                flood: flood.clone(),
-            })
-            .collect(),
+        channels: channels.clone(),
         history: config::HistorySettings {
             max_age: errors.span_up_to(
                 "spec.chat.history.maxAge",
@@ -70,16 +50,7 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
             ),
             max_messages: history.max_messages,
         },
-        limits: config::ChatLimits {
-            nick_length,
-            channels_per_user,
-            channel_length,
-            topic_length,
-            kick_length,
-            away_length,
-            key_length,
-            list_entries,
-        },
+        limits: limits.clone(),
     }
 }
 
@@ -176,7 +147,12 @@ fn check_motd(motd: &str, errors: &mut Errors) {
     }
 }
 
-fn check_channels(channels: &[api::Channel], name_bytes: u16, topic_bytes: u16, errors: &mut Errors) {
+fn check_channels(
+    channels: &[config::DeclaredChannel],
+    name_bytes: u16,
+    topic_bytes: u16,
+    errors: &mut Errors,
+) {
     let field = "spec.chat.channels";
     let mut seen = std::collections::BTreeMap::new();
     for channel in channels {

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::{size, stateful};
 use crate::{
-    api::{Channel, DurationText, Retain},
+    api::{DurationText, Retain},
     names,
     nodes::NodeView,
     plan::Step,

@@ -12,9 +12,9 @@ const MIN_OBSERVATIONS: usize = 5;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forecast {
-    /// What was needed in the last period, as a number of nodes with a fraction.
+    /// The need of the last period, as a number of nodes with a fraction.
     past: VecDeque<(Duration, f64)>,
-    /// What was expected for a time that has not come yet.
+    /// Predictions for times that have not come yet.
     expected: VecDeque<Expectation>,
     /// Weighted sums of the errors of forecasts, and of the expectation that nothing changes.
     errors: f64,

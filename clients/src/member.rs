@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(4);
 /// Time until a message that was refused is sent again.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// What all members have in common.
+/// The data that all members have in common.
 #[derive(Clone, Copy, Debug)]
 pub struct Behavior {
     /// Members of each channel. The first one writes.
@@ -51,7 +51,7 @@ pub struct Member {
     pub lost_sessions: u64,
 }
 
-/// What follows from a line of the server.
+/// The consequence of a line of the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     Nothing,

@@ -1,4 +1,4 @@
-//! What the operator and the commands `chat-node backup` and `chat-node restore` share.
+//! Types and names that the operator and the commands `chat-node backup` and `chat-node restore` share.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,7 @@ pub const ENDPOINT_VARIABLE: &str = "AWS_ENDPOINT_URL";
 pub const REGION_VARIABLE: &str = "AWS_REGION";
 pub const CA_VARIABLE: &str = "AWS_CA_BUNDLE";
 
-/// What a command that succeeded writes into the file of `--report`, as JSON.
+/// The report that a command that succeeded writes into the file of `--report`, as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Report {

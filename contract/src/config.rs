@@ -197,7 +197,7 @@ impl LogConfig {
     }
 }
 
-/// Who may have an account. The accounts themselves are in the log.
+/// Rules for accounts. The accounts themselves are in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Accounts {
@@ -263,7 +263,7 @@ impl IdentityProvider {
         format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'))
     }
 
-    /// What is wrong with the issuer, if anything. Without TLS, anybody on the way could sign in as
+    /// The problem with the issuer, if any. Without TLS, anybody on the way could sign in as
     /// anybody.
     pub fn check_issuer(issuer: &str) -> Result<(), &'static str> {
         let is_local = |rest: &str| {

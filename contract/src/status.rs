@@ -124,7 +124,7 @@ pub struct NodeStatus {
     pub feature_level: u16,
     /// The guarantee that an acknowledgement of this node gives.
     pub durability: Durability,
-    /// What may be lost although it was acknowledged, and what to change so that it is not. Absent if
+    /// The data that may be lost although it was acknowledged, and what to change so that it is not. Absent if
     /// nothing is left to improve, and on nodes that do not know it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability_caveat: Option<String>,

@@ -13,7 +13,7 @@ use crate::{
     observe::Observed,
 };
 
-/// What became of `spec.restore`; `None` while that is open, or if the room never had one.
+/// The result of `spec.restore`; `None` while that is open, or if the room never had one.
 pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult> {
     if let Some(recorded) = chat_room.status.as_ref().and_then(|status| status.restore.clone()) {
         return Some(recorded);

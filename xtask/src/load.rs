@@ -10,7 +10,7 @@ use crate::{
     step::{Step, heading},
 };
 
-/// What the cluster's Kubernetes nodes say about themselves.
+/// Facts that the cluster's Kubernetes nodes report about themselves.
 pub(crate) struct KubernetesNodes {
     pub(crate) platforms: Vec<Platform>,
     count: usize,

@@ -22,7 +22,7 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Size of a file of messages: no more of them are encoded at a time.
 const CHUNK_BYTES: usize = 4 << 20;
 
-/// What a backup says of itself.
+/// The description of a backup in its archive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
@@ -56,7 +56,7 @@ pub enum Shard {
     Channels(Box<ChannelShard>),
 }
 
-/// What is wrong with a backup. The text follows its name.
+/// A problem with a backup. The text follows its name.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     #[error("is not a backup of a room: it does not begin with {MANIFEST}")]

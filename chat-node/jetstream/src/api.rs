@@ -206,7 +206,7 @@ impl Connection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Removed {
     All,
-    /// Those before this sequence, which must not be 0.
+    /// The messages before this sequence, which must not be 0.
     Before(u64),
     AllButLast(u64),
 }

@@ -8,7 +8,7 @@ use crate::{connection::Connection, connections::Connections, error::ApiError};
 #[derive(Default)]
 pub(crate) struct ConsumerWatchdog(Mutex<Standstill>);
 
-/// What was found out since the reader last counted a message.
+/// Findings since the reader last counted a message.
 #[derive(Clone, Copy, Default)]
 struct Standstill {
     counted: u64,

@@ -11,7 +11,7 @@ pub(crate) struct Names {
     prefix: String,
 }
 
-/// What a message in the log's part of the stream is.
+/// The kind of a message in the log's part of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogSubject {
     Entry(ShardId, Lineage),

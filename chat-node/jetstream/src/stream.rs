@@ -225,7 +225,7 @@ fn cannot_create(error: ApiError, connection: &Connection, config: &Config) -> O
     }
 }
 
-/// What makes a stream unusable for the log, if anything does.
+/// The reason why a stream is unusable for the log, if it is.
 fn problem(config: &Config, names: &Names) -> Option<String> {
     if config.subjects != [names.stored()] {
         return Some(format!(

@@ -22,7 +22,7 @@ pub trait Log: Send + Sync {
     /// The guarantee that a delivered entry has.
     fn durability(&self) -> Durability;
 
-    /// What may be lost although it was acknowledged, and the setting that would change it.
+    /// The data that may be lost although it was acknowledged, and the setting that would change it.
     fn durability_caveat(&self) -> Option<String> {
         None
     }

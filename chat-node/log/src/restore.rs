@@ -36,7 +36,7 @@ const PROBE_BYTES: usize = 64 << 10;
 const PATIENCE: Duration = Duration::from_secs(30);
 const RETRY_EVERY: Duration = Duration::from_millis(50);
 
-/// What a data directory or a store holds.
+/// The content of a data directory or a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
     Nothing,

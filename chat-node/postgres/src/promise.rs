@@ -1,4 +1,4 @@
-//! What an acknowledgement is worth with the settings of a server.
+//! The guarantee of an acknowledgement under a server's settings.
 
 use chat_log::log::Durability;
 

@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The server refuses to run as root; as root, it runs as this user (`nobody` on every Linux).
 const NOBODY: u32 = 65_534;
 
-/// Who may connect: an administrator without a password, for the tests, and everybody else with one.
+/// Rules for connections: an administrator without a password, for the tests, and everybody else with one.
 const RULES: &str = "host all,replication admin 127.0.0.0/8 trust\nhost all,replication admin samehost trust\n\
                      host all all all scram-sha-256\n";
 

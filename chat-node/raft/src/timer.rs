@@ -94,7 +94,7 @@ impl Node {
     }
 }
 
-/// What a group needs from the timer.
+/// A group's needs from the timer.
 struct Needs {
     heartbeat: bool,
     ticks: bool,

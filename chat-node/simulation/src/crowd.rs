@@ -59,7 +59,7 @@ mod cost {
 const NEWCOMERS_TIME: u64 = 100_000;
 const REPLAYS_PER_TURN: usize = 2;
 
-/// What the clients noticed.
+/// The observations of the clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Outcome {
     /// Until everybody was back, from the moment at which the remaining nodes could work.
@@ -370,7 +370,7 @@ impl Room {
     }
 }
 
-/// What a node did in a turn.
+/// The work of a node in a turn.
 struct Turn {
     requests: Vec<(ShardId, Request)>,
     output: Vec<(usize, u64, Vec<u8>)>,
@@ -379,7 +379,7 @@ struct Turn {
 }
 
 impl Node {
-    /// What the loop of a worker does, in the same order.
+    /// The steps of a worker's loop, in the same order.
     fn turn(&mut self, now_ms: u64, newcomer_cost: u64) -> Turn {
         let (now, mut cost) = (now(now_ms), 0);
         let before = self.worker.counters();

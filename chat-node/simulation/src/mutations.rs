@@ -94,7 +94,7 @@ impl KnownMutation {
     }
 }
 
-/// What the crowd notices of a bug.
+/// The effect of a bug on the crowd.
 pub fn storm_with(mutation: Mutation) -> Result<(), String> {
     activate(Some(mutation));
     let checked = crate::crowd::check();

@@ -11,7 +11,7 @@ use crate::listeners::forwarded;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What is known about a request besides its headers.
+/// Facts about a request besides its headers.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Origins<'a> {
     /// `allowedOrigins` of the listener.

@@ -42,7 +42,7 @@ const ROOM_PATH: &str = "/room.json";
 /// In this header, the page asks whether it may connect: a browser does not tell it why a WebSocket has failed.
 const PAGE_ORIGIN: HeaderName = HeaderName::from_static("page-origin");
 
-/// What the login form of the page has to know. Everybody can read it.
+/// Facts for the login form of the page. Everybody can read it.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RoomInfo {

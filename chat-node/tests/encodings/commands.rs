@@ -32,7 +32,7 @@ pub(crate) fn message() -> Arc<Message> {
     })
 }
 
-/// Those of the first release.
+/// The commands of the first release.
 pub(crate) fn mode_changes() -> Vec<ModeChange> {
     vec![
         ModeChange::Flag { flag: ChannelFlag::Moderated, set: true },

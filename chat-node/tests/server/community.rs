@@ -1,4 +1,4 @@
-//! What has to last through rollouts, failures and restores: accounts, registered channels, and what people
+//! Data that has to last through rollouts, failures and restores: accounts, registered channels, and what people
 //! wrote to each other.
 
 use crate::{

@@ -43,7 +43,7 @@ fn samples_of(kind: &str) -> Vec<PathBuf> {
     found
 }
 
-/// What the release of a sample could do.
+/// The abilities of a sample's release.
 fn features_of(sample: &Path) -> Features {
     let version =
         sample.parent().and_then(Path::file_name).expect("the samples are in a folder of a version");

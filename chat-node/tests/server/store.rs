@@ -21,7 +21,7 @@ pub(crate) const RESUMABLE: &str =
 pub(crate) trait Store {
     /// Key in a node's configuration.
     const KIND: &'static str;
-    /// What its default settings promise, or those of the tests.
+    /// The promise of its default settings, or those of the tests.
     const DURABILITY: Durability;
 
     fn start() -> Self;

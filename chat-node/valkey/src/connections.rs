@@ -59,7 +59,7 @@ impl Options {
 pub struct Connections {
     pub(crate) options: Options,
     pub(crate) keys: Arc<Keys>,
-    /// What replicas have confirmed, if the URL asks for it.
+    /// The confirmations of replicas, if the URL asks for it.
     pub(crate) confirmations: Confirmations,
     endpoint: opening::Endpoint<Endpoint>,
     state: Mutex<State>,

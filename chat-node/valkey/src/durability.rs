@@ -18,7 +18,7 @@ pub(crate) struct Settings {
     pub(crate) maxmemory_policy: Option<String>,
     /// Replicas that are connected to the server.
     pub(crate) replicas: u32,
-    /// What is confirmed before entries are acknowledged.
+    /// The confirmation that is awaited before entries are acknowledged.
     pub(crate) copies: Copies,
 }
 
@@ -36,7 +36,7 @@ impl Settings {
         if flushes_always { Durability::LocalFsync } else { Durability::BestEffort }
     }
 
-    /// What can be lost although it was acknowledged, and what to change; `None` if nothing.
+    /// The data that can be lost although it was acknowledged, and what to change; `None` if nothing.
     pub(crate) fn caveat(&self) -> Option<String> {
         let caveats: Vec<&str> = [self.restart_caveat(), self.eviction_caveat(), self.failover_caveat()]
             .into_iter()
@@ -45,7 +45,7 @@ impl Settings {
         (!caveats.is_empty()).then(|| caveats.join("; "))
     }
 
-    /// What a restart of the server or its host can lose.
+    /// The data that a restart of the server or its host can lose.
     fn restart_caveat(&self) -> Option<&'static str> {
         Some(match (self.appendonly, self.appendfsync.as_deref()) {
             (Some(false), _) => {

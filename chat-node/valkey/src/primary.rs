@@ -30,7 +30,7 @@ pub(crate) struct Primary {
     pub(crate) address: String,
 }
 
-/// What it takes to connect to a server.
+/// The settings for connecting to a server.
 #[derive(Clone)]
 pub(crate) struct Search {
     pub(crate) endpoint: Arc<Endpoint>,

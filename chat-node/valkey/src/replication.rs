@@ -42,7 +42,7 @@ impl Copies {
     }
 }
 
-/// What replicas have confirmed to this node's reader.
+/// The confirmations of replicas to this node's reader.
 pub(crate) struct Confirmations(watch::Sender<Confirmed>);
 
 #[derive(Default)]

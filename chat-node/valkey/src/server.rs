@@ -1,4 +1,4 @@
-//! What a server reports about itself: whether it can hold a log, and what it can lose.
+//! A server's report about itself: whether it can hold a log, and what it can lose.
 
 use std::sync::Arc;
 

@@ -65,7 +65,7 @@ impl Address {
     }
 }
 
-/// What is wrong with a URL. The texts continue a sentence that begins with the URL, and contain
+/// A problem with a URL. The texts continue a sentence that begins with the URL, and contain
 /// nothing of it that may be secret.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum UrlError {

@@ -7,7 +7,7 @@ use released::data;
 
 use super::{ASSUMED_START, file::parse, report, results::Results, simulation::simulate};
 
-/// What the examples leave out.
+/// Fields that the examples leave out.
 const OTHER_FIELDS: &str = "\
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment

@@ -17,7 +17,7 @@ pub(crate) struct EmulatedHpa {
     settings: Hpa,
     connections_per_node: u32,
     next_sync: Duration,
-    /// What the connections needed at each sync.
+    /// The number of nodes that the connections needed at each sync.
     recommendations: VecDeque<(Duration, u32)>,
     /// How each decision changed the number of replicas.
     changes: VecDeque<(Duration, i64)>,

@@ -50,7 +50,7 @@ struct Channel {
     name: String,
     clients: ClientGroup,
     size: u32,
-    /// What readers had seen when they left before the others.
+    /// Records of readers that left before the others.
     former: Vec<Record>,
     /// Their reconnects.
     former_reconnects: usize,

@@ -89,7 +89,7 @@ fn conditions(results: &Results) -> String {
     )
 }
 
-/// What somebody needs to cite the runs, or to repeat them.
+/// Facts that somebody needs to cite the runs, or to repeat them.
 fn facts(results: &Results) -> Vec<String> {
     let all = || results.runs.iter().filter_map(|run| run.conditions.as_ref());
     let Some(first) = all().next() else { return Vec::new() };

@@ -24,7 +24,7 @@ pub(crate) struct Column {
     is_detail: bool,
 }
 
-/// What a column is about, and so when it has a value.
+/// The subject of a column, which decides when it has a value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum About {
     Clients,
@@ -139,7 +139,7 @@ impl Column {
         COLUMNS.iter().filter(move |column| has_slo || column.about != About::Slo)
     }
 
-    /// Those that a terminal has space for.
+    /// The columns that a terminal has space for.
     fn most_important(results: &Results) -> impl Iterator<Item = &'static Self> {
         Self::all(results).filter(|column| !column.is_detail)
     }

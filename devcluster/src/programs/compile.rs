@@ -122,7 +122,7 @@ pub(super) fn ensure(cache: &Path, release: Release, programs: &[&str]) -> Resul
     Ok(paths)
 }
 
-/// Those of these programs that are built already.
+/// The programs among these that are built already.
 pub(super) fn cached(cache: &Path, release: Release, programs: &[&str]) -> Vec<(String, PathBuf)> {
     let builds = builds(release, programs).into_iter();
     builds.filter(|build| cache.join(build.folder()).exists()).flat_map(|build| build.paths(cache)).collect()

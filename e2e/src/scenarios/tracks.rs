@@ -81,7 +81,7 @@ impl Scenario {
     }
 }
 
-/// What the tracks know of each other.
+/// The state that the tracks share.
 struct Run {
     chosen: Vec<Scenario>,
     /// Held by every scenario, exclusively by those that run alone.

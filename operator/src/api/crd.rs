@@ -14,7 +14,7 @@ use super::{
 /// A column of `kubectl get`: name, type, path, description.
 type Column = (&'static str, &'static str, &'static str, &'static str);
 
-/// Those after the sixth appear only with `-o wide`.
+/// Columns after the sixth appear only with `-o wide`.
 const COLUMNS: [Column; 8] = [
     ("Mode", "string", ".status.mode", "Where the log is stored"),
     ("Ready", "integer", ".status.readyReplicas", "Nodes that serve clients"),

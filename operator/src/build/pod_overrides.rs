@@ -36,7 +36,7 @@ pub(super) fn into_backup(mut template: PodTemplateSpec, room: &Room) -> PodTemp
     template
 }
 
-/// What concerns the cluster and not the node's program.
+/// The parts that concern the cluster and not the node's program.
 fn for_other_pods(room: &Room) -> PodTemplateSpec {
     let PodTemplateSpec { metadata, spec } = room.pod_template.clone();
     let spec = spec.unwrap_or_default();

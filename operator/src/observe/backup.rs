@@ -1,4 +1,4 @@
-//! What exists of a room's backups and of its restore.
+//! The observed state of a room's backups and of its restore.
 //!
 //! The pods of these Jobs lack the room's label, since earlier operators take all pods with it for nodes. So no cache
 //! has them: they are read while a Job has something to tell.
@@ -40,7 +40,7 @@ impl JobRun {
         jobs::is_complete(&self.job) || self.report().is_some()
     }
 
-    /// What the pod that succeeded has reported.
+    /// The report of the pod that succeeded.
     pub fn report(&self) -> Option<Report> {
         let ends = self.pods.iter().filter_map(pods::last_exit);
         ends.filter(|ended| ended.exit_code == 0)

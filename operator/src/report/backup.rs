@@ -198,7 +198,7 @@ fn problem_of_pod(pod: &Pod, field: &str, now: Timestamp) -> Option<String> {
     pods::problem(pod).map(|problem| problem.detail.message).or_else(waits)
 }
 
-/// What the program wrote when it failed.
+/// The message with which the program failed.
 fn error_of(ended: &ContainerStateTerminated) -> Option<String> {
     let text = ended.message.as_deref()?.trim();
     if text.contains("unrecognized subcommand") {

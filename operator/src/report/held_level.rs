@@ -54,7 +54,7 @@ impl HeldLevel {
     }
 }
 
-/// What to write. It works for rooms that the operator's `--feature-level` holds as well.
+/// The remedy. It works for rooms that the operator's `--feature-level` holds as well.
 fn remedy() -> String {
     format!(
         "Set spec.node.featureLevel to {ACCOUNTS} (the nodes cannot go back to an earlier version after that)"

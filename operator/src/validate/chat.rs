@@ -54,7 +54,7 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
     }
 }
 
-/// Who may have an account, from `spec.chat.accounts`.
+/// Rules for accounts, from `spec.chat.accounts`.
 pub(super) fn accounts(chat: &api::Chat, errors: &mut Errors) -> config::Accounts {
     let api::Accounts {
         registration,

@@ -1,4 +1,4 @@
-//! What Cargo knows about a package: labels for its image, and the libraries in its program.
+//! Cargo's metadata of a package: labels for its image, and the libraries in its program.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;

@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail};
 /// Minutes of a machine that may run forever.
 pub(crate) const NO_LIMIT: u32 = 0;
 
-/// What happens to the machine's files at its end.
+/// The fate of the machine's files at its end.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Afterwards {
     Remove,
@@ -25,7 +25,7 @@ pub(crate) enum Afterwards {
 pub(crate) enum Files {
     /// None. Those of an earlier run are removed.
     New,
-    /// Those of an earlier run.
+    /// The files of an earlier run.
     Kept,
 }
 

@@ -105,7 +105,7 @@ impl Read for Download<'_> {
 struct Upload<'a> {
     folder: &'a S3Folder,
     file: String,
-    /// What was not sent yet.
+    /// The bytes that were not sent yet.
     part: Vec<u8>,
     /// Begun with the first full part; a small file is one request.
     in_parts: Option<Box<dyn MultipartUpload>>,

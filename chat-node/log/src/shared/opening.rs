@@ -1,4 +1,4 @@
-//! What it takes to open a log in a store: the files with its URL and certificates, and the errors.
+//! The means to open a log in a store: the files with its URL and certificates, and the errors.
 
 use std::{
     fs::File,

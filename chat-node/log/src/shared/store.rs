@@ -68,7 +68,7 @@ pub trait Store: Send + Sync + 'static {
     /// The durability of an acknowledged append, as the store is configured now.
     fn durability(&self) -> Durability;
 
-    /// What the store's present settings can lose although it was acknowledged, and the setting that
+    /// The data that the store's present settings can lose although it was acknowledged, and the setting that
     /// would change it, as a part of a sentence; `None` where nothing is left to improve.
     fn durability_caveat(&self) -> Option<String> {
         None

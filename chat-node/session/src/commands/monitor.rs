@@ -66,7 +66,7 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Those who are told when the account, the status or the real name of a user changes: with
+    /// The connections that are told when the account, the status or the real name of a user changes: with
     /// `extended-monitor`, also clients that share no channel with it.
     pub(crate) fn told_of_details(&mut self, user: UserId) -> Vec<ConnectionId> {
         let mut found = self.told_in_all_channels(user);

@@ -1,4 +1,4 @@
-//! What a client has said before it has a session.
+//! The data that a client has sent before it has a session.
 
 use chat_state::{
     command::SignedIn,

@@ -1,5 +1,5 @@
-//! What WHOIS and WHOWAS tell beyond the room's state. A worker collects it from the events that it applies, so it knows
-//! nothing from before its first snapshot.
+//! Idle times and former real names, for WHOIS and WHOWAS. A worker collects them from the events that it applies, so
+//! it knows nothing from before its first snapshot.
 
 use std::collections::{BTreeMap, HashMap};
 

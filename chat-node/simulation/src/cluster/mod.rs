@@ -56,7 +56,7 @@ pub(crate) struct Cluster {
     turn_ms: u64,
     rng: Rng,
     operator: SimOperator,
-    /// What the nodes' configuration file says when they start.
+    /// The value in the nodes' configuration file when they start.
     pub(crate) tolerance: ConfiguredTolerance,
 }
 

@@ -43,7 +43,7 @@ impl Person<'_> {
     }
 }
 
-/// What allows a user to act on a channel.
+/// The authority with which a user acts on a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Authority {
     /// Its rank in the channel.

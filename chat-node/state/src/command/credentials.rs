@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{command::TokenHash, ids::Position};
 
-/// What the room stores of a password: the keys of SCRAM-SHA-256 (RFC 5802). They verify a password
+/// The stored form of a password: the keys of SCRAM-SHA-256 (RFC 5802). They verify a password
 /// and do not reveal it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PasswordKeys {

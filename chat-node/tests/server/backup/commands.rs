@@ -24,7 +24,7 @@ use crate::{
 const ON_ADMIN: &str = "listeners: {backupsOnAdmin: true}\n";
 pub(super) const LOCAL: &str = "log: {local: {shards: 2}}\n";
 
-/// What a command has printed: to stdout if it succeeded, otherwise to stderr.
+/// The output of a command: to stdout if it succeeded, otherwise to stderr.
 pub(super) fn outcome(command: &mut Command) -> Result<String, String> {
     let output = command.output().expect("it runs");
     let text = |bytes| String::from_utf8(bytes).expect("text");

@@ -8,7 +8,7 @@ use super::{
     resumable_client::{RESUMABLE, ResumableClient, Session},
 };
 
-/// What the clients of a release could do. Each value includes those before it.
+/// The abilities of the clients of a release. Each value includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Features {
     /// 0.1.0

@@ -77,7 +77,7 @@ fn a_password_that_one_connection_notices_reaches_all() {
     reading.abort();
 }
 
-/// What the store promises with its present settings, and what it says about the rest.
+/// The store's promise with its present settings, and what it says about the rest.
 fn promise(server: &TestServer) -> (Durability, String) {
     let (opened, _runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     (opened.store.durability(), opened.store.durability_caveat().unwrap_or_default())

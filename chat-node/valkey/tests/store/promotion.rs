@@ -56,7 +56,7 @@ impl Lagging {
     }
 }
 
-/// What a node that starts now finds in the log: the number of each request, and `None` where a new
+/// The log as a node that starts now finds it: the number of each request, and `None` where a new
 /// lineage begins.
 fn content(mut node: Node<ValkeyStore>, entries: usize) -> Vec<Option<u32>> {
     let deadline = Instant::now() + PATIENCE;

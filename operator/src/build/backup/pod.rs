@@ -23,7 +23,7 @@ const CA_FILE: &str = "/etc/chat-bucket-ca/ca.crt";
 /// Kubernetes copies this file into the pod's status.
 const REPORT_FILE: &str = "/dev/termination-log";
 
-/// What differs between taking and restoring a backup.
+/// The differences between taking and restoring a backup.
 pub(super) struct Task<'a> {
     pub(super) args: Vec<String>,
     pub(super) place: &'a BackupPlace,

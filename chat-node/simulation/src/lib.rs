@@ -46,6 +46,7 @@ mod faulty_disk;
 mod incidents;
 mod lifecycle;
 mod local;
+mod log_handle;
 #[cfg(feature = "mutations")]
 pub mod mutations;
 mod node;
@@ -56,6 +57,7 @@ mod quiet;
 mod recovery;
 mod reference;
 mod rng;
+mod runtime;
 mod settled;
 mod shared;
 mod sim_worker;

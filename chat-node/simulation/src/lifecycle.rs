@@ -49,6 +49,28 @@ impl World {
         }
     }
 
+    /// Runs the event loops of a room over a store up to the present time, and handles those that have ended.
+    pub(crate) fn run_store_logs(&mut self) -> Result<(), Violation> {
+        for slot in 0..self.node_slots.len() {
+            let node_slot = &mut self.node_slots[slot];
+            let awake = node_slot.paused_until_ms <= self.env.now_ms();
+            let log = node_slot.node.as_mut().filter(|_| awake).map(|node| &mut node.log);
+            let (Some(NodeLog::Store(store_log)), LogBackend::Store(store)) = (log, &self.backend) else {
+                continue;
+            };
+            match store_log.run(&mut self.env, store) {
+                Ok(false) => {}
+                Ok(true) => {
+                    self.env.note(format_args!("node {slot} has stopped"));
+                    self.counts.drained += 1;
+                    self.mark_stopped(slot);
+                }
+                Err(stop) => self.handle_stop(slot, Err(stop))?,
+            }
+        }
+        Ok(())
+    }
+
     /// Runs the processes of a replicated room up to the present time, and handles those that have
     /// ended.
     pub(crate) fn run_nodes(&mut self) -> Result<(), Violation> {
@@ -119,10 +141,8 @@ impl World {
 
     pub(crate) fn mark_stopped(&mut self, slot: usize) {
         let node_slot = &mut self.node_slots[slot];
-        match node_slot.node.take().map(|node| node.log) {
-            Some(NodeLog::Store(store_log)) => self.counts.snapshots += store_log.saved,
-            Some(NodeLog::Raft(raft_log)) => self.counts.snapshots += raft_log.saved,
-            Some(NodeLog::Local(_)) | None => {}
+        if let Some(mut node) = node_slot.node.take() {
+            self.counts.snapshots += node.log.handle().map_or(0, |handle| handle.saved);
         }
         match &mut self.backend {
             LogBackend::Disk(_) if self.activity == Activity::Faults => {}
@@ -153,23 +173,9 @@ impl World {
 
     /// Ends a node that has drained.
     pub(crate) fn end(&mut self, slot: usize) {
-        let node_slot = &mut self.node_slots[slot];
-        let Some(node) = &mut node_slot.node else { return };
-        if let NodeLog::Raft(raft_log) = &node.log {
-            // The process ends by itself when everything is done.
-            raft_log.announce_shutdown();
-            return;
+        if let Some(handle) = self.node_slots[slot].node.as_mut().and_then(|node| node.log.handle()) {
+            handle.stop();
         }
-        let (NodeLog::Store(store_log), LogBackend::Store(store)) = (&mut node.log, &mut self.backend) else {
-            return;
-        };
-        if !store_log.is_idle() && node_slot.ends_at_ms > self.env.now_ms() {
-            return;
-        }
-        self.env.note(format_args!("node {slot} announces its shutdown"));
-        store_log.announce_shutdown(&mut self.env, store);
-        self.counts.drained += 1;
-        self.mark_stopped(slot);
     }
 
     pub(crate) fn drain(&mut self, slot: usize) {

@@ -15,6 +15,7 @@ use crate::{
     cluster::{Cluster, ConfiguredTolerance, RaftNodeLog},
     env::Env,
     local::{LocalHost, LocalNodeLog, LocalWork, OpenedLog},
+    log_handle::LogHandle,
     plan::Plan,
     reference::ReferenceReplica,
     shared::{SharedWork, Store, StoreNodeLog},
@@ -58,6 +59,17 @@ pub(crate) enum NodeLog {
     Local(Box<LocalNodeLog>),
     Store(Box<StoreNodeLog>),
     Raft(Box<RaftNodeLog>),
+}
+
+impl NodeLog {
+    /// `None` for a single node, whose log has no event loop here.
+    pub(crate) fn handle(&mut self) -> Option<&mut LogHandle> {
+        match self {
+            Self::Local(_) => None,
+            Self::Store(store_log) => Some(&mut store_log.handle),
+            Self::Raft(raft_log) => Some(&mut raft_log.handle),
+        }
+    }
 }
 
 pub(crate) struct Node {
@@ -114,7 +126,7 @@ impl Node {
         reference: &mut ReferenceReplica,
     ) -> Result<Self, Stop> {
         let nonce = env.rng.next();
-        let (mut log, member, latest, entries) = match backend {
+        let (log, member, latest, entries) = match backend {
             LogBackend::Disk(host) => {
                 let OpenedLog { log, member, latest, entries } =
                     LocalNodeLog::open(plan, env, host, reference)?;
@@ -134,7 +146,7 @@ impl Node {
         for number in 0..plan.workers {
             let worker = worker(number, nonce, plan, env, &latest, reference)?;
             program.check_supports(&worker)?;
-            let subscriber = match (&mut log, &mut *backend) {
+            let subscriber = match (&log, &mut *backend) {
                 (NodeLog::Store(store_log), _) => Some(store_log.subscribe(&latest, reference)?),
                 (NodeLog::Raft(raft_log), LogBackend::Nodes(cluster)) => {
                     Some(raft_log.subscribe(latest.follow_from(), cluster)?)
@@ -185,7 +197,7 @@ impl Node {
             (NodeLog::Local(log), _) => log.is_quiet(),
             (NodeLog::Store(store_log), LogBackend::Store(store)) => store_log.is_quiet(store),
             (NodeLog::Raft(raft_log), LogBackend::Nodes(cluster)) => {
-                raft_log.is_idle() && cluster.has_all(self.slot, reference)
+                raft_log.handle.is_idle() && cluster.has_all(self.slot, reference)
             }
             _ => true,
         };
@@ -263,11 +275,7 @@ impl Node {
             .iter()
             .map(|sim_worker| sim_worker.next_tick_ms.max(sim_worker.stalled_until_ms));
         let blocked = self.sim_workers.iter().flat_map(SimWorker::blocked_until);
-        let log = match &self.log {
-            NodeLog::Local(_) | NodeLog::Raft(_) => None,
-            NodeLog::Store(store_log) => store_log.next_due_ms(now_ms),
-        };
-        let all = ticks.chain([self.next_background_jobs_ms]).chain(blocked).chain(log);
+        let all = ticks.chain([self.next_background_jobs_ms]).chain(blocked);
         all.filter(|at| *at > now_ms).min().unwrap_or(u64::MAX)
     }
 
@@ -295,18 +303,9 @@ impl Node {
                 let wanted = self.sim_workers[worker].receive_delivery();
                 if let Some(shard) = wanted
                     && usize::from(shard.0) % self.sim_workers.len() == worker
+                    && let Some(handle) = self.log.handle()
                 {
-                    let worker = &self.sim_workers[worker].worker;
-                    match (&mut self.log, backend) {
-                        (NodeLog::Store(store_log), LogBackend::Store(store)) => {
-                            store_log.save(worker, shard, env, store);
-                        }
-                        (NodeLog::Raft(raft_log), _) => raft_log.save(worker, shard),
-                        _ => {}
-                    }
-                }
-                if let NodeLog::Store(store_log) = &mut self.log {
-                    store_log.find_lagging_workers();
+                    handle.save(&self.sim_workers[worker].worker, shard);
                 }
             }
             Work::Deliver { worker, shard } => {
@@ -328,25 +327,17 @@ impl Node {
             Work::Submit { worker } => {
                 let sim_worker = &mut self.sim_workers[worker];
                 let waiting = sim_worker.take_outgoing(now.monotonic_ms);
-                match &mut self.log {
-                    NodeLog::Local(log) => log.take(worker, waiting, env),
-                    NodeLog::Store(store_log) => {
-                        if let Some(subscriber) = &sim_worker.subscriber {
-                            store_log.take(subscriber.id(), waiting);
-                        }
-                    }
-                    NodeLog::Raft(raft_log) => {
-                        if let Some(subscriber) = &sim_worker.subscriber {
-                            raft_log.take(subscriber.id(), waiting);
-                        }
-                    }
+                if let NodeLog::Local(log) = &mut self.log {
+                    log.take(worker, waiting, env);
+                } else if let (Some(handle), Some(subscriber)) = (self.log.handle(), &sim_worker.subscriber) {
+                    handle.take(subscriber.id(), waiting);
                 }
             }
             Work::Tick { worker } => self.sim_workers[worker].tick(now),
             Work::BackgroundJobs => {
                 self.next_background_jobs_ms = now.monotonic_ms + BACKGROUND_JOBS_MS;
                 if let NodeLog::Raft(raft_log) = &mut self.log {
-                    raft_log.settle(env)?;
+                    raft_log.handle.settle(env)?;
                 }
                 self.set_leadership();
                 let requests = self.background_jobs.tick(&self.sim_workers[0].worker, now);
@@ -417,12 +408,9 @@ impl Node {
     }
 
     fn set_leadership(&mut self) {
-        let leadership = match &self.log {
-            NodeLog::Local(_) => return,
-            NodeLog::Store(store_log) => store_log.leadership(),
-            NodeLog::Raft(raft_log) => raft_log.leadership(),
-        };
-        self.background_jobs.set_leadership(leadership);
+        if let Some(handle) = self.log.handle() {
+            self.background_jobs.set_leadership(handle.leadership());
+        }
     }
 
     fn run_background_jobs(&mut self, now: Now) {
@@ -430,8 +418,8 @@ impl Node {
         if let Some(incarnation) = worker.incarnation().filter(|_| self.incarnation != worker.incarnation()) {
             match &mut self.log {
                 NodeLog::Local(log) => log.set_incarnation(incarnation),
-                NodeLog::Store(store_log) => store_log.set_incarnation(incarnation),
-                NodeLog::Raft(raft_log) => raft_log.set_incarnation(incarnation),
+                NodeLog::Store(store_log) => store_log.handle.set_incarnation(incarnation),
+                NodeLog::Raft(raft_log) => raft_log.handle.set_incarnation(incarnation),
             }
             self.incarnation = Some(incarnation);
         }
@@ -440,7 +428,7 @@ impl Node {
         if let (NodeLog::Raft(raft_log), Some(failures)) =
             (&self.log, self.background_jobs.tolerated_failures(worker))
         {
-            raft_log.set_tolerated_failures(failures);
+            raft_log.control.set_tolerated_failures(failures);
         }
         let requests = if self.settled {
             self.background_jobs.run(worker, now)

@@ -221,6 +221,7 @@ impl World {
         };
         let time = self.env.rng.below(most_ms + 1);
         self.env.advance(time);
+        self.run_store_logs()?;
         self.run_nodes()?;
         crate::panics::check()?;
         let possible = self.possible();
@@ -244,7 +245,8 @@ impl World {
         });
         let store = match &self.backend {
             LogBackend::Disk(_) => Vec::new(),
-            LogBackend::Store(store) => store.next_due_ms().collect(),
+            // A timer of a node's log may be due at any time.
+            LogBackend::Store(store) => store.next_due_ms().chain([now + 100]).collect(),
             // The nodes may have something to send at any time.
             LogBackend::Nodes(_) => vec![now + 10],
         };

@@ -178,17 +178,6 @@ impl AppendPipeline {
         None
     }
 
-    /// Whether a shard has something to send and no append in flight.
-    pub fn can_append(&self, shard: ShardId) -> bool {
-        let pipeline = &self.pipelines[usize::from(shard.0)];
-        match &pipeline.in_flight {
-            Some(in_flight) => !in_flight.sent,
-            #[cfg(feature = "mutations")]
-            None if pipeline.overtaken.is_some() => true,
-            None => !pipeline.waiting.is_empty(),
-        }
-    }
-
     /// The next append of a shard, unless one is in flight. Adds requests that cannot be sent at
     /// all to `refused`.
     pub fn next_append(

@@ -104,7 +104,7 @@ impl SharedLog {
     }
 
     /// The last entry read of each shard, the directory first.
-    pub fn read_to(&self) -> Vec<Index> {
+    fn read_to(&self) -> Vec<Index> {
         self.append_pipeline.shards().map(|shard| self.append_pipeline.last_read(shard)).collect()
     }
 
@@ -152,13 +152,6 @@ impl SharedLog {
         }
         self.send_refusals(refused);
         next_appends
-    }
-
-    /// Whether [`Self::next_appends`] would return anything.
-    pub fn can_append(&self, now: Duration) -> bool {
-        let mut shards = self.append_pipeline.shards().zip(&self.appends);
-        !self.is_starting()
-            && shards.any(|(shard, retry)| retry.is_due(now) && self.append_pipeline.can_append(shard))
     }
 
     /// A node registers only once its workers have caught up with the log: from then on the other

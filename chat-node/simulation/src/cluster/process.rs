@@ -35,7 +35,7 @@ use super::{
     stepping_disk::SteppingDisk,
     threads::{SimThreads, Stall},
 };
-use crate::{plan::Plan, rng::Rng};
+use crate::{log_handle::options_of, plan::Plan, rng::Rng, runtime};
 
 pub(crate) struct Process {
     runtime: Runtime,
@@ -82,7 +82,7 @@ impl Process {
     pub(crate) fn start(start: StartOptions<'_>) -> Self {
         let StartOptions { host, plan, disk, network: (net, listener), wall_clock, stall, mut rng, now_ms } =
             start;
-        let runtime = runtime(&mut rng);
+        let runtime = runtime::paused(&mut rng);
         let node = |host: usize| format!("node-{host}:7000");
         let options = Options {
             room: "simulated".to_owned(),
@@ -118,12 +118,7 @@ impl Process {
             consistent_cut: Arc::new(|_, _| Err("the simulation does not use unsafe recovery".to_owned())),
             on_fatal: Arc::clone(&on_fatal),
         };
-        let log_options = SharedOptions {
-            append_bytes: plan.append_bytes,
-            subscriber_buffer_bytes: plan.subscriber_buffer_bytes,
-            snapshot_bytes: plan.snapshot_bytes,
-            ..SharedOptions::for_replicated_log()
-        };
+        let log_options = options_of(plan, &SharedOptions::for_replicated_log());
         let (own_control, reported) = (control.clone(), Arc::clone(&shared));
         runtime.spawn(async move {
             let waits = Arc::clone(&reported);
@@ -198,17 +193,7 @@ impl Process {
         log: &RaftLog,
         from: BTreeMap<ShardId, Index>,
     ) -> Result<Subscriber, String> {
-        let subscriber = log.request_subscription(from);
-        self.runtime.block_on(async {
-            for _ in 0..1_000 {
-                match subscriber.try_recv() {
-                    Ok(subscriber) => return subscriber.map_err(|error| error.to_string()),
-                    Err(std::sync::mpsc::TryRecvError::Disconnected) => break,
-                    Err(std::sync::mpsc::TryRecvError::Empty) => tokio::task::yield_now().await,
-                }
-            }
-            Err("the log has stopped".to_owned())
-        })
+        runtime::subscribe(&self.runtime, log, from)
     }
 
     /// Sends a command to the process. Nobody waits for the result.
@@ -224,20 +209,6 @@ impl Process {
         let _inside = self.runtime.enter();
         read(&self.control)
     }
-}
-
-/// A runtime whose clock only advances on request.
-fn runtime(rng: &mut Rng) -> Runtime {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    builder.enable_time().start_paused(true);
-    let seed = rng.next().to_le_bytes();
-    #[cfg(tokio_unstable)]
-    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed));
-    #[cfg(not(tokio_unstable))]
-    compile_error!(
-        "build with `--cfg tokio_unstable`, as .cargo/config.toml does: the variable RUSTFLAGS replaces those flags"
-    );
-    builder.build().expect("a runtime without sockets needs nothing")
 }
 
 /// Clocks of the host. The simulation moves them.

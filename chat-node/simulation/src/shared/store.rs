@@ -356,9 +356,9 @@ impl Store {
         self.in_memory.head(shard).last
     }
 
-    /// The oldest entry of a shard that is kept.
-    pub(super) fn first(&self, shard: ShardId) -> Index {
-        self.in_memory.head(shard).first()
+    /// Whether the entry that follows `after` is no longer kept.
+    pub(super) fn has_removed_behind(&self, shard: ShardId, after: Index) -> bool {
+        after.0 + 1 < self.in_memory.head(shard).first().0
     }
 
     pub(super) fn run(&self) -> u64 {

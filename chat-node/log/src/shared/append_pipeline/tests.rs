@@ -69,7 +69,6 @@ fn an_append_in_doubt_is_resent_unchanged_and_first() {
     let first = next_append(&mut pipeline).expect("one waits");
     enqueue(&mut pipeline, 2);
     pipeline.on_append_outcome(SHARD, first.number, AppendOutcome::Unknown { at: Duration::ZERO });
-    assert!(pipeline.can_append(SHARD));
     assert_eq!(next_append(&mut pipeline), Some(first.clone()));
     // A refusal says nothing about the outcome of the first attempt.
     assert!(

@@ -39,7 +39,7 @@ fn a_node_registers_after_its_workers_caught_up() {
     let mut subscriber = log.subscribe(&BTreeMap::new(), || {}).expect("from the oldest on");
     log.enqueue(subscriber.id(), SHARD, vec![register()]);
     let wanted = log.catch_up_reads();
-    assert!(!log.can_append(NOW) && log.next_appends(NOW).is_empty(), "two entries were not delivered yet");
+    assert!(log.next_appends(NOW).is_empty(), "two entries were not delivered yet");
     log.on_catch_up_read(wanted[0], Ok(vec![stored(1), stored(2)])).expect("in order");
     assert!(log.catch_up_reads().is_empty());
     assert!(matches!(subscriber.try_next(), Some(Delivery::Committed(batch)) if batch.len() == 2));
@@ -63,7 +63,7 @@ fn a_node_registers_after_its_workers_processed_what_they_received() {
     let wanted = log.catch_up_reads();
     log.on_catch_up_read(wanted[0], Ok((1..=last).map(stored).collect())).expect("in order");
     assert!(log.catch_up_reads().is_empty());
-    assert!(!log.can_append(NOW) && log.next_appends(NOW).is_empty(), "they wait for the worker");
+    assert!(log.next_appends(NOW).is_empty(), "they wait for the worker");
     while subscriber.try_next().is_some() {}
     assert!(was_told.load(std::sync::atomic::Ordering::Relaxed), "the log hears of it");
     assert_eq!(log.next_appends(NOW).len(), 1);

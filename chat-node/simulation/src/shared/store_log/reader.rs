@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use chat_log::{
-    log::Reason,
-    shared::store::{StoreError, StoredEntry},
-};
+use chat_log::shared::store::{StoreError, StoredEntry};
 use chat_state::ids::{Index, ShardId};
 
-use super::{MAX_READ, RETRY_MS, ReaderState, StoreNodeLog, broken_off, unreachable};
-use crate::{env::Env, node::Stop, reference::ReferenceReplica, shared::store::Store, violation::Violation};
+use super::{MAX_READ, ReaderState, StoreNodeLog, broken_off, unreachable};
+use crate::{
+    env::Env,
+    reference::ReferenceReplica,
+    shared::{client::full, store::Store},
+    violation::Violation,
+};
 
 impl StoreNodeLog {
     pub(super) fn read(
@@ -17,13 +19,14 @@ impl StoreNodeLog {
         env: &mut Env,
         store: &mut Store,
         reference: &mut ReferenceReplica,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Violation> {
+        let Some(answer) = self.client.calls().read.take() else { return Ok(()) };
         let read = self.read_on(env, store, reference)?;
         if read.is_err() {
-            self.reader = ReaderState::None { retry_ms: env.now_ms() + RETRY_MS };
+            self.reader = ReaderState::None;
         }
-        let now = self.since_start(env.now_ms());
-        self.log.read(read, now).map_err(|reason| self.stop_reason(reason, store))
+        self.reply(answer, read, env);
+        Ok(())
     }
 
     /// Takes the reader's next step.
@@ -37,8 +40,8 @@ impl StoreNodeLog {
         let reachable = store.is_up() && !store.is_cut(self.slot, now);
         let nothing = Ok(Ok(Vec::new()));
         match &self.reader {
-            ReaderState::None { .. } if !reachable => Ok(Err(unreachable())),
-            ReaderState::None { .. } => {
+            ReaderState::None if !reachable => Ok(Err(unreachable())),
+            ReaderState::None => {
                 self.reader =
                     ReaderState::New { run: store.run(), epoch: self.epoch, compared: false, next: 0 };
                 nothing
@@ -59,7 +62,7 @@ impl StoreNodeLog {
             ReaderState::New { run, epoch, next, .. } => {
                 let (run, epoch, next) = (*run, *epoch, *next);
                 let Some(lineage) = store.begin_lineage(ShardId(next), env, reference)? else {
-                    return Ok(Err(StoreError::Refused(Reason::StoreFull, "full".to_owned())));
+                    return Ok(Err(full()));
                 };
                 self.lineages[usize::from(next)] = lineage;
                 let next = next + 1;
@@ -72,12 +75,13 @@ impl StoreNodeLog {
                 nothing
             }
             ReaderState::Ready { epoch, .. } if *epoch != self.epoch => {
-                self.reader = ReaderState::None { retry_ms: now };
+                self.reader = ReaderState::None;
                 nothing
             }
             ReaderState::Ready { .. } => {
                 let mut all = Vec::new();
                 for (shard, (after, known)) in (0..).map(ShardId).zip(&mut self.after) {
+                    self.has_missed_entries |= store.has_removed_behind(shard, *after);
                     let most = env.rng.index(MAX_READ + 1);
                     let found = store.entries_after(shard, *after, most, env, reference)?;
                     if let Some(last) = found.last() {
@@ -122,13 +126,14 @@ impl StoreNodeLog {
         env: &mut Env,
         store: &mut Store,
         reference: &mut ReferenceReplica,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Violation> {
         let now = env.now_ms();
-        let (_, wanted) = self.wanted.swap_remove(at);
+        let (shard, after, answer) = self.client.calls().ranges.swap_remove(at);
         let result = match self.writer(store, now) {
             Ok((_, run)) if run == store.run() && store.is_up() && !store.is_cut(self.slot, now) => {
+                self.has_missed_entries |= store.has_removed_behind(shard, after);
                 let most = 1 + env.rng.index(MAX_READ);
-                Ok(store.entries_after(wanted.shard, wanted.after, most, env, reference)?)
+                Ok(store.entries_after(shard, after, most, env, reference)?)
             }
             Ok(_) => {
                 self.drop_writer(env, store);
@@ -136,16 +141,8 @@ impl StoreNodeLog {
             }
             Err(error) => Err(error),
         };
-        let failed = result.is_err();
-        env.note(format_args!("node {} fetches {wanted:?}: {}", self.slot, !failed));
-        if let Err(reason) = self.log.on_catch_up_read(wanted, result) {
-            self.wanted.push((0, wanted));
-            return Err(self.stop_reason(reason, store));
-        }
-        if failed {
-            let again = self.log.catch_up_reads().into_iter().map(|wanted| (now + RETRY_MS, wanted));
-            self.wanted.extend(again);
-        }
+        env.note(format_args!("node {} fetches {shard}/{after} and on", self.slot));
+        self.reply(answer, result, env);
         Ok(())
     }
 }

@@ -1,0 +1,106 @@
+//! What workers and background jobs ask of the real log, whether a store or the nodes themselves hold it.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use chat_log::{
+    log::{Leadership, Log, Request},
+    shared::log_thread::SharedOptions,
+    snapshot::{Snapshot, SnapshotError},
+    subscriber::SubscriberId,
+};
+use chat_session::Worker;
+use chat_state::ids::{Incarnation, ShardId};
+use tokio::sync::oneshot;
+
+use crate::{
+    env::Env,
+    plan::Plan,
+    snapshot_writer::{LatestSnapshots, SnapshotCoverage, take_snapshot},
+    violation::{Checker, Violation},
+};
+
+pub(crate) struct LogHandle {
+    slot: usize,
+    log: Arc<dyn Log>,
+    newest: SnapshotCoverage,
+    saving: BTreeMap<ShardId, oneshot::Receiver<Result<Snapshot, SnapshotError>>>,
+    /// Number of snapshots that were written.
+    pub(crate) saved: u64,
+}
+
+/// The options of a log, with the sizes of the plan.
+pub(crate) fn options_of(plan: &Plan, defaults: &SharedOptions) -> SharedOptions {
+    SharedOptions {
+        append_bytes: plan.append_bytes,
+        subscriber_buffer_bytes: plan.subscriber_buffer_bytes,
+        snapshot_bytes: plan.snapshot_bytes,
+        ..defaults.clone()
+    }
+}
+
+impl LogHandle {
+    pub(crate) fn new(slot: usize, log: Arc<dyn Log>, latest: &LatestSnapshots) -> Self {
+        Self { slot, log, newest: latest.newest(), saving: BTreeMap::new(), saved: 0 }
+    }
+
+    pub(crate) fn leadership(&self) -> Leadership {
+        self.log.leadership()
+    }
+
+    pub(crate) fn set_incarnation(&self, incarnation: Incarnation) {
+        self.log.set_incarnation(incarnation);
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.log.status().waiting == 0
+    }
+
+    pub(crate) fn take(&self, from: SubscriberId, waiting: BTreeMap<ShardId, Vec<Request>>) {
+        for (shard, requests) in waiting {
+            // The log refuses requests only when the process ends.
+            let _ = self.log.append(from, shard, requests);
+        }
+    }
+
+    /// Asks for an orderly stop. The process ends by itself when everything is done.
+    pub(crate) fn stop(&self) {
+        self.log.stop();
+    }
+
+    /// Saves a snapshot of a worker's replica. Like the real writer, it waits for each answer, which says what the
+    /// next snapshot can build on.
+    pub(crate) fn save(&mut self, worker: &Worker, shard: ShardId) {
+        if !self.saving.contains_key(&shard)
+            && let Some(new) = take_snapshot(worker, shard, &self.newest)
+        {
+            self.saving.insert(shard, self.log.save_snapshot(new));
+        }
+    }
+
+    /// Collects the results of saving snapshots.
+    pub(crate) fn settle(&mut self, env: &mut Env) -> Result<(), Violation> {
+        for (shard, mut answer) in std::mem::take(&mut self.saving) {
+            match answer.try_recv() {
+                Err(oneshot::error::TryRecvError::Empty) => drop(self.saving.insert(shard, answer)),
+                Err(oneshot::error::TryRecvError::Closed) => {}
+                Ok(Ok(saved)) => {
+                    self.saved += 1;
+                    self.newest.insert(shard, (saved.meta.index, saved.chunks));
+                }
+                Ok(Err(error)) => {
+                    env.note(format_args!(
+                        "cannot save a snapshot of shard {shard} on node {}: {error}",
+                        self.slot
+                    ));
+                    // The real snapshot writer does the same: the next snapshot has the whole
+                    // history.
+                    self.newest.remove(&shard);
+                    if let SnapshotError::Damaged { .. } | SnapshotError::DamagedChunk { .. } = error {
+                        return Err(Violation::new(Checker::Recovery, error.to_string()));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

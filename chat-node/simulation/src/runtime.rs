@@ -1,0 +1,44 @@
+//! A runtime whose clock only advances on request, for the asynchronous code of one process.
+
+use std::{collections::BTreeMap, sync::mpsc::TryRecvError};
+
+use chat_log::{
+    shared::{log_thread::SharedLogHandle, store::Store},
+    subscriber::Subscriber,
+};
+use chat_state::ids::{Index, ShardId};
+use tokio::runtime::Runtime;
+
+use crate::rng::Rng;
+
+pub(crate) fn paused(rng: &mut Rng) -> Runtime {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_time().start_paused(true);
+    let seed = rng.next().to_le_bytes();
+    #[cfg(tokio_unstable)]
+    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed));
+    #[cfg(not(tokio_unstable))]
+    compile_error!(
+        "build with `--cfg tokio_unstable`, as .cargo/config.toml does: the variable RUSTFLAGS replaces those flags"
+    );
+    builder.build().expect("a runtime without sockets needs nothing")
+}
+
+/// Subscribes to a log, and runs its runtime until it has answered.
+pub(crate) fn subscribe<S: Store>(
+    runtime: &Runtime,
+    log: &SharedLogHandle<S>,
+    from: BTreeMap<ShardId, Index>,
+) -> Result<Subscriber, String> {
+    let subscriber = log.request_subscription(from);
+    runtime.block_on(async {
+        for _ in 0..1_000 {
+            match subscriber.try_recv() {
+                Ok(subscriber) => return subscriber.map_err(|error| error.to_string()),
+                Err(TryRecvError::Disconnected) => break,
+                Err(TryRecvError::Empty) => tokio::task::yield_now().await,
+            }
+        }
+        Err("the log has stopped".to_owned())
+    })
+}

@@ -1,0 +1,141 @@
+//! The client of the modelled store, as the real log calls it. A call waits until the simulation answers it.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use chat_log::{
+    log::{Durability, Reason},
+    shared::{
+        leader_election::{HeartbeatRequest, LeaderElection},
+        store::{Extent, Heartbeat, Reader, Store, StoreError, StoredEntry},
+    },
+    snapshot::{NewSnapshot, Snapshot, SnapshotError},
+};
+use chat_state::ids::{Incarnation, Index, ShardId};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::store::Reply;
+
+pub(super) type Answer<T> = oneshot::Sender<Result<T, StoreError>>;
+
+/// A command before it is sent. The lineage is added then.
+pub(super) enum Command {
+    Append(ShardId, Arc<[u8]>),
+    Save(Box<NewSnapshot>),
+    Heartbeat(Incarnation, HeartbeatRequest),
+    Leave(Incarnation),
+}
+
+/// Calls of the log that the simulation has yet to take.
+#[derive(Default)]
+pub(super) struct Calls {
+    pub(super) commands: Vec<(Command, Answer<Reply>)>,
+    /// Reads for lagging workers: the entries of a shard behind an index.
+    pub(super) ranges: Vec<(ShardId, Index, Answer<Vec<StoredEntry>>)>,
+    /// The reader waits for new entries.
+    pub(super) read: Option<Answer<Vec<StoredEntry>>>,
+}
+
+#[derive(Clone)]
+pub(super) struct Client {
+    calls: Arc<Mutex<Calls>>,
+    election: Arc<Mutex<LeaderElection>>,
+    started: Instant,
+}
+
+impl Client {
+    /// Must be called inside the process's runtime, whose clock it uses.
+    pub(super) fn new() -> Self {
+        Self { calls: Arc::default(), election: Arc::default(), started: Instant::now() }
+    }
+
+    pub(super) fn calls(&self) -> MutexGuard<'_, Calls> {
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn election(&self) -> (MutexGuard<'_, LeaderElection>, Duration) {
+        (self.election.lock().unwrap_or_else(PoisonError::into_inner), self.started.elapsed())
+    }
+
+    async fn call<T>(&self, queue: impl FnOnce(&mut Calls, Answer<T>)) -> Result<T, StoreError> {
+        let (answer, result) = oneshot::channel();
+        queue(&mut self.calls(), answer);
+        result.await.expect("the simulation answers every call of a process that runs")
+    }
+
+    async fn run(&self, command: Command) -> Result<Reply, StoreError> {
+        match self.call(|calls, answer| calls.commands.push((command, answer))).await? {
+            Reply::OtherLineage => Err(StoreError::Unavailable("another lineage".to_owned())),
+            Reply::Full => Err(full()),
+            reply => Ok(reply),
+        }
+    }
+}
+
+pub(super) fn full() -> StoreError {
+    StoreError::Refused(Reason::StoreFull, "full".to_owned())
+}
+
+impl Store for Client {
+    type Reader = Self;
+
+    fn durability(&self) -> Durability {
+        Durability::LocalFsync
+    }
+
+    async fn extents(&self) -> Result<Vec<Extent>, StoreError> {
+        unreachable!("a simulated node takes the extents from the model when it starts")
+    }
+
+    async fn append(&self, shard: ShardId, payload: Arc<[u8]>) -> Result<Index, StoreError> {
+        match self.run(Command::Append(shard, payload)).await? {
+            Reply::Appended(index) => Ok(index),
+            reply => panic!("unexpected reply to an append: {reply:?}"),
+        }
+    }
+
+    /// The simulation keeps the reader's position.
+    fn reader(&self, _after: Vec<Index>) -> Self {
+        self.clone()
+    }
+
+    async fn range(&self, shard: ShardId, after: Index, _: usize) -> Result<Vec<StoredEntry>, StoreError> {
+        self.call(|calls, answer| calls.ranges.push((shard, after, answer))).await
+    }
+
+    async fn save(&self, snapshot: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
+        let reason = match self.run(Command::Save(Box::new(snapshot.clone()))).await {
+            Ok(Reply::Saved(saved)) => return Ok(saved),
+            Ok(Reply::SnapshotRefused(why)) => format!("it is {why}"),
+            Ok(reply) => format!("{reply:?}"),
+            Err(error) => error.to_string(),
+        };
+        Err(SnapshotError::Store { place: "the model".to_owned(), reason })
+    }
+
+    async fn heartbeat(&self, me: Incarnation) -> Result<Heartbeat, StoreError> {
+        let request = {
+            let (mut election, now) = self.election();
+            election.heartbeat_request(me, now)
+        };
+        match self.run(Command::Heartbeat(me, request)).await? {
+            Reply::Nodes { leader, counts } => {
+                let (mut election, now) = self.election();
+                Ok(election.on_heartbeat_reply(me, &leader, &counts, now))
+            }
+            reply => panic!("unexpected reply to a heartbeat: {reply:?}"),
+        }
+    }
+
+    async fn leave(&self, me: Incarnation) -> Result<(), StoreError> {
+        self.run(Command::Leave(me)).await.map(drop)
+    }
+}
+
+impl Reader for Client {
+    async fn next(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
+        self.call(|calls, answer| calls.read = Some(answer)).await
+    }
+}

@@ -73,7 +73,7 @@ fn apply_event(model: &mut Model, event: &Event, gibibytes: &mut u8) {
         Event::Image(image) => model.edit(|spec| spec.node.image = image.map(Into::into)),
         Event::Motd(text) => model.edit(|spec| spec.chat.motd = text.to_string()),
         Event::Channel(number) => model.edit(|spec| {
-            spec.chat.channels = vec![Channel {
+            spec.chat.channels = vec![contract::config::DeclaredChannel {
                 name: format!("#{number}"),
                 topic: String::new(),
                 operators: Vec::new(),

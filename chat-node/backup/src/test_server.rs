@@ -5,10 +5,11 @@ use std::{
     io::Write,
     net::SocketAddr,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
+use fixtures::Process;
 use tempfile::TempDir;
 
 pub const BUCKET: &str = "backups";
@@ -23,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A server with one empty bucket. Dropping this value removes it.
 pub struct TestServer {
-    process: Child,
+    _process: Process,
     address: SocketAddr,
     _directory: TempDir,
 }
@@ -74,11 +75,13 @@ impl TestServer {
                 .arg(format!("-s3.key.file={}", key.display()));
         }
         let log = File::create(path("log")).expect("created");
-        let process = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
-        let process =
-            process.expect("`weed` in PATH: `cargo xtask test` installs SeaweedFS from conda-forge");
+        assert!(
+            Self::is_installed(),
+            "no `weed` in PATH: `cargo xtask test` installs SeaweedFS from conda-forge"
+        );
+        let process = Process::start(command.stderr(log));
         let log = path("log");
-        let server = Self { process, address, _directory: directory };
+        let server = Self { _process: process, address, _directory: directory };
         let deadline = Instant::now() + PATIENCE;
         let master = format!("{master}.{}", master_grpc.port());
         while std::net::TcpStream::connect(address).is_err() || !create_bucket(&master) {
@@ -106,12 +109,4 @@ fn create_bucket(master: &str) -> bool {
     shell.stdin.take().expect("it is piped").write_all(commands.as_bytes()).expect("written");
     let output = shell.wait_with_output().expect("our child");
     String::from_utf8_lossy(&output.stdout).contains(BUCKET)
-}
-
-impl Drop for TestServer {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }

@@ -5,13 +5,14 @@ use std::{
     fmt::Write as _,
     fs,
     net::SocketAddr,
-    path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    path::PathBuf,
+    process::Command,
     time::{Duration, Instant},
 };
 
 use async_nats::jetstream::{self, stream::Config};
 use chat_log::shared::opening::CredentialFiles;
+use fixtures::{PATIENCE, Process, copy_folder, replace_file, until};
 use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 
@@ -20,16 +21,14 @@ use crate::{Options, names::Names};
 mod contents;
 mod program;
 
-/// Time for servers to start or answer, even on a slow host.
-const PATIENCE: Duration = Duration::from_secs(60);
-
 /// The room of [`TestServer::options`].
 const ROOM: &str = "lounge";
 
 /// Servers with their own data directories. Dropping this value removes both.
 pub struct TestServer {
-    directory: TempDir,
+    // First, so that they end before their directory is removed.
     members: Vec<Member>,
+    directory: TempDir,
     /// Text at the end of each server's configuration.
     settings: String,
     admin: Admin,
@@ -64,7 +63,7 @@ impl Admin {
 struct Member {
     address: SocketAddr,
     route: SocketAddr,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl TestServer {
@@ -146,10 +145,7 @@ impl TestServer {
 
     /// Replaces a file atomically, as a mounted Secret is updated.
     pub fn write(&self, name: &str, text: &str) -> PathBuf {
-        let (next, path) = (self.directory.path().join("next"), self.directory.path().join(name));
-        fs::write(&next, text).expect("the directory can be written");
-        fs::rename(&next, &path).expect("the directory can be written");
-        path
+        replace_file(self.directory.path().join(name), text)
     }
 
     /// Options of the room `lounge`.
@@ -189,15 +185,8 @@ impl TestServer {
         let config = self.configuration(number);
         let config = self.write(&format!("{number}.conf"), &config);
         let log = fs::File::create(self.directory.path().join("log")).expect("the directory can be written");
-        let child = Command::new(program::path())
-            .arg("--config")
-            .arg(config)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .expect("the server starts");
-        self.members[number].process = Some(child);
+        let mut command = Command::new(program::path());
+        self.members[number].process = Some(Process::start(command.arg("--config").arg(config).stderr(log)));
     }
 
     fn configuration(&self, number: usize) -> String {
@@ -231,11 +220,7 @@ impl TestServer {
     pub fn kill_leader(&mut self) {
         let killed = self.leader();
         self.members[number(&killed)].kill();
-        let deadline = Instant::now() + PATIENCE;
-        while self.leader() == killed {
-            assert!(Instant::now() < deadline, "no other server leads the stream");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        until("another server leads the stream", || self.leader() != killed);
     }
 
     /// Restarts the server that leads the room's stream, which may be the only one that has it.
@@ -333,14 +318,14 @@ impl TestServer {
     /// Copies the data of a single server, for [`Self::restore`]. The server must be stopped.
     pub fn back_up(&self) -> TempDir {
         let copy = tempfile::tempdir().expect("a directory");
-        copy_files(&self.data(0), copy.path());
+        copy_folder(&self.data(0), copy.path());
         copy
     }
 
     /// Replaces the data of a single server with a copy. The server must be stopped.
     pub fn restore(&self, copy: &TempDir) {
         fs::remove_dir_all(self.data(0)).expect("the old data exists");
-        copy_files(copy.path(), &self.data(0));
+        copy_folder(copy.path(), &self.data(0));
     }
 }
 
@@ -352,21 +337,11 @@ fn number(name: &str) -> usize {
 impl Member {
     fn signal(&self, signal: Signal) {
         let process = self.process.as_ref().expect("the server runs");
-        rustix::process::kill_process(Pid::from_child(process), signal).expect("a child of this process");
+        rustix::process::kill_process(Pid::from_child(&process.0), signal).expect("a child of this process");
     }
 
     fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            // The process may have ended by itself.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
-}
-
-impl Drop for TestServer {
-    fn drop(&mut self) {
-        self.kill();
+        self.process = None;
     }
 }
 
@@ -414,19 +389,6 @@ mod for_store_tests {
 
         fn lose_data(&mut self) {
             std::fs::remove_dir_all(self.data(0)).expect("its data");
-        }
-    }
-}
-
-fn copy_files(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a directory");
-    for file in fs::read_dir(from).expect("the server's files") {
-        let file = file.expect("an entry");
-        let target = to.join(file.file_name());
-        if file.file_type().expect("a type").is_dir() {
-            copy_files(&file.path(), &target);
-        } else {
-            fs::copy(file.path(), target).expect("copied");
         }
     }
 }

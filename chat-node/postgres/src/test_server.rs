@@ -10,20 +10,17 @@ use std::{
         process::CommandExt,
     },
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     sync::LazyLock,
-    time::{Duration, Instant},
 };
 
 use chat_log::shared::opening::CredentialFiles;
+use fixtures::{PATIENCE, Process, find_program, replace_file, until};
 use rustix::process::getuid;
 use tempfile::TempDir;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use crate::Options;
-
-/// Time for a server to start or answer, even on a slow host.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The server refuses to run as root; as root, it runs as this user (`nobody` on every Linux).
 const NOBODY: u32 = 65_534;
@@ -70,10 +67,11 @@ fn make_template() -> TempDir {
 
 /// A server with its own data directory. Dropping it removes both.
 pub struct TestServer {
+    // First, so that it ends before its directory is removed.
+    process: Option<Process>,
     directory: TempDir,
     address: SocketAddr,
     arguments: Vec<String>,
-    process: Option<Child>,
 }
 
 impl TestServer {
@@ -138,10 +136,7 @@ impl TestServer {
     }
 
     pub fn write_url(&self, url: &str) {
-        // Replaces the file atomically, as a mounted Secret is updated.
-        let next = self.directory.path().join("url.next");
-        fs::write(&next, format!("{url}\n")).expect("the directory can be written");
-        fs::rename(&next, self.url_file()).expect("the directory can be written");
+        replace_file(self.url_file(), &format!("{url}\n"));
     }
 
     /// Writes a file into the data directory that only the server may read.
@@ -166,7 +161,7 @@ impl TestServer {
     }
 
     pub fn process_id(&self) -> Option<u32> {
-        self.process.as_ref().map(Child::id)
+        self.process.as_ref().map(|process| process.0.id())
     }
 
     /// The directory with all files of the server.
@@ -176,18 +171,14 @@ impl TestServer {
 
     /// Starts the server with its existing data.
     pub fn run(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            assert!(Instant::now() < deadline, "the server does not answer");
+        until("the server answers", || {
             // It refuses to start until the last process of its predecessor has ended.
-            if self.process.as_mut().is_none_or(|process| process.try_wait().is_ok_and(|end| end.is_some())) {
-                self.process = Some(self.command().spawn().expect("the server starts"));
+            if self.process.as_mut().is_none_or(|process| process.0.try_wait().is_ok_and(|end| end.is_some()))
+            {
+                self.process = Some(Process::start(&mut self.command()));
             }
-            if self.try_execute("SELECT 1").is_ok() {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            self.try_execute("SELECT 1").is_ok()
+        });
     }
 
     fn command(&self) -> Command {
@@ -201,19 +192,13 @@ impl TestServer {
             .args(["-c", &format!("listen_addresses={}", self.address.ip())])
             .args(["-c", &format!("port={}", self.address.port())])
             .args(&self.arguments)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
             .stderr(log);
         command
     }
 
-    /// Kills the server. Unlike in a power failure, the kernel keeps its unflushed writes.
+    /// Kills the server.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            // The process may have ended by itself.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process = None;
     }
 
     /// Copies the server's data, for [`Self::restore`]. The server must be stopped.
@@ -258,12 +243,6 @@ impl TestServer {
             };
             Ok(answer.iter().filter_map(row).collect())
         })
-    }
-}
-
-impl Drop for TestServer {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 
@@ -343,10 +322,8 @@ fn as_user(command: &mut Command) -> &mut Command {
 
 /// A program of PostgreSQL. Debian keeps them out of PATH, in a folder for each version.
 fn program(name: &str) -> Command {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let installed = installed().into_iter().map(|version| version.join("bin"));
-    let found =
-        env::split_paths(&path).chain(installed).map(|folder| folder.join(name)).find(|file| file.is_file());
+    let mut installed = installed().into_iter().map(|version| version.join("bin").join(name));
+    let found = find_program(name).or_else(|| installed.find(|file| file.is_file()));
     let program =
         found.unwrap_or_else(|| panic!("{name} of PostgreSQL; on Debian: apt-get install postgresql"));
     let mut command = Command::new(program);

@@ -33,7 +33,7 @@ struct Fixture {
 impl Fixture {
     fn new(command: Command, address: &str) -> Self {
         let data = temp_dir();
-        let authority = Authority::new();
+        let authority = Authority::default();
         let keys = Mount::new(data.path().join("secret"), &authority.issue(NAME)).keys();
         let yaml = format!(
             "{NO_RATE_LIMIT}hideAddresses: false\nlisteners: {{ircs: {{address: '{address}', {keys}}}}}\n"

@@ -35,7 +35,7 @@ fn listeners(data: &Path, authority: &Authority, address: SocketAddr) -> String 
 impl Fixture {
     fn new() -> Self {
         let data = temp_dir();
-        let authority = Authority::new();
+        let authority = Authority::default();
         let yaml = listeners(data.path(), &authority, ANY_PORT.parse().expect("an address"));
         let node = Node::start_with(&data.path().join("node"), &(NO_RATE_LIMIT.to_owned() + &yaml));
         Self { data, authority, node }
@@ -57,7 +57,7 @@ fn status_requires_a_client_certificate() {
     let status: NodeStatus = serde_json::from_str(body).expect("a status");
     assert_eq!(status.state, NodeState::Serving);
 
-    let stranger = Authority::new().issue("operator.test");
+    let stranger = Authority::default().issue("operator.test");
     for (who, own) in [("no certificate", None), ("a certificate of another authority", Some(&stranger))] {
         assert!(fixture.ask(own, "/v1/status").is_err(), "{who}");
     }
@@ -80,7 +80,7 @@ fn admin_and_control_ports_serve_separate_routes() {
 #[test]
 fn a_rotated_client_ca_is_reloaded() {
     let fixture = Fixture::new();
-    let next = Authority::new();
+    let next = Authority::default();
     let (old, new) = (fixture.authority.issue("operator.test"), next.issue("operator.test"));
     assert!(fixture.ask(Some(&new), "/v1/status").is_err());
     fs::write(fixture.data.path().join("ca.crt"), &next.certificate).expect("written");
@@ -91,7 +91,7 @@ fn a_rotated_client_ca_is_reloaded() {
 #[test]
 fn the_control_port_reports_an_unreachable_store() {
     let data = temp_dir();
-    let authority = Authority::new();
+    let authority = Authority::default();
     let (control, admin, nobody) = (reserve(), reserve(), reserve());
     let url = data.path().join("url");
     fs::write(&url, format!("redis://{nobody}/0\n")).expect("written");

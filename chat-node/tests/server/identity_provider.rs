@@ -139,7 +139,7 @@ pub(crate) fn sign_in_at(address: SocketAddr, token: &str) -> (Client, String) {
 #[test]
 fn people_sign_in_with_tokens_of_an_identity_provider() {
     let dir = temp_dir();
-    let authority = Authority::new();
+    let authority = Authority::default();
     let provider = Provider::start(&authority.issue("localhost"));
     let ca = dir.path().join("ca.crt");
     std::fs::write(&ca, &authority.certificate).expect("written");
@@ -189,6 +189,6 @@ fn without_its_identity_provider_a_node_serves_others() {
     let node = Node::start_with(data.path(), &format!("{NO_RATE_LIMIT}{oidc}"));
     Client::tcp(&node).register("ann", "");
     let (_, reply) =
-        sign_in(&node, &Provider::start(&Authority::new().issue("localhost")).token("1", "ann", 300));
+        sign_in(&node, &Provider::start(&Authority::default().issue("localhost")).token("1", "ann", 300));
     assert!(reply.contains("The identity provider does not answer at the moment"), "{reply}");
 }

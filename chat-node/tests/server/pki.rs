@@ -8,9 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
-};
+pub(crate) use fixtures::{Authority, Pair};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion,
     crypto::ring,
@@ -20,44 +18,6 @@ use rustls::{
 use crate::node::TIMEOUT;
 
 pub(crate) type Secure = StreamOwned<ClientConnection, TcpStream>;
-
-/// A certificate and its key in PEM.
-pub(crate) struct Pair {
-    pub(crate) certificate: String,
-    pub(crate) key: String,
-}
-
-pub(crate) struct Authority {
-    params: CertificateParams,
-    key: KeyPair,
-    pub(crate) certificate: String,
-}
-
-impl Authority {
-    pub(crate) fn new() -> Self {
-        let mut params = CertificateParams::new(Vec::new()).expect("valid");
-        params.distinguished_name.push(DnType::CommonName, "an authority of tests");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let key = KeyPair::generate().expect("made");
-        let certificate = params.self_signed(&key).expect("signed").pem();
-        Self { params, key, certificate }
-    }
-
-    pub(crate) fn issue(&self, name: &str) -> Pair {
-        self.issue_until(name, 2090)
-    }
-
-    /// Issues a certificate that is valid until 1 January of this year.
-    pub(crate) fn issue_until(&self, name: &str, year: i32) -> Pair {
-        let mut params = CertificateParams::new(vec![name.to_owned()]).expect("valid");
-        params.not_after = date_time_ymd(year, 1, 1);
-        let key = KeyPair::generate().expect("made");
-        let issuer = Issuer::from_params(&self.params, &self.key);
-        let certificate = params.signed_by(&key, &issuer).expect("signed").pem();
-        Pair { certificate, key: key.serialize_pem() }
-    }
-}
 
 /// A directory of PEM files as Kubernetes mounts a Secret: symbolic links into a directory that is
 /// replaced atomically.

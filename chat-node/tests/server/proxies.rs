@@ -185,7 +185,7 @@ fn http_headers_name_web_clients() {
 fn the_header_comes_before_tls() {
     const NAME: &str = "chat.test";
     let keys = temp_dir();
-    let authority = Authority::new();
+    let authority = Authority::default();
     let keys = Mount::new(keys.path().join("secret"), &authority.issue(NAME)).keys();
     let address = format!("address: '{ANY_PORT}', {keys}");
     let (_data, node) = node(&format!(", ircs: {{{address}}}, webs: {{{address}}}"));

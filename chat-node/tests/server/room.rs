@@ -31,7 +31,7 @@ pub(crate) struct NodeSpec {
 impl Room {
     pub(crate) fn new(nodes: usize) -> Self {
         let temp_dir = temp_dir();
-        let authority = Authority::new();
+        let authority = Authority::default();
         fs::write(temp_dir.path().join("ca.crt"), &authority.certificate).expect("written");
         let pair = authority.issue(PEER_NAME);
         fs::write(temp_dir.path().join("tls.crt"), &pair.certificate).expect("written");

@@ -36,7 +36,7 @@ impl Fixture {
     /// `more` has further keys of `listeners.ircs`.
     fn with(until_year: i32, more: &str) -> Self {
         let data = temp_dir();
-        let authority = Authority::new();
+        let authority = Authority::default();
         let mount = Mount::new(data.path().join("secret"), &authority.issue_until(NAME, until_year));
         let keys = mount.keys();
         let yaml = format!(
@@ -85,7 +85,7 @@ fn check(fixture: &Fixture, arguments: &[&str]) -> Result<String, String> {
 fn a_certificate_signs_in() {
     let fixture = Fixture::new();
     // People make their certificates themselves: no authority that the node knows has to sign them.
-    let (own, other) = (Authority::new().issue("phone"), Authority::new().issue("phone"));
+    let (own, other) = (Authority::default().issue("phone"), Authority::default().issue("phone"));
     let connect = |certificate: &Pair| {
         let config = client_config(&fixture.authority.certificate, Some(certificate));
         Client::tls(pki::connect(fixture.node.address("ircs"), &config, NAME))
@@ -113,7 +113,7 @@ fn check_tries_a_listener_over_tls() {
         path.display().to_string()
     };
     let ours = file("ours", &fixture.authority.certificate);
-    let theirs = file("theirs", &Authority::new().certificate);
+    let theirs = file("theirs", &Authority::default().certificate);
     let shown = fixture.mount.file("tls.crt").display().to_string();
     for trusted in [&["--trust", &ours, "--name", NAME][..], &["--trust", &shown]] {
         let output_text = check(&fixture, &[&["--tls"], trusted].concat()).expect("it works");
@@ -320,7 +320,7 @@ fn an_expired_certificate_is_logged() {
 #[test]
 fn unusable_certificate_files_are_configuration_errors() {
     let data = temp_dir();
-    let authority = Authority::new();
+    let authority = Authority::default();
     let mount = Mount::new(data.path().join("secret"), &authority.issue(NAME));
     let run = |listeners: &str| {
         let config = data.path().join("node.yaml");
@@ -384,7 +384,7 @@ fn clients_are_offered_sts() {
 
 #[test]
 fn the_authority_may_stand_first_in_the_file() {
-    let (data, authority) = (temp_dir(), Authority::new());
+    let (data, authority) = (temp_dir(), Authority::default());
     let Pair { certificate, key } = authority.issue(NAME);
     let certificate = format!("{}{certificate}", authority.certificate);
     let mount = Mount::new(data.path().join("secret"), &Pair { certificate, key });

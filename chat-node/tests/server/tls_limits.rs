@@ -24,7 +24,7 @@ impl Fixture {
     /// `limits` is the configuration's `limits` section in YAML.
     fn new(limits: &str) -> Self {
         let data = temp_dir();
-        let authority = Authority::new();
+        let authority = Authority::default();
         let keys = Mount::new(data.path().join("secret"), &authority.issue(NAME)).keys();
         let yaml = format!("{limits}listeners: {{ircs: {{address: '{ANY_PORT}', {keys}}}}}\n");
         let node = Node::start_with(&data.path().join("node"), &yaml);

@@ -5,27 +5,25 @@ pub mod cluster;
 pub mod sentinels;
 
 use std::{
-    env,
     net::SocketAddr,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    process::Command,
+    time::Duration,
 };
 
 use chat_log::shared::opening::CredentialFiles;
+use fixtures::{PATIENCE, Process, copy_folder, find_program, replace_file, until};
 
 use crate::Options;
 
-/// Time for a server to start or answer, even on a slow host.
-const PATIENCE: Duration = Duration::from_secs(60);
-
 /// A server with its own data directory. Dropping it removes both.
 pub struct TestServer {
+    // First, so that it ends before its directory is removed.
+    process: Option<Process>,
     directory: tempfile::TempDir,
     address: SocketAddr,
     arguments: Vec<String>,
-    process: Option<Child>,
 }
 
 impl TestServer {
@@ -54,10 +52,7 @@ impl TestServer {
     }
 
     pub fn write_url(&self, url: &str) {
-        // Replaces the file atomically, as a mounted Secret is updated.
-        let next = self.directory.path().join("url.next");
-        std::fs::write(&next, format!("{url}\n")).expect("the directory can be written");
-        std::fs::rename(&next, self.url_file()).expect("the directory can be written");
+        replace_file(self.url_file(), &format!("{url}\n"));
     }
 
     /// Options of the room `lounge`.
@@ -78,35 +73,28 @@ impl TestServer {
     /// Starts the server with its existing data.
     pub fn run(&mut self) {
         let ip = self.address.ip().to_string();
-        let child = server_program()
+        let mut command = server_program();
+        command
             // Other servers would see the address that the kernel chooses for connections.
             .args(["--bind", &ip, "--replica-announce-ip", &ip, "--cluster-announce-ip", &ip])
             .args(["--port", &self.address.port().to_string(), "--save", ""])
             // By default replicas wait some seconds for others that may join them.
             .args(["--repl-diskless-sync-delay", "0"])
             .args(["--dir", &self.directory.path().display().to_string()])
-            .args(&self.arguments)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("the server starts");
-        self.process = Some(child);
+            .args(&self.arguments);
+        self.process = Some(Process::start(&mut command));
         until("the server answers", || self.client().is_some());
     }
 
-    /// Kills the process. Unlike in a power failure, the kernel keeps its unflushed writes.
+    /// Kills the process.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            // The process may have ended by itself.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process = None;
     }
 
     /// Copies the server's data, for [`Self::restore`]. The server must be stopped.
     pub fn back_up(&self) -> tempfile::TempDir {
         let copy = tempfile::tempdir().expect("a directory");
-        copy_files(&self.directory.path().join(AOF), &copy.path().join(AOF));
+        copy_folder(&self.directory.path().join(AOF), &copy.path().join(AOF));
         copy
     }
 
@@ -114,7 +102,7 @@ impl TestServer {
     pub fn restore(&self, copy: &tempfile::TempDir) {
         let data = self.directory.path().join(AOF);
         std::fs::remove_dir_all(&data).expect("the old data exists");
-        copy_files(&copy.path().join(AOF), &data);
+        copy_folder(&copy.path().join(AOF), &data);
     }
 
     pub fn client(&self) -> Option<redis::Connection> {
@@ -193,13 +181,7 @@ impl TestServer {
     }
 
     pub fn process_id(&self) -> Option<u32> {
-        self.process.as_ref().map(Child::id)
-    }
-}
-
-impl Drop for TestServer {
-    fn drop(&mut self) {
-        self.kill();
+        self.process.as_ref().map(|process| process.0.id())
     }
 }
 
@@ -253,44 +235,14 @@ mod for_store_tests {
 /// The directory of the server's append-only files.
 const AOF: &str = "appendonlydir";
 
-fn copy_files(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).expect("a directory");
-    for file in std::fs::read_dir(from).expect("the server's files") {
-        let file = file.expect("an entry");
-        std::fs::copy(file.path(), to.join(file.file_name())).expect("copied");
-    }
-}
-
-/// Polls until the condition holds.
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "{what}: did not happen");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// The server program, without its arguments.
+/// The server program, without its arguments. Debian's package `redis-tools` contains it under another name, without
+/// the service that the package `redis-server` would start.
 fn server_program() -> Command {
-    let (program, name) = program();
-    let mut command = Command::new(program);
-    command.arg0(name);
+    let file = ["valkey-server", "redis-server", "redis-check-rdb"].into_iter().find_map(find_program);
+    let mut command = Command::new(
+        file.expect("valkey-server or redis-server in PATH; on Debian: apt-get install redis-tools"),
+    );
+    // The name tells the program to be a server; Valkey accepts that of Redis.
+    command.arg0("redis-server");
     command
-}
-
-/// The path of the server program and the name to run it under. Debian's package `redis-tools`
-/// contains the server under another name, without the service that the package `redis-server`
-/// would start.
-fn program() -> (PathBuf, &'static str) {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let find =
-        |name: &str| env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file());
-    [
-        ("valkey-server", "valkey-server"),
-        ("redis-server", "redis-server"),
-        ("redis-check-rdb", "redis-server"),
-    ]
-    .into_iter()
-    .find_map(|(file, name)| Some((find(file)?, name)))
-    .expect("valkey-server or redis-server in PATH; on Debian: apt-get install redis-tools")
 }

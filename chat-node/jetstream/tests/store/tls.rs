@@ -6,43 +6,14 @@ use chat_jetstream::{
     test_server::{Admin, TestServer},
 };
 use chat_log::{log::Reason, shared::opening::CredentialFiles};
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
-};
+use fixtures::{Authority, Pair};
 
 use crate::{node, refusal};
 
-struct Authority {
-    params: CertificateParams,
-    key: KeyPair,
-    certificate: String,
-}
-
-impl Authority {
-    fn new() -> Self {
-        let mut params = CertificateParams::new(Vec::new()).expect("valid");
-        params.distinguished_name.push(DnType::CommonName, "a test CA");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let key = KeyPair::generate().expect("made");
-        let certificate = params.self_signed(&key).expect("signed").pem();
-        Self { params, key, certificate }
-    }
-
-    /// Writes a certificate for a name or address, and returns the settings of a server with it.
-    fn issue(&self, server: &TestServer, name: &str, year: i32) -> String {
-        let mut params = CertificateParams::new(vec![name.to_owned()]).expect("valid");
-        params.not_after = date_time_ymd(year, 1, 1);
-        let key = KeyPair::generate().expect("made");
-        let issuer = Issuer::from_params(&self.params, &self.key);
-        let certificate = params.signed_by(&key, &issuer).expect("signed").pem();
-        // The test itself connects without TLS.
-        format!(
-            "tls {{ cert_file: {:?}, key_file: {:?} }}\nallow_non_tls: true",
-            server.write("certificate", &certificate),
-            server.write("key", &key.serialize_pem())
-        )
-    }
+/// Writes a certificate, and returns the settings of a server with it. The test itself connects without TLS.
+fn settings(server: &TestServer, pair: &Pair) -> String {
+    let (certificate, key) = (server.write("certificate", &pair.certificate), server.write("key", &pair.key));
+    format!("tls {{ cert_file: {certificate:?}, key_file: {key:?} }}\nallow_non_tls: true")
 }
 
 /// Starts a server with a certificate for its address.
@@ -54,7 +25,7 @@ fn start(authority: &Authority) -> TestServer {
 }
 
 fn renew(server: &mut TestServer, authority: &Authority) {
-    let settings = authority.issue(server, &server.address().ip().to_string(), 2090);
+    let settings = settings(server, &authority.issue(&server.address().ip().to_string()));
     server.restart_with(&settings, Admin::Anybody);
 }
 
@@ -65,7 +36,7 @@ fn options(server: &TestServer, ca: &str) -> Options {
 
 #[test]
 fn untrusted_servers_are_refused_with_a_reason() {
-    let (ours, theirs) = (Authority::new(), Authority::new());
+    let (ours, theirs) = (Authority::default(), Authority::default());
     let mut server = start(&ours);
     let refused = |options: Options, reason: &str| {
         let error = refusal(options);
@@ -76,10 +47,10 @@ fn untrusted_servers_are_refused_with_a_reason() {
     for damaged in ["", "no certificate", &ours.certificate.replace("END CERTIFICATE", "END")] {
         refused(options(&server, damaged), "does not hold a certificate (PEM)");
     }
-    let other_name = ours.issue(&server, "store.test", 2090);
+    let other_name = settings(&server, &ours.issue("store.test"));
     server.restart_with(&other_name, Admin::Anybody);
     refused(options(&server, &ours.certificate), "for another name than the one in its URL");
-    let expired = ours.issue(&server, &server.address().ip().to_string(), 2020);
+    let expired = settings(&server, &ours.issue_until(&server.address().ip().to_string(), 2020));
     server.restart_with(&expired, Admin::Anybody);
     refused(options(&server, &ours.certificate), "invalid certificate: certificate expired");
     server.restart_with("", Admin::Anybody);
@@ -88,7 +59,7 @@ fn untrusted_servers_are_refused_with_a_reason() {
 
 #[test]
 fn the_ca_can_be_rotated_without_a_restart_of_the_node() {
-    let (old, new) = (Authority::new(), Authority::new());
+    let (old, new) = (Authority::default(), Authority::default());
     let mut server = start(&old);
     let mut node = node(options(&server, &old.certificate), 1);
     node.store_one();

@@ -4,25 +4,18 @@ use std::fs;
 
 use chat_log::shared::opening::CredentialFiles;
 use chat_postgres::{Options, test_server::TestServer};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+use fixtures::Authority;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
 
 use crate::{is_refused, node};
 
 /// A server that requires TLS, with a certificate for this name, and the certificate of its CA.
 fn server(name: &str) -> (TestServer, String) {
     let server = TestServer::start();
-    let mut authority = CertificateParams::new(Vec::new()).expect("valid");
-    authority.distinguished_name.push(DnType::CommonName, "a test CA");
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let authority_key = KeyPair::generate().expect("made");
-    let ca = authority.self_signed(&authority_key).expect("signed").pem();
-    let key = KeyPair::generate().expect("made");
-    let issuer = Issuer::from_params(&authority, &authority_key);
-    let certificate = CertificateParams::new(vec![name.to_owned()]).expect("valid");
-    let certificate = certificate.signed_by(&key, &issuer).expect("signed").pem();
-    use_certificate(&server, &certificate, &key.serialize_pem());
-    (server, ca)
+    let authority = Authority::default();
+    let pair = authority.issue(name);
+    use_certificate(&server, &pair.certificate, &pair.key);
+    (server, authority.certificate)
 }
 
 /// Lets the server use TLS with this certificate and its key (PEM).

@@ -238,7 +238,7 @@ fn expired_backups_go_and_other_files_stay() {
 #[test]
 fn only_those_with_a_certificate_get_a_backup() {
     let directory = temp_dir();
-    let authority = Authority::new();
+    let authority = Authority::default();
     let ca = directory.path().join("ca.crt");
     fs::write(&ca, &authority.certificate).unwrap();
     let keys = Mount::new(directory.path().join("node"), &authority.issue("node.test")).keys();
@@ -261,7 +261,7 @@ fn only_those_with_a_certificate_get_a_backup() {
             .arg(&folder);
         outcome(command.arg("--certificates").arg(directory.path()))
     };
-    with_certificate(&Authority::new()).expect_err("a stranger");
+    with_certificate(&Authority::default()).expect_err("a stranger");
     assert!(!folder.exists());
     with_certificate(&authority).expect("a backup");
 }

@@ -64,7 +64,7 @@ fn a_room_continues_from_a_bucket() {
 
 #[test]
 fn mistakes_are_named() {
-    let (address, directory, authority) = (loopback::reserve(), temp_dir(), Authority::new());
+    let (address, directory, authority) = (loopback::reserve(), temp_dir(), Authority::default());
     let pair = authority.issue(&address.ip().to_string());
     let [certificate, key, ca] =
         [("tls.crt", pair.certificate), ("tls.key", pair.key), ("ca.crt", authority.certificate)].map(

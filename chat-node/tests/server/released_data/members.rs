@@ -25,7 +25,7 @@ pub(super) struct Company {
 
 impl Company {
     pub(super) fn start() -> Self {
-        let (authority, directory) = (Authority::new(), temp_dir());
+        let (authority, directory) = (Authority::default(), temp_dir());
         fs::write(directory.path().join("ca.crt"), &authority.certificate).expect("written");
         // The nodes' clock shows the year 2100.
         Self { provider: Provider::start(&authority.issue_until("localhost", 2200)), directory }

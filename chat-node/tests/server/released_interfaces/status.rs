@@ -106,7 +106,7 @@ fn operators_of_every_release_know_all_values_of_a_status() {
 
 #[test]
 fn metrics_keep_their_names_types_and_labels() {
-    let (data, authority) = (temp_dir(), Authority::new());
+    let (data, authority) = (temp_dir(), Authority::default());
     let keys = Mount::new(data.path().join("secret"), &authority.issue("chat.test")).keys();
     let ca = data.path().join("ca.crt");
     fs::write(&ca, &authority.certificate).expect("written");

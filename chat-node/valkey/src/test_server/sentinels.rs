@@ -1,10 +1,8 @@
 //! Sentinels that monitor test servers and replace a primary that fails.
 
-use std::{
-    net::SocketAddr,
-    process::{Child, Stdio},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
+
+use fixtures::Process;
 
 use super::{TestServer, server_program, until};
 
@@ -19,7 +17,7 @@ pub const MASTER: &str = "lounge";
 pub struct TestSentinels {
     addresses: Vec<SocketAddr>,
     password: Option<String>,
-    processes: Vec<Child>,
+    _processes: Vec<Process>,
     // Dropped after the processes.
     _directory: tempfile::TempDir,
 }
@@ -44,17 +42,11 @@ impl TestSentinels {
                 watched.port(),
             );
             std::fs::write(&file, text).expect("the directory can be written");
-            server_program()
-                .arg(file)
-                .arg("--sentinel")
-                .stdin(Stdio::null())
-                .stdout(Stdio::null())
-                .spawn()
-                .expect("the sentinel starts")
+            Process::start(server_program().arg(file).arg("--sentinel"))
         });
-        let processes = processes.collect();
+        let _processes = processes.collect();
         let sentinels =
-            Self { addresses, password: password.map(str::to_owned), processes, _directory: directory };
+            Self { addresses, password: password.map(str::to_owned), _processes, _directory: directory };
         sentinels.wait_until_complete(replicas);
         sentinels
     }
@@ -102,15 +94,5 @@ impl TestSentinels {
         let client = redis::Client::open(format!("redis://{login}{address}")).ok()?;
         let mut connection = client.get_connection_with_timeout(Duration::from_secs(1)).ok()?;
         redis::cmd("SENTINEL").arg(arguments).query(&mut connection).ok()
-    }
-}
-
-impl Drop for TestSentinels {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            // The process may have ended by itself.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
     }
 }

@@ -11,10 +11,8 @@ use chat_log::{
     },
 };
 use chat_valkey::{Options, test_server::TestServer};
+use fixtures::{Authority, Pair};
 use loopback::reserve;
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
-};
 use tempfile::TempDir;
 
 use crate::{node, open};
@@ -22,49 +20,6 @@ use crate::{node, open};
 /// The permissions of a room's user, as documented in `docs/valkey.md`.
 pub(crate) const RIGHTS: &str = "~chatroom:* +info +config|get +acl|dryrun +eval +evalsha +time +exists +hset +hget \
     +hmget +hgetall +hincrby +hdel +xadd +xrange +xread +xtrim +get +set +expire +persist +unlink +sadd +srem +smembers";
-
-/// A certificate and its key, both PEM.
-struct Pair {
-    certificate: String,
-    key: String,
-}
-
-struct Authority {
-    params: CertificateParams,
-    key: KeyPair,
-    certificate: String,
-}
-
-impl Authority {
-    fn new() -> Self {
-        let mut params = CertificateParams::new(Vec::new()).expect("valid");
-        params.distinguished_name.push(DnType::CommonName, "a test CA");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let key = KeyPair::generate().expect("made");
-        let certificate = params.self_signed(&key).expect("signed").pem();
-        Self { params, key, certificate }
-    }
-
-    /// Issues a certificate for a server's address.
-    fn issue(&self, server: SocketAddr) -> Pair {
-        self.issue_until(&server.ip().to_string(), 2090)
-    }
-
-    /// Issues a certificate for a name or address that expires on the first day of `year`.
-    fn issue_until(&self, name: &str, year: i32) -> Pair {
-        let mut params = CertificateParams::new(vec![name.to_owned()]).expect("valid");
-        params.not_after = date_time_ymd(year, 1, 1);
-        let key = KeyPair::generate().expect("made");
-        let issuer = Issuer::from_params(&self.params, &self.key);
-        let certificate = params.signed_by(&key, &issuer).expect("signed").pem();
-        Pair { certificate, key: key.serialize_pem() }
-    }
-
-    fn key(&self) -> String {
-        self.key.serialize_pem()
-    }
-}
 
 /// A server with a TLS port, and a plain port for the test itself.
 struct Secure {
@@ -77,7 +32,7 @@ struct Secure {
 impl Secure {
     fn start(authority: &Authority) -> Self {
         let address = reserve();
-        Self::start_at(address, &authority.issue(address), authority, "no")
+        Self::start_at(address, &authority.issue(&address.ip().to_string()), authority, "no")
     }
 
     fn start_at(address: SocketAddr, pair: &Pair, authority: &Authority, auth_clients: &str) -> Self {
@@ -112,13 +67,8 @@ impl Secure {
         Options { files, ..self.server.options(1) }
     }
 
-    /// Replaces a file atomically, as a mounted Secret is updated.
     fn write(&self, name: &str, text: &str) -> PathBuf {
-        let next = self.files.path().join("next");
-        fs::write(&next, text).expect("written");
-        let path = self.files.path().join(name);
-        fs::rename(next, &path).expect("renamed");
-        path
+        fixtures::replace_file(self.files.path().join(name), text)
     }
 
     /// Restarts the server with another certificate.
@@ -136,7 +86,7 @@ impl Secure {
 
 #[test]
 fn a_user_with_the_documented_acl_works_over_tls() {
-    let ours = Authority::new();
+    let ours = Authority::default();
     let secure = Secure::start(&ours);
     let mut admin = secure.server.client().expect("a connection");
     let acl = redis::cmd("ACL")
@@ -172,7 +122,7 @@ fn a_user_with_the_documented_acl_works_over_tls() {
 
 #[test]
 fn untrusted_servers_are_refused_with_a_reason() {
-    let (ours, theirs) = (Authority::new(), Authority::new());
+    let (ours, theirs) = (Authority::default(), Authority::default());
     let trusted = Some(&*ours.certificate);
     let secure = Secure::start(&ours);
     let (address, plain) = (secure.address, secure.server.address());
@@ -215,7 +165,7 @@ fn is_unavailable(options: Options, message: &str) {
 
 #[test]
 fn a_certificate_for_another_name_is_refused() {
-    let ours = Authority::new();
+    let ours = Authority::default();
     let other = ours.issue_until("store.test", 2090);
     let secure = Secure::start_at(reserve(), &other, &ours, "no");
     is_unavailable(secure.options(Some(&ours.certificate)), "for another name than the one in its URL");
@@ -223,7 +173,7 @@ fn a_certificate_for_another_name_is_refused() {
 
 #[test]
 fn an_expired_certificate_is_refused() {
-    let ours = Authority::new();
+    let ours = Authority::default();
     let address = reserve();
     let secure = Secure::start_at(address, &ours.issue_until(&address.ip().to_string(), 2020), &ours, "no");
     let refusal = secure.refusal(Some(&ours.certificate)).to_string();
@@ -232,31 +182,31 @@ fn an_expired_certificate_is_refused() {
 
 #[test]
 fn a_server_that_requires_client_certificates_is_explained() {
-    let ours = Authority::new();
+    let ours = Authority::default();
     let address = reserve();
-    let secure = Secure::start_at(address, &ours.issue(address), &ours, "yes");
+    let secure = Secure::start_at(address, &ours.issue(&address.ip().to_string()), &ours, "yes");
     let refusal = secure.refusal(Some(&ours.certificate)).to_string();
     assert!(refusal.contains("Set tls-auth-clients no"), "{refusal}");
 }
 
 #[test]
 fn a_renewed_certificate_needs_no_restart() {
-    let ours = Authority::new();
+    let ours = Authority::default();
     let mut secure = Secure::start(&ours);
     let mut node = node(secure.options(Some(&ours.certificate)));
     node.store_one();
-    secure.restart_with(&ours.issue(secure.address));
+    secure.restart_with(&ours.issue(&secure.address.ip().to_string()));
     node.store_one();
 }
 
 #[test]
 fn the_ca_can_be_rotated() {
-    let (old, new) = (Authority::new(), Authority::new());
+    let (old, new) = (Authority::default(), Authority::default());
     let mut secure = Secure::start(&old);
     let mut node = node(secure.options(Some(&old.certificate)));
     node.store_one();
     // Nodes do not write to a server that they do not trust yet, and no node ends because of it.
-    secure.restart_with(&new.issue(secure.address));
+    secure.restart_with(&new.issue(&secure.address.ip().to_string()));
     node.wait_until_read_only(Some(Reason::StoreUnreachable));
     secure.write("trusted", &format!("{}{}", old.certificate, new.certificate));
     node.wait_until_read_only(None);
@@ -267,7 +217,7 @@ fn the_ca_can_be_rotated() {
 
 #[test]
 fn invalid_files_do_not_end_a_running_node() {
-    let ours = Authority::new();
+    let ours = Authority::default();
     let mut secure = Secure::start(&ours);
     let mut node = node(secure.options(Some(&ours.certificate)));
     node.store_one();

@@ -54,6 +54,7 @@ struct Arguments {
 }
 
 #[derive(Args)]
+#[allow(rustdoc::broken_intra_doc_links, reason = "`[::]` is an address in the text of --help")]
 struct Serve {
     /// Configuration file (YAML).
     #[arg(long, value_name = "FILE")]

@@ -97,6 +97,12 @@ fn slow_tests(parts: &Parts) -> Result<()> {
             ["test", "--package", "chat-simulation", "--features", "mutations", "--quiet", "--config", check];
         Compiler::Clippy.cargo()?.args(find).run()
     })?;
+    // Not among the everyday tests: it checks all libraries once more, in another form.
+    parts.run("links in comments", || {
+        let document = ["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"];
+        let flags = "--cfg tokio_unstable --allow warnings --deny rustdoc::broken_intra_doc_links";
+        Step::cargo().args(document).env("RUSTDOCFLAGS", flags).run()
+    })?;
     parts.run("pushing images to a registry", || {
         let push = ["test", "--quiet", "--locked", "--manifest-path", PUSH, "--target-dir"];
         Step::cargo().args(push).args([target_dir().join("push")]).run()

@@ -11,7 +11,7 @@ pub(crate) struct Pending {
     pub(crate) shard: ShardId,
     pub(crate) request: u32,
     pub(crate) kind: PendingKind,
-    /// The [`Labels`] number of the command, if it is labelled.
+    /// The number of the command's label, if it has one.
     pub(crate) label: Option<u32>,
 }
 

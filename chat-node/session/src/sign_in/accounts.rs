@@ -75,7 +75,7 @@ impl<Who> Request<'_, Who> {
         });
     }
 
-    /// Makes the connection wait until [`Self::take_check`]. Returns the number of the check.
+    /// Makes the connection wait until [`Worker::take_check`]. Returns the number of the check.
     pub(crate) fn begin_check(&mut self, account: &str, purpose: Purpose) -> u64 {
         self.worker.last_check += 1;
         let (number, label, account) = (self.worker.last_check, self.label, account.to_owned());

@@ -21,7 +21,7 @@ pub struct Person {
     pub account: String,
 }
 
-/// The result of a [`TokenJob`], for [`Worker::token_verified`].
+/// The result of a [`TokenJob`], for [`super::Worker::token_verified`].
 #[derive(Debug)]
 pub struct VerifiedToken {
     pub(crate) connection: ConnectionId,

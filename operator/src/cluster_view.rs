@@ -289,11 +289,6 @@ impl<'a> ClusterView<'a> {
     pub fn leader(&self, shard: u16) -> Option<&'a str> {
         self.groups.get(&shard).map(|group| group.leader.as_str())
     }
-
-    /// Returns the number of shards that a member leads.
-    pub fn led_by(&self, id: &str) -> usize {
-        self.groups.values().filter(|group| group.leader == id).count()
-    }
 }
 
 fn shard_name(shard: u16) -> String {

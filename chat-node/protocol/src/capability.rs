@@ -155,16 +155,6 @@ impl Capabilities {
     pub fn effective(self) -> Self {
         self.iter().filter(|capability| self.contains_all(capability.requires())).collect()
     }
-
-    /// Whether a client with these capabilities may be sent any message tag at all.
-    pub const fn has_tags(self) -> bool {
-        self.contains(Capability::MessageTags)
-            || self.contains(Capability::ServerTime)
-            || self.contains(Capability::Batch)
-            || self.contains(Capability::LabeledResponse)
-            || self.contains(Capability::MessageId)
-            || self.contains(Capability::AccountTag)
-    }
 }
 
 impl FromIterator<Capability> for Capabilities {

@@ -79,15 +79,6 @@ impl<'a> ListRequest<'a> {
         request
     }
 
-    /// The channel, if the request is for a single one by its name. The reply then does not need to
-    /// go through all channels, and shows a secret channel to its members.
-    pub fn single_name(&self) -> Option<&'a str> {
-        match (&self.names[..], &self.conditions[..]) {
-            ([name], []) if !mask::has_wildcard(name) => Some(name),
-            _ => None,
-        }
-    }
-
     /// Approximate number of characters to compare for a channel whose name has this many bytes.
     pub fn cost(&self, name_bytes: usize) -> usize {
         let unwanted = self.conditions.iter().filter_map(|condition| match condition {
@@ -174,14 +165,6 @@ mod tests {
             (">x,!,<", &["#Rust", "#talk"]),
         ] {
             assert_eq!(accepted(param), names, "{param}");
-        }
-    }
-
-    #[test]
-    fn a_single_name_is_recognised() {
-        assert_eq!(ListRequest::parse(Some("#a")).single_name(), Some("#a"));
-        for param in [None, Some("#a*"), Some("#a,#b"), Some("#a,>1")] {
-            assert_eq!(ListRequest::parse(param).single_name(), None, "{param:?}");
         }
     }
 }

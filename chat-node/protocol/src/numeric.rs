@@ -18,10 +18,6 @@ impl Digits {
 }
 
 impl Numeric {
-    pub const fn code(self) -> u16 {
-        self.0
-    }
-
     pub const fn digits(self) -> Digits {
         Digits([
             b'0' + (self.0 / 100 % 10) as u8,
@@ -83,23 +79,19 @@ numerics! {
     242 RPL_STATSUPTIME "Server up",
     251 RPL_LUSERCLIENT "",
     252 RPL_LUSEROP "operator(s) online",
-    253 RPL_LUSERUNKNOWN "unknown connection(s)",
     254 RPL_LUSERCHANNELS "channels formed",
     255 RPL_LUSERME "",
     256 RPL_ADMINME "Administrative info",
     257 RPL_ADMINLOC1 "",
     258 RPL_ADMINLOC2 "",
     259 RPL_ADMINEMAIL "",
-    263 RPL_TRYAGAIN "Please wait a while and try again",
     265 RPL_LOCALUSERS "",
     266 RPL_GLOBALUSERS "",
-    276 RPL_WHOISCERTFP "",
     301 RPL_AWAY "",
     302 RPL_USERHOST "",
     303 RPL_ISON "",
     305 RPL_UNAWAY "You are no longer marked as being away",
     306 RPL_NOWAWAY "You have been marked as being away",
-    307 RPL_WHOISREGNICK "has identified for this nick",
     311 RPL_WHOISUSER "",
     312 RPL_WHOISSERVER "",
     313 RPL_WHOISOPERATOR "is an IRC operator",
@@ -108,7 +100,6 @@ numerics! {
     317 RPL_WHOISIDLE "seconds idle, signon time",
     318 RPL_ENDOFWHOIS "End of /WHOIS list",
     319 RPL_WHOISCHANNELS "",
-    320 RPL_WHOISSPECIAL "",
     321 RPL_LISTSTART "Users  Name",
     322 RPL_LIST "",
     323 RPL_LISTEND "End of /LIST",
@@ -142,10 +133,7 @@ numerics! {
     374 RPL_ENDOFINFO "End of /INFO list",
     375 RPL_MOTDSTART "Message of the day",
     376 RPL_ENDOFMOTD "End of /MOTD command",
-    378 RPL_WHOISHOST "",
-    379 RPL_WHOISMODES "",
     381 RPL_YOUREOPER "You are now an IRC operator",
-    382 RPL_REHASHING "Rehashing",
     391 RPL_TIME "",
     400 ERR_UNKNOWNERROR "Unknown error",
     401 ERR_NOSUCHNICK "No such nick/channel",
@@ -155,7 +143,6 @@ numerics! {
     405 ERR_TOOMANYCHANNELS "You have joined too many channels",
     406 ERR_WASNOSUCHNICK "There was no such nickname",
     407 ERR_TOOMANYTARGETS "Too many targets",
-    409 ERR_NOORIGIN "No origin specified",
     410 ERR_INVALIDCAPCMD "Invalid CAP command",
     411 ERR_NORECIPIENT "No recipient given",
     412 ERR_NOTEXTTOSEND "No text to send",
@@ -166,8 +153,6 @@ numerics! {
     431 ERR_NONICKNAMEGIVEN "No nickname given",
     432 ERR_ERRONEUSNICKNAME "Erroneous nickname",
     433 ERR_NICKNAMEINUSE "Nickname is already in use",
-    436 ERR_NICKCOLLISION "Nickname collision",
-    437 ERR_UNAVAILRESOURCE "Nick/channel is temporarily unavailable",
     441 ERR_USERNOTINCHANNEL "They aren't on that channel",
     442 ERR_NOTONCHANNEL "You're not on that channel",
     443 ERR_USERONCHANNEL "is already on channel",
@@ -196,7 +181,6 @@ numerics! {
     704 RPL_HELPSTART "",
     705 RPL_HELPTXT "",
     706 RPL_ENDOFHELP "End of /HELP",
-    723 ERR_NOPRIVS "Insufficient operator privileges",
     730 RPL_MONONLINE "",
     731 RPL_MONOFFLINE "",
     732 RPL_MONLIST "",
@@ -204,12 +188,10 @@ numerics! {
     734 ERR_MONLISTFULL "Monitor list is full",
     900 RPL_LOGGEDIN "You are now logged in",
     901 RPL_LOGGEDOUT "You are now logged out",
-    902 ERR_NICKLOCKED "You must use a nick assigned to you",
     903 RPL_SASLSUCCESS "SASL authentication successful",
     904 ERR_SASLFAIL "SASL authentication failed",
     905 ERR_SASLTOOLONG "SASL message too long",
     906 ERR_SASLABORTED "SASL authentication aborted",
-    907 ERR_SASLALREADY "You have already authenticated using SASL",
     908 RPL_SASLMECHS "are available SASL mechanisms",
 }
 
@@ -221,7 +203,7 @@ mod tests {
     fn numbers_ascend_and_have_three_digits() {
         assert!(ALL.windows(2).all(|pair| pair[0] < pair[1]));
         for numeric in ALL {
-            assert_eq!(numeric.digits().as_str(), format!("{:03}", numeric.code()));
+            assert_eq!(numeric.digits().as_str(), format!("{:03}", numeric.0));
         }
         assert_eq!(format!("{RPL_WELCOME:?} {RPL_WELCOME}"), "RPL_WELCOME (001) 001");
     }

@@ -21,11 +21,6 @@ impl<'a> Tags<'a> {
         Self { raw }
     }
 
-    /// The tag data as received.
-    pub const fn raw(&self) -> &'a str {
-        self.raw
-    }
-
     pub const fn is_empty(&self) -> bool {
         self.raw.is_empty()
     }

@@ -201,12 +201,6 @@ impl BodyWriter<'_> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// Number of bytes that the text of [`trailing`](Self::trailing) may have now without being
-    /// truncated.
-    pub fn trailing_capacity(&self) -> usize {
-        self.capacity().saturating_sub(2)
-    }
-
     fn capacity(&self) -> usize {
         wire_sizes::BODY_TEXT_BYTES.saturating_sub(self.out.len() - self.start)
     }
@@ -342,16 +336,6 @@ mod tests {
         }
         let full = line(|line| line.command(SERVER, "X").param(&"p".repeat(600)).param("q").trailing("r"));
         assert_eq!(full.len(), 512);
-    }
-
-    #[test]
-    fn trailing_capacity_is_exact() {
-        let mut out = Vec::new();
-        let body =
-            LineWriter::begin(&mut out).numeric("irc.example", crate::numeric::RPL_NAMREPLY, "me").param("=");
-        let capacity = body.trailing_capacity();
-        body.trailing(&"n".repeat(capacity));
-        assert_eq!(out.len(), 512);
     }
 
     #[test]

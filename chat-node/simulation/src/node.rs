@@ -146,7 +146,7 @@ impl Node {
         for number in 0..plan.workers {
             let worker = worker(number, nonce, plan, env, &latest, reference)?;
             program.check_supports(&worker)?;
-            let subscriber = match (&log, &mut *backend) {
+            let subscriber = match (&log, &*backend) {
                 (NodeLog::Store(store_log), _) => Some(store_log.subscribe(&latest, reference)?),
                 (NodeLog::Raft(raft_log), LogBackend::Nodes(cluster)) => {
                     Some(raft_log.subscribe(latest.follow_from(), cluster)?)

@@ -229,15 +229,6 @@ macro_rules! common_queries {
                 &self.state.common.producers
             }
 
-            /// The events after `position`. If some of them were evicted, fails with the position
-            /// of the oldest event in the replay buffer.
-            pub fn events_since(
-                &self,
-                position: Position,
-            ) -> Result<impl Iterator<Item = &Arc<Event>>, Position> {
-                self.replay_buffer.since(position)
-            }
-
             pub fn replay_buffer(&self) -> &ReplayBuffer {
                 &self.replay_buffer
             }

@@ -344,7 +344,7 @@ fn copies_come_from_history_after_eviction() {
     expect_event(room.send_direct(alice, bob.user, "two", None));
     room.now_ms += 1;
     let source = home(&room, bob.user);
-    assert!(room.shard(source).events_since(Position(0)).is_err());
+    assert!(room.shard(source).replay_buffer().since(Position(0)).is_err());
     room.copy(node);
     assert_eq!(direct(&room, alice.user, bob.user), ["one", "two"]);
 }
@@ -531,11 +531,11 @@ fn events_for_resumes_are_kept_for_the_window_and_within_a_bound() {
     let (mut room, node, op, _, channel) = lounge();
     let first = room.one().position();
     expect_event(room.send_to_channel(op, channel, "x", None));
-    assert_eq!(room.one().events_since(first).unwrap().count(), 1);
+    assert_eq!(room.one().replay_buffer().since(first).unwrap().count(), 1);
     room.now_ms += 300_000;
     expect_event(room.send_to_channel(op, channel, "y", None));
-    assert_eq!(room.one().events_since(first).err(), Some(Position(first.0 + 2)));
-    assert_eq!(room.one().events_since(room.one().position()).unwrap().count(), 0);
+    assert_eq!(room.one().replay_buffer().since(first).err(), Some(Position(first.0 + 2)));
+    assert_eq!(room.one().replay_buffer().since(room.one().position()).unwrap().count(), 0);
     for _ in 0..MAX_REPLAY_EVENTS / 1000 + 1 {
         let proposals = (0..1000)
             .map(|_| {

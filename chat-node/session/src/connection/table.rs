@@ -15,7 +15,6 @@ const FORGOTTEN: &str = "the I/O layer has not forgotten the connection";
 pub(crate) struct Connections {
     slots: Vec<Option<Box<Connection>>>,
     free: Vec<ConnectionId>,
-    open: usize,
     by_session: HashMap<SessionId, ConnectionId>,
     by_user: HashMap<UserId, Vec<ConnectionId>>,
     by_channel: HashMap<ChannelId, Vec<ConnectionId>>,
@@ -26,7 +25,6 @@ pub(crate) struct Connections {
 
 impl Connections {
     pub(crate) fn insert(&mut self, connection: Connection) -> ConnectionId {
-        self.open += 1;
         let connection = Some(Box::new(connection));
         if let Some(id) = self.free.pop() {
             self.slots[id.0 as usize] = connection;
@@ -40,13 +38,7 @@ impl Connections {
     pub(crate) fn remove(&mut self, id: ConnectionId) {
         if self.slots[id.0 as usize].take().is_some() {
             self.free.push(id);
-            self.open -= 1;
         }
-    }
-
-    /// Number of connections that have not been removed.
-    pub(crate) fn count(&self) -> usize {
-        self.open
     }
 
     /// All connections with their numbers. Every `step`th slot from `first` on.

@@ -378,11 +378,6 @@ impl Worker {
         self.replicas.channels()
     }
 
-    /// Number of connections that have not been forgotten yet.
-    pub fn connection_count(&self) -> usize {
-        self.connections.count()
-    }
-
     pub fn counters(&self) -> Counters {
         self.counters
     }

@@ -2,7 +2,6 @@
 //! simulated time.
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicI64, Ordering},
@@ -14,7 +13,6 @@ use chat_log::{
     clock::Clock,
     disk::Disk,
     shared::{log_thread::SharedOptions, store::Snapshots},
-    subscriber::Subscriber,
     wal::WalOptions,
 };
 use chat_raft::{
@@ -23,7 +21,7 @@ use chat_raft::{
     peers::PeerOptions,
     types::{PeerNode, TypeConfig},
 };
-use chat_state::ids::{Index, MemberId, ShardId};
+use chat_state::ids::{MemberId, ShardId};
 use openraft::RaftMetrics;
 use tokio::{
     runtime::Runtime,
@@ -38,7 +36,7 @@ use super::{
 use crate::{log_handle::options_of, plan::Plan, rng::Rng, runtime};
 
 pub(crate) struct Process {
-    runtime: Runtime,
+    pub(super) runtime: Runtime,
     /// Time up to which the process has run.
     elapsed_ms: u64,
     pub(crate) control: Control,
@@ -185,15 +183,6 @@ impl Process {
             format!(" shard {shard}: {state:?}, {vote}, {last_log_index:?}, {membership_config}")
         };
         metrics.map(of).collect()
-    }
-
-    /// Subscribes to the log. The process has to run for that.
-    pub(crate) fn subscribe(
-        &mut self,
-        log: &RaftLog,
-        from: BTreeMap<ShardId, Index>,
-    ) -> Result<Subscriber, String> {
-        runtime::subscribe(&self.runtime, log, from)
     }
 
     /// Sends a command to the process. Nobody waits for the result.

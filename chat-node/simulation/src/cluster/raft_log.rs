@@ -7,7 +7,7 @@ use chat_raft::{control::Control, open::RaftLog};
 use chat_state::ids::{Index, MemberId, ShardId};
 
 use super::{Cluster, process::Ready};
-use crate::{log_handle::LogHandle, node::Stop, plan::Plan, snapshot_writer::LatestSnapshots};
+use crate::{log_handle::LogHandle, node::Stop, plan::Plan, runtime, snapshot_writer::LatestSnapshots};
 
 pub(crate) struct RaftNodeLog {
     slot: usize,
@@ -37,10 +37,10 @@ impl RaftNodeLog {
     pub(crate) fn subscribe(
         &self,
         from: BTreeMap<ShardId, Index>,
-        cluster: &mut Cluster,
+        cluster: &Cluster,
     ) -> Result<Subscriber, Stop> {
-        let process = cluster.hosts[self.slot].process.as_mut();
-        let followed = process.map(|process| process.subscribe(&self.log, from));
+        let process = cluster.hosts[self.slot].process.as_ref();
+        let followed = process.map(|process| runtime::subscribe(&process.runtime, &self.log, from));
         followed.unwrap_or_else(|| Err("the process is gone".to_owned())).map_err(Stop::Ended)
     }
 }

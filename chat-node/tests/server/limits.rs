@@ -130,13 +130,17 @@ fn a_slow_reader_is_closed_without_affecting_others() {
 
 #[test]
 fn a_late_reader_gets_everything_in_order() {
-    const MESSAGES: usize = 20_000;
     let data = temp_dir();
     let node = Node::start_with(&data.path().join("node"), &limits("maxWaitingOutput: 67108864"));
     let mut late = Client::registered(&node, "late");
     SockRef::from(&*late.stream()).set_recv_buffer_size(64 * 1024).expect("set");
+    reads_a_flood_late(&node, late);
+}
+
+pub(crate) fn reads_a_flood_late(node: &Node, mut late: Client) {
+    const MESSAGES: usize = 20_000;
     late.join("#lounge");
-    let mut speaker = Client::tcp(&node).register("speaker", "echo-message");
+    let mut speaker = Client::tcp(node).register("speaker", "echo-message");
     speaker.join("#lounge");
     // More than the kernel's socket buffers hold, so that the rest waits in the node.
     let text = "x".repeat(400);

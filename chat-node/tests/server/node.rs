@@ -5,11 +5,12 @@ use std::{
     io::{self, BufRead, BufReader, Read, Write},
     net::{SocketAddr, TcpStream},
     path::Path,
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Command, ExitStatus, Stdio},
     sync::{Arc, Mutex, mpsc},
     time::{Duration, Instant},
 };
 
+pub(crate) use fixtures::Process as Running;
 use tempfile::TempDir;
 
 /// Time limit of all waits; even on a slow host nothing takes this long.
@@ -31,17 +32,6 @@ pub(crate) fn program() -> Command {
 
 pub(crate) fn temp_dir() -> TempDir {
     tempfile::tempdir().expect("a temporary directory")
-}
-
-/// A child process that is killed when this value is dropped.
-pub(crate) struct Running(pub(crate) Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 /// The process of a node, and its log output.

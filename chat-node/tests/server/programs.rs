@@ -3,13 +3,15 @@
 use std::{
     fs,
     io::Write,
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::SocketAddr,
     path::Path,
     process::{Command, Stdio},
     sync::{Arc, Mutex},
     thread,
     time::Duration,
 };
+
+use fixtures::relay;
 
 use crate::{
     client::{Client, tag},
@@ -25,31 +27,12 @@ struct Service {
 
 impl Service {
     fn of(node: SocketAddr) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = listener.local_addr().expect("an address").port();
         let node = Arc::new(Mutex::new(node));
         let target = Arc::clone(&node);
-        thread::spawn(move || {
-            for client in listener.incoming().map_while(Result::ok) {
-                let target = *target.lock().expect("not poisoned");
-                // Without a node, the connection ends at once, and the client tries again later.
-                if let Ok(server) = TcpStream::connect(target) {
-                    forward(&client, &server);
-                    forward(&server, &client);
-                }
-            }
-        });
-        Self { port, node }
+        let target = move || *target.lock().expect("not poisoned");
+        let address = relay::start(([127, 0, 0, 1], 0).into(), target, relay::unchanged, relay::unchanged);
+        Self { port: address.port(), node }
     }
-}
-
-fn forward(from: &TcpStream, to: &TcpStream) {
-    let (mut from, mut to) = (from.try_clone().expect("cloned"), to.try_clone().expect("cloned"));
-    thread::spawn(move || {
-        // The end of either direction, for whatever reason, ends the connection.
-        let _ = std::io::copy(&mut from, &mut to);
-        let _ = to.shutdown(std::net::Shutdown::Both);
-    });
 }
 
 fn run(command: &mut Command, package: &str) -> Running {

@@ -41,23 +41,8 @@ impl Fixture {
 
 #[test]
 fn a_late_reader_gets_everything_in_order() {
-    const MESSAGES: usize = 20_000;
     let fixture = Fixture::new(&limits("maxWaitingOutput: 67108864"));
-    let mut late = fixture.slow("late", "");
-    late.join("#lounge");
-    let mut speaker = Client::tcp(&fixture.node).register("speaker", "echo-message");
-    speaker.join("#lounge");
-    let text = "x".repeat(400);
-    for first in (0..MESSAGES).step_by(100) {
-        for n in first..first + 100 {
-            speaker.send(&format!("PRIVMSG #lounge :{n} {text}"));
-        }
-        speaker.wait(&format!(":{} ", first + 99));
-    }
-    for n in 0..MESSAGES {
-        let line = late.wait("PRIVMSG");
-        assert!(line.contains(&format!(" :{n} ")), "after {n} messages: {line}");
-    }
+    crate::limits::reads_a_flood_late(&fixture.node, fixture.slow("late", ""));
 }
 
 #[test]

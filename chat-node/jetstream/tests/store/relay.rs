@@ -4,13 +4,13 @@
 use std::{
     collections::BTreeSet,
     io::{self, BufRead, BufReader, Write},
-    net::{Shutdown, SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     sync::{Arc, Mutex},
-    thread,
 };
 
 use chat_jetstream::{Options, test_server::TestServer};
 use chat_log::shared::opening::CredentialFiles;
+use fixtures::relay;
 
 pub(crate) struct Relay {
     address: SocketAddr,
@@ -30,30 +30,10 @@ struct Lag {
 
 impl Relay {
     pub(crate) fn start(server: &TestServer) -> Self {
-        let (address, server) = (loopback::reserve(), server.address());
-        let listener = TcpListener::bind(address).expect("a reserved address");
-        let lag = Arc::new(Mutex::new(Lag::default()));
+        let (server, lag) = (server.address(), Arc::new(Mutex::new(Lag::default())));
         let of_threads = Arc::clone(&lag);
-        // The threads end with the test's process.
-        thread::spawn(move || {
-            for client in listener.incoming() {
-                let (client, server) = (client.expect("a client"), TcpStream::connect(server));
-                // A server that is gone closes the connection of its client.
-                let Ok(server) = server else { continue };
-                let both = || (client.try_clone().expect("a socket"), server.try_clone().expect("a socket"));
-                let ((mut from_client, mut to_server), (to_client, from_server)) = (both(), both());
-                let lag = Arc::clone(&of_threads);
-                thread::spawn(move || {
-                    // Either side may close the connection at any time.
-                    let _ = io::copy(&mut from_client, &mut to_server);
-                    let _ = to_server.shutdown(Shutdown::Both);
-                });
-                thread::spawn(move || {
-                    let _ = pass_on(BufReader::new(from_server), &to_client, &lag);
-                    let _ = to_client.shutdown(Shutdown::Both);
-                });
-            }
-        });
+        let replies = move |from: &TcpStream, to: &TcpStream| pass_on(BufReader::new(from), to, &of_threads);
+        let address = relay::start(loopback::reserve(), move || server, relay::unchanged, replies);
         Self { address, lag }
     }
 

@@ -1,14 +1,7 @@
 //! Tests databases behind PgBouncer in its stricter modes: each transaction, or each statement, may use
 //! another connection of the server, and notifications get lost.
 
-use std::{
-    fs,
-    net::SocketAddr,
-    os::unix::process::CommandExt,
-    path::Path,
-    process::{Child, Command, Stdio},
-    sync::OnceLock,
-};
+use std::{fs, net::SocketAddr, os::unix::process::CommandExt, path::Path, process::Command, sync::OnceLock};
 
 use chat_log::{
     log::{Delivery, Log},
@@ -18,11 +11,12 @@ use chat_log::{
     },
 };
 use chat_postgres::{PostgresStore, test_server::TestServer};
+use fixtures::Process;
 
 use crate::{faults, long_transaction, node};
 
 struct Pooler {
-    process: Child,
+    _process: Process,
     address: SocketAddr,
 }
 
@@ -51,18 +45,9 @@ impl Pooler {
             command.uid(65_534).gid(65_534);
         }
         let log = fs::File::create(directory.join("pgbouncer.log")).expect("created");
-        let process = command.arg(settings).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
-        let process = process.expect("pgbouncer; on Debian: apt-get install pgbouncer");
+        let process = Process::start(command.arg(settings).stderr(log));
         eventually("the pooler listens", || std::net::TcpStream::connect(address).is_ok());
-        Self { process, address }
-    }
-}
-
-impl Drop for Pooler {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        Self { _process: process, address }
     }
 }
 

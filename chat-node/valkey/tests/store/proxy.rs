@@ -2,10 +2,12 @@
 
 use std::{
     io::{self, BufRead, BufReader, Read, Write},
-    net::{Shutdown, SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     thread,
     time::Duration,
 };
+
+use fixtures::relay;
 
 /// Starts a proxy before a node that is a cluster by itself, and returns its address.
 ///
@@ -38,30 +40,10 @@ pub(crate) fn start_slow(server: SocketAddr, bytes_per_second: u32) -> SocketAdd
 }
 
 fn before(
-    node: SocketAddr,
-    pass_on: impl Fn(TcpStream, &TcpStream) -> io::Result<()> + Clone + Send + 'static,
+    server: SocketAddr,
+    requests: impl Fn(&TcpStream, &TcpStream) -> io::Result<()> + Clone + Send + 'static,
 ) -> SocketAddr {
-    let address = loopback::reserve();
-    let listener = TcpListener::bind(address).expect("a reserved address");
-    // The threads end with the test's process.
-    thread::spawn(move || {
-        for client in listener.incoming() {
-            let (client, node) = (client.expect("a client"), TcpStream::connect(node).expect("the node"));
-            let (to_client, from_node) = (client.try_clone(), node.try_clone());
-            let (mut to_client, mut from_node) = (to_client.expect("a socket"), from_node.expect("a socket"));
-            thread::spawn(move || {
-                // Either side may close the connection at any time.
-                let _ = io::copy(&mut from_node, &mut to_client);
-                let _ = to_client.shutdown(Shutdown::Both);
-            });
-            let pass_on = pass_on.clone();
-            thread::spawn(move || {
-                let _ = pass_on(client, &node);
-                let _ = node.shutdown(Shutdown::Both);
-            });
-        }
-    });
-    address
+    relay::start(loopback::reserve(), move || server, requests, relay::unchanged)
 }
 
 /// Passes on a client's commands, each an array of strings.

@@ -106,12 +106,23 @@ impl Cluster {
 
     /// Deletes namespaces, and waits until they are gone.
     pub async fn delete_namespaces(&self, names: &[&str]) -> Result<()> {
-        // Kubernetes deletes none while an API does not answer, such as that of metrics-server after its machine has
-        // lost power.
-        self.kubectl(&["wait", "apiservices", "--all", "--for=condition=Available", "--timeout=170s"])
-            .await?;
+        self.wait_for_all_apis().await?;
         let delete = [&["delete", "namespace"], names, &["--wait", "--timeout=120s"]].concat();
         self.kubectl(&delete).await.map(drop)
+    }
+
+    /// Kubernetes deletes no namespace while an API does not answer. After its machine has lost power, metrics-server
+    /// can end up in a back-off of minutes, which a new pod does not inherit.
+    async fn wait_for_all_apis(&self) -> Result<()> {
+        let wait = |timeout| ["wait", "apiservices", "--all", "--for=condition=Available", timeout];
+        if self.kubectl(&wait("--timeout=20s")).await.is_ok() {
+            return Ok(());
+        }
+        let pod = ["--namespace=kube-system", "--selector=k8s-app=metrics-server"];
+        let log = self.kubectl(&[&["logs", "--previous", "--tail=5"][..], &pod].concat()).await;
+        eprintln!("    metrics-server does not answer and is replaced. Its last run: {log:?}");
+        self.kubectl(&[&["delete", "pod", "--wait=false"][..], &pod].concat()).await?;
+        self.kubectl(&wait("--timeout=150s")).await.map(drop)
     }
 
     /// Runs a program of this project with the cluster's kubeconfig and `PATH`.

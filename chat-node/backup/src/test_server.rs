@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fixtures::Process;
+use fixtures::{Process, find_program};
 use tempfile::TempDir;
 
 pub const BUCKET: &str = "backups";
@@ -31,7 +31,7 @@ pub struct TestServer {
 
 impl TestServer {
     pub fn is_installed() -> bool {
-        Command::new(PROGRAM).arg("version").output().is_ok()
+        find_program(PROGRAM).is_some()
     }
 
     /// Starts a server that speaks S3 at this address, over TLS if there are files of a certificate and its key.
@@ -46,7 +46,10 @@ impl TestServer {
         fs::write(path("s3.json"), serde_json::json!({"identities": identities}).to_string())
             .expect("written");
         let [master, master_grpc] = [(); 2].map(|()| loopback::reserve());
-        let mut command = Command::new(PROGRAM);
+        let program = find_program(PROGRAM);
+        let mut command = Command::new(
+            program.expect("`weed` in PATH: `cargo xtask test` installs SeaweedFS from conda-forge"),
+        );
         command.current_dir(directory.path()).args([
             "-logtostderr",
             "server",
@@ -75,10 +78,6 @@ impl TestServer {
                 .arg(format!("-s3.key.file={}", key.display()));
         }
         let log = File::create(path("log")).expect("created");
-        assert!(
-            Self::is_installed(),
-            "no `weed` in PATH: `cargo xtask test` installs SeaweedFS from conda-forge"
-        );
         let process = Process::start(command.stderr(log));
         let log = path("log");
         let server = Self { _process: process, address, _directory: directory };

@@ -1,7 +1,9 @@
 //! Tests databases behind PgBouncer in its stricter modes: each transaction, or each statement, may use
 //! another connection of the server, and notifications get lost.
 
-use std::{fs, net::SocketAddr, os::unix::process::CommandExt, path::Path, process::Command, sync::OnceLock};
+use std::{
+    fs, net::SocketAddr, os::unix::process::CommandExt, path::PathBuf, process::Command, sync::OnceLock,
+};
 
 use chat_log::{
     log::{Delivery, Log},
@@ -11,7 +13,7 @@ use chat_log::{
     },
 };
 use chat_postgres::{PostgresStore, test_server::TestServer};
-use fixtures::Process;
+use fixtures::{Process, find_program};
 
 use crate::{faults, long_transaction, node};
 
@@ -38,8 +40,9 @@ impl Pooler {
         );
         fs::write(&settings, text).expect("written");
         // Debian keeps it out of the PATH of ordinary users.
-        let program = Path::new("/usr/sbin/pgbouncer");
-        let mut command = Command::new(if program.exists() { program } else { Path::new("pgbouncer") });
+        let program = Some(PathBuf::from("/usr/sbin/pgbouncer")).filter(|program| program.exists());
+        let program = program.or_else(|| find_program("pgbouncer"));
+        let mut command = Command::new(program.expect("pgbouncer; on Debian: apt-get install pgbouncer"));
         if chat_postgres::test_server::is_root() {
             // It refuses to run as root.
             command.uid(65_534).gid(65_534);

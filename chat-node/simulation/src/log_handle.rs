@@ -1,4 +1,4 @@
-//! What workers and background jobs ask of the real log, whether a store or the nodes themselves hold it.
+//! The calls of workers and background jobs to the real log, whether a store or the nodes themselves hold it.
 
 use std::{collections::BTreeMap, sync::Arc};
 

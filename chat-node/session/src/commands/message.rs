@@ -117,7 +117,7 @@ impl Request<'_> {
             // An error must not overtake the replies to earlier messages.
             return Flow::Wait;
         }
-        // What is typed, or a reaction, is not kept.
+        // Typing notifications and reactions are not stored, so they open no mailbox.
         let mut unknown = found.iter().filter_map(|recipient| recipient.as_ref().err());
         if has_mailboxes
             && draft.kind != MessageKind::Tagmsg

@@ -15,7 +15,7 @@ pub(crate) struct Recent {
     last_wrote_ms: HashMap<UserId, u64>,
     /// The real names of users who are closing.
     closing: HashMap<UserId, String>,
-    /// The real name of whoever gave up a nick, by the position of that event, as long as that is kept.
+    /// Real names of former nick owners, by the position of the event, while the replay buffer keeps it.
     real_names: BTreeMap<Position, String>,
 }
 

@@ -407,7 +407,7 @@ impl Directory {
             self.accounts.certificates.insert(certificate, folded(&account));
         } else if self.accounts.certificates.get(&certificate) == Some(&folded(&account)) {
             self.accounts.certificates.remove(&certificate);
-            // Whoever has its key may have a device that is signed in.
+            // The holder of its key may have a device that is signed in.
             self.accounts.devices.forget_account(&folded(&account));
         } else {
             return Err(Refusal::NoChange);
@@ -549,7 +549,7 @@ impl Directory {
             kind,
             is_always_on: present.is_some_and(|account| account.is_always_on),
         };
-        // Whoever knew the earlier password may have a device that is signed in.
+        // A device may have signed in with the earlier password.
         self.accounts.devices.forget_account(&folded(name));
         self.accounts.accounts.insert(folded(name), Arc::new(account));
     }

@@ -3,6 +3,11 @@
 // localStorage has a copy, with which the next tab begins.
 
 const KEY = 'chatroom.session';
+/**
+ * Holds the `staysAs` of the user whose copy counts. Only a login and leaving write it: tabs see each other's writes
+ * late, so a tab that saves in such a moment puts the old copy back.
+ */
+const STAYING = 'chatroom.staying';
 const MAX_STREAMS = 256;
 
 /** The stored record. Its keys are read after an update of the page too: do not rename them. */
@@ -43,7 +48,8 @@ export class SessionStore {
   constructor(storage, device = null) {
     this.#storage = storage;
     this.#device = device;
-    const [own, shared] = [read(storage), read(device)];
+    this.#dropAbandonedCopy();
+    const [own, shared] = [read(storage), this.#copy()];
     // While this tab was closed, its user may have signed out. A guest's only session may have gone on elsewhere.
     const isOutdated = own.staysAs && (own.staysAs !== shared.staysAs || !own.signedIn);
     this.record = { ...emptyRecord(), ...(isOutdated || (!own.nick && shared.nick) ? shared : own) };
@@ -64,13 +70,22 @@ export class SessionStore {
 
   /** The nick with which the next tab would begin, if any. */
   get rememberedNick() {
-    return read(this.#device).nick ?? '';
+    return this.#copy().nick ?? '';
   }
 
-  /** The browser's copy, if it is that of this user. */
+  /** The browser's copy; empty if nobody stays signed in. */
+  #copy() {
+    const copy = read(this.#device);
+    return copy.staysAs === this.#device?.getItem(STAYING) ? copy : {};
+  }
+
+  /** The browser's copy, if this user is the one who stays signed in. */
   #ownCopy() {
-    const shared = this.record.staysAs === '' ? {} : read(this.#device);
-    return shared.staysAs === this.record.staysAs ? shared : null;
+    return this.record.staysAs === this.#device?.getItem(STAYING) ? this.#copy() : null;
+  }
+
+  #dropAbandonedCopy() {
+    if (this.#device?.getItem(STAYING) === null) write(this.#device, KEY, null);
   }
 
   /** Another tab uses this record. With an account, this one gets a further session. */
@@ -81,7 +96,7 @@ export class SessionStore {
 
   /** Begins with the record of another tab, which loses its session to this one. */
   takeOver() {
-    this.update({ ...read(this.#device), tab: this.record.tab });
+    this.update({ ...this.#copy(), tab: this.record.tab });
   }
 
   /** Another tab has continued the session, and keeps the browser's copy from now on. */
@@ -102,7 +117,8 @@ export class SessionStore {
   /** Takes a `storage` event. Returns whether the user has signed out in another tab. */
   noteOtherTab({ key, oldValue, newValue }) {
     const { staysAs } = this.record;
-    if (key !== KEY || staysAs === '' || parse(oldValue).staysAs !== staysAs || this.#ownCopy()) return false;
+    if (key !== STAYING || oldValue !== staysAs || this.#ownCopy()) return false;
+    this.#dropAbandonedCopy();
     // If somebody else stays signed in now, this user goes on for as long as the tab is open.
     this.update({ staysAs: '' });
     return newValue === null;
@@ -170,9 +186,9 @@ export class SessionStore {
     this.#changed = false;
     // Without a token, the room does not want an account to stay signed in.
     const needsPassword = this.signInToken === '' && this.record.signedIn;
-    write(this.#storage, this.record);
+    write(this.#storage, KEY, JSON.stringify(this.record));
     if (this.#ownCopy() && !this.#isReplaced)
-      write(this.#device, { ...this.record, ...(needsPassword && noSession()) });
+      write(this.#device, KEY, JSON.stringify({ ...this.record, ...(needsPassword && noSession()) }));
   }
 
   /** Forgets a session that the server has ended. The channels stay, to be joined again. */
@@ -190,30 +206,28 @@ export class SessionStore {
 
   /** Sets whether the user stays signed in when the tab is closed. */
   setStaying(stays) {
-    if (!stays && this.#ownCopy()) write(this.#device, null);
+    if (!stays && this.#ownCopy()) write(this.#device, STAYING, null);
+    this.#dropAbandonedCopy();
     this.record.staysAs = stays ? this.record.staysAs || Math.random().toString(36).slice(2) : '';
-    if (stays && !this.#ownCopy()) write(this.#device, this.record);
+    if (stays) write(this.#device, STAYING, this.record.staysAs);
     this.save();
   }
 }
 
-function parse(text) {
+function read(storage) {
   try {
-    const stored = JSON.parse(text ?? '{}');
+    const stored = JSON.parse(storage?.getItem(KEY) ?? '{}');
     return stored !== null && typeof stored === 'object' ? stored : {};
   } catch {
     return {};
   }
 }
 
-function read(storage) {
-  return parse(storage?.getItem(KEY));
-}
-
-function write(storage, record) {
+/** Sets a key, or removes it if `text` is null. */
+function write(storage, key, text) {
   try {
-    if (record === null) storage?.removeItem(KEY);
-    else storage?.setItem(KEY, JSON.stringify(record));
+    if (text === null) storage?.removeItem(key);
+    else storage?.setItem(key, text);
   } catch {
     // If the storage is full, the user has to sign in again next time.
   }

@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { SessionStore } from '../session-store.js';
 
 const KEY = 'chatroom.session';
+const STAYING = 'chatroom.staying';
 
 function storage() {
   const stored = new Map();
@@ -25,9 +26,17 @@ function loggedIn(browser, record, tab = storage()) {
 
 /** Runs `act`, and returns the event that the other tabs get of it. */
 function eventOf(browser, act) {
-  const oldValue = browser.getItem(KEY);
+  const oldValue = browser.getItem(STAYING);
   act();
-  return { key: KEY, oldValue, newValue: browser.getItem(KEY) };
+  return { key: STAYING, oldValue, newValue: browser.getItem(STAYING) };
+}
+
+/** Like `eventOf`, while another tab saves: its process has not heard of `act` yet, and its write arrives last. */
+function eventBeforeLateSave(browser, act) {
+  const record = browser.getItem(KEY);
+  const event = eventOf(browser, act);
+  browser.setItem(KEY, record);
+  return event;
 }
 
 const ANN = { nick: 'ann', signedIn: true, signInToken: 'ann:1', signedInAt: 1 };
@@ -47,6 +56,32 @@ test('a guest who leaves does so in all tabs, and none writes the record again',
   first.update({ active: '#a' });
   assert.equal(browser.getItem(KEY), null);
   assert.equal(first.noteOtherTab(event), true);
+});
+
+test('a tab that saves while its user leaves in another one does not undo that', () => {
+  const browser = storage();
+  const first = loggedIn(browser, ANN);
+  const second = new SessionStore(storage(), browser);
+  assert.equal(first.noteOtherTab(eventBeforeLateSave(browser, () => second.clear())), true);
+  assert.equal(browser.getItem(KEY), null);
+});
+
+test('nor does one that is closed at that moment', () => {
+  const browser = storage();
+  const first = loggedIn(browser, ANN);
+  eventBeforeLateSave(browser, () => first.clear());
+  assert.equal(new SessionStore(storage(), browser).knowsUser, false);
+  assert.equal(browser.getItem(KEY), null);
+});
+
+test('a tab that saves while somebody else logs in does not take the browser back', () => {
+  const browser = storage();
+  loggedIn(browser, { nick: 'paula' });
+  const bob = new SessionStore(storage(), browser);
+  bob.yieldToOtherTab();
+  eventBeforeLateSave(browser, () => bob.setStaying(true));
+  bob.update({ nick: 'bob' });
+  assert.equal(bob.rememberedNick, 'bob');
 });
 
 test('one of two people in a browser leaves, and the other stays', () => {

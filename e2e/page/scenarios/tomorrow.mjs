@@ -117,10 +117,10 @@ export const accounts = {
     const laptop = await signIn(world, 'quinn');
     const beside = await world.newTab(laptop);
     await writes(beside, 'from a second tab', bert);
-    const copy = await laptop.page.ask(() => localStorage['chatroom.session']);
+    const copy = await laptop.page.ask(() => ({ ...localStorage }));
     await laptop.page.click('#leave');
     await beside.isAtDoor();
-    await laptop.page.ask((text) => (localStorage['chatroom.session'] = text), copy);
+    await laptop.page.ask((stored) => void Object.assign(localStorage, stored), copy);
     await (await world.newTab(laptop)).isAtDoor('Your sign-in has ended');
     await writes(desk, 'still here', bert);
 

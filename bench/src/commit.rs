@@ -13,6 +13,7 @@ use anyhow::{Context, Result, ensure};
 use chat_state::ids::{ShardId, channel_shard};
 use chat_valkey::test_server::TestServer;
 use clap::Args;
+use fixtures::StoreServer;
 use loopback::reserve;
 use tempfile::TempDir;
 

@@ -16,13 +16,14 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
+use fixtures::StoreServer;
 
 use self::members::Report;
 pub(crate) use self::members::{Options as MembersOptions, run as run_members};
 use crate::{
     process::{Process, Signal, cpu, memory},
     room::Room,
-    store::{StoreKind, StoreServer},
+    store::StoreKind,
 };
 
 const SHARDS: u16 = 4;

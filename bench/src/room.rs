@@ -12,12 +12,13 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use contract::status::{BOOTSTRAP, MEMBERS, Membership, NodeState, NodeStatus, STATUS, TRANSFER_LEADER};
+use fixtures::StoreServer;
 use loopback::reserve;
 use tempfile::TempDir;
 
 use crate::{
     process::{Process, Signal, in_network},
-    store::{self, StoreKind, StoreServer},
+    store::{self, StoreKind},
 };
 
 /// Longest time to wait for anything that a node does.
@@ -82,7 +83,7 @@ impl Room {
         shards: u16,
     ) -> Result<Self> {
         let mut room = Self::over_store(program, kind, nodes, shards)?;
-        (0..nodes).try_for_each(|n| room.write_url(n, &store.url_at(store.address())))?;
+        (0..nodes).try_for_each(|n| room.write_url(n, &store.url()))?;
         room.start_nodes()?;
         Ok(room)
     }

@@ -9,13 +9,14 @@ use std::{
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
+use fixtures::StoreServer;
 use loopback::reserve;
 
 use crate::{
     load::{self, Bare, Dialect, Irc, Shape},
     process::{Process, cpu, wait_for},
     room::Room,
-    store::{StoreKind, StoreServer},
+    store::{StoreKind, process_ids},
     table::{RoundStats, Row, paired, render},
 };
 
@@ -101,7 +102,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 fn ours(program: &Path, Subject { store, nodes }: Subject, shape: Shape) -> Result<RoundStats> {
     let server = store.start_flushing();
     let mut room = Room::over_store(program, store, nodes, 1)?;
-    (0..nodes).try_for_each(|n| room.write_url(n, &server.url_at(server.address())))?;
+    (0..nodes).try_for_each(|n| room.write_url(n, &server.url()))?;
     room.start_nodes()?;
     let processes = (0..nodes).map(|n| Ok(room.process(n)?.id())).collect::<Result<Vec<_>>>()?;
     let addresses: Vec<_> = (0..nodes).map(|n| room.irc(n)).collect();
@@ -114,7 +115,7 @@ fn bare(Subject { store, nodes }: Subject, shape: Shape) -> Result<RoundStats> {
     let addresses: Vec<_> = (0..nodes).map(|_| reserve()).collect();
     for address in &addresses {
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(["bare-relay", "--store", &server.url_at(server.address())]);
+        command.args(["bare-relay", "--store", &server.url()]);
         processes.push(Process::start(command.args(["--listen", &address.to_string()]))?);
     }
     addresses.iter().try_for_each(|address| wait_for(*address))?;
@@ -131,7 +132,7 @@ fn measure(
 ) -> Result<RoundStats> {
     let used = |ids: &[u32]| ids.iter().map(|id| cpu(*id)).sum::<Result<Duration>>();
     let clients = load::join(addresses, dialect, shape)?;
-    let store_processes = store.process_ids()?;
+    let store_processes = process_ids(store)?;
     let (before, store_before) = (used(processes)?, used(&store_processes)?);
     let seen = load::run(clients, dialect, shape)?;
     let spent = used(processes)? - before;

@@ -8,6 +8,7 @@ use chat_valkey::test_server::{
     TestServer as ValkeyServer,
     sentinels::{MASTER, TestSentinels},
 };
+use fixtures::StoreServer;
 
 use crate::room::wait_until;
 

@@ -8,9 +8,10 @@
 use std::time::{Duration, Instant};
 
 use chat_jetstream::{JetStreamStore, Options, test_server::TestServer};
-use chat_log::{
-    log::{Delivery, Log},
-    shared::store_tests::{Node, SHARD, block_on, request},
+use chat_log::log::{Delivery, Log};
+use fixtures::{
+    StoreServer,
+    store_tests::{Node, SHARD, block_on, request},
 };
 
 const REQUESTS: usize = 2_000;

@@ -5,18 +5,18 @@ use std::{
     fmt::Write as _,
     fs,
     net::SocketAddr,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
     time::{Duration, Instant},
 };
 
 use async_nats::jetstream::{self, stream::Config};
-use chat_log::shared::opening::CredentialFiles;
-use fixtures::{PATIENCE, Process, copy_folder, replace_file, until};
+use chat_log::shared::opening::{OpenError, Opened};
+use fixtures::{PATIENCE, Process, StoreServer, StoreSetup, replace_file, until};
 use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 
-use crate::{Options, names::Names};
+use crate::{JetStreamStore, Options, names::Names};
 
 mod contents;
 mod program;
@@ -124,25 +124,6 @@ impl TestServer {
         });
     }
 
-    /// The URL without a user.
-    pub fn url(&self) -> String {
-        let addresses: Vec<_> = self.members.iter().map(|member| member.address.to_string()).collect();
-        format!("nats://{}", addresses.join(","))
-    }
-
-    pub fn files(&self) -> CredentialFiles {
-        CredentialFiles { url: self.url_file(), ca: None }
-    }
-
-    /// The file with the servers' URL.
-    pub fn url_file(&self) -> PathBuf {
-        self.directory.path().join("url")
-    }
-
-    pub fn write_url(&self, url: &str) {
-        self.write("url", &format!("{url}\n"));
-    }
-
     /// Replaces a file atomically, as a mounted Secret is updated.
     pub fn write(&self, name: &str, text: &str) -> PathBuf {
         replace_file(self.directory.path().join(name), text)
@@ -154,28 +135,12 @@ impl TestServer {
         Options { connect_within: PATIENCE, answer_within: PATIENCE, ..options }
     }
 
-    /// The address of the first server, which stays the same over restarts.
-    pub fn address(&self) -> SocketAddr {
-        self.members[0].address
-    }
-
     /// Restarts the servers with other settings.
     pub fn restart_with(&mut self, settings: &str, admin: Admin) {
         self.kill();
         settings.clone_into(&mut self.settings);
         self.admin = admin;
         self.run();
-    }
-
-    /// Starts the servers that do not run, with their existing data.
-    pub fn run(&mut self) {
-        for member in 0..self.members.len() {
-            self.run_member(member);
-        }
-        self.admin(|context| async move {
-            let account: serde_json::Value = context.request("INFO", &()).await.ok()?;
-            account.get("error").is_none().then_some(())
-        });
     }
 
     fn run_member(&mut self, number: usize) {
@@ -193,7 +158,7 @@ impl TestServer {
         let Member { address, route, .. } = &self.members[number];
         let mut text = format!(
             "server_name: n{number}\nlisten: \"{address}\"\njetstream {{ store_dir: \"{}\"{} }}\n",
-            self.data(number).display(),
+            self.data_of(number).display(),
             if self.flushes_always { ", sync_interval: always" } else { "" }
         );
         if self.members.len() > 1 {
@@ -205,15 +170,8 @@ impl TestServer {
         text + &self.settings
     }
 
-    fn data(&self, number: usize) -> PathBuf {
+    fn data_of(&self, number: usize) -> PathBuf {
         self.directory.path().join(number.to_string())
-    }
-
-    /// Kills all servers. Unlike in a power failure, the kernel keeps their unflushed writes.
-    pub fn kill(&mut self) {
-        for member in &mut self.members {
-            member.kill();
-        }
     }
 
     /// Kills the server that leads the room's stream, and waits until another one leads.
@@ -314,18 +272,77 @@ impl TestServer {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
+}
 
-    /// Copies the data of a single server, for [`Self::restore`]. The server must be stopped.
-    pub fn back_up(&self) -> TempDir {
-        let copy = tempfile::tempdir().expect("a directory");
-        copy_folder(&self.data(0), copy.path());
-        copy
+/// In a cluster, address, data and process are those of the first server.
+impl StoreServer for TestServer {
+    fn address(&self) -> SocketAddr {
+        self.members[0].address
     }
 
-    /// Replaces the data of a single server with a copy. The server must be stopped.
-    pub fn restore(&self, copy: &TempDir) {
-        fs::remove_dir_all(self.data(0)).expect("the old data exists");
-        copy_folder(copy.path(), &self.data(0));
+    fn url_at(&self, address: SocketAddr) -> String {
+        format!("nats://{address}")
+    }
+
+    fn url(&self) -> String {
+        let addresses: Vec<_> = self.members.iter().map(|member| member.address.to_string()).collect();
+        format!("nats://{}", addresses.join(","))
+    }
+
+    fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    fn data(&self) -> PathBuf {
+        self.data_of(0)
+    }
+
+    fn process_id(&self) -> Option<u32> {
+        self.members[0].process.as_ref().map(|process| process.0.id())
+    }
+
+    fn run(&mut self) {
+        for member in 0..self.members.len() {
+            self.run_member(member);
+        }
+        self.admin(|context| async move {
+            let account: serde_json::Value = context.request("INFO", &()).await.ok()?;
+            account.get("error").is_none().then_some(())
+        });
+    }
+
+    fn kill(&mut self) {
+        for member in &mut self.members {
+            member.kill();
+        }
+    }
+
+    fn fill(&self, bytes: u64) -> bool {
+        // The last eighth is for snapshots.
+        let limit = (self.stream_bytes() + bytes) * 8 / 7;
+        let limit = i64::try_from(limit).expect("a small stream");
+        self.edit_stream(|config| config.max_bytes = limit);
+        true
+    }
+
+    fn drain(&self) {
+        self.edit_stream(|config| config.max_bytes = -1);
+    }
+}
+
+impl StoreSetup for TestServer {
+    type Store = JetStreamStore;
+
+    fn start() -> Self {
+        Self::start()
+    }
+
+    async fn open(&self, shards: u16) -> Result<Opened<JetStreamStore>, OpenError> {
+        JetStreamStore::open(self.options(shards)).await
+    }
+
+    fn server(&mut self) -> &mut dyn StoreServer {
+        self
     }
 }
 
@@ -342,53 +359,5 @@ impl Member {
 
     fn kill(&mut self) {
         self.process = None;
-    }
-}
-
-// The tests exist only in debug builds, but benchmarks use the server too.
-#[cfg(debug_assertions)]
-mod for_store_tests {
-    use chat_log::shared::{
-        opening::{OpenError, Opened},
-        store_tests::Server,
-    };
-
-    use super::TestServer;
-    use crate::JetStreamStore;
-
-    impl Server for TestServer {
-        type Store = JetStreamStore;
-
-        fn start() -> Self {
-            Self::start()
-        }
-
-        async fn open(&self, shards: u16) -> Result<Opened<JetStreamStore>, OpenError> {
-            JetStreamStore::open(self.options(shards)).await
-        }
-
-        fn kill(&mut self) {
-            self.kill();
-        }
-
-        fn run(&mut self) {
-            self.run();
-        }
-
-        fn fill(&mut self, bytes: u64) -> bool {
-            // The last eighth is for snapshots.
-            let limit = (self.stream_bytes() + bytes) * 8 / 7;
-            let limit = i64::try_from(limit).expect("a small stream");
-            self.edit_stream(|config| config.max_bytes = limit);
-            true
-        }
-
-        fn drain(&mut self) {
-            self.edit_stream(|config| config.max_bytes = -1);
-        }
-
-        fn lose_data(&mut self) {
-            std::fs::remove_dir_all(self.data(0)).expect("its data");
-        }
     }
 }

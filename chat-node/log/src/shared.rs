@@ -22,9 +22,6 @@ pub mod log;
 pub mod log_thread;
 pub mod opening;
 pub mod store;
-// As for `conformance_tests`, not a Cargo feature.
-#[cfg(any(test, debug_assertions))]
-pub mod store_tests;
 pub mod tls_error;
 
 mod inbox;

@@ -14,13 +14,13 @@ use std::{
     sync::LazyLock,
 };
 
-use chat_log::shared::opening::CredentialFiles;
-use fixtures::{PATIENCE, Process, find_program, replace_file, until};
+use chat_log::shared::opening::{OpenError, Opened};
+use fixtures::{PATIENCE, Process, StoreServer, StoreSetup, copy_folder, find_program, run, until};
 use rustix::process::getuid;
 use tempfile::TempDir;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 
-use crate::Options;
+use crate::{Options, PostgresStore};
 
 /// The server refuses to run as root; as root, it runs as this user (`nobody` on every Linux).
 const NOBODY: u32 = 65_534;
@@ -87,9 +87,7 @@ impl TestServer {
 
     /// The same at another address.
     pub fn start_at(address: SocketAddr, settings: &[&str]) -> Self {
-        let directory = owned_directory();
-        copy(&TEMPLATE, &directory.path().join("data"));
-        Self::on(directory, address, settings)
+        Self::on(owned_directory(), address, settings)
     }
 
     /// Starts a standby of this server, which must allow it (`wal_level`, `max_wal_senders`).
@@ -121,27 +119,9 @@ impl TestServer {
         server
     }
 
-    /// The URL of the database, with the password of its owner.
-    pub fn url(&self) -> String {
-        format!("postgresql://chat:sesame@{}/chat", self.address)
-    }
-
-    pub fn files(&self) -> CredentialFiles {
-        CredentialFiles { url: self.url_file(), ca: None }
-    }
-
-    /// The file with the server's URL.
-    pub fn url_file(&self) -> PathBuf {
-        self.directory.path().join("url")
-    }
-
-    pub fn write_url(&self, url: &str) {
-        replace_file(self.url_file(), &format!("{url}\n"));
-    }
-
     /// Writes a file into the data directory that only the server may read.
     pub fn write_data(&self, name: &str, text: &str) {
-        let path = self.directory.path().join("data").join(name);
+        let path = self.data().join(name);
         fs::write(&path, text).expect("the directory can be written");
         fs::set_permissions(&path, Permissions::from_mode(0o600)).expect("just written");
         if is_root() {
@@ -155,64 +135,19 @@ impl TestServer {
         Options { connect_within: PATIENCE, answer_within: PATIENCE, ..options }
     }
 
-    /// The address stays the same over restarts.
-    pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    pub fn process_id(&self) -> Option<u32> {
-        self.process.as_ref().map(|process| process.0.id())
-    }
-
-    /// The directory with all files of the server.
-    pub fn data(&self) -> &Path {
-        self.directory.path()
-    }
-
-    /// Starts the server with its existing data.
-    pub fn run(&mut self) {
-        until("the server answers", || {
-            // It refuses to start until the last process of its predecessor has ended.
-            if self.process.as_mut().is_none_or(|process| process.0.try_wait().is_ok_and(|end| end.is_some()))
-            {
-                self.process = Some(Process::start(&mut self.command()));
-            }
-            self.try_execute("SELECT 1").is_ok()
-        });
-    }
-
     fn command(&self) -> Command {
         let log = self.directory.path().join("log");
         let log = File::options().create(true).append(true).open(log).expect("the directory can be written");
         let mut command = program("postgres");
         command
             .arg("-D")
-            .arg(self.directory.path().join("data"))
+            .arg(self.data())
             .args(["-c", "unix_socket_directories=", "-c", "shared_buffers=16MB", "-c", "max_connections=60"])
             .args(["-c", &format!("listen_addresses={}", self.address.ip())])
             .args(["-c", &format!("port={}", self.address.port())])
             .args(&self.arguments)
             .stderr(log);
         command
-    }
-
-    /// Kills the server.
-    pub fn kill(&mut self) {
-        self.process = None;
-    }
-
-    /// Copies the server's data, for [`Self::restore`]. The server must be stopped.
-    pub fn back_up(&self) -> TempDir {
-        let backup = owned_directory();
-        copy(&self.directory.path().join("data"), &backup.path().join("data"));
-        backup
-    }
-
-    /// Replaces the server's data with a copy. The server must be stopped.
-    pub fn restore(&self, backup: &TempDir) {
-        let data = self.directory.path().join("data");
-        fs::remove_dir_all(&data).expect("its data");
-        copy(&backup.path().join("data"), &data);
     }
 
     /// Writes the room's schema to a file, as its owner, with the command of `docs/backup.md`.
@@ -246,50 +181,69 @@ impl TestServer {
     }
 }
 
-// The tests exist only in debug builds, but benchmarks use the server too.
-#[cfg(debug_assertions)]
-mod for_store_tests {
-    use std::fs;
+impl StoreServer for TestServer {
+    fn address(&self) -> SocketAddr {
+        self.address
+    }
 
-    use chat_log::shared::{
-        opening::{OpenError, Opened},
-        store_tests::Server,
-    };
+    /// It has the password of the database's owner.
+    fn url_at(&self, address: SocketAddr) -> String {
+        // Behind a relay the server sees other ports than the nodes, as if there was a pooler.
+        let direct = if address == self.address { "" } else { "?pgbouncer=false" };
+        format!("postgresql://chat:sesame@{address}/chat{direct}")
+    }
 
-    use super::{TEMPLATE, TestServer, copy};
-    use crate::PostgresStore;
+    fn directory(&self) -> &Path {
+        self.directory.path()
+    }
 
-    impl Server for TestServer {
-        type Store = PostgresStore;
+    fn data(&self) -> PathBuf {
+        self.directory().join("data")
+    }
 
-        fn start() -> Self {
-            Self::start()
+    fn process_id(&self) -> Option<u32> {
+        self.process.as_ref().map(|process| process.0.id())
+    }
+
+    fn run(&mut self) {
+        if !self.data().exists() {
+            copy_folder(&TEMPLATE, &self.data());
         }
+        until("the server answers", || {
+            // It refuses to start until the last process of its predecessor has ended.
+            if self.process.as_mut().is_none_or(|process| process.0.try_wait().is_ok_and(|end| end.is_some()))
+            {
+                self.process = Some(Process::start(&mut self.command()));
+            }
+            self.try_execute("SELECT 1").is_ok()
+        });
+    }
 
-        async fn open(&self, shards: u16) -> Result<Opened<PostgresStore>, OpenError> {
-            PostgresStore::open(self.options(shards)).await
-        }
+    fn kill(&mut self) {
+        self.process = None;
+    }
 
-        fn kill(&mut self) {
-            self.kill();
-        }
+    /// Its data would need a file system of its own.
+    fn fill(&self, _bytes: u64) -> bool {
+        false
+    }
 
-        fn run(&mut self) {
-            self.run();
-        }
+    fn drain(&self) {}
+}
 
-        /// Its data would need a file system of its own.
-        fn fill(&mut self, _bytes: u64) -> bool {
-            false
-        }
+impl StoreSetup for TestServer {
+    type Store = PostgresStore;
 
-        fn drain(&mut self) {}
+    fn start() -> Self {
+        Self::start()
+    }
 
-        fn lose_data(&mut self) {
-            let data = self.directory.path().join("data");
-            fs::remove_dir_all(&data).expect("its data");
-            copy(&TEMPLATE, &data);
-        }
+    async fn open(&self, shards: u16) -> Result<Opened<PostgresStore>, OpenError> {
+        PostgresStore::open(self.options(shards)).await
+    }
+
+    fn server(&mut self) -> &mut dyn StoreServer {
+        self
     }
 }
 
@@ -300,15 +254,6 @@ fn owned_directory() -> TempDir {
         chown(directory.path(), Some(NOBODY), Some(NOBODY)).expect("root may do this");
     }
     directory
-}
-
-fn copy(from: &Path, to: &Path) {
-    run(as_user(&mut Command::new("cp")).arg("--recursive").arg(from).arg(to));
-}
-
-fn run(command: &mut Command) {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Whether this process runs as root, as which no server starts.

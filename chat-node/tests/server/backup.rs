@@ -10,6 +10,7 @@ use std::{
 };
 
 use chat_valkey::test_server::TestServer;
+use fixtures::StoreServer;
 use tempfile::TempDir;
 
 use crate::{
@@ -163,7 +164,7 @@ fn restored_store(rdb: &Path) -> TestServer {
     // With `appendonly yes`, a server ignores an RDB file.
     let mut server = TestServer::start_with(&["--appendonly", "no", "--appendfsync", "always"]);
     server.kill();
-    fs::copy(rdb, server.data().join("dump.rdb")).expect("copied");
+    fs::copy(rdb, server.directory().join("dump.rdb")).expect("copied");
     server.run();
     server.set("appendonly", "yes");
     server
@@ -173,7 +174,7 @@ fn restored_store(rdb: &Path) -> TestServer {
 fn a_room_continues_in_a_new_store_with_a_backup() {
     let mut room = store::Room::new();
     let mut node = room.node();
-    let rdb = room.server.data().join("dump.rdb");
+    let rdb = room.server.directory().join("dump.rdb");
     let (ann, ()) = Witness::of(&node, || room.server.save());
     room.server.kill();
 

@@ -1,12 +1,10 @@
 //! Rooms of several nodes whose log is in a store: a real server of each kind.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use chat_valkey::test_server::TestServer;
 use contract::status::{Durability, NodeState, NodeStatus};
+use fixtures::{StoreServer, StoreSetup};
 use tempfile::TempDir;
 
 use crate::{
@@ -18,58 +16,27 @@ pub(crate) const RESUMABLE: &str =
     "message-tags batch echo-message server-time draft/chathistory chatroom.dev/id chatroom.dev/resume";
 
 /// A server of a store that rooms can use.
-pub(crate) trait Store {
+pub(crate) trait Store: StoreSetup + StoreServer {
     /// Key in a node's configuration.
     const KIND: &'static str;
     /// The promise of its default settings, or those of the tests.
     const DURABILITY: Durability;
-
-    fn start() -> Self;
-    fn kill(&mut self);
-    /// Starts the server again, with the data that it has.
-    fn run(&mut self);
-    fn url_file(&self) -> PathBuf;
-    /// Copies the data of a server that was killed.
-    fn back_up(&self) -> TempDir;
-    fn restore(&self, backup: &TempDir);
 }
 
-macro_rules! is_store {
-    ($server:ty, $kind:literal, $durability:ident) => {
-        impl Store for $server {
-            const KIND: &'static str = $kind;
-            const DURABILITY: Durability = Durability::$durability;
-
-            fn start() -> Self {
-                Self::start()
-            }
-
-            fn kill(&mut self) {
-                self.kill();
-            }
-
-            fn run(&mut self) {
-                self.run();
-            }
-
-            fn url_file(&self) -> PathBuf {
-                self.url_file()
-            }
-
-            fn back_up(&self) -> TempDir {
-                self.back_up()
-            }
-
-            fn restore(&self, backup: &TempDir) {
-                self.restore(backup);
-            }
-        }
-    };
+impl Store for chat_jetstream::test_server::TestServer {
+    const KIND: &'static str = "jetstream";
+    const DURABILITY: Durability = Durability::BestEffort;
 }
 
-is_store!(chat_jetstream::test_server::TestServer, "jetstream", BestEffort);
-is_store!(chat_valkey::test_server::TestServer, "valkey", LocalFsync);
-is_store!(chat_postgres::test_server::TestServer, "postgres", LocalFsync);
+impl Store for chat_valkey::test_server::TestServer {
+    const KIND: &'static str = "valkey";
+    const DURABILITY: Durability = Durability::LocalFsync;
+}
+
+impl Store for chat_postgres::test_server::TestServer {
+    const KIND: &'static str = "postgres";
+    const DURABILITY: Durability = Durability::LocalFsync;
+}
 
 /// Makes a test of each function for each store.
 macro_rules! on_every_store {

@@ -16,6 +16,7 @@ use chat_valkey::{
         sentinels::{MASTER, TestSentinels},
     },
 };
+use fixtures::StoreServer;
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 
 const SHARD: ShardId = ShardId(1);

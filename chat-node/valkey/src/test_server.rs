@@ -12,10 +12,10 @@ use std::{
     time::Duration,
 };
 
-use chat_log::shared::opening::CredentialFiles;
-use fixtures::{PATIENCE, Process, copy_folder, find_program, replace_file, until};
+use chat_log::shared::opening::{OpenError, Opened};
+use fixtures::{PATIENCE, Process, StoreServer, StoreSetup, find_program, until};
 
-use crate::Options;
+use crate::{Options, ValkeyStore};
 
 /// A server with its own data directory. Dropping it removes both.
 pub struct TestServer {
@@ -37,22 +37,9 @@ impl TestServer {
         let address = loopback::reserve();
         let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
         let mut server = Self { directory, address, arguments, process: None };
-        server.write_url(&format!("redis://{address}"));
+        server.write_url(&server.url());
         server.run();
         server
-    }
-
-    pub fn files(&self) -> CredentialFiles {
-        CredentialFiles { url: self.url_file(), ca: None }
-    }
-
-    /// The file with the server's URL.
-    pub fn url_file(&self) -> PathBuf {
-        self.directory.path().join("url")
-    }
-
-    pub fn write_url(&self, url: &str) {
-        replace_file(self.url_file(), &format!("{url}\n"));
     }
 
     /// Options of the room `lounge`.
@@ -61,52 +48,8 @@ impl TestServer {
         Options { connect_within: PATIENCE, answer_within: PATIENCE, ..options }
     }
 
-    /// The address stays the same over restarts.
-    pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    pub fn data(&self) -> &Path {
-        self.directory.path()
-    }
-
-    /// Starts the server with its existing data.
-    pub fn run(&mut self) {
-        let ip = self.address.ip().to_string();
-        let mut command = server_program();
-        command
-            // Other servers would see the address that the kernel chooses for connections.
-            .args(["--bind", &ip, "--replica-announce-ip", &ip, "--cluster-announce-ip", &ip])
-            .args(["--port", &self.address.port().to_string(), "--save", ""])
-            // By default replicas wait some seconds for others that may join them.
-            .args(["--repl-diskless-sync-delay", "0"])
-            .args(["--dir", &self.directory.path().display().to_string()])
-            .args(&self.arguments);
-        self.process = Some(Process::start(&mut command));
-        until("the server answers", || self.client().is_some());
-    }
-
-    /// Kills the process.
-    pub fn kill(&mut self) {
-        self.process = None;
-    }
-
-    /// Copies the server's data, for [`Self::restore`]. The server must be stopped.
-    pub fn back_up(&self) -> tempfile::TempDir {
-        let copy = tempfile::tempdir().expect("a directory");
-        copy_folder(&self.directory.path().join(AOF), &copy.path().join(AOF));
-        copy
-    }
-
-    /// Replaces the server's data with a copy. The server must be stopped.
-    pub fn restore(&self, copy: &tempfile::TempDir) {
-        let data = self.directory.path().join(AOF);
-        std::fs::remove_dir_all(&data).expect("the old data exists");
-        copy_folder(&copy.path().join(AOF), &data);
-    }
-
     pub fn client(&self) -> Option<redis::Connection> {
-        let client = redis::Client::open(format!("redis://{}", self.address)).ok()?;
+        let client = redis::Client::open(self.url()).ok()?;
         let mut connection = client.get_connection_with_timeout(Duration::from_secs(1)).ok()?;
         // Refused while the server loads its data.
         let _: String = redis::cmd("PING").query(&mut connection).ok()?;
@@ -142,7 +85,7 @@ impl TestServer {
         self.report("replication", "role").as_deref() == Some("slave")
     }
 
-    /// Writes all data to the file `dump.rdb` in [`Self::data`].
+    /// Writes all data to the file `dump.rdb` in [`Self::directory`].
     pub fn save(&self) {
         let mut connection = self.client().expect("the server answers");
         let () = redis::cmd("SAVE").query(&mut connection).expect("the file is written");
@@ -179,70 +122,88 @@ impl TestServer {
         let keys: Vec<String> = redis::cmd("KEYS").arg(pattern).query(&mut connection).expect("the keys");
         let () = redis::cmd("DEL").arg(keys).query(&mut connection).expect("there are such keys");
     }
+}
 
-    pub fn process_id(&self) -> Option<u32> {
+impl StoreServer for TestServer {
+    fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    fn url_at(&self, address: SocketAddr) -> String {
+        format!("redis://{address}")
+    }
+
+    fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    fn data(&self) -> PathBuf {
+        self.directory().join("appendonlydir")
+    }
+
+    fn process_id(&self) -> Option<u32> {
         self.process.as_ref().map(|process| process.0.id())
     }
-}
 
-// The tests exist only in debug builds, but benchmarks use the server too.
-#[cfg(debug_assertions)]
-mod for_store_tests {
-    use chat_log::shared::{
-        opening::{OpenError, Opened},
-        store_tests::Server,
-    };
+    fn run(&mut self) {
+        let ip = self.address.ip().to_string();
+        let mut command = server_program();
+        command
+            // Other servers would see the address that the kernel chooses for connections.
+            .args(["--bind", &ip, "--replica-announce-ip", &ip, "--cluster-announce-ip", &ip])
+            .args(["--port", &self.address.port().to_string(), "--save", ""])
+            // By default replicas wait some seconds for others that may join them.
+            .args(["--repl-diskless-sync-delay", "0"])
+            .args(["--dir", &self.directory.path().display().to_string()])
+            .args(&self.arguments);
+        self.process = Some(Process::start(&mut command));
+        until("the server answers", || self.client().is_some());
+    }
 
-    use super::{AOF, TestServer};
-    use crate::ValkeyStore;
+    fn kill(&mut self) {
+        self.process = None;
+    }
 
-    impl Server for TestServer {
-        type Store = ValkeyStore;
+    fn fill(&self, bytes: u64) -> bool {
+        let used = self.report("memory", "used_memory").and_then(|used| used.parse::<u64>().ok());
+        self.set("maxmemory", &(used.expect("the memory that it uses") + bytes).to_string());
+        true
+    }
 
-        fn start() -> Self {
-            Self::start()
-        }
-
-        async fn open(&self, shards: u16) -> Result<Opened<ValkeyStore>, OpenError> {
-            ValkeyStore::open(self.options(shards)).await
-        }
-
-        fn kill(&mut self) {
-            self.kill();
-        }
-
-        fn run(&mut self) {
-            self.run();
-        }
-
-        fn fill(&mut self, bytes: u64) -> bool {
-            let used = self.report("memory", "used_memory").and_then(|used| used.parse::<u64>().ok());
-            let used = used.expect("the memory that it uses");
-            self.set("maxmemory", &(used + bytes).to_string());
-            true
-        }
-
-        fn drain(&mut self) {
-            self.set("maxmemory", "0");
-        }
-
-        fn lose_data(&mut self) {
-            std::fs::remove_dir_all(self.directory.path().join(AOF)).expect("its log");
-        }
+    fn drain(&self) {
+        self.set("maxmemory", "0");
     }
 }
 
-/// The directory of the server's append-only files.
-const AOF: &str = "appendonlydir";
+impl StoreSetup for TestServer {
+    type Store = ValkeyStore;
+
+    fn start() -> Self {
+        Self::start()
+    }
+
+    async fn open(&self, shards: u16) -> Result<Opened<ValkeyStore>, OpenError> {
+        ValkeyStore::open(self.options(shards)).await
+    }
+
+    fn server(&mut self) -> &mut dyn StoreServer {
+        self
+    }
+}
 
 /// The server program, without its arguments. Debian's package `redis-tools` contains it under another name, without
 /// the service that the package `redis-server` would start.
 fn server_program() -> Command {
-    let file = ["valkey-server", "redis-server", "redis-check-rdb"].into_iter().find_map(find_program);
-    let mut command = Command::new(
-        file.expect("valkey-server or redis-server in PATH; on Debian: apt-get install redis-tools"),
-    );
-    // The name tells the program to be a server; Valkey accepts that of Redis.
-    command.arg0("redis-server");
+    let names = [
+        ("valkey-server", "valkey-server"),
+        ("redis-server", "redis-server"),
+        ("redis-check-rdb", "redis-server"),
+    ];
+    let found = names.into_iter().find_map(|(file, name)| Some((find_program(file)?, name)));
+    let (file, name) =
+        found.expect("valkey-server or redis-server in PATH; on Debian: apt-get install redis-tools");
+    let mut command = Command::new(file);
+    // The name tells the program to be a server.
+    command.arg0(name);
     command
 }

@@ -5,6 +5,7 @@ mod servers;
 
 use anyhow::Result;
 use clap::{Args, builder::PossibleValuesParser};
+use fixtures::StoreServer;
 use tokio::runtime::Runtime;
 
 use self::link::Link;
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::{
     room::Room,
-    store::{ReplicatedStore, StoreKind, StoreServer},
+    store::{ReplicatedStore, StoreKind},
 };
 
 #[derive(Args)]
@@ -113,7 +114,7 @@ impl LinkedStore {
         let mut server = kind.start();
         let disk = if small_disk {
             server.kill();
-            let disk = SmallDisk::below(&server.directory(), SMALL_MIB)?;
+            let disk = SmallDisk::below(server.directory(), SMALL_MIB)?;
             server.run();
             Some(disk)
         } else {

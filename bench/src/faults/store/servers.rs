@@ -16,7 +16,7 @@ use super::{
 use crate::{
     process::{self, Signal, is_stopped},
     room::wait_until,
-    store::ReplicatedStore,
+    store::{ReplicatedStore, process_ids, restart_ended},
 };
 
 type FaultEnv<'a> = env::FaultEnv<'a, LinkedStore>;
@@ -51,7 +51,7 @@ pub(super) fn freeze_store(env: &mut FaultEnv<'_>) -> Result<Proof> {
     affect_all(env);
     let mut were_stopped = true;
     for stop in STOPS {
-        let processes = env.infrastructure.server.process_ids()?;
+        let processes = process_ids(&*env.infrastructure.server)?;
         processes.iter().try_for_each(|id| process::signal(*id, Signal::STOP))?;
         thread::sleep(stop);
         for id in &processes {
@@ -128,7 +128,7 @@ pub(super) fn slow_links(env: &mut FaultEnv<'_>) -> Result<Proof> {
 pub(super) fn fill_disk(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let nodes = affect_all(env);
     let floods = env.flood(&nodes);
-    let filler = Filler::fill(&env.infrastructure.server.directory())?;
+    let filler = Filler::fill(env.infrastructure.server.directory())?;
     let refusal = |node: &usize| {
         env.room
             .status(*node)
@@ -142,7 +142,7 @@ pub(super) fn fill_disk(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let reasons = filled?;
     thread::sleep(env.duration);
     drop(filler);
-    let ended = if env.infrastructure.server.restart_ended() { "; the server had ended" } else { "" };
+    let ended = if restart_ended(&mut *env.infrastructure.server) { "; the server had ended" } else { "" };
     Ok(Proof::Seen(format!("{SMALL_MIB} MiB were full, all nodes refused writes: {}{ended}", reasons[0])))
 }
 

@@ -11,9 +11,9 @@ use chat_log::{
     shared::{
         opening::{OpenError, Opened},
         store::Store,
-        store_tests::{self, PATIENCE, Server, eventually},
     },
 };
+use fixtures::{PATIENCE, StoreServer, StoreSetup, store_tests, until};
 
 use futures::StreamExt;
 use tokio::runtime;
@@ -30,7 +30,7 @@ fn options(servers: &TestServer, shards: u16) -> Options {
     Options { answer_within: Duration::from_secs(3), ..servers.options(shards) }
 }
 
-impl Server for Cluster {
+impl StoreSetup for Cluster {
     type Store = JetStreamStore;
 
     fn start() -> Self {
@@ -50,24 +50,8 @@ impl Server for Cluster {
         }
     }
 
-    fn kill(&mut self) {
-        self.servers.kill();
-    }
-
-    fn run(&mut self) {
-        self.servers.run();
-    }
-
-    fn fill(&mut self, bytes: u64) -> bool {
-        Server::fill(&mut self.servers, bytes)
-    }
-
-    fn drain(&mut self) {
-        Server::drain(&mut self.servers);
-    }
-
-    fn lose_data(&mut self) {
-        Server::lose_data(&mut self.servers);
+    fn server(&mut self) -> &mut dyn StoreServer {
+        &mut self.servers
     }
 }
 
@@ -90,7 +74,7 @@ fn a_stream_has_three_replicas_unless_another_number_is_configured() {
         let options = Options { replicas, ..options(&servers, 1) };
         // The servers elect a new leader after each change.
         let mut durability = None;
-        eventually("the stream can be opened", || match open(options.clone()) {
+        until("the stream can be opened", || match open(options.clone()) {
             Ok((opened, _runtime)) => {
                 durability = Some(opened.store.durability());
                 true
@@ -108,7 +92,7 @@ fn a_stream_has_three_replicas_unless_another_number_is_configured() {
 #[test]
 fn nodes_that_create_a_room_at_the_same_time_do_not_disturb_each_other() {
     let servers = TestServer::start_cluster();
-    eventually("the stream is created", || open(options(&servers, 1)).is_ok());
+    until("the stream is created", || open(options(&servers, 1)).is_ok());
     let subject = "chatroom.lounge.store.room";
     servers.admin(|context| async move {
         let stream = context.get_stream("chatroom-lounge").await.ok()?;
@@ -147,7 +131,7 @@ fn a_stream_with_one_replica_begins_a_lineage_when_its_server_restarts() {
     let before = lineages(&node).len();
     servers.restart_leader();
     node.store_one();
-    eventually("a lineage begins", || lineages(&node).len() > before);
+    until("a lineage begins", || lineages(&node).len() > before);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use chat_jetstream::{
     test_server::{Admin, TestServer},
 };
 use chat_log::{log::Durability, shared::store::Store};
+use fixtures::StoreServer;
 
 use crate::{node, open, refusal};
 

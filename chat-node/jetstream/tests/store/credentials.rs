@@ -10,7 +10,8 @@ use chat_jetstream::{
     Options,
     test_server::{Admin, TestServer},
 };
-use chat_log::{log::Reason, shared::store_tests::eventually};
+use chat_log::log::Reason;
+use fixtures::{StoreServer, until};
 use nkeys::{KeyPair, KeyPairType};
 use serde_json::{Value, json};
 
@@ -58,7 +59,7 @@ fn a_connection_is_replaced_when_its_user_changes() {
     node.store_one();
     assert!(connections(monitoring).contains("\"old\""));
     server.write_url(&format!("nats://new:sesame@{}", server.address()));
-    eventually("only the new user is connected", || {
+    until("only the new user is connected", || {
         let connections = connections(monitoring);
         connections.contains("\"new\"") && !connections.contains("\"old\"")
     });

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use chat_jetstream::test_server::TestServer;
-use chat_log::{
-    log::{Delivery, Log},
-    shared::store_tests::{Node, PATIENCE, SHARD, eventually},
-};
+use chat_log::log::{Delivery, Log};
 use chat_state::{
     command::{Command, CommonCommand},
     ids::Lineage,
+};
+use fixtures::{
+    PATIENCE, StoreServer,
+    store_tests::{Node, SHARD},
+    until,
 };
 
 use crate::node;
@@ -19,7 +21,7 @@ pub(crate) fn lineages(node: &Node<chat_jetstream::JetStreamStore>) -> Vec<Linea
     let mut subscriber = node.log.subscribe(BTreeMap::new()).expect("from the oldest on");
     let last = node.log.status().shards[&SHARD].last;
     let mut found = Vec::new();
-    eventually("all entries are read", || {
+    until("all entries are read", || {
         while let Some(delivery) = subscriber.try_next() {
             let Delivery::Committed(batch) = delivery else { continue };
             for (_, entry) in batch.iter().filter(|(shard, _)| *shard == SHARD) {
@@ -73,14 +75,14 @@ fn one_node_leads_until_it_stops() {
     let server = TestServer::start();
     let [first, second] = [1, 2].map(|incarnation| node(server.options(1), incarnation));
     let leads = |node: &Node<_>| node.log.leadership().leads;
-    eventually("one node leads", || leads(&first) != leads(&second));
+    until("one node leads", || leads(&first) != leads(&second));
     let (leader, other) = if leads(&first) { (first, second) } else { (second, first) };
-    eventually("the nodes hear each other", || {
+    until("the nodes hear each other", || {
         let alive = |node: &Node<_>| node.log.leadership().alive.map_or(0, |alive| alive.len());
         alive(&leader) == 2 && alive(&other) == 2
     });
     drop(leader);
-    eventually("the other node leads alone", || {
+    until("the other node leads alone", || {
         leads(&other) && other.log.leadership().alive.is_some_and(|alive| alive.len() == 1)
     });
 }

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use chat_jetstream::{Options, test_server::TestServer};
-use chat_log::{
-    log::Log,
-    shared::store_tests::{SHARD, eventually},
-};
+use chat_log::log::Log;
+use fixtures::{store_tests::SHARD, until};
 
 use crate::{node, relay::Relay};
 
@@ -22,7 +20,7 @@ fn a_node_that_starts_at_a_lagging_server_reads_every_entry() {
     for _ in 0..2 * LAG {
         writer.store_one();
     }
-    eventually("both nodes have the same entries", || {
+    until("both nodes have the same entries", || {
         reader.log.status().shards[&SHARD].last == writer.log.status().shards[&SHARD].last
     });
 }
@@ -46,7 +44,7 @@ fn a_node_that_only_reads_notices_a_stuck_consumer() {
     let reader = node(Options { answer_within: Duration::from_secs(1), ..relay.options(&server, 1) }, 2);
     for _ in 0..3 {
         writer.store_one();
-        eventually("both nodes have the same entries", || {
+        until("both nodes have the same entries", || {
             reader.log.status().shards[&SHARD].last == writer.log.status().shards[&SHARD].last
         });
         relay.stop_consumers();

@@ -12,10 +12,8 @@ mod tls;
 use std::time::Duration;
 
 use chat_jetstream::{JetStreamStore, Options, test_server::TestServer};
-use chat_log::shared::{
-    opening::{OpenError, Opened},
-    store_tests::{self, Node, block_on},
-};
+use chat_log::shared::opening::{OpenError, Opened};
+use fixtures::store_tests::{self, Node, block_on};
 use tokio::runtime::Runtime;
 
 #[test]

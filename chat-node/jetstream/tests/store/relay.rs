@@ -10,7 +10,7 @@ use std::{
 
 use chat_jetstream::{Options, test_server::TestServer};
 use chat_log::shared::opening::CredentialFiles;
-use fixtures::relay;
+use fixtures::{StoreServer, relay};
 
 pub(crate) struct Relay {
     address: SocketAddr,

@@ -8,12 +8,15 @@ use std::{
 use chat_jetstream::test_server::TestServer;
 use chat_log::{
     log::{Delivery, Log, Reason},
-    shared::store_tests::{Node, PATIENCE, SHARD, request},
     snapshot::{NewChunk, NewSnapshot, SnapshotMeta},
 };
 use chat_state::{
     command::{ChannelCommand, Command},
     ids::{Lineage, Position},
+};
+use fixtures::{
+    PATIENCE,
+    store_tests::{Node, SHARD, request},
 };
 
 use crate::{node, open};

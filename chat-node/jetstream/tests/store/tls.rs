@@ -6,7 +6,7 @@ use chat_jetstream::{
     test_server::{Admin, TestServer},
 };
 use chat_log::{log::Reason, shared::opening::CredentialFiles};
-use fixtures::{Authority, Pair};
+use fixtures::{Authority, Pair, StoreServer};
 
 use crate::{node, refusal};
 

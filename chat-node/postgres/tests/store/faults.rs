@@ -4,12 +4,10 @@ use std::time::{Duration, Instant};
 
 use chat_log::{
     log::{Delivery, Durability, Log, Reason},
-    shared::{
-        store::Store,
-        store_tests::{PATIENCE, SHARD, eventually},
-    },
+    shared::store::Store,
 };
 use chat_postgres::{Options, test_server::TestServer};
+use fixtures::{PATIENCE, StoreServer, store_tests::SHARD, until};
 
 use crate::{is_refused, node, open};
 
@@ -29,7 +27,7 @@ fn the_promise_follows_the_settings() {
     server.execute("ALTER SYSTEM SET synchronous_commit = off");
     server.execute("SELECT pg_reload_conf()");
     // A running node notices it with its next heartbeats.
-    eventually("the node promises less", || node.log.durability() == Durability::BestEffort);
+    until("the node promises less", || node.log.durability() == Durability::BestEffort);
     let caveat = node.log.durability_caveat().expect("a caveat");
     assert!(caveat.ends_with("set synchronous_commit to on"), "{caveat}");
 }
@@ -43,7 +41,7 @@ fn acknowledged_messages_survive_a_promotion() {
     assert!(caveat.ends_with("set synchronous_standby_names"), "{caveat}");
     primary.execute("ALTER SYSTEM SET synchronous_standby_names = 'second'");
     primary.execute("SELECT pg_reload_conf()");
-    eventually("the standby is synchronous", || {
+    until("the standby is synchronous", || {
         primary.execute("SELECT sync_state FROM pg_stat_replication") == ["sync"]
     });
     assert_eq!(promise(&primary), (Durability::QuorumFsync, String::new()));
@@ -89,7 +87,7 @@ fn a_missing_standby_does_not_exhaust_the_connections() {
     server.execute("ALTER SYSTEM SET synchronous_standby_names = ''");
     server.execute("SELECT pg_reload_conf()");
     let mut stored = 0;
-    eventually("the message is stored", || {
+    until("the message is stored", || {
         if let Some(Delivery::Committed(batch)) = node.subscriber.try_next() {
             let proposals = batch.iter().flat_map(|(_, entry)| &entry.proposals);
             stored += proposals.filter(|one| one.origin.is_some_and(|of| of.request == number)).count();
@@ -108,15 +106,13 @@ fn a_promotion_that_lost_messages_ends_the_nodes_that_had_them() {
     let mut node = node(primary.options(1), 1);
     node.store_one();
     let written = primary.execute("SELECT pg_current_wal_lsn()").remove(0);
-    eventually("the standby has the first message", || {
+    until("the standby has the first message", || {
         standby.execute(&format!("SELECT pg_last_wal_replay_lsn() >= '{written}'")) == ["t"]
     });
     // From here on, it receives nothing.
     standby.execute("ALTER SYSTEM SET primary_conninfo = ''");
     standby.execute("SELECT pg_reload_conf()");
-    eventually("the standby is cut off", || {
-        primary.execute("SELECT pid FROM pg_stat_replication").is_empty()
-    });
+    until("the standby is cut off", || primary.execute("SELECT pid FROM pg_stat_replication").is_empty());
     node.store_one();
     primary.kill();
     standby.execute("SELECT pg_promote()");
@@ -143,7 +139,7 @@ pub(crate) fn stays_read_only_without_space(server: &TestServer) {
     let heartbeats =
         || -> u64 { server.execute("SELECT beats FROM chatroom_lounge.nodes")[0].parse().expect("a number") };
     let before = heartbeats();
-    eventually("several heartbeats are sent", || heartbeats() > before + 5);
+    until("several heartbeats are sent", || heartbeats() > before + 5);
     while let Some(delivery) = node.subscriber.try_next() {
         assert!(
             !matches!(delivery, Delivery::ReadOnly(None)),
@@ -176,12 +172,12 @@ fn a_dump_continues_on_another_server() {
     node.store_one();
     node.save_snapshot();
     node.store_one();
-    let file = old.data().join("room.sql");
+    let file = old.directory().join("room.sql");
     old.dump("chatroom_lounge", &file);
     new.load(&file);
     let dumped = node.log.status().shards[&SHARD].last;
     old.write_url(&new.url());
-    eventually("the node has found the new server", || node.log.status().shards[&SHARD].last > dumped);
+    until("the node has found the new server", || node.log.status().shards[&SHARD].last > dumped);
     node.store_one();
     assert!(node.fatal.try_recv().is_err(), "the node found another history");
     let (opened, _runtime) = open(old.options(1)).unwrap_or_else(|error| panic!("{error}"));

@@ -6,12 +6,16 @@ use chat_log::{
     shared::{
         opening::{OpenError, Opened},
         store::Store,
-        store_tests::{self, SHARD, Server, eventually},
     },
     snapshot::{NewSnapshot, SnapshotMeta},
 };
 use chat_postgres::{PostgresStore, test_server::TestServer};
 use chat_state::ids::{FeatureLevel, Incarnation, Index, Lineage, Position};
+use fixtures::{
+    StoreServer, StoreSetup,
+    store_tests::{self, SHARD},
+    until,
+};
 
 use crate::{node, open};
 
@@ -129,7 +133,7 @@ pub(crate) fn changes_the_format_while_nodes_write(server: &TestServer) {
         for node in &mut nodes {
             scope.spawn(move || {
                 node.log.set_feature_level(LEVEL);
-                eventually("the format changes", || {
+                until("the format changes", || {
                     (0..20).for_each(|_| node.store_one());
                     format(server) == "2"
                 });
@@ -143,7 +147,7 @@ pub(crate) fn changes_the_format_while_nodes_write(server: &TestServer) {
     );
     let counted =
         || server.execute("SELECT incarnation FROM chatroom_lounge.heartbeats WHERE beats > 1").len();
-    eventually("all nodes count their heartbeats", || counted() == nodes.len());
+    until("all nodes count their heartbeats", || counted() == nodes.len());
     drop(nodes);
     assert_eq!(counted(), 0);
 }
@@ -151,7 +155,7 @@ pub(crate) fn changes_the_format_while_nodes_write(server: &TestServer) {
 /// A server whose room has reached the feature level.
 struct Upgraded(TestServer);
 
-impl Server for Upgraded {
+impl StoreSetup for Upgraded {
     type Store = PostgresStore;
 
     fn start() -> Self {
@@ -167,24 +171,8 @@ impl Server for Upgraded {
         self.0.open(shards).await
     }
 
-    fn kill(&mut self) {
-        self.0.kill();
-    }
-
-    fn run(&mut self) {
-        self.0.run();
-    }
-
-    fn fill(&mut self, bytes: u64) -> bool {
-        self.0.fill(bytes)
-    }
-
-    fn drain(&mut self) {
-        self.0.drain();
-    }
-
-    fn lose_data(&mut self) {
-        self.0.lose_data();
+    fn server(&mut self) -> &mut dyn StoreServer {
+        &mut self.0
     }
 }
 

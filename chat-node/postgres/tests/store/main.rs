@@ -7,11 +7,9 @@ mod tls;
 
 use std::time::Duration;
 
-use chat_log::shared::{
-    opening::{OpenError, Opened},
-    store_tests::{self, Node, block_on},
-};
+use chat_log::shared::opening::{OpenError, Opened};
 use chat_postgres::{Options, PostgresStore, test_server::TestServer};
+use fixtures::store_tests::{self, Node, block_on};
 use tokio::runtime::Runtime;
 
 #[test]

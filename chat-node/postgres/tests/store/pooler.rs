@@ -7,13 +7,14 @@ use std::{
 
 use chat_log::{
     log::{Delivery, Log},
-    shared::{
-        store::Store,
-        store_tests::{Node, SHARD, eventually},
-    },
+    shared::store::Store,
 };
 use chat_postgres::{PostgresStore, test_server::TestServer};
-use fixtures::{Process, find_program};
+use fixtures::{
+    Process, StoreServer, find_program,
+    store_tests::{Node, SHARD},
+    until,
+};
 
 use crate::{faults, long_transaction, node};
 
@@ -25,7 +26,7 @@ struct Pooler {
 impl Pooler {
     fn start(server: &TestServer, mode: &str) -> Self {
         let address = loopback::reserve();
-        let directory = server.data();
+        let directory = server.directory();
         let users = directory.join("users.txt");
         fs::write(&users, "\"chat\" \"sesame\"\n").expect("written");
         let settings = directory.join("pgbouncer.ini");
@@ -49,13 +50,13 @@ impl Pooler {
         }
         let log = fs::File::create(directory.join("pgbouncer.log")).expect("created");
         let process = Process::start(command.arg(settings).stderr(log));
-        eventually("the pooler listens", || std::net::TcpStream::connect(address).is_ok());
+        until("the pooler listens", || std::net::TcpStream::connect(address).is_ok());
         Self { _process: process, address }
     }
 }
 
 fn sees_a_message(node: &mut Node<PostgresStore>) {
-    eventually("the node sees a message of the other one", || {
+    until("the node sees a message of the other one", || {
         matches!(node.subscriber.try_next(), Some(Delivery::Committed(_)))
     });
 }
@@ -108,7 +109,7 @@ fn a_strict_isolation_level_behind_a_pooler_is_named() {
         for (opened, runtime) in &writers {
             scope.spawn(|| {
                 let append = || runtime.block_on(opened.store.append(SHARD, [0].into()));
-                eventually("two appends meet", || {
+                until("two appends meet", || {
                     if let Some(error) = (0..20).find_map(|_| append().err()) {
                         refusal.get_or_init(|| error.to_string());
                     }

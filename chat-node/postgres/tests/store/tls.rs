@@ -4,7 +4,7 @@ use std::fs;
 
 use chat_log::shared::opening::CredentialFiles;
 use chat_postgres::{Options, test_server::TestServer};
-use fixtures::Authority;
+use fixtures::{Authority, StoreServer};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
 
 use crate::{is_refused, node};
@@ -28,7 +28,7 @@ fn use_certificate(server: &TestServer, certificate: &str, key: &str) {
 
 fn options(server: &TestServer, parameters: &str, ca: Option<&str>) -> Options {
     server.write_url(&format!("{}{parameters}", server.url()));
-    let path = server.data().join("ca.crt");
+    let path = server.directory().join("ca.crt");
     let ca = ca.map(|ca| {
         fs::write(&path, ca).expect("written");
         path
@@ -94,13 +94,13 @@ fn a_certificate_of_the_manual_works() {
     let run = |arguments: &str| {
         let mut openssl = std::process::Command::new("openssl");
         let output =
-            openssl.args(arguments.split(' ')).current_dir(server.data()).output().expect("installed");
+            openssl.args(arguments.split(' ')).current_dir(server.directory()).output().expect("installed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     };
     run("req -new -nodes -text -out server.csr -keyout server.key -subj /CN=db.example.org");
     run("x509 -req -in server.csr -text -days 365 -signkey server.key -out server.crt");
-    let [key, certificate] =
-        ["server.key", "server.crt"].map(|file| fs::read_to_string(server.data().join(file)).expect("text"));
+    let [key, certificate] = ["server.key", "server.crt"]
+        .map(|file| fs::read_to_string(server.directory().join(file)).expect("text"));
     use_certificate(&server, &certificate, &key);
     let mut node = node(options(&server, "", None), 1);
     node.store_one();

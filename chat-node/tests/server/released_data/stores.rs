@@ -25,6 +25,7 @@ use chat_state::{
     ids::{Index, Lineage, ShardId, channel_shard},
 };
 use chat_valkey::test_server::TestServer as Valkey;
+use fixtures::StoreServer;
 use tempfile::TempDir;
 
 use super::{
@@ -169,7 +170,7 @@ impl Sampled for Valkey {
                 .all(|part| state.contains(part));
             done.then_some(())
         });
-        let mut files = fs::read_dir(self.data().join("appendonlydir")).expect("the server's files");
+        let mut files = fs::read_dir(self.data()).expect("the server's files");
         let base = files.find_map(|file| {
             Some(file.ok()?.path()).filter(|path| path.to_string_lossy().contains(".base."))
         });
@@ -178,8 +179,8 @@ impl Sampled for Valkey {
 
     fn load(&mut self, sample: &Path) {
         self.kill();
-        fs::remove_dir_all(self.data().join("appendonlydir")).expect("it was there");
-        fs::copy(sample.join("appendonly.aof"), self.data().join("appendonly.aof")).expect("copied");
+        fs::remove_dir_all(self.data()).expect("it was there");
+        fs::copy(sample.join("appendonly.aof"), self.directory().join("appendonly.aof")).expect("copied");
         self.run();
     }
 }
@@ -198,7 +199,7 @@ impl Sampled for Postgres {
     /// As the statements that recreate the tables.
     fn save(&self, sample: &Path) {
         // The server's user may write only there.
-        let file = self.data().join("dump.sql");
+        let file = self.directory().join("dump.sql");
         self.dump(SCHEMA, &file);
         let dump = fs::read_to_string(file).expect("text");
         // Commands of psql that only its newest versions know.
@@ -209,7 +210,7 @@ impl Sampled for Postgres {
 
     fn load(&mut self, sample: &Path) {
         self.execute(&format!("DROP SCHEMA IF EXISTS {SCHEMA} CASCADE"));
-        let file = self.data().join("room.sql");
+        let file = self.directory().join("room.sql");
         fs::copy(sample.join("room.sql"), &file).expect("copied");
         Postgres::load(self, &file);
     }

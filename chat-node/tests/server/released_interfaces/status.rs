@@ -8,6 +8,7 @@ use std::{
 
 use chat_valkey::test_server::TestServer;
 use contract::status::{Durability, Membership, NodeState};
+use fixtures::StoreServer;
 use released::{
     data, name_lists,
     programs::{PROGRAMS, variant_names},

@@ -1,5 +1,7 @@
 //! A cluster of test servers.
 
+use fixtures::StoreServer;
+
 use super::{TestServer, until};
 
 /// Number of slots of every cluster.

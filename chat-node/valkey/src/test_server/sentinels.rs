@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use fixtures::Process;
+use fixtures::{Process, StoreServer};
 
 use super::{TestServer, server_program, until};
 

@@ -1,10 +1,10 @@
 //! Tests rooms in clusters.
 
-use chat_log::shared::store_tests;
 use chat_valkey::test_server::{
     TestServer,
     cluster::{TestCluster, add_all_slots, start_node},
 };
+use fixtures::{StoreServer, store_tests};
 
 use crate::{Kind, ServerOf, node, open, proxy};
 

@@ -11,11 +11,11 @@ use chat_log::{
     shared::{
         opening::OpenError,
         store::{Reader as _, Store as _},
-        store_tests::{Node, eventually},
     },
 };
 use chat_state::ids::{Incarnation, Index, ShardId};
 use chat_valkey::{Options, test_server::TestServer};
+use fixtures::{StoreServer, store_tests::Node, until};
 
 use crate::{node, open, proxy};
 
@@ -32,14 +32,14 @@ fn a_changed_password_is_reloaded() {
     server.write_url(&url("first"));
     node.store_one();
     // The old credentials are revoked once the new user is in use.
-    eventually("only this test is the default user", || {
+    until("only this test is the default user", || {
         let clients: String = redis::cmd("CLIENT").arg("LIST").query(&mut admin).expect("a list");
         clients.matches("user=default").count() == 1
     });
     let () = redis::cmd("ACL").arg("LOG").arg("RESET").query(&mut admin).expect("emptied");
     acl(&mut admin, &[">second", "<first"]);
     let () = redis::cmd("CLIENT").arg("KILL").arg("USER").arg("chat").query(&mut admin).expect("killed");
-    eventually("the node is refused", || {
+    until("the node is refused", || {
         let refusals: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(&mut admin).expect("a log");
         !refusals.is_empty()
     });
@@ -65,15 +65,15 @@ fn a_password_that_one_connection_notices_reaches_all() {
     let reading = runtime.spawn(async move { reader.next().await });
     // The reader only runs in here.
     let run = || runtime.block_on(async { tokio::time::sleep(Duration::from_millis(1)).await });
-    eventually("the reader uses the new password", || {
+    until("the reader uses the new password", || {
         run();
         users("chat") > 0
     });
-    eventually("the store answers", || {
+    until("the store answers", || {
         run();
         runtime.block_on(opened.store.heartbeat(Incarnation(1))).is_ok()
     });
-    eventually("only this test is the default user", || users("default") == 1);
+    until("only this test is the default user", || users("default") == 1);
     reading.abort();
 }
 
@@ -105,19 +105,17 @@ fn settings_that_change_are_noticed_by_running_nodes() {
     let node = node(Options { check_interval: Duration::from_millis(50), ..server.options(1) });
     assert_eq!((node.log.durability(), node.log.durability_caveat()), (Durability::LocalFsync, None));
     server.set("appendfsync", "everysec");
-    eventually("the node reports it", || node.log.durability() == Durability::BestEffort);
+    until("the node reports it", || node.log.durability() == Durability::BestEffort);
     assert!(node.log.durability_caveat().is_some_and(|caveat| caveat.contains("set appendfsync always")));
     server.set("appendfsync", "always");
-    eventually("the node reports it", || node.log.durability_caveat().is_none());
+    until("the node reports it", || node.log.durability_caveat().is_none());
 }
 
 #[test]
 fn a_failover_without_confirmation_by_replicas_is_named() {
     let (primary, replica) = (TestServer::start(), TestServer::start());
     replica.follow(&primary);
-    eventually("the replica is connected", || {
-        promise(&primary).1.contains("a failover of the store can lose")
-    });
+    until("the replica is connected", || promise(&primary).1.contains("a failover of the store can lose"));
 }
 
 #[test]

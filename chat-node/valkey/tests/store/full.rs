@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use chat_log::{
     log::{Delivery, Log, Reason},
-    shared::store_tests::{Node, PATIENCE, Server},
     snapshot::{ChunkRef, NewChunk, NewSnapshot, SnapshotMeta},
 };
 use chat_state::ids::{Lineage, Position, ShardId};
 use chat_valkey::{ValkeyStore, test_server::TestServer};
+use fixtures::{PATIENCE, StoreSetup, store_tests::Node};
 
 use crate::{ServerOf, cluster::Single, hosted::Hosted, replicas::Replicated};
 
@@ -37,7 +37,7 @@ fn save(node: &Node<ValkeyStore>, shard: ShardId, history: &mut Vec<ChunkRef>, n
     }
 }
 
-fn recovers<S: Server<Store = ValkeyStore>>() {
+fn recovers<S: StoreSetup<Store = ValkeyStore>>() {
     let mut server = S::start();
     let mut node = Node::start(&server, 1);
     node.store_one();
@@ -46,7 +46,7 @@ fn recovers<S: Server<Store = ValkeyStore>>() {
     save(&node, ShardId(1), &mut history, vec![NewChunk { first: Position(1), last: Position(1), bytes }]);
     assert_eq!(history.len(), 1);
     // A store without a limit would pass.
-    assert!(server.fill(SPACE_BYTES));
+    assert!(server.server().fill(SPACE_BYTES));
     let deadline = Instant::now() + PATIENCE;
     let (mut was_full, mut stored_after) = (false, 0);
     // Many requests at once fill the server with a few large entries. Later ones are sent one by one.

@@ -1,10 +1,8 @@
 //! Tests services whose users may not run the commands of administrators.
 
-use chat_log::{
-    log::Durability,
-    shared::{store::Store, store_tests},
-};
+use chat_log::{log::Durability, shared::store::Store};
 use chat_valkey::test_server::TestServer;
+use fixtures::{StoreServer, store_tests};
 
 use crate::{Kind, ServerOf, open};
 

@@ -1,8 +1,9 @@
 //! Tests states that are too large for one value.
 
-use chat_log::{log::Log, shared::store_tests::SHARD};
+use chat_log::log::Log;
 use chat_state::ids::FeatureLevel;
 use chat_valkey::test_server::TestServer;
+use fixtures::{StoreServer, store_tests::SHARD};
 use redis::Commands;
 
 use crate::{node, open, proxy};

@@ -13,11 +13,12 @@ mod tls;
 
 use std::{marker::PhantomData, time::Duration};
 
-use chat_log::shared::{
-    opening::{OpenError, Opened},
-    store_tests::{self, Node, Server, block_on},
-};
+use chat_log::shared::opening::{OpenError, Opened};
 use chat_valkey::{Options, ValkeyStore, test_server::TestServer};
+use fixtures::{
+    StoreServer, StoreSetup,
+    store_tests::{self, Node, block_on},
+};
 use tokio::runtime::Runtime;
 
 #[test]
@@ -32,7 +33,7 @@ trait Kind: Send + Sync + 'static {
 
 struct ServerOf<K>(TestServer, PhantomData<K>);
 
-impl<K: Kind> Server for ServerOf<K> {
+impl<K: Kind> StoreSetup for ServerOf<K> {
     type Store = ValkeyStore;
 
     fn start() -> Self {
@@ -40,27 +41,11 @@ impl<K: Kind> Server for ServerOf<K> {
     }
 
     async fn open(&self, shards: u16) -> Result<Opened<ValkeyStore>, OpenError> {
-        Server::open(&self.0, shards).await
+        StoreSetup::open(&self.0, shards).await
     }
 
-    fn kill(&mut self) {
-        self.0.kill();
-    }
-
-    fn run(&mut self) {
-        self.0.run();
-    }
-
-    fn fill(&mut self, bytes: u64) -> bool {
-        self.0.fill(bytes)
-    }
-
-    fn drain(&mut self) {
-        self.0.drain();
-    }
-
-    fn lose_data(&mut self) {
-        self.0.lose_data();
+    fn server(&mut self) -> &mut dyn StoreServer {
+        &mut self.0
     }
 }
 

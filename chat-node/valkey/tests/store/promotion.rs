@@ -5,10 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use chat_log::{
-    log::Delivery,
-    shared::store_tests::{Node, PATIENCE, SHARD, eventually},
-};
+use chat_log::log::Delivery;
 use chat_state::command::{Command, CommonCommand};
 use chat_valkey::{
     ValkeyStore,
@@ -16,6 +13,11 @@ use chat_valkey::{
         TestServer,
         sentinels::{MASTER, TestSentinels},
     },
+};
+use fixtures::{
+    PATIENCE, StoreServer,
+    store_tests::{Node, SHARD},
+    until,
 };
 
 use crate::{node, open};
@@ -50,7 +52,7 @@ impl Lagging {
 
     fn promote(&mut self) {
         self.primary.kill();
-        eventually("the sentinels name the replica", || {
+        until("the sentinels name the replica", || {
             !self.replica.is_replica() && open(self.replica.options(1)).is_ok()
         });
     }
@@ -109,7 +111,7 @@ fn a_node_that_starts_after_such_a_promotion_begins_a_lineage() {
 fn a_primary_that_was_demoted_meanwhile_begins_a_lineage() {
     let (primary, other) = (TestServer::start(), TestServer::start());
     other.follow(&primary);
-    eventually("the replica is connected", || {
+    until("the replica is connected", || {
         other.report("replication", "master_link_status").as_deref() == Some("up")
     });
     let mut node = Node::start(&primary, 1);
@@ -118,7 +120,7 @@ fn a_primary_that_was_demoted_meanwhile_begins_a_lineage() {
     node.store_one();
     drop(node);
     primary.follow(&other);
-    eventually("it copies the data of the other", || {
+    until("it copies the data of the other", || {
         primary.report("replication", "master_link_status").as_deref() == Some("up")
     });
     primary.replace(&other);
@@ -157,7 +159,7 @@ fn a_promotion_keeps_everything_that_a_replica_confirmed() {
     let sentinels = TestSentinels::start(&primary, 2, None);
     let files = &replicas[0];
     files.write_url(&format!("redis-sentinel://{}/{MASTER}?replicas=1", sentinels.hosts()));
-    eventually("the replicas confirm", || open(files.options(1)).is_ok());
+    until("the replicas confirm", || open(files.options(1)).is_ok());
     let mut node = node(files.options(1));
     let mut acknowledged = BTreeSet::new();
     acknowledge(&mut node, 200, &mut acknowledged);

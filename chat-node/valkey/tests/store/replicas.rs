@@ -7,10 +7,14 @@ use chat_log::{
     shared::{
         opening::{OpenError, Opened},
         store::Store,
-        store_tests::{self, Node, PATIENCE, Server, eventually},
     },
 };
 use chat_valkey::{ValkeyStore, test_server::TestServer};
+use fixtures::{
+    PATIENCE, StoreServer, StoreSetup,
+    store_tests::{self, Node},
+    until,
+};
 
 use crate::{open, tls::RIGHTS};
 
@@ -29,7 +33,7 @@ impl Replicated {
         }
         // The first replica begins a new history, and so a new lineage of the log.
         let count = replicas.len().to_string();
-        eventually("the replicas are connected", || {
+        until("the replicas are connected", || {
             primary.report("replication", "connected_slaves").as_ref() == Some(&count)
         });
         primary.write_url(&url(&primary));
@@ -41,7 +45,7 @@ fn url(primary: &TestServer) -> String {
     format!("redis://{}/0?replicas=1", primary.address())
 }
 
-impl Server for Replicated {
+impl StoreSetup for Replicated {
     type Store = ValkeyStore;
 
     fn start() -> Self {
@@ -51,7 +55,7 @@ impl Server for Replicated {
     async fn open(&self, shards: u16) -> Result<Opened<ValkeyStore>, OpenError> {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            match Server::open(&self.primary, shards).await {
+            match StoreSetup::open(&self.primary, shards).await {
                 // The replica is still copying what the primary had before.
                 Err(OpenError::Unavailable(_)) if Instant::now() < deadline => {}
                 opened => return opened,
@@ -59,24 +63,8 @@ impl Server for Replicated {
         }
     }
 
-    fn kill(&mut self) {
-        self.primary.kill();
-    }
-
-    fn run(&mut self) {
-        self.primary.run();
-    }
-
-    fn fill(&mut self, bytes: u64) -> bool {
-        self.primary.fill(bytes)
-    }
-
-    fn drain(&mut self) {
-        self.primary.drain();
-    }
-
-    fn lose_data(&mut self) {
-        self.primary.lose_data();
+    fn server(&mut self) -> &mut dyn StoreServer {
+        &mut self.primary
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chat_log::shared::{opening::OpenError, store_tests::eventually};
+use chat_log::shared::opening::OpenError;
 use chat_valkey::{
     Options,
     test_server::{
@@ -10,6 +10,7 @@ use chat_valkey::{
         sentinels::{MASTER, TestSentinels},
     },
 };
+use fixtures::{StoreServer, until};
 
 use crate::{node, open};
 
@@ -33,7 +34,7 @@ fn nodes_find_the_new_primary_when_the_old_one_dies() {
     node.store_one();
     // The old primary returns, and believes for a while that it still is one.
     primary.run();
-    eventually("the old primary is a replica", || primary.is_replica());
+    until("the old primary is a replica", || primary.is_replica());
     node.store_one();
 }
 
@@ -46,7 +47,7 @@ fn nodes_follow_a_failover_that_an_administrator_starts() {
     node.store_one();
     replica.wait_for_data(&primary);
     sentinels.fail_over();
-    eventually("the old primary is a replica", || primary.is_replica());
+    until("the old primary is a replica", || primary.is_replica());
     node.store_one();
 }
 
@@ -64,7 +65,7 @@ fn nodes_leave_a_primary_that_the_sentinels_have_replaced() {
         let mut connection = server.client().expect("a connection");
         redis::cmd("CLIENT").arg("LIST").query(&mut connection).expect("a list")
     };
-    eventually("the node reads from the new primary", || clients(&replica).contains("cmd=xread"));
+    until("the node reads from the new primary", || clients(&replica).contains("cmd=xread"));
     node.store_one();
 }
 

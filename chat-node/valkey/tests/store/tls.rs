@@ -11,7 +11,7 @@ use chat_log::{
     },
 };
 use chat_valkey::{Options, test_server::TestServer};
-use fixtures::{Authority, Pair};
+use fixtures::{Authority, Pair, StoreServer};
 use loopback::reserve;
 use tempfile::TempDir;
 

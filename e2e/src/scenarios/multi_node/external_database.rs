@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use fixtures::StoreServer;
 use serde_json::json;
 use tokio::task::spawn_blocking;
 

@@ -11,7 +11,7 @@ use chat_state::{
 use crate::{
     connection::credential_check::{Purpose, Via},
     request::Request,
-    sign_in::accounts::signed_in_to,
+    sign_in::accounts::{ACCOUNT_EXISTS, NO_SPACE_FOR_ACCOUNTS, signed_in_to},
     worker::Worker,
 };
 
@@ -63,13 +63,11 @@ impl Worker {
             self.to(id).signed_in(signed_in, Via::Command);
         } else {
             let (code, text) = match outcome {
-                Err(Some(Refusal::AccountExists)) => ("ACCOUNT_EXISTS", "This account exists already"),
+                Err(Some(Refusal::AccountExists)) => ACCOUNT_EXISTS,
                 Err(Some(Refusal::NickInUse)) => {
                     ("ACCOUNT_EXISTS", "Somebody has this nick: choose another one")
                 }
-                Err(Some(Refusal::ListFull)) => {
-                    ("TEMPORARILY_UNAVAILABLE", "This network has no space for more accounts")
-                }
+                Err(Some(Refusal::ListFull)) => NO_SPACE_FOR_ACCOUNTS,
                 _ => ("TEMPORARILY_UNAVAILABLE", "The account could not be stored, please try again"),
             };
             self.to(id).fail("REGISTER", code, &[&nick], text);

@@ -24,6 +24,11 @@ use crate::{
     },
 };
 
+/// Code and text of a refused registration.
+pub(crate) const ACCOUNT_EXISTS: (&str, &str) = ("ACCOUNT_EXISTS", "This account exists already");
+pub(crate) const NO_SPACE_FOR_ACCOUNTS: (&str, &str) =
+    ("TEMPORARILY_UNAVAILABLE", "This network has no space for more accounts");
+
 /// Lengths of passwords in bytes.
 pub(crate) const PASSWORD_LENGTH: std::ops::RangeInclusive<usize> = 8..=300;
 
@@ -153,11 +158,8 @@ impl<Who> Request<'_, Who> {
     /// nothing to do with accounts.
     pub(crate) fn reply_account_refusal(&mut self, kind: &PendingKind, refusal: &Refusal) -> bool {
         let (code, text) = match refusal {
-            Refusal::AccountExists if matches!(kind, PendingKind::SignIn(_)) => {
-                ("TEMPORARILY_UNAVAILABLE", "The account has changed, please try again")
-            }
-            Refusal::AccountExists => ("ACCOUNT_EXISTS", "This account exists already"),
-            Refusal::SignInOutdated => {
+            Refusal::AccountExists if !matches!(kind, PendingKind::SignIn(_)) => ACCOUNT_EXISTS,
+            Refusal::AccountExists | Refusal::SignInOutdated => {
                 ("TEMPORARILY_UNAVAILABLE", "The account has changed, please try again")
             }
             Refusal::NotSignedIn => ("NOT_SIGNED_IN", "You are not signed in"),
@@ -172,7 +174,7 @@ impl<Who> Request<'_, Who> {
                 ("LIST_FULL", "Your account has too many certificates: delete one with CERT DEL")
             }
             Refusal::ListFull if matches!(kind, PendingKind::Register(_) | PendingKind::SignIn(_)) => {
-                ("TEMPORARILY_UNAVAILABLE", "This network has no space for more accounts")
+                NO_SPACE_FOR_ACCOUNTS
             }
             Refusal::NotServerOperator => {
                 self.numeric(numeric::ERR_NOPRIVILEGES, &[]);

@@ -4,7 +4,8 @@
 //! snapshots ([`snapshot`]) and the [`identity`] of a data directory; on these the synchronous log
 //! of a single node ([`local`]), the [`committer`] that stamps and sorts requests, and the
 //! [`log_thread`] that runs it on a thread. [`shared`] is the log that many nodes share. The rest
-//! of a node sees only the trait. [`restore`] begins a log of any kind with a backup.
+//! of a node sees only the trait. [`restore`] begins a log of any kind with a backup, and
+//! [`recovery_point`] makes a node's state from its snapshots.
 
 pub mod backoff;
 pub mod clock;
@@ -18,6 +19,7 @@ pub mod local;
 pub mod log;
 pub mod log_thread;
 pub mod producer_sequence;
+pub mod recovery_point;
 pub mod restore;
 pub mod shared;
 pub mod snapshot;

@@ -10,6 +10,7 @@ use chat_log::{
     identity::Identity,
     local::{CommitError, LocalLog, LocalOptions, OpenError},
     log::{Reason, Request},
+    recovery_point::RecoveryPoint,
     subscriber::SubscriberId,
     wal::WalError,
 };
@@ -27,7 +28,7 @@ use crate::{
     recovery::check_recovered,
     reference::ReferenceReplica,
     sim_worker::{Item, SimWorker},
-    snapshot_writer::{LatestSnapshots, SnapshotWriter},
+    snapshot_writer::SnapshotWriter,
     violation::{Checker, Violation},
 };
 
@@ -61,7 +62,7 @@ pub(crate) enum LocalWork {
 pub(crate) struct OpenedLog {
     pub(crate) log: LocalNodeLog,
     pub(crate) member: MemberId,
-    pub(crate) latest: LatestSnapshots,
+    pub(crate) latest: RecoveryPoint,
     pub(crate) entries: Vec<(ShardId, Arc<Entry>)>,
 }
 
@@ -81,7 +82,7 @@ impl LocalNodeLog {
         let (mut log, recovered) =
             LocalLog::open(faulty_disk.disk(), &options(plan)).map_err(|error| opening(&error))?;
         env.note(format_args!("opened: {:?}", recovered.report));
-        let latest = LatestSnapshots::new(&recovered, log.snapshots().clone());
+        let latest = RecoveryPoint::new(&recovered, log.snapshots().clone());
         let mut entries: Vec<_> =
             recovered.entries.collect::<Result<_, _>>().map_err(|error| opening(&error))?;
         check_recovered(reference, &latest, &entries, &host.in_flight)?;
@@ -94,7 +95,7 @@ impl LocalNodeLog {
         }
         entries.extend(begun);
         let member = log.identity().member;
-        let snapshot_writer = latest.snapshot_writer(log.snapshots().clone());
+        let snapshot_writer = SnapshotWriter::new(&latest, log.snapshots().clone());
         let log = Self {
             committer: Committer::new(log),
             queue: VecDeque::new(),

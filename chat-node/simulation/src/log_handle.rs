@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use chat_log::{
     log::{Leadership, Log, Request},
+    recovery_point::RecoveryPoint,
     shared::log_thread::SharedOptions,
     snapshot::{Snapshot, SnapshotError},
     subscriber::SubscriberId,
@@ -15,7 +16,7 @@ use tokio::sync::oneshot;
 use crate::{
     env::Env,
     plan::Plan,
-    snapshot_writer::{LatestSnapshots, SnapshotCoverage, take_snapshot},
+    snapshot_writer::{SnapshotCoverage, coverage, take_snapshot},
     violation::{Checker, Violation},
 };
 
@@ -39,8 +40,8 @@ pub(crate) fn options_of(plan: &Plan, defaults: &SharedOptions) -> SharedOptions
 }
 
 impl LogHandle {
-    pub(crate) fn new(slot: usize, log: Arc<dyn Log>, latest: &LatestSnapshots) -> Self {
-        Self { slot, log, newest: latest.newest(), saving: BTreeMap::new(), saved: 0 }
+    pub(crate) fn new(slot: usize, log: Arc<dyn Log>, latest: &RecoveryPoint) -> Self {
+        Self { slot, log, newest: coverage(latest), saving: BTreeMap::new(), saved: 0 }
     }
 
     pub(crate) fn leadership(&self) -> Leadership {

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_log::log::Request;
+use chat_log::{
+    log::Request,
+    recovery_point::{RecoveryPoint, Replicas},
+};
 use chat_session::{BackgroundJobs, Now, Random, SessionConfig, SettingsRevision, Worker};
 use chat_state::{
     command::{Command, DirectoryCommand},
@@ -20,9 +23,8 @@ use crate::{
     reference::ReferenceReplica,
     shared::{SharedWork, Store, StoreNodeLog},
     sim_worker::{Item, SimWorker},
-    snapshot_writer::LatestSnapshots,
     versions::Program,
-    violation::Violation,
+    violation::{Checker, Violation},
 };
 
 const BACKGROUND_JOBS_MS: u64 = 1_000;
@@ -449,10 +451,12 @@ fn worker(
     nonce: u64,
     plan: &Plan,
     env: &mut Env,
-    latest: &LatestSnapshots,
+    latest: &RecoveryPoint,
     reference: &ReferenceReplica,
 ) -> Result<Worker, Violation> {
-    let (directory, channels) = latest.replicas()?;
+    let Replicas { directory, channels } = latest.replicas().map_err(|error| {
+        Violation::new(Checker::Recovery, format!("a snapshot cannot be restored: {error}"))
+    })?;
     for shard in reference.shards() {
         reference.compare(&directory, &channels, shard, "a replica restored from its snapshot")?;
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_log::{committer::PendingRequest, local::LocalLog};
+use chat_log::{committer::PendingRequest, local::LocalLog, recovery_point::RecoveryPoint};
 use chat_state::{
     command::{Command, CommonCommand},
     entry::Entry,
@@ -15,7 +15,6 @@ use crate::{
     local::options,
     plan::Plan,
     reference::ReferenceReplica,
-    snapshot_writer::LatestSnapshots,
     violation::{Violation, ensure},
 };
 
@@ -50,7 +49,7 @@ pub(crate) fn try_corruption(
         corrupted.flip_bit(&file.name, file.length, &mut env.rng);
     }
     let Ok((log, recovered)) = LocalLog::open(corrupted.disk(), &options(plan)) else { return Ok(true) };
-    let latest = LatestSnapshots::new(&recovered, log.snapshots().clone());
+    let latest = RecoveryPoint::new(&recovered, log.snapshots().clone());
     let mut reached: BTreeMap<ShardId, Index> =
         reference.shards().map(|shard| (shard, latest.index(shard))).collect();
     for entry in recovered.entries {
@@ -74,7 +73,7 @@ pub(crate) fn try_corruption(
 /// Checks that the log kept every committed entry and returned no others.
 pub(crate) fn check_recovered(
     reference: &mut ReferenceReplica,
-    latest: &LatestSnapshots,
+    latest: &RecoveryPoint,
     found: &[(ShardId, Arc<Entry>)],
     in_flight: &[PendingRequest],
 ) -> Result<(), Violation> {

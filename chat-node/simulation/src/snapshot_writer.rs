@@ -1,24 +1,15 @@
-//! Snapshots: those that a node starts from, and those that it writes.
+//! The snapshots that a node writes.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use chat_log::{
-    local::{LocalLog, Recovered},
-    shared::store::Snapshots,
+    local::LocalLog,
+    recovery_point::RecoveryPoint,
     snapshot::{ChunkRef, NewChunk, NewSnapshot, Snapshot, SnapshotError, SnapshotMeta, SnapshotStore},
     wal::WalError,
 };
 use chat_session::Worker;
-use chat_state::{
-    channels::ChannelShard,
-    directory::Directory,
-    ids::{Index, Lineage, Position, ShardId},
-};
-
-use crate::{
-    local::LINEAGE,
-    violation::{Checker, Violation},
-};
+use chat_state::ids::{Index, Position, ShardId};
 
 /// The history of a shard that has this many chunks is written again as one.
 const MAX_CHUNKS: usize = 4;
@@ -26,91 +17,9 @@ const MAX_CHUNKS: usize = 4;
 /// For each shard, the last entry that its newest snapshot covers, and the chunks of its history.
 pub(crate) type SnapshotCoverage = BTreeMap<ShardId, (Index, Vec<ChunkRef>)>;
 
-/// The newest snapshots of a room.
-pub(crate) struct LatestSnapshots {
-    history: History,
-    snapshots: BTreeMap<ShardId, Option<Snapshot>>,
-    shards: u16,
-    lineage: Lineage,
-}
-
-/// Place of the messages to which snapshots refer.
-enum History {
-    OnDisk(SnapshotStore),
-    Loaded(BTreeMap<ShardId, Vec<Vec<u8>>>),
-}
-
-impl LatestSnapshots {
-    pub(crate) fn new(recovered: &Recovered, store: SnapshotStore) -> Self {
-        Self {
-            history: History::OnDisk(store),
-            snapshots: recovered.snapshots.clone(),
-            shards: recovered.identity.shards,
-            lineage: LINEAGE,
-        }
-    }
-
-    pub(crate) fn of_store(found: Snapshots, shards: u16) -> Self {
-        let mut snapshots: BTreeMap<_, _> = (0..=shards).map(|shard| (ShardId(shard), None)).collect();
-        let mut history = BTreeMap::new();
-        for (shard, (snapshot, chunks)) in found.of {
-            snapshots.insert(shard, Some(snapshot));
-            history.insert(shard, chunks);
-        }
-        Self { history: History::Loaded(history), snapshots, shards, lineage: Lineage::default() }
-    }
-
-    /// The first entry of each shard that is in no snapshot.
-    pub(crate) fn follow_from(&self) -> BTreeMap<ShardId, Index> {
-        self.snapshots.keys().map(|shard| (*shard, Index(self.index(*shard).0 + 1))).collect()
-    }
-
-    /// The last entry that is in the shard's snapshot.
-    pub(crate) fn index(&self, shard: ShardId) -> Index {
-        self.snapshot(shard).map_or(Index(0), |snapshot| snapshot.meta.index)
-    }
-
-    pub(crate) fn replicas(&self) -> Result<(Directory, Vec<ChannelShard>), Violation> {
-        let directory = match self.snapshot(ShardId::DIRECTORY) {
-            None => Directory::new(self.lineage),
-            Some(snapshot) => Directory::restore(&snapshot.state).map_err(unusable)?,
-        };
-        let channels = (1..=self.shards).map(|n| self.channels(ShardId(n))).collect::<Result<_, _>>()?;
-        Ok((directory, channels))
-    }
-
-    fn channels(&self, shard: ShardId) -> Result<ChannelShard, Violation> {
-        let Some(snapshot) = self.snapshot(shard) else {
-            return Ok(ChannelShard::new(shard, self.shards, self.lineage));
-        };
-        let read: Vec<_>;
-        let chunks = match &self.history {
-            History::OnDisk(store) => {
-                let chunks = snapshot.chunks.iter().map(|chunk| store.read_chunk(shard, chunk));
-                read = chunks.collect::<Result<_, _>>().map_err(unusable)?;
-                &read
-            }
-            History::Loaded(of) => of.get(&shard).unwrap_or(const { &Vec::new() }),
-        };
-        ChannelShard::restore(&snapshot.state, chunks.iter().map(Vec::as_slice)).map_err(unusable)
-    }
-
-    fn snapshot(&self, shard: ShardId) -> Option<&Snapshot> {
-        self.snapshots.get(&shard)?.as_ref()
-    }
-
-    pub(crate) fn newest(&self) -> SnapshotCoverage {
-        let newest = self.snapshots.values().flatten();
-        newest.map(|snapshot| (snapshot.meta.shard, (snapshot.meta.index, snapshot.chunks.clone()))).collect()
-    }
-
-    pub(crate) fn snapshot_writer(&self, store: SnapshotStore) -> SnapshotWriter {
-        SnapshotWriter { store, newest: self.newest(), trims: VecDeque::new() }
-    }
-}
-
-fn unusable(error: impl std::fmt::Display) -> Violation {
-    Violation::new(Checker::Recovery, format!("a snapshot cannot be restored: {error}"))
+pub(crate) fn coverage(start: &RecoveryPoint) -> SnapshotCoverage {
+    let covered = |snapshot: &Snapshot| (snapshot.meta.shard, (snapshot.meta.index, snapshot.chunks.clone()));
+    start.snapshots().map(covered).collect()
 }
 
 /// Writes snapshots to a disk. The log is compacted some time later.
@@ -121,6 +30,10 @@ pub(crate) struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
+    pub(crate) fn new(start: &RecoveryPoint, store: SnapshotStore) -> Self {
+        Self { store, newest: coverage(start), trims: VecDeque::new() }
+    }
+
     pub(crate) fn has_trims(&self) -> bool {
         !self.trims.is_empty()
     }

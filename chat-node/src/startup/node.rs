@@ -9,6 +9,7 @@ use chat_log::{
     local::OpenError,
     log::{Log, SubscribeError},
     log_thread::OnFatal,
+    recovery_point::{RecoverError, Replicas},
 };
 use chat_raft::control::Control;
 use chat_session::{BackgroundJobs, Random, StrictTransport, Worker};
@@ -42,7 +43,6 @@ use crate::{
     startup::{
         descriptors, drain,
         open::{self, OpenLog},
-        recover::{RecoverError, Replicas},
         session_config::{session_config, strict_transport},
         settings,
         startup_admin::StartupAdmin,

@@ -13,6 +13,7 @@ use chat_log::{
     local::{LocalLog, LocalOptions},
     log::Log,
     log_thread::{HandleOptions, LocalLogHandle, OnFatal},
+    recovery_point::RecoveryPoint,
     restore::{Content, content_of_store, may_be_part_of_backup},
     shared::{
         log_thread::{SharedLogHandle, SharedOptions},
@@ -45,8 +46,8 @@ use crate::{
     certificates::Certificate,
     listeners::PeerEndpoint,
     startup::{
+        consistent_cut::consistent_cut,
         node::{NodeError, random_number, system_error},
-        recover::{self, RecoveryPoint},
     },
 };
 
@@ -81,7 +82,7 @@ pub(crate) fn local(
     let clock = Arc::clone(clock) as Arc<dyn Clock>;
     let log = LocalLogHandle::start(log, clock, &HandleOptions::default(), on_fatal)
         .map_err(system_error("a thread"))?;
-    let start = RecoveryPoint::new(recovered, store);
+    let start = RecoveryPoint::new(&recovered, store);
     Ok(OpenLog { log: Arc::new(log), member, start, cluster: None })
 }
 
@@ -251,7 +252,7 @@ pub(crate) async fn raft(
                 tls: certificate.map(peer_tls),
                 random: Arc::new(random_number),
                 consistent_cut: Arc::new(move |snapshots, entries| {
-                    recover::consistent_cut(snapshots, shards, entries)
+                    consistent_cut(snapshots, shards, entries)
                 }),
                 on_fatal,
             };

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_log::subscriber::Subscriber;
+use chat_log::{recovery_point::RecoveryPoint, subscriber::Subscriber};
 use chat_raft::{control::Control, open::RaftLog};
-use chat_state::ids::{Index, MemberId, ShardId};
+use chat_state::ids::{Index, Lineage, MemberId, ShardId};
 
 use super::{Cluster, process::Ready};
-use crate::{log_handle::LogHandle, node::Stop, plan::Plan, runtime, snapshot_writer::LatestSnapshots};
+use crate::{log_handle::LogHandle, node::Stop, plan::Plan, runtime};
 
 pub(crate) struct RaftNodeLog {
     slot: usize,
@@ -21,7 +21,7 @@ impl RaftNodeLog {
         slot: usize,
         plan: &Plan,
         cluster: &mut Cluster,
-    ) -> Result<(Self, MemberId, LatestSnapshots), Stop> {
+    ) -> Result<(Self, MemberId, RecoveryPoint), Stop> {
         let process = cluster.hosts[slot].process.as_ref();
         let ready = process.and_then(|process| Some((process.take_ready()?, process.control.clone())));
         // The node has read its whole disk, so the disk is not corrupted.
@@ -29,7 +29,7 @@ impl RaftNodeLog {
         let Some((Ready { log, member, snapshots }, control)) = ready else {
             return Err(Stop::Ended("the process has not joined the room".to_owned()));
         };
-        let latest = LatestSnapshots::of_store(snapshots, plan.shards);
+        let latest = RecoveryPoint::from_store(snapshots, plan.shards, Lineage::default());
         let handle = LogHandle::new(slot, Arc::<RaftLog>::clone(&log), &latest);
         Ok((Self { slot, log, handle, control }, member, latest))
     }

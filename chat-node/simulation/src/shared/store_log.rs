@@ -9,13 +9,14 @@ use std::{
 };
 
 use chat_log::{
+    recovery_point::RecoveryPoint,
     shared::{
         log_thread::{SharedLogHandle, SharedOptions},
         store::{StoreError, StoredEntry},
     },
     subscriber::Subscriber,
 };
-use chat_state::ids::{Index, ShardId};
+use chat_state::ids::{Index, Lineage, ShardId};
 use tokio::{runtime::Runtime, task::JoinHandle};
 
 use super::{
@@ -30,7 +31,6 @@ use crate::{
     plan::Plan,
     reference::ReferenceReplica,
     runtime,
-    snapshot_writer::LatestSnapshots,
     violation::{Checker, Violation},
 };
 
@@ -121,9 +121,9 @@ impl StoreNodeLog {
         env: &mut Env,
         store: &mut Store,
         reference: &mut ReferenceReplica,
-    ) -> Result<(Self, LatestSnapshots), Stop> {
+    ) -> Result<(Self, RecoveryPoint), Stop> {
         let (extents, ends, snapshots, lineages) = store.open(env, reference)?;
-        let latest = LatestSnapshots::of_store(snapshots, plan.shards);
+        let latest = RecoveryPoint::from_store(snapshots, plan.shards, Lineage::default());
         let now = env.now_ms();
         env.note(format_args!("node {slot} starts at {extents:?}"));
         let after = extents.iter().map(|extent| extent.last).zip(ends).collect();
@@ -162,7 +162,7 @@ impl StoreNodeLog {
 
     pub(crate) fn subscribe(
         &self,
-        latest: &LatestSnapshots,
+        latest: &RecoveryPoint,
         reference: &ReferenceReplica,
     ) -> Result<Subscriber, Violation> {
         runtime::subscribe(&self.runtime, &self.log, latest.follow_from()).map_err(|error| {

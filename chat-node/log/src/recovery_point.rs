@@ -2,23 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use chat_log::{
-    local::Recovered,
-    shared::store::{Snapshots, StoredEntry},
-    snapshot::{Snapshot, SnapshotError, SnapshotStore},
-};
-use chat_session::find_consistent_cut;
 use chat_state::{
     channels::ChannelShard,
     directory::Directory,
-    entry::Entry,
     ids::{Index, Lineage, ShardId},
     snapshot::RestoreError,
 };
 
+use crate::{
+    local::Recovered,
+    shared::store::Snapshots,
+    snapshot::{Snapshot, SnapshotError, SnapshotStore},
+};
+
 /// The newest snapshots, from which recovery starts. Later entries come through the log's
 /// subscriber.
-pub(crate) struct RecoveryPoint {
+pub struct RecoveryPoint {
     history: History,
     snapshots: BTreeMap<ShardId, Option<Snapshot>>,
     shards: u16,
@@ -33,14 +32,14 @@ enum History {
 }
 
 /// A worker's own copy of the state.
-pub(crate) struct Replicas {
-    pub(crate) directory: Directory,
+pub struct Replicas {
+    pub directory: Directory,
     /// Shards 1..=S.
-    pub(crate) channels: Vec<ChannelShard>,
+    pub channels: Vec<ChannelShard>,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RecoverError {
+pub enum RecoverError {
     #[error("snapshot of shard {shard}: {source}")]
     Restore { shard: ShardId, source: RestoreError },
     #[error(transparent)]
@@ -48,9 +47,9 @@ pub(crate) enum RecoverError {
 }
 
 impl RecoveryPoint {
-    pub(crate) fn new(recovered: Recovered, store: SnapshotStore) -> Self {
+    pub fn new(recovered: &Recovered, store: SnapshotStore) -> Self {
         let Recovered { identity, snapshots, entries: _, report, skipped_snapshots } = recovered;
-        for damaged in &skipped_snapshots {
+        for damaged in skipped_snapshots {
             tracing::warn!(error = %damaged, "skipped a damaged snapshot and used an older one");
         }
         if report.cut_bytes > 0 {
@@ -63,14 +62,14 @@ impl RecoveryPoint {
         tracing::debug!(?report, "the log was recovered");
         Self {
             history: History::OnDisk(store),
-            snapshots,
+            snapshots: snapshots.clone(),
             shards: identity.shards,
             lineage: identity.lineage,
         }
     }
 
     /// Creates a recovery point from the snapshots in a shared store.
-    pub(crate) fn from_store(found: Snapshots, shards: u16, lineage: Lineage) -> Self {
+    pub fn from_store(found: Snapshots, shards: u16, lineage: Lineage) -> Self {
         let mut snapshots: BTreeMap<_, _> = (0..=shards).map(|shard| (ShardId(shard), None)).collect();
         let mut history = BTreeMap::new();
         for (shard, (snapshot, chunks)) in found.of {
@@ -81,19 +80,22 @@ impl RecoveryPoint {
     }
 
     /// The first entry of each shard that no snapshot contains.
-    pub(crate) fn follow_from(&self) -> BTreeMap<ShardId, Index> {
-        let next =
-            |snapshot: &Option<Snapshot>| snapshot.as_ref().map_or(1, |snapshot| snapshot.meta.index.0 + 1);
-        self.snapshots.iter().map(|(shard, snapshot)| (*shard, Index(next(snapshot)))).collect()
+    pub fn follow_from(&self) -> BTreeMap<ShardId, Index> {
+        self.snapshots.keys().map(|shard| (*shard, Index(self.index(*shard).0 + 1))).collect()
+    }
+
+    /// The last entry that the shard's snapshot contains.
+    pub fn index(&self, shard: ShardId) -> Index {
+        self.snapshot(shard).map_or(Index(0), |snapshot| snapshot.meta.index)
     }
 
     /// The existing snapshots, for the snapshot writer.
-    pub(crate) fn snapshots(&self) -> impl Iterator<Item = &Snapshot> {
+    pub fn snapshots(&self) -> impl Iterator<Item = &Snapshot> {
         self.snapshots.values().flatten()
     }
 
     /// Restores the replicas of all shards.
-    pub(crate) fn replicas(&self) -> Result<Replicas, RecoverError> {
+    pub fn replicas(&self) -> Result<Replicas, RecoverError> {
         let directory = match self.snapshot(ShardId::DIRECTORY) {
             None => Directory::new(self.lineage),
             Some(snapshot) => Directory::restore(&snapshot.state)
@@ -126,21 +128,4 @@ impl RecoveryPoint {
     fn snapshot(&self, shard: ShardId) -> Option<&Snapshot> {
         self.snapshots.get(&shard)?.as_ref()
     }
-}
-
-/// Finds the last entry of each shard up to which the logs are consistent with each other, when
-/// each may have lost its end.
-pub(crate) fn consistent_cut(
-    snapshots: Snapshots,
-    shards: u16,
-    entries: &[StoredEntry],
-) -> Result<Vec<Index>, String> {
-    let start = RecoveryPoint::from_store(snapshots, shards, Lineage::default());
-    let Replicas { directory, channels } = start.replicas().map_err(|error| error.to_string())?;
-    let decode = |StoredEntry { shard, index, time_ms, payload }: &StoredEntry| {
-        let entry = Entry::decode_proposals(*index, *time_ms, payload);
-        entry.map(|entry| (*shard, entry)).map_err(|error| format!("shard {shard}, entry {index}: {error}"))
-    };
-    let entries = entries.iter().map(decode).collect::<Result<Vec<_>, _>>()?;
-    find_consistent_cut(directory, channels, entries).map_err(|inconsistent| inconsistent.to_string())
 }

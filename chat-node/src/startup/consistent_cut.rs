@@ -1,0 +1,28 @@
+//! Where to cut the logs of a room's shards after a loss.
+
+use chat_log::{
+    recovery_point::{RecoveryPoint, Replicas},
+    shared::store::{Snapshots, StoredEntry},
+};
+use chat_session::find_consistent_cut;
+use chat_state::{
+    entry::Entry,
+    ids::{Index, Lineage},
+};
+
+/// Finds the last entry of each shard up to which the logs are consistent with each other, when
+/// each may have lost its end.
+pub(crate) fn consistent_cut(
+    snapshots: Snapshots,
+    shards: u16,
+    entries: &[StoredEntry],
+) -> Result<Vec<Index>, String> {
+    let start = RecoveryPoint::from_store(snapshots, shards, Lineage::default());
+    let Replicas { directory, channels } = start.replicas().map_err(|error| error.to_string())?;
+    let decode = |StoredEntry { shard, index, time_ms, payload }: &StoredEntry| {
+        let entry = Entry::decode_proposals(*index, *time_ms, payload);
+        entry.map(|entry| (*shard, entry)).map_err(|error| format!("shard {shard}, entry {index}: {error}"))
+    };
+    let entries = entries.iter().map(decode).collect::<Result<Vec<_>, _>>()?;
+    find_consistent_cut(directory, channels, entries).map_err(|inconsistent| inconsistent.to_string())
+}

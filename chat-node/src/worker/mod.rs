@@ -6,6 +6,7 @@
 //! state of its socket. Everything that becomes ready together is read, appended to the log and
 //! written together.
 
+mod connections;
 pub(crate) mod job_runner;
 pub(crate) mod latency;
 pub(crate) mod password_hasher;
@@ -30,11 +31,9 @@ use chat_log::{
     log::{AppendError, Delivery, Leadership, Log, Request},
     subscriber::Subscriber,
 };
-use chat_protocol::name::host_of;
-use chat_session::{ClientInfo, ConnectionId, Newcomers, Now, StopReason, Worker};
+use chat_session::{ConnectionId, Newcomers, Now, StopReason, Worker};
 use chat_state::ids::{FeatureLevel, ShardId};
-use mio::{Events, Interest, Poll, Token, event::Event};
-use rustix::event::{PollFd, PollFlags, Timespec};
+use mio::{Events, Poll, Token};
 
 use crate::{
     accounts::identity_provider::TokenVerifier,
@@ -44,9 +43,8 @@ use crate::{
         password_hasher::{PasswordHasher, ReplyTo},
         pool::{Incoming, WorkerCommand, WorkerHandle},
         snapshots::{PendingSnapshot, SnapshotQueue},
-        socket::{Buffers, ReadResult, Socket, WriteResult},
+        socket::{Buffers, Socket},
         stats::{DurationHistogram, Lateness, RateMeter, Totals, WorkerStats, cpu_time_ms},
-        transport::Transport,
         waker::WorkerWaker,
     },
 };
@@ -307,136 +305,6 @@ impl WorkerThread {
         Turn::Continue
     }
 
-    fn connect(&mut self, incoming: Incoming, now: Now) {
-        let Incoming { stream, tls, client, is_gateway, framing, mut received, permit } = incoming;
-        let mut stream = mio::net::TcpStream::from_std(stream);
-        let client_info = ClientInfo {
-            host: host_of(client.address),
-            secure: client.secure,
-            framing,
-            certificate: None,
-            is_gateway,
-            must_resume: permit.must_resume,
-        };
-        let id = self.core.connect(client_info, now);
-        let interest = Interest::READABLE | Interest::WRITABLE;
-        if let Err(error) = self.inbox.poll.registry().register(&mut stream, Token(id.0 as usize), interest) {
-            tracing::warn!(%error, "cannot watch a socket");
-            self.core.forget(id);
-            self.inbox.stats.connection_gauge(framing).fetch_sub(1, Ordering::Relaxed);
-            return;
-        }
-        let slot = id.0 as usize;
-        if self.sockets.len() <= slot {
-            self.sockets.resize_with(slot + 1, || None);
-        }
-        let socket = self.sockets[slot].insert(Socket::new(Transport::new(stream, tls), framing, permit));
-        socket.begin(id, &mut self.core, &mut received, &mut self.buffers, now);
-        if socket.wants_write() {
-            self.ready_to_write.push(id);
-        }
-        if socket.closing.is_some() {
-            self.ready_to_write.push(id);
-            self.closing.push(id);
-        }
-    }
-
-    /// Counts the clients of gateways for their own addresses.
-    fn count_named_clients(&mut self, now: Now) {
-        for (id, address) in self.core.take_named_clients() {
-            let Some(socket) = self.socket(id) else { continue };
-            if let Err(refusal) = socket.permit.count_for(address) {
-                self.core.refuse(id, &refusal.text(), now);
-            }
-        }
-    }
-
-    fn on_event(&mut self, event: &Event, now: Now) {
-        if event.token() == WAKER_TOKEN {
-            return;
-        }
-        let id =
-            ConnectionId(u32::try_from(event.token().0).expect("tokens of sockets are connection numbers"));
-        if event.is_writable()
-            && let Some(socket) = self.socket(id)
-            && socket.blocked
-        {
-            socket.blocked = false;
-            self.ready_to_write.push(id);
-        }
-        if event.is_readable() || event.is_read_closed() || event.is_error() {
-            if let Some(socket) = self.socket(id) {
-                socket.hung_up |= event.is_read_closed() || event.is_error();
-            }
-            self.read_in_turn(id, now);
-        }
-    }
-
-    /// Reads a connection now, or with the other newcomers.
-    fn read_in_turn(&mut self, id: ConnectionId, now: Now) {
-        if self.socket(id).is_some() && self.core.is_registering(id) {
-            self.newcomers.is_readable(id);
-        } else {
-            self.read(id, now);
-        }
-    }
-
-    fn read(&mut self, id: ConnectionId, now: Now) {
-        let stalled = !self.unsent.is_empty();
-        let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::as_mut) else { return };
-        if socket.has_ended && socket.closing.is_none() {
-            return;
-        }
-        let (was_closing, was_open) = (socket.closing.is_some(), socket.is_open());
-        if !was_closing && (stalled || !self.core.wants_input(id)) {
-            socket.unread = true;
-            if stalled {
-                self.stalled.push(id);
-            }
-            return;
-        }
-        socket.unread = false;
-        let leaves_at_once = socket.hung_up && self.core.is_registering(id);
-        let mut ends_here = false;
-        match socket.read(id, &mut self.core, &mut self.buffers, now) {
-            // The end of the stream follows the last bytes, and the kernel does not announce it
-            // separately. A newcomer that has gone gets no session, so its end is read before anything is
-            // requested for it.
-            ReadResult::Drained if socket.hung_up && leaves_at_once => ends_here = true,
-            ReadResult::Drained if socket.hung_up => self.ready_to_read.push(id),
-            ReadResult::Drained => {}
-            ReadResult::More => self.ready_to_read.push(id),
-            ReadResult::Gone(reason) => return self.on_disconnect(id, reason, now),
-        }
-        let ends = !was_closing && socket.closing.is_some();
-        if ends {
-            self.closing.push(id);
-        }
-        // Output produced during the handshake could not be written until now.
-        if ends || socket.wants_write() || (!was_open && socket.is_open()) {
-            self.ready_to_write.push(id);
-        }
-        if ends_here {
-            self.read(id, now);
-        }
-    }
-
-    /// Handles a connection that the client closed or that broke.
-    fn on_disconnect(&mut self, id: ConnectionId, reason: &str, now: Now) {
-        if self.core.disconnect(id, reason, now) {
-            self.remove(id);
-        } else if let Some(socket) = self.socket(id) {
-            socket.has_ended = true;
-        }
-    }
-
-    fn remove(&mut self, id: ConnectionId) {
-        if let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) {
-            self.inbox.stats.connection_gauge(socket.framing).fetch_sub(1, Ordering::Relaxed);
-            self.core.forget(id);
-        }
-    }
-
     /// Appends all requests to the log, as one batch per shard.
     fn submit(&mut self) -> Result<(), WorkerError> {
         let mut batches = std::mem::take(&mut self.unsent);
@@ -585,56 +453,6 @@ impl WorkerThread {
         }
     }
 
-    /// Writes to every connection with pending output, then closes those that are to end.
-    fn write_all(&mut self, now: Now) {
-        self.find_unread();
-        for id in self.core.take_resumed_reading() {
-            if self.socket(id).is_some_and(|socket| socket.unread) {
-                self.ready_to_read.push(id);
-            }
-        }
-        for (id, close) in self.core.take_closing() {
-            if let Some(socket) = self.socket(id)
-                && socket.closing.is_none()
-            {
-                socket.finish(close.web_socket_code, &close.reason, now);
-                self.closing.push(id);
-                self.ready_to_write.push(id);
-            }
-        }
-        for id in self.core.take_dirty() {
-            self.write(id, now);
-        }
-        for id in std::mem::take(&mut self.ready_to_write) {
-            self.write(id, now);
-        }
-    }
-
-    /// In a crowd, clients may leave while their sessions are being opened.
-    fn find_unread(&mut self) {
-        let opened = self.core.take_opened();
-        let open = |id: &ConnectionId| Some((*id, self.sockets.get(id.0 as usize)?.as_ref()?));
-        let opened: Vec<_> = opened.iter().filter_map(open).collect();
-        let mut polled: Vec<_> =
-            opened.iter().map(|(_, socket)| PollFd::new(socket.stream(), PollFlags::RDHUP)).collect();
-        if polled.is_empty() || rustix::event::poll(&mut polled, Some(&Timespec::default())).is_err() {
-            return;
-        }
-        for ((id, _), state) in opened.iter().zip(&polled) {
-            if !state.revents().is_empty() {
-                self.core.left_unread(*id);
-            }
-        }
-    }
-
-    fn write(&mut self, id: ConnectionId, now: Now) {
-        let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::as_mut) else { return };
-        if socket.write(id, &mut self.core, now) == WriteResult::Gone {
-            self.core.left_unread(id);
-            self.on_disconnect(id, "Connection reset by peer", now);
-        }
-    }
-
     /// Sends clients an ERROR line as far as their sockets accept it immediately, and queues the
     /// last snapshots.
     fn stop(&mut self, now: Now) {
@@ -658,10 +476,6 @@ impl WorkerThread {
                 self.take_snapshot(ShardId(shard));
             }
         }
-    }
-
-    fn socket(&mut self, id: ConnectionId) -> Option<&mut Socket> {
-        self.sockets.get_mut(id.0 as usize)?.as_mut()
     }
 
     fn log_stopped(&self) -> WorkerError {

@@ -1,4 +1,4 @@
-//! Accounts: nicks that belong to somebody, and the users who are signed in. Server operators.
+//! Accounts: nicks that belong to somebody, and the users who are signed in.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,17 +13,14 @@ use crate::{
         SignedIn,
     },
     directory::{
-        Directory, apply::Effect, devices::Devices, former_users::FormerUsers, identities::Identities,
-        read_markers::ReadMarkers,
+        Directory, absent_users::MAX_ABSENCE_MS, apply::Effect, devices::Devices, former_users::FormerUsers,
+        identities::Identities, read_markers::ReadMarkers,
     },
     event::EventKind,
     ids::{FeatureLevel, Incarnation, Position, UserId},
     names::{folded, is_nick},
     outcome::Refusal,
 };
-
-/// A user without a client ends after this time: 30 days.
-const MAX_ABSENCE_MS: u64 = 30 * 86_400_000;
 
 /// Maximum number of certificates that sign in to one account.
 const MAX_CERTIFICATES: usize = 20;
@@ -37,9 +34,9 @@ pub struct Accounts {
     /// By folded name.
     accounts: BTreeMap<String, Arc<Account>>,
     signed_in: BTreeMap<UserId, UserSignIn>,
-    server_operators: BTreeSet<UserId>,
+    pub(super) server_operators: BTreeSet<UserId>,
     /// Since when users without a client are absent; 0 if they may not be any more.
-    absent_since: BTreeMap<UserId, u64>,
+    pub(super) absent_since: BTreeMap<UserId, u64>,
     pub(super) read_markers: ReadMarkers,
     former_users: FormerUsers,
     /// The account to which each certificate signs in, by its folded name.
@@ -236,14 +233,6 @@ impl Directory {
         signed_in.zip(changed_at).is_some_and(|(signed_in, changed_at)| signed_in.at >= changed_at)
     }
 
-    pub fn is_server_operator(&self, user: UserId) -> bool {
-        self.accounts.server_operators.contains(&user)
-    }
-
-    pub fn server_operator_count(&self) -> usize {
-        self.accounts.server_operators.len()
-    }
-
     pub(super) fn register_account(
         &mut self,
         user: UserId,
@@ -430,40 +419,6 @@ impl Directory {
         }
     }
 
-    /// Whether the user stays without a client. Only with the nick of its account: somebody else could
-    /// take any other one.
-    pub(super) fn may_be_absent(&self, user: UserId) -> bool {
-        let (Some(account), Some(user)) = (self.account_of(user), self.user(user)) else { return false };
-        account.is_always_on && folded(&account.name) == folded(&user.nick)
-    }
-
-    pub(super) fn begin_absence(&mut self, user: UserId) {
-        let now_ms = self.age_ms();
-        self.accounts.absent_since.insert(user, now_ms);
-    }
-
-    /// A client has come. Returns since when there was none.
-    pub(super) fn return_from_absence(&mut self, user: UserId) -> Option<u64> {
-        self.accounts.absent_since.remove(&user)
-    }
-
-    /// Users without a client who have been absent for too long, or whose account is gone.
-    pub fn ended_absences(&self, now_ms: u64) -> impl Iterator<Item = UserId> + '_ {
-        let now_ms = self.state.common.doubted_jump.age_ms(now_ms);
-        let absent = self.accounts.absent_since.iter();
-        let ended = absent.filter(move |(_, since_ms)| {
-            **since_ms == 0 || now_ms >= since_ms.saturating_add(MAX_ABSENCE_MS)
-        });
-        ended.map(|(user, _)| *user)
-    }
-
-    pub(super) fn end_absence(&mut self, user: UserId) -> Result<Effect, Refusal> {
-        if !self.ended_absences(self.time_ms()).any(|ended| ended == user) {
-            return Err(Refusal::NoChange);
-        }
-        Ok((Some(user), self.close_user(user, "Not here any more")?))
-    }
-
     /// The name of the account that a user is signed in to and may change.
     fn own_account(&self, user: UserId) -> Result<String, Refusal> {
         let account = self.account_of(user).ok_or(Refusal::NotSignedIn)?;
@@ -552,30 +507,5 @@ impl Directory {
         // A device may have signed in with the earlier password.
         self.accounts.devices.forget_account(&folded(name));
         self.accounts.accounts.insert(folded(name), Arc::new(account));
-    }
-
-    pub(super) fn set_server_operator(&mut self, user: UserId, is_operator: bool) -> Result<Effect, Refusal> {
-        let operators = &mut self.accounts.server_operators;
-        let has_changed = if is_operator { operators.insert(user) } else { operators.remove(&user) };
-        if !has_changed && !is_operator {
-            return Err(Refusal::NoChange);
-        }
-        Ok((Some(user), EventKind::ServerOperatorChanged { user, is_operator }))
-    }
-
-    pub(super) fn as_server_operator(&self, user: UserId) -> Result<(), Refusal> {
-        if self.is_server_operator(user) { Ok(()) } else { Err(Refusal::NotServerOperator) }
-    }
-
-    pub(super) fn announce(&self, by: UserId, text: &str) -> Result<Effect, Refusal> {
-        self.as_server_operator(by)?;
-        let prefix = self.prefix(by).cloned().unwrap_or_default();
-        Ok((Some(by), EventKind::Announced { prefix, text: text.to_owned() }))
-    }
-
-    pub(super) fn kill(&mut self, by: UserId, user: UserId, reason: &str) -> Result<Effect, Refusal> {
-        self.as_server_operator(by)?;
-        let kind = self.close_user(user, reason).map_err(|_| Refusal::NoSuchNick)?;
-        Ok((Some(by), kind))
     }
 }

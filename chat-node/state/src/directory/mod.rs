@@ -1,5 +1,6 @@
 //! Shard 0, the directory: users, their sessions, and the nodes to which the sessions are attached.
 
+mod absent_users;
 mod accounts;
 mod apply;
 mod detached;
@@ -11,6 +12,7 @@ mod mailboxes;
 mod nodes;
 mod read_markers;
 mod server_bans;
+mod server_operators;
 mod sessions;
 mod snapshot;
 mod tolerance;

@@ -47,7 +47,8 @@ pub enum RecoverError {
 }
 
 impl RecoveryPoint {
-    pub fn new(recovered: &Recovered, store: SnapshotStore) -> Self {
+    /// Takes the snapshots out of `recovered`, and leaves its entries.
+    pub fn new(recovered: &mut Recovered, store: SnapshotStore) -> Self {
         let Recovered { identity, snapshots, entries: _, report, skipped_snapshots } = recovered;
         for damaged in skipped_snapshots {
             tracing::warn!(error = %damaged, "skipped a damaged snapshot and used an older one");
@@ -62,7 +63,7 @@ impl RecoveryPoint {
         tracing::debug!(?report, "the log was recovered");
         Self {
             history: History::OnDisk(store),
-            snapshots: snapshots.clone(),
+            snapshots: std::mem::take(snapshots),
             shards: identity.shards,
             lineage: identity.lineage,
         }

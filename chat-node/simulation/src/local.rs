@@ -79,10 +79,10 @@ impl LocalNodeLog {
             OpenError::Wal(WalError::NoSpace { .. }) if faulty_disk.is_full() => Stop::Fault,
             error => failing(faulty_disk, &error.to_string()),
         };
-        let (mut log, recovered) =
+        let (mut log, mut recovered) =
             LocalLog::open(faulty_disk.disk(), &options(plan)).map_err(|error| opening(&error))?;
         env.note(format_args!("opened: {:?}", recovered.report));
-        let latest = RecoveryPoint::new(&recovered, log.snapshots().clone());
+        let latest = RecoveryPoint::new(&mut recovered, log.snapshots().clone());
         let mut entries: Vec<_> =
             recovered.entries.collect::<Result<_, _>>().map_err(|error| opening(&error))?;
         check_recovered(reference, &latest, &entries, &host.in_flight)?;

@@ -48,8 +48,8 @@ pub(crate) fn try_corruption(
         let file = *env.rng.pick(&others);
         corrupted.flip_bit(&file.name, file.length, &mut env.rng);
     }
-    let Ok((log, recovered)) = LocalLog::open(corrupted.disk(), &options(plan)) else { return Ok(true) };
-    let latest = RecoveryPoint::new(&recovered, log.snapshots().clone());
+    let Ok((log, mut recovered)) = LocalLog::open(corrupted.disk(), &options(plan)) else { return Ok(true) };
+    let latest = RecoveryPoint::new(&mut recovered, log.snapshots().clone());
     let mut reached: BTreeMap<ShardId, Index> =
         reference.shards().map(|shard| (shard, latest.index(shard))).collect();
     for entry in recovered.entries {

@@ -75,14 +75,14 @@ pub(crate) fn local(
     let disk = FileDisk::open(&config.data)
         .map_err(|source| NodeError::Data { place: config.data.display().to_string(), source })?;
     let disk = Arc::new(MeasuredDisk::new(disk, Arc::clone(flushes)));
-    let (mut log, recovered) = LocalLog::open(disk, &LocalOptions::new(new_identity(config, shards)))?;
+    let (mut log, mut recovered) = LocalLog::open(disk, &LocalOptions::new(new_identity(config, shards)))?;
     log.begin_lineages(clock.now_ms()).map_err(|error| NodeError::Failed(error.to_string()))?;
     let member = recovered.identity.member;
     let store = log.snapshots().clone();
     let clock = Arc::clone(clock) as Arc<dyn Clock>;
     let log = LocalLogHandle::start(log, clock, &HandleOptions::default(), on_fatal)
         .map_err(system_error("a thread"))?;
-    let start = RecoveryPoint::new(&recovered, store);
+    let start = RecoveryPoint::new(&mut recovered, store);
     Ok(OpenLog { log: Arc::new(log), member, start, cluster: None })
 }
 

@@ -6,11 +6,10 @@ mod object_store;
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use chat_valkey::test_server::TestServer;
-use fixtures::StoreServer;
+use fixtures::{StoreServer, copy_folder};
 use tempfile::TempDir;
 
 use crate::{
@@ -30,22 +29,18 @@ impl Snapshot {
     fn take(node: &Node, data: &Path) -> Self {
         let copy = temp_dir();
         let pid = node.pid().to_string();
-        run(Command::new("kill").args(["-STOP", &pid]));
+        node.signal("-STOP");
         eventually("every thread of the node is stopped", || all_threads_stopped(&pid).then_some(()));
-        run(Command::new("cp").arg("--archive").arg(data).arg(copy.path().join("data")));
-        run(Command::new("kill").args(["-CONT", &pid]));
+        copy_folder(data, &copy.path().join("data"));
+        node.signal("-CONT");
         Self(copy)
     }
 
     /// Replaces a data directory, which no process uses.
     fn restore(self, data: &Path) {
         fs::remove_dir_all(data).expect("the lost data is removed");
-        run(Command::new("cp").arg("--archive").arg(self.0.path().join("data")).arg(data));
+        copy_folder(&self.0.path().join("data"), data);
     }
-}
-
-fn run(command: &mut Command) {
-    assert!(command.status().expect("it runs").success(), "{command:?}");
 }
 
 fn all_threads_stopped(pid: &str) -> bool {

@@ -1,4 +1,4 @@
-//! Where to cut the logs of a room's shards after a loss.
+//! The consistent cut of a room's logs after a loss.
 
 use chat_log::{
     recovery_point::{RecoveryPoint, Replicas},

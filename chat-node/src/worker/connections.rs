@@ -1,5 +1,4 @@
-//! What a worker's loop does with its sockets: takes them in, reads and writes them when they are ready, and removes
-//! them.
+//! The sockets of a worker's loop: registers them, reads and writes them when they are ready, and removes them.
 
 use std::sync::atomic::Ordering;
 

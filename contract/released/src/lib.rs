@@ -4,6 +4,8 @@
 //! A comparison reports everything that was removed, or that accepts less than before. Additions
 //! are never reported. `README.md` describes how a release adds its samples.
 
+#![allow(unexpected_cfgs, reason = "released files name features of `contract`; only a crate can allow that")]
+
 pub mod command;
 pub mod crd;
 pub mod data;

@@ -13,6 +13,10 @@ mod v0_1_0;
 #[allow(warnings, clippy::all, reason = "a released file is never changed")]
 mod v0_2_0;
 
+#[path = "../0.3.0/contract/lib.rs"]
+#[allow(warnings, clippy::all, reason = "a released file is never changed")]
+mod v0_3_0;
+
 /// Parsers of one version's node and operator. The errors are those that the programs report.
 pub struct Programs {
     pub version: &'static str,
@@ -33,6 +37,11 @@ pub const PROGRAMS: &[Programs] = &[
         version: "0.2.0",
         read_config: yaml::<v0_2_0::config::NodeConfig>,
         read_status: json::<v0_2_0::status::NodeStatus>,
+    },
+    Programs {
+        version: "0.3.0",
+        read_config: yaml::<v0_3_0::config::NodeConfig>,
+        read_status: json::<v0_3_0::status::NodeStatus>,
     },
 ];
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     api::ChatRoom,
-    build::{self, BuildInputs, Objects},
+    build::{self, BuildInputs, Objects, backup::BackupObjects},
     generate,
     names::CONFIG_FILE,
     testing::{NOW, defaults},
@@ -93,6 +93,8 @@ fn objects(room: &Room) -> Vec<Value> {
         store_network_policy,
         store_stateful_set,
     } = build::objects(room, &build_inputs);
+    let BackupObjects { cron_job, service, network_policy: backup_policy, restore_job, restore_claim } =
+        build::backup::objects(room, true);
     let store = room.managed_store().map(|store| build::store_secret(room, store, "password"));
     let secrets = build::certificate_secrets(room, NOW).into_iter().chain(store).map(without_values);
     let objects = json!([
@@ -107,6 +109,11 @@ fn objects(room: &Room) -> Vec<Value> {
         store_service.as_deref(),
         store_network_policy.as_deref(),
         store_stateful_set.as_deref(),
+        cron_job.as_deref(),
+        service.as_deref(),
+        backup_policy.as_deref(),
+        restore_job.as_deref(),
+        restore_claim.as_deref(),
         secrets.collect::<Vec<_>>(),
     ]);
     let Value::Array(objects) = objects else { unreachable!("it was written as a list") };

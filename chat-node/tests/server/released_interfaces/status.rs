@@ -71,6 +71,21 @@ fn a_lone_node_answers_as_in_every_release() {
 }
 
 #[test]
+fn a_node_sends_backups_as_in_every_release() {
+    let mut codes = String::new();
+    for on_admin in [false, true] {
+        let data = temp_dir();
+        let yaml = format!("listeners: {{backupsOnAdmin: {on_admin}}}\n");
+        let node = Node::start_with(&data.path().join("node"), &yaml);
+        for method in ["GET", "POST"] {
+            let code = code(node.admin, method, "/v1/backup", "");
+            codes += &format!("backupsOnAdmin={on_admin} {method} /v1/backup -> {code}\n");
+        }
+    }
+    released::check("pages/backup.txt", &codes, name_lists::removed);
+}
+
+#[test]
 fn a_node_over_a_store_answers_as_in_every_release() {
     let (server, data) = (TestServer::start(), temp_dir());
     let yaml =

@@ -1,0 +1,286 @@
+names:
+- chat-node
+arguments:
+- names:
+  - --config
+  takes:
+  - 1
+  - 1
+- names:
+  - --data
+  takes:
+  - 1
+  - 1
+- names:
+  - --irc
+  takes:
+  - 1
+  - 1
+- names:
+  - --web
+  takes:
+  - 1
+  - 1
+- names:
+  - --admin
+  takes:
+  - 1
+  - 1
+- names:
+  - --any-address
+  takes:
+  - 1
+  - 1
+  env: CHAT_ANY_ADDRESS
+- names:
+  - --workers
+  takes:
+  - 1
+  - 1
+- names:
+  - --network
+  takes:
+  - 1
+  - 1
+- names:
+  - --name
+  takes:
+  - 1
+  - 1
+  env: CHAT_NODE_NAME
+- names:
+  - --advertise
+  takes:
+  - 1
+  - 1
+  env: CHAT_NODE_ADVERTISE
+- names:
+  - --host
+  takes:
+  - 1
+  - 1
+  env: CHAT_NODE_HOST
+- names:
+  - --zone
+  takes:
+  - 1
+  - 1
+  env: CHAT_NODE_ZONE
+- names:
+  - --help
+  - -h
+  takes:
+  - 0
+  - 0
+- names:
+  - --version
+  - -V
+  takes:
+  - 0
+  - 0
+commands:
+- names:
+  - check
+  arguments:
+  - names:
+    - "1"
+    required: true
+    takes:
+    - 1
+    - 1
+  - names:
+    - --tls
+    takes:
+    - 0
+    - 0
+    default: "false"
+  - names:
+    - --trust
+    takes:
+    - 1
+    - 1
+  - names:
+    - --name
+    takes:
+    - 1
+    - 1
+  - names:
+    - --channel
+    takes:
+    - 1
+    - 1
+    default: "#check"
+  - names:
+    - --timeout
+    takes:
+    - 1
+    - 1
+    default: "10"
+  - names:
+    - --help
+    - -h
+    takes:
+    - 0
+    - 0
+- names:
+  - backup
+  arguments:
+  - names:
+    - "1"
+    required: true
+    takes:
+    - 1
+    - 1
+  - names:
+    - --to
+    required: true
+    takes:
+    - 1
+    - 1
+  - names:
+    - --keep
+    takes:
+    - 1
+    - 1
+  - names:
+    - --keep-for
+    takes:
+    - 1
+    - 1
+  - names:
+    - --label
+    takes:
+    - 1
+    - 1
+  - names:
+    - --certificates
+    takes:
+    - 1
+    - 1
+  - names:
+    - --name
+    takes:
+    - 1
+    - 1
+  - names:
+    - --wait
+    takes:
+    - 1
+    - 1
+    default: 0s
+  - names:
+    - --report
+    takes:
+    - 1
+    - 1
+  - names:
+    - --help
+    - -h
+    takes:
+    - 0
+    - 0
+- names:
+  - restore
+  arguments:
+  - names:
+    - --from
+    required: true
+    takes:
+    - 1
+    - 1
+  - names:
+    - --if-empty
+    takes:
+    - 0
+    - 0
+    default: "false"
+  - names:
+    - --wait
+    takes:
+    - 1
+    - 1
+    default: 0s
+  - names:
+    - --report
+    takes:
+    - 1
+    - 1
+  - names:
+    - --config
+    takes:
+    - 1
+    - 1
+  - names:
+    - --data
+    takes:
+    - 1
+    - 1
+  - names:
+    - --network
+    takes:
+    - 1
+    - 1
+  - names:
+    - --name
+    takes:
+    - 1
+    - 1
+    env: CHAT_NODE_NAME
+  - names:
+    - --advertise
+    takes:
+    - 1
+    - 1
+    env: CHAT_NODE_ADVERTISE
+  - names:
+    - --host
+    takes:
+    - 1
+    - 1
+    env: CHAT_NODE_HOST
+  - names:
+    - --zone
+    takes:
+    - 1
+    - 1
+    env: CHAT_NODE_ZONE
+  - names:
+    - --help
+    - -h
+    takes:
+    - 0
+    - 0
+- names:
+  - hash-password
+  arguments:
+  - names:
+    - --help
+    - -h
+    takes:
+    - 0
+    - 0
+- names:
+  - rescue
+  arguments:
+  - names:
+    - "1"
+    required: true
+    takes:
+    - 1
+    - 1
+  - names:
+    - --member
+    takes:
+    - 1
+    - 1
+  - names:
+    - --gives-up
+    takes:
+    - 1
+    - 1
+  - names:
+    - --help
+    - -h
+    takes:
+    - 0
+    - 0

@@ -1,0 +1,20 @@
+//! The interface between the operator and the chat node: the node's configuration file, environment
+//! and exit codes, the admin API and the metric names.
+//!
+//! Types and constants only. The operator writes [`config::NodeConfig`] into a ConfigMap and reads
+//! [`status::NodeStatus`]; the node does the opposite. Neither program depends on anything else of
+//! the other.
+
+pub mod backup;
+mod chat;
+pub mod config;
+mod connection_limits;
+pub mod duration;
+pub mod feature_level;
+mod known_keys;
+mod listeners;
+pub mod metrics;
+pub mod ports;
+pub mod process;
+pub mod status;
+pub mod text;

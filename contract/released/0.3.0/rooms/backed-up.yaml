@@ -1,0 +1,19 @@
+# A room with a backup in S3 every night.
+apiVersion: chatroom.dev/v1alpha1
+kind: ChatRoom
+metadata:
+  name: archive
+spec:
+  backup:
+    keep: 14
+    schedule: 0 3 * * *
+    to:
+      s3:
+        bucket: chat-backups
+        region: eu-central-1
+        secretName: chat-backups
+  chat:
+    channels:
+    - name: "#archive"
+  mode:
+    stateful: {}

@@ -2,7 +2,7 @@
 
 use std::{
     io::{BufRead, BufReader, Write},
-    net::{SocketAddr, TcpListener},
+    net::{SocketAddr, TcpListener, TcpStream},
     sync::{Arc, Mutex},
     thread,
     time::{SystemTime, UNIX_EPOCH},
@@ -52,6 +52,15 @@ impl Provider {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let issuer =
             format!("https://localhost:{}/company", listener.local_addr().expect("an address").port());
+        let connections = std::iter::from_fn(move || Some(listener.accept().ok()?.0));
+        Self::serve(connections, issuer, certificate)
+    }
+
+    pub(crate) fn serve(
+        connections: impl Iterator<Item = TcpStream> + Send + 'static,
+        issuer: String,
+        certificate: &Pair,
+    ) -> Self {
         let keys = Arc::new(Mutex::new(vec![new_key()]));
         let chain = vec![CertificateDer::from_pem_slice(certificate.certificate.as_bytes()).expect("PEM")];
         let key = PrivateKeyDer::from_pem_slice(certificate.key.as_bytes()).expect("PEM");
@@ -63,7 +72,7 @@ impl Provider {
             .expect("a pair");
         let (config, served, known) = (Arc::new(config), issuer.clone(), Arc::clone(&keys));
         thread::spawn(move || {
-            for stream in listener.incoming().map_while(Result::ok) {
+            for stream in connections {
                 let connection = ServerConnection::new(Arc::clone(&config)).expect("valid");
                 let mut stream = BufReader::new(StreamOwned::new(connection, stream));
                 let mut request = String::new();

@@ -4,6 +4,8 @@
 //! The data is in `chat-node/tests/releases`; its README says how to add a release.
 
 mod answers;
+mod backups;
+mod company;
 mod files;
 mod members;
 mod resumable_client;
@@ -11,6 +13,7 @@ mod rooms;
 mod scenario;
 mod states;
 mod stores;
+mod visits;
 
 use std::{
     env, fs,
@@ -23,10 +26,13 @@ use crate::{
     client::tag,
     node::{program, temp_dir},
 };
-use members::Company;
-use rooms::{Local, Raft, Room};
+use company::Company;
+use rooms::{Local, Program, Raft, Room};
 use scenario::Features;
 use stores::{Sampled, Shared};
+
+/// The kind of sample that fits every kind of log.
+const BACKUP: &str = "backup";
 
 /// The directory of the samples. Each version has a directory per kind of log, and the recorded
 /// answers.
@@ -51,13 +57,20 @@ fn features_of(sample: &Path) -> Features {
 }
 
 /// Opens each sample, repeats the recorded questions, and compares the answers.
-fn open_all(kind: &str, room: impl Fn() -> Box<dyn Room>) {
+fn open_all<R: Room>(kind: &str, room: impl Fn(Program) -> R) {
+    assert!(now() < YEAR_2100, "the samples have begun to age; see chat-node/tests/releases/README.md");
+    let company = Company::start();
     for sample in samples_of(kind) {
         let features = features_of(&sample);
         let expected = fs::read_to_string(sample.with_extension("irc")).expect("the answers");
-        let mut room = room();
-        room.restore(&sample);
-        let addresses = room.start(&scenario::settings(features, None));
+        let mut room = room(company.program(program));
+        let settings = scenario::settings(features, &company);
+        if kind == BACKUP {
+            room.restore_backup(&sample, &settings);
+        } else {
+            room.restore(&sample);
+        }
+        let addresses = room.start(&settings);
         let answered = answers::ask(&addresses, &answers::questions_in(&expected));
         let (expected, answered) = (by_question(&expected), by_question(&answered));
         assert_eq!(expected.len(), answered.len(), "{}", sample.display());
@@ -67,6 +80,10 @@ fn open_all(kind: &str, room: impl Fn() -> Box<dyn Room>) {
         assert_eq!(differing, None, "{}: an answer differs (recorded, current)", sample.display());
         if features >= Features::Accounts {
             members::check(&addresses);
+        }
+        if features >= Features::Devices {
+            let tokens = fs::read_to_string(sample.with_extension("tokens")).expect("the tokens");
+            visits::check(addresses[0], &company, &tokens);
         }
     }
 }
@@ -113,16 +130,16 @@ fn is_whole(recorded: &Answered<'_>, current: &Answered<'_>) -> bool {
 
 #[test]
 fn data_of_a_released_local_node_is_complete() {
-    open_all("local", || Box::new(Local::new(program)));
+    open_all("local", Local::new);
 }
 
 #[test]
 fn data_of_released_raft_nodes_is_complete() {
-    open_all("raft", || Box::new(Raft::new(program)));
+    open_all("raft", Raft::new);
 }
 
-fn open_all_in<S: Sampled + 'static>() {
-    open_all(S::KIND, || Box::new(Shared::<S>::new(program)));
+fn open_all_in<S: Sampled>() {
+    open_all(S::KIND, Shared::<S>::new);
 }
 
 #[test]
@@ -141,6 +158,31 @@ fn data_of_a_released_room_in_jetstream_is_complete() {
 }
 
 #[test]
+fn a_released_backup_is_complete_on_a_local_node() {
+    open_all(BACKUP, Local::new);
+}
+
+#[test]
+fn a_released_backup_is_complete_on_raft_nodes() {
+    open_all(BACKUP, Raft::new);
+}
+
+#[test]
+fn a_released_backup_is_complete_in_valkey() {
+    open_all(BACKUP, Shared::<chat_valkey::test_server::TestServer>::new);
+}
+
+#[test]
+fn a_released_backup_is_complete_in_postgresql() {
+    open_all(BACKUP, Shared::<chat_postgres::test_server::TestServer>::new);
+}
+
+#[test]
+fn a_released_backup_is_complete_in_jetstream() {
+    open_all(BACKUP, Shared::<chat_jetstream::test_server::TestServer>::new);
+}
+
+#[test]
 fn replaying_a_released_log_gives_the_same_states() {
     for sample in samples_of("local") {
         let data = temp_dir();
@@ -156,42 +198,61 @@ fn released() -> Command {
 }
 
 /// Samples are made with a clock that is far ahead. While a node's clock is behind the time in its
-/// log, the node uses the time of the log. So nothing in a sample expires, whenever it is opened.
+/// log, the node uses the time of the log. So nothing in a sample expires before that year.
 const YEAR_2100: Duration = Duration::from_secs(4_102_444_800);
+
+fn now() -> Duration {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970")
+}
 
 #[test]
 #[ignore = "makes new samples; see chat-node/tests/releases/README.md"]
 fn make_samples() {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
     assert!(
-        now >= YEAR_2100,
+        now() >= YEAR_2100,
         "the clock must be in the year 2100 or later; see chat-node/tests/releases/README.md"
     );
     let version = released().arg("--version").output().expect("it runs").stdout;
     let version = String::from_utf8(version).expect("text").trim().replace("chat-node ", "");
     let directory = samples().join(&version);
     let features = Features::of(&version);
-    let make = |kind: &str, mut room: Box<dyn Room>| make(&directory.join(kind), &mut *room, features);
-    make("local", Box::new(Local::new(released)));
-    make("raft", Box::new(Raft::at_fixed_addresses(released)));
-    make("valkey", Box::new(Shared::<chat_valkey::test_server::TestServer>::new(released)));
+    let company = Company::start();
+    let program = company.program(released);
+    let make = |kind: &str, room: &mut dyn Room| make(&directory.join(kind), room, features, &company);
+    make("local", &mut Local::new(program));
+    make("raft", &mut Raft::at_fixed_addresses(program));
+    make("valkey", &mut Shared::<chat_valkey::test_server::TestServer>::new(program));
     if features >= Features::Accounts {
-        make("postgres", Box::new(Shared::<chat_postgres::test_server::TestServer>::new(released)));
-        make("jetstream", Box::new(stores::jetstream_room_since(YEAR_2100, released)));
+        make("postgres", &mut Shared::<chat_postgres::test_server::TestServer>::new(program));
+        make("jetstream", &mut stores::jetstream_room_since(YEAR_2100, program));
+    }
+    if features >= Features::Devices {
+        make(BACKUP, &mut backups::BackedUp::new(program));
     }
 }
 
 /// Runs the scenario in a room, and saves its data and the answers to questions about it.
-fn make(sample: &Path, room: &mut dyn Room, features: Features) {
-    let company = (features >= Features::Accounts).then(Company::start);
-    let company = company.as_ref();
+fn make(sample: &Path, room: &mut dyn Room, features: Features, company: &Company) {
+    // The answers are written last, and a whole sample never changes.
+    if sample.with_extension("irc").exists() {
+        return;
+    }
     let settings = scenario::settings(features, company);
+    let with_accounts = (features >= Features::Accounts).then_some(company);
+    let mut tokens = String::new();
+    let mut begin_day = |room: &mut dyn Room, day| {
+        let addresses = room.start(&settings);
+        if features >= Features::Devices {
+            tokens += &visits::day(addresses[addresses.len() - 1], day, company);
+        }
+        addresses
+    };
     let connected = scenario::first_hour(&room.start(scenario::FIRST_SETTINGS));
     room.stop();
     drop(connected);
-    let [ann, bob] = scenario::first_day(&room.start(&settings), company);
+    let [ann, bob] = scenario::first_day(&begin_day(room, 1), with_accounts);
     room.stop();
-    let (bob, everybody) = scenario::second_day(&room.start(&settings), bob, company);
+    let (bob, everybody) = scenario::second_day(&begin_day(room, 2), bob, with_accounts);
     room.kill();
     drop(everybody);
     if sample.exists() {
@@ -200,7 +261,10 @@ fn make(sample: &Path, room: &mut dyn Room, features: Features) {
     room.save(sample);
     // As every later version opens it.
     room.restore(sample);
-    let addresses = room.start(&scenario::settings(features, None));
+    let addresses = room.start(&settings);
     let answered = answers::ask(&addresses, &answers::questions(&[ann, bob], features));
+    if features >= Features::Devices {
+        fs::write(sample.with_extension("tokens"), &tokens).expect("written");
+    }
     fs::write(sample.with_extension("irc"), answered).expect("written");
 }

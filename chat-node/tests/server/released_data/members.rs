@@ -1,49 +1,13 @@
 //! The actions of people with accounts in a room whose data becomes a sample, and of those who moderate.
 
-use std::{fs, net::SocketAddr, thread, time::Duration};
+use std::{net::SocketAddr, thread, time::Duration};
 
-use tempfile::TempDir;
-
-use super::{resumable_client::ResumableClient, scenario::TAGS};
-use crate::{
-    identity_provider::{Provider, sign_in_at},
-    node::temp_dir,
-    pki::Authority,
-};
+use super::{company::Company, resumable_client::ResumableClient, scenario::TAGS};
 
 /// Password of all accounts.
-const PASSWORD: &str = "correct-horse";
+pub(super) const PASSWORD: &str = "correct-horse";
 /// Account that administrators manage. Its password is in the file of this name in `accounts`.
 const MANAGED: &str = "mod";
-
-/// The identity provider that gives people accounts while a sample is made. Nobody needs it to open the
-/// sample.
-pub(super) struct Company {
-    provider: Provider,
-    directory: TempDir,
-}
-
-impl Company {
-    pub(super) fn start() -> Self {
-        let (authority, directory) = (Authority::default(), temp_dir());
-        fs::write(directory.path().join("ca.crt"), &authority.certificate).expect("written");
-        // The nodes' clock shows the year 2100.
-        Self { provider: Provider::start(&authority.issue_until("localhost", 2200)), directory }
-    }
-
-    /// A key of the section `accounts` in a node's configuration.
-    pub(super) fn setting(&self) -> String {
-        let (issuer, ca) = (&self.provider.issuer, self.directory.path().join("ca.crt"));
-        format!("oidc: {{issuer: '{issuer}', clientId: chat, caFile: '{}'}}", ca.display())
-    }
-
-    fn sign_in(&self, address: SocketAddr, name: &str) {
-        let (mut client, reply) = sign_in_at(address, &self.provider.token(name, name, 300));
-        assert!(reply.contains(&format!("logged in as {name}")), "{reply}");
-        client.send(&format!("NICK {name}\r\nUSER {name} 0 * :{name}\r\nCAP END"));
-        client.wait(" 001 ");
-    }
-}
 
 /// One day of a registered channel. Everybody is on one node: others may hear of a new account a little
 /// later. Returns the members who are still connected.
@@ -96,7 +60,8 @@ pub(super) fn day(
     founder.run([&*format!("PRIVMSG {bea} :here I am again")]);
     founder.leave("");
 
-    company.sign_in(node, &format!("ida{day}"));
+    let ida = format!("ida{day}");
+    company.sign_in(node, &ida, &ida, "");
 
     // An operator without an account gets the rank back after a lost connection.
     let mut operator = ResumableClient::register(node, "gus", TAGS);
@@ -135,7 +100,7 @@ pub(super) fn day(
 }
 
 /// Somebody who registers an account.
-fn member(address: SocketAddr, nick: &str) -> ResumableClient {
+pub(super) fn member(address: SocketAddr, nick: &str) -> ResumableClient {
     let mut client = ResumableClient::register(address, nick, TAGS);
     register_account(&mut client);
     client

@@ -12,6 +12,8 @@ pub(super) const RESUMABLE: &str = "message-tags batch echo-message server-time 
 pub(super) struct ResumableClient {
     client: Client,
     session: Session,
+    /// All lines since the registration.
+    received: Vec<String>,
 }
 
 /// The data that a client needs to resume its session.
@@ -49,20 +51,25 @@ impl ResumableClient {
 
     /// Connects and signs in to the account with the name of the nick.
     pub(super) fn sign_in(address: SocketAddr, nick: &str, password: &str) -> Self {
-        let mut client = Client::connect(address);
-        client.send(&format!("PASS {password}"));
-        Self::registered(client.register(nick, ""), nick)
+        Self::sign_in_with(address, nick, password, "")
     }
 
-    fn registered(client: Client, nick: &str) -> Self {
-        let mut this = Self { client, session: Session { nick: nick.to_owned(), ..Session::default() } };
+    pub(super) fn sign_in_with(address: SocketAddr, nick: &str, password: &str, capabilities: &str) -> Self {
+        let mut client = Client::connect(address);
+        client.send(&format!("PASS {password}"));
+        Self::registered(client.register(nick, capabilities), nick)
+    }
+
+    pub(super) fn registered(client: Client, nick: &str) -> Self {
+        let session = Session { nick: nick.to_owned(), ..Session::default() };
+        let mut this = Self { client, session, received: Vec::new() };
         this.settle();
         this
     }
 
     /// Resumes a session on a new connection, and reads the missed messages.
     pub(super) fn resume(address: SocketAddr, session: Session) -> Self {
-        let mut this = Self { client: Client::connect(address), session };
+        let mut this = Self { client: Client::connect(address), session, received: Vec::new() };
         for line in this.session.resume() {
             this.client.send(&line);
         }
@@ -106,6 +113,20 @@ impl ResumableClient {
         self.wait_any(answers)
     }
 
+    /// The texts of the messages in a conversation, oldest first.
+    pub(super) fn history(&mut self, target: &str) -> Vec<String> {
+        let before = self.received.len();
+        self.run([&*format!("CHATHISTORY LATEST {target} * 100")]);
+        let text = |line: &String| Some(line.split_once(" PRIVMSG ")?.1.split_once(" :")?.1.to_owned());
+        self.received[before..].iter().filter_map(text).collect()
+    }
+
+    /// Waits for a line with this text, unless one has come already; returns the newest one.
+    pub(super) fn has_received(&mut self, part: &str) -> String {
+        let found = self.received.iter().rfind(|line| line.contains(part)).cloned();
+        found.unwrap_or_else(|| self.wait(part))
+    }
+
     /// Reads until the server has answered everything that was sent.
     pub(super) fn settle(&mut self) {
         self.client.send("PING settled");
@@ -128,6 +149,7 @@ impl ResumableClient {
     }
 
     fn note(&mut self, line: &str) {
+        self.received.push(line.to_owned());
         if let Some(token) = line.strip_prefix("PING ") {
             self.client.send(&format!("PONG {token}"));
         }

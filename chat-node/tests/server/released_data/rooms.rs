@@ -9,7 +9,7 @@ use std::{
 use contract::status::NodeStatus;
 use tempfile::TempDir;
 
-use super::files;
+use super::{backups, files};
 use crate::node::{NO_RATE_LIMIT, Node, Starting, eventually, http, temp_dir, try_http};
 
 /// Number of channel shards in every sample.
@@ -17,9 +17,24 @@ pub(super) const SHARDS: u16 = 2;
 /// Number of nodes of a room with a replicated log.
 const NODES: usize = 3;
 
-/// Creates the command that runs the program under test, or the released program that makes a
-/// sample.
-pub(super) type Program = fn() -> Command;
+/// The program under test, or the released program that makes a sample.
+#[derive(Clone, Copy)]
+pub(super) struct Program {
+    pub(super) binary: fn() -> Command,
+    /// The proxy through which it reaches the identity provider.
+    pub(super) proxy: SocketAddr,
+}
+
+impl Program {
+    pub(super) fn command(self) -> Command {
+        let mut command = (self.binary)();
+        for name in ["ALL_PROXY", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY"] {
+            command.env_remove(name).env_remove(name.to_lowercase());
+        }
+        command.env("HTTPS_PROXY", format!("http://{}", self.proxy));
+        command
+    }
+}
 
 pub(super) trait Room {
     /// Starts the nodes with the existing data; returns their IRC addresses.
@@ -36,6 +51,9 @@ pub(super) trait Room {
 
     /// Replaces the data with a sample. No node may run.
     fn restore(&mut self, sample: &Path);
+
+    /// Lets a new room begin with the backup in a folder.
+    fn restore_backup(&mut self, folder: &Path, settings: &str);
 }
 
 pub(super) fn stop(nodes: &mut Vec<Node>) {
@@ -47,9 +65,9 @@ pub(super) fn stop(nodes: &mut Vec<Node>) {
 
 /// A single node with a local log.
 pub(super) struct Local {
-    program: Program,
+    pub(super) program: Program,
     temp_dir: TempDir,
-    nodes: Vec<Node>,
+    pub(super) nodes: Vec<Node>,
 }
 
 impl Local {
@@ -60,12 +78,15 @@ impl Local {
     fn data(&self) -> PathBuf {
         self.temp_dir.path().join("data")
     }
+
+    fn config(settings: &str) -> String {
+        format!("{NO_RATE_LIMIT}{settings}log: {{local: {{shards: {SHARDS}}}}}\n")
+    }
 }
 
 impl Room for Local {
     fn start(&mut self, settings: &str) -> Vec<SocketAddr> {
-        let yaml = format!("{NO_RATE_LIMIT}{settings}log: {{local: {{shards: {SHARDS}}}}}\n");
-        let node = Node::spawn((self.program)(), &self.data(), &yaml);
+        let node = Node::spawn(self.program.command(), &self.data(), &Self::config(settings));
         let address = node.irc;
         self.nodes.push(node);
         vec![address]
@@ -85,6 +106,10 @@ impl Room for Local {
 
     fn restore(&mut self, sample: &Path) {
         files::unpack(sample, &self.data());
+    }
+
+    fn restore_backup(&mut self, folder: &Path, settings: &str) {
+        backups::restore(self.program, folder, &self.data(), &Self::config(settings), &[]);
     }
 }
 
@@ -128,6 +153,20 @@ impl Raft {
         if n == 0 { self.lone.data() } else { self.lone.temp_dir.path().join(format!("data-{n}")) }
     }
 
+    fn config(&self, n: usize, settings: &str) -> String {
+        let peers: Vec<_> = self.ports.iter().map(|(peer, _)| format!("'{peer}'")).collect();
+        let (peers, (peer, _)) = (peers.join(", "), self.ports[n]);
+        format!(
+            "{NO_RATE_LIMIT}{settings}log: {{raft: {{shards: {SHARDS}, peers: [{peers}]}}}}\n\
+             listeners: {{peer: {{address: '{peer}'}}}}\n"
+        )
+    }
+
+    /// The arguments that say who a node is.
+    fn identity(&self, n: usize) -> [String; 4] {
+        ["--name".into(), format!("lounge-{n}"), "--advertise".into(), self.ports[n].0.to_string()]
+    }
+
     /// Status of the first node; `None` if its admin port is not open yet.
     fn status(&self) -> Option<NodeStatus> {
         let (_, admin) = self.ports[0];
@@ -158,17 +197,11 @@ impl Room for Raft {
             self.next = Start::Bootstrap;
             return self.lone.start(settings);
         }
-        let peers: Vec<_> = self.ports.iter().map(|(peer, _)| format!("'{peer}'")).collect();
-        let peers = peers.join(", ");
         let start = |n: usize| {
-            let ((peer, admin), data, mut command) = (self.ports[n], self.data(n), (self.lone.program)());
-            let yaml = format!(
-                "{NO_RATE_LIMIT}{settings}log: {{raft: {{shards: {SHARDS}, peers: [{peers}]}}}}\n\
-                 listeners: {{peer: {{address: '{peer}'}}}}\n"
-            );
-            command.args(["--name", &format!("lounge-{n}"), "--advertise", &peer.to_string()]);
+            let mut command = self.lone.program.command();
+            command.args(self.identity(n));
             command.args(["--host", &format!("host-{n}"), "--zone", &format!("zone-{n}")]);
-            Starting::new(command, &data, &yaml, admin)
+            Starting::new(command, &self.data(n), &self.config(n, settings), self.ports[n].1)
         };
         let starting: Vec<_> = (0..NODES).map(start).collect();
         if matches!(this, Start::Bootstrap) {
@@ -201,5 +234,16 @@ impl Room for Raft {
             files::unpack(&sample.join(n.to_string()), &self.data(n));
         }
         self.next = Start::Restart;
+    }
+
+    fn restore_backup(&mut self, folder: &Path, settings: &str) {
+        backups::restore(
+            self.lone.program,
+            folder,
+            &self.data(0),
+            &self.config(0, settings),
+            &self.identity(0),
+        );
+        self.next = Start::Bootstrap;
     }
 }

@@ -4,7 +4,8 @@
 use std::{net::SocketAddr, thread, time::Duration};
 
 use super::{
-    members::{self, Company},
+    company::Company,
+    members,
     resumable_client::{RESUMABLE, ResumableClient, Session},
 };
 
@@ -15,22 +16,30 @@ pub(super) enum Features {
     First,
     /// 0.2.0: accounts, registered channels, server operators, rooms in PostgreSQL and JetStream.
     Accounts,
+    /// 0.3.0: devices that stay signed in, messages that wait, backups.
+    Devices,
 }
 
 impl Features {
     pub(super) fn of(version: &str) -> Self {
-        if version == "0.1.0" { Self::First } else { Self::Accounts }
+        match version {
+            "0.1.0" => Self::First,
+            "0.2.0" => Self::Accounts,
+            _ => Self::Devices,
+        }
     }
 }
 
 /// Settings of a release's sample. The resume window has its maximum, so that no session expires
 /// while the sample is read. The managed accounts are in a directory of this package.
-pub(super) fn settings(features: Features, company: Option<&Company>) -> String {
-    let oidc = company.map(|company| format!("{}, ", company.setting())).unwrap_or_default();
+pub(super) fn settings(features: Features, company: &Company) -> String {
+    let oidc = company.setting();
     let (channel, accounts) = if features >= Features::Accounts {
         (
             ", {name: '#staff', operators: [mod], modes: m, key: sesame, flood: '50:60'}",
-            format!("accounts: {{{oidc}directory: tests/server/released_data/accounts, operators: [mod]}}\n"),
+            format!(
+                "accounts: {{{oidc}, directory: tests/server/released_data/accounts, operators: [mod]}}\n"
+            ),
         )
     } else {
         ("", String::new())

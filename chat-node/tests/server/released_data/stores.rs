@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::{Read, Write},
+    io::{self, Read, Write},
     net::{SocketAddr, TcpStream},
     path::Path,
     thread,
@@ -26,9 +26,11 @@ use chat_state::{
 };
 use chat_valkey::test_server::TestServer as Valkey;
 use fixtures::StoreServer;
+use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use tempfile::TempDir;
 
 use super::{
+    backups,
     resumable_client::{RESUMABLE, ResumableClient},
     rooms::{Program, Room, SHARDS, stop},
 };
@@ -42,6 +44,9 @@ const SNAPSHOT_BYTES: usize = 16 << 20;
 
 /// A store whose contents can be a sample.
 pub(super) trait Sampled: Store {
+    /// Size from which the store keeps a state in another format; 0 if it has only one.
+    const LARGE_STATE_BYTES: usize = 0;
+
     /// A number for each channel shard, which rises with every snapshot of it.
     fn snapshots(&self) -> [u64; SHARDS as usize];
 
@@ -69,16 +74,19 @@ impl<S: Sampled> Shared<S> {
         Self { program, temp_dir: temp_dir(), server, nodes: Vec::new() }
     }
 
-    fn node(&self, name: &str, settings: &str) -> Node {
+    fn config(&self, settings: &str) -> String {
         let (kind, url) = (S::KIND, self.server.url_file());
         let log =
             format!("log: {{{kind}: {{shards: {SHARDS}, room: lounge, urlFile: {}}}}}\n", url.display());
-        let yaml = format!("{NO_RATE_LIMIT}{settings}{log}");
-        Node::spawn((self.program)(), &self.temp_dir.path().join(name), &yaml)
+        format!("{NO_RATE_LIMIT}{settings}{log}")
+    }
+
+    fn node(&self, name: &str, settings: &str) -> Node {
+        Node::spawn(self.program.command(), &self.temp_dir.path().join(name), &self.config(settings))
     }
 
     /// Adds entries to each channel shard until a snapshot is written. They repeat a message that
-    /// is stored already, and so do not change the state.
+    /// is stored already, and so do not change the state. Only the first shard's state becomes large.
     fn grow(&self) {
         let mut bot = ResumableClient::register(self.nodes[0].irc, "bot", RESUMABLE);
         let padding = "x".repeat(4000);
@@ -86,6 +94,14 @@ impl<S: Sampled> Shared<S> {
             let is_there = |name: &String| channel_shard(name, SHARDS) == ShardId(shard);
             let channel = (0..).map(|n| format!("#{n}")).find(is_there).expect("names go to every shard");
             bot.run([&*format!("JOIN {channel}")]);
+            if shard == 1 {
+                // The events that are kept for resumes are part of the state.
+                let event = format!("@+x={padding} TAGMSG {channel}");
+                let fifty = vec![&*event; 50].join("\r\n");
+                for _ in 0..S::LARGE_STATE_BYTES.div_ceil(50 * padding.len()) {
+                    bot.run([&*fifty]);
+                }
+            }
             let same = format!("@+x={padding};chatroom.dev/id={shard} PRIVMSG {channel} :again");
             let hundred = vec![&*same; 100].join("\r\n");
             for _ in 0..SNAPSHOT_BYTES / hundred.len() {
@@ -140,6 +156,16 @@ impl<S: Sampled> Room for Shared<S> {
     fn restore(&mut self, sample: &Path) {
         self.server.load(sample);
     }
+
+    fn restore_backup(&mut self, folder: &Path, settings: &str) {
+        backups::restore(
+            self.program,
+            folder,
+            &self.temp_dir.path().join("restore"),
+            &self.config(settings),
+            &[],
+        );
+    }
 }
 
 /// Sends commands to the server, one per line; returns all answers.
@@ -152,6 +178,9 @@ fn execute(server: &Valkey, commands: &str) -> String {
 }
 
 impl Sampled for Valkey {
+    /// Such a snapshot is in pieces.
+    const LARGE_STATE_BYTES: usize = 4 << 20;
+
     fn snapshots(&self) -> [u64; SHARDS as usize] {
         [1, 2].map(|shard| {
             let answer = execute(self, &format!("HGET chatroom:{{lounge/{shard}}}:head snapshot"));
@@ -159,7 +188,7 @@ impl Sampled for Valkey {
         })
     }
 
-    /// As the commands that recreate the keys.
+    /// As the commands that recreate the keys, compressed: the large state is nearly all padding.
     fn save(&self, sample: &Path) {
         self.set("aof-use-rdb-preamble", "no");
         execute(self, "BGREWRITEAOF");
@@ -174,13 +203,23 @@ impl Sampled for Valkey {
         let base = files.find_map(|file| {
             Some(file.ok()?.path()).filter(|path| path.to_string_lossy().contains(".base."))
         });
-        fs::copy(base.expect("the server's data"), sample.join("appendonly.aof")).expect("copied");
+        let mut compressed = GzEncoder::new(Vec::new(), Compression::best());
+        compressed.write_all(&fs::read(base.expect("the server's data")).expect("read")).expect("compressed");
+        fs::write(sample.join("appendonly.aof.gz"), compressed.finish().expect("compressed"))
+            .expect("written");
     }
 
     fn load(&mut self, sample: &Path) {
         self.kill();
         fs::remove_dir_all(self.data()).expect("it was there");
-        fs::copy(sample.join("appendonly.aof"), self.directory().join("appendonly.aof")).expect("copied");
+        let file = self.directory().join("appendonly.aof");
+        let copied = match fs::File::open(sample.join("appendonly.aof.gz")) {
+            Ok(compressed) => {
+                io::copy(&mut GzDecoder::new(compressed), &mut fs::File::create(file).expect("a new file"))
+            }
+            Err(_) => fs::copy(sample.join("appendonly.aof"), file),
+        };
+        copied.expect("copied");
         self.run();
     }
 }

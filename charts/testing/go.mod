@@ -1,5 +1,5 @@
 // Programs that test the charts and the monitoring; the script `tools` builds them. Libraries of Kubernetes have the same versions as in
-// devcluster/tools/kubernetes, so that Go compiles them only once.
+// dev/devcluster/tools/kubernetes, so that Go compiles them only once.
 module charts
 
 go 1.26.0
@@ -322,6 +322,6 @@ require (
 replace (
 	// As in the go.mod of helm-unittest, whose replacements apply only there.
 	github.com/vmware-labs/yaml-jsonpath v0.3.2 => github.com/helm-unittest/yaml-jsonpath v0.4.0
-	// The version of devcluster/tools/kubernetes.
+	// The version of dev/devcluster/tools/kubernetes.
 	k8s.io/utils => k8s.io/utils v0.0.0-20260626114624-be93311217bd
 )

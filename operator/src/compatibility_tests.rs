@@ -1,5 +1,5 @@
 //! Compatibility tests: compare the interfaces of earlier releases with today's operator. The
-//! samples are in `contract/released`.
+//! samples are in `dev/released`.
 
 mod commands;
 mod names;

@@ -2,7 +2,7 @@
 //!
 //! A new field also needs: its place in the validated [`Room`](crate::validate::Room), its use in
 //! [`build`](crate::build), and `cargo xtask generate`. A setting of the chat nodes goes through
-//! their configuration file: `contract/src/config.rs` and `chat-node/src/startup/settings.rs`.
+//! their configuration file: `chat-node/contract/src/config.rs` and `chat-node/src/startup/settings.rs`.
 
 use kube::CustomResource;
 use schemars::JsonSchema;

@@ -1,6 +1,6 @@
 //! The trait that a shared store implements to hold a log. One implementation per kind of store.
 //!
-//! A new kind also needs its place in `LogConfig` (`contract/src/config.rs`), in
+//! A new kind also needs its place in `LogConfig` (`chat-node/contract/src/config.rs`), in
 //! `chat-node/src/startup/open.rs`, and in `operator/src/api/mode.rs`.
 
 use std::{

@@ -1,0 +1,102 @@
+// Tests the chat page in a real Chromium against a real chat node.
+//
+//     node dev/e2e/page/run.mjs --chat-node target/debug/chat-node [--screenshots DIR] [--only NAME]
+//
+// Needs Node 18 or newer, Chromium and openssl. A scenario passes if it runs to its end and no page
+// logs an error or a warning. Prints one line per scenario. Exit codes: 0 if all passed, 1 if one
+// failed or the tests could not run, 2 for invalid arguments.
+
+import fs from 'node:fs';
+import path from 'node:path';
+import { parseArgs } from 'node:util';
+
+import { Browser, findChromium } from './browser.mjs';
+import { scenarios } from './scenarios/index.mjs';
+import { bounded } from './wait.mjs';
+import { World } from './world.mjs';
+
+/** Far longer than any scenario takes: the waits in it must time out first, with a better message. */
+const SCENARIO_MS = 900_000;
+const USAGE = `Usage: node dev/e2e/page/run.mjs --chat-node PATH [--screenshots DIR] [--only NAME]
+
+  --chat-node PATH   the chat node binary to test
+  --screenshots DIR  save screenshots of the pages to this directory, which is created if it does not exist
+  --only NAME        run only this scenario: ${scenarios.map(({ name }) => name).join(', ')}`;
+
+function readArguments() {
+  const { values } = parseArgs({
+    options: {
+      'chat-node': { type: 'string' },
+      screenshots: { type: 'string' },
+      only: { type: 'string' },
+      help: { type: 'boolean', short: 'h' },
+    },
+  });
+  if (values.help) return { help: true };
+  if (!values['chat-node']) throw new Error('the argument --chat-node is missing');
+  const program = path.resolve(values['chat-node']);
+  if (!fs.existsSync(program)) throw new Error(`--chat-node: ${program} does not exist`);
+  const chosen = scenarios.filter(({ name }) => [undefined, name].includes(values.only));
+  if (chosen.length === 0) throw new Error(`--only: unknown scenario ${values.only}`);
+  return { program, screenshots: values.screenshots, chosen };
+}
+
+/** Runs one scenario; returns a description of each fault. */
+async function play(scenario, { browser, program, screenshots }) {
+  const world = new World({ browser, program, screenshots, scenario: scenario.name });
+  const faults = [];
+  try {
+    await bounded(
+      'the scenario ends',
+      (async () => {
+        await world.node.start();
+        await scenario.play(world);
+      })(),
+      SCENARIO_MS,
+    );
+  } catch (error) {
+    faults.push(error.stack, `the chat node’s log ends with:\n${world.node.log}`);
+    await world.pictureAll('failed').catch(() => {});
+  }
+  faults.push(...world.complaints());
+  await world.close();
+  return faults;
+}
+
+async function run({ program, screenshots, chosen }) {
+  if (screenshots) fs.mkdirSync(screenshots, { recursive: true });
+  const browser = await Browser.launch(findChromium());
+  let failed = 0;
+  try {
+    for (const scenario of chosen) {
+      const began = Date.now();
+      const faults = await play(scenario, { browser, program, screenshots });
+      const seconds = ((Date.now() - began) / 1000).toFixed(1);
+      console.log(`${faults.length === 0 ? 'ok    ' : 'FAILED'} ${scenario.title} (${seconds} s)`);
+      for (const fault of faults) console.log(fault.replace(/^/gm, '         '));
+      if (faults.length > 0) failed += 1;
+    }
+  } finally {
+    await browser.close();
+  }
+  console.log(`${chosen.length - failed} passed, ${failed} failed`);
+  return failed === 0 ? 0 : 1;
+}
+
+let wanted;
+try {
+  wanted = readArguments();
+} catch (error) {
+  console.error(`error: ${error.message}\n\n${USAGE}`);
+  process.exit(2);
+}
+if (wanted.help) {
+  console.log(USAGE);
+  process.exit(0);
+}
+try {
+  process.exit(await run(wanted));
+} catch (error) {
+  console.error(`error: ${error.message}`);
+  process.exit(1);
+}

@@ -1,0 +1,230 @@
+//! Streams of bytes into a worker of the session layer, with the state machines behind it.
+
+use std::collections::BTreeMap;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use chat_session::{ClientInfo, ConnectionId, Framing};
+use chat_state::{command::Fingerprint, ids::FeatureLevel, settings::Settings};
+use contract::config::ConnectionLimits;
+
+use self::room::Room;
+use crate::{irc, samples, state};
+
+#[path = "../../../chat-node/session/tests/harness/room.rs"]
+#[allow(dead_code, reason = "the transcripts need more of it")]
+mod room;
+
+const PASSWORD: &str = "correct-horse";
+const MAX_CLIENTS: usize = 12;
+/// Time within which a client gets an answer or is disconnected, even behind a full queue of throttled lines.
+const ANSWER_WITHIN_S: usize = 3600;
+/// Time that the steps of a conversation may wait in all: more than the resume window.
+const MAX_WAIT_MS: u64 = 400_000;
+/// Characters of one AUTHENTICATE.
+const SASL_CHUNK: usize = 400;
+
+/// The bytes of a new connection, under the default rate limit.
+pub(crate) fn registration(input: &[u8]) {
+    let mut chat = Chat::new(ConnectionLimits::default().command_burst);
+    chat.register("bob", "");
+    chat.send("bob", b"JOIN #a");
+    for line in irc::frame(input, usize::MAX) {
+        chat.send_framed("alice", line.as_deref());
+    }
+    chat.check_end();
+}
+
+/// The lines and steps of several clients, as in a transcript. `$token` is the last resume token of the client whose
+/// name has the same first letter. Other bytes come from a registered client.
+pub(crate) fn conversation(input: &[u8]) {
+    let mut chat = Chat::new(10_000);
+    chat.register("zoe", "message-tags labeled-response batch echo-message");
+    for line in irc::frame(input, usize::MAX) {
+        let text = line.as_deref().and_then(|line| str::from_utf8(line).ok());
+        if text.and_then(|text| chat.step(text)).is_none() {
+            chat.send_framed("zoe", line.as_deref());
+        }
+    }
+    chat.room.pause_logs(true, false);
+    chat.room.pause_logs(false, false);
+    chat.check_end();
+}
+
+/// The transcripts without their expectations.
+pub(crate) fn transcripts() -> Vec<Vec<u8>> {
+    let without_captures = |line: &str| {
+        let mut parts = line.split("${");
+        let mut line = parts.next().unwrap_or_default().to_owned();
+        for (_, rest) in parts.filter_map(|part| part.split_once('}')) {
+            line += if line.ends_with("RESUME ") { "$token" } else { "1.0-4" };
+            line += rest;
+        }
+        line + "\n"
+    };
+    let is_input = |line: &&str| {
+        let first = line.split(' ').next().unwrap_or_default();
+        first.ends_with('>') || first.starts_with('@') && !["@clear", "@closed", "@set"].contains(&first)
+    };
+    let inputs = |text: &Vec<u8>| {
+        String::from_utf8_lossy(text)
+            .lines()
+            .filter(is_input)
+            .map(without_captures)
+            .collect::<String>()
+            .into()
+    };
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chat-node/session/tests/transcripts");
+    samples::files(folder, "").iter().map(inputs).collect()
+}
+
+/// A mechanism and the client's messages before Base64, a line each. `$nonce` is that of the server.
+pub(crate) fn sasl(input: &[u8]) {
+    let mut chat = Chat::new(10_000);
+    let text = String::from_utf8_lossy(input);
+    let (mechanism, messages) = text.split_once('\n').unwrap_or(("PLAIN", &text));
+    chat.send("ann", b"CAP REQ sasl");
+    chat.send("ann", format!("AUTHENTICATE {mechanism}").as_bytes());
+    let mut nonce = String::new();
+    for message in messages.split('\n').take(8) {
+        let encoded = STANDARD.encode(message.replacen("$nonce", &nonce, 1));
+        let end = encoded.len().is_multiple_of(SASL_CHUNK).then_some(&b"+"[..]);
+        let chunks = encoded.as_bytes().chunks(SASL_CHUNK).chain(end);
+        let replies: Vec<_> =
+            chunks.flat_map(|chunk| chat.send("ann", &[b"AUTHENTICATE ", chunk].concat())).collect();
+        assert!(!replies.is_empty() || !chat.clients.contains_key("ann"), "a message got no reply");
+        if replies.iter().any(|reply| reply.ends_with("logged in as ann")) {
+            // Other characters may be normalized to those of the password.
+            assert!(message.contains(PASSWORD) || !message.is_ascii(), "signed in without the password");
+        }
+        let challenge: Vec<_> =
+            replies.iter().filter_map(|reply| reply.strip_prefix("AUTHENTICATE ")).collect();
+        if let Some((last, full)) = challenge.split_last() {
+            assert!(
+                last.len() < SASL_CHUNK && full.iter().all(|chunk| chunk.len() == SASL_CHUNK),
+                "{replies:?}"
+            );
+            let encoded = full.concat() + if *last == "+" { "" } else { last };
+            let decoded = STANDARD.decode(encoded).expect("a challenge is Base64");
+            nonce =
+                String::from_utf8_lossy(&decoded).chars().skip(2).take_while(|char| *char != ',').collect();
+        }
+    }
+    chat.check_end();
+}
+
+/// A room whose clients check every line that they receive.
+struct Chat {
+    room: Room,
+    /// Open connections, by name.
+    clients: BTreeMap<String, ConnectionId>,
+    /// Resume tokens, by the first letter of a name.
+    tokens: BTreeMap<Option<char>, String>,
+}
+
+impl Chat {
+    fn new(command_burst: u32) -> Self {
+        let limits = ConnectionLimits { command_burst, ..ConnectionLimits::default() };
+        let mut room = Room::new(2, Settings::default(), limits, FeatureLevel::SUPPORTED, |config| {
+            config.identity_provider = Some("https://id.invalid".into());
+            config.server_operators = vec!["ann".into()];
+        });
+        room.manage_account("ann", Some(PASSWORD));
+        Self { room, clients: BTreeMap::new(), tokens: BTreeMap::new() }
+    }
+
+    /// Runs a step of a transcript; `None` if the line is not one.
+    fn step(&mut self, line: &str) -> Option<()> {
+        let (verb, rest) = line.split_once(' ')?;
+        let (first, others) = rest.split_once(' ').unwrap_or((rest, ""));
+        match verb {
+            "@register" => self.register(first, others),
+            "@disconnect" => self.room.disconnect(self.clients.remove(first)?),
+            "@account" if chat_protocol::name::is_nick(first, 30) => {
+                self.room.manage_account(first, Some(others));
+            }
+            "@hold" | "@release" => self.room.pause_logs(first == "directory", verb == "@hold"),
+            "@wait" => {
+                let left_ms = MAX_WAIT_MS.saturating_sub(self.room.now.monotonic_ms);
+                self.room.advance_time(left_ms.min(u64::from(first.parse::<u16>().ok()?) * 1000));
+            }
+            _ => {
+                let name = verb.strip_suffix('>')?;
+                let token = self.tokens.get(&name.chars().next()).map_or("", String::as_str);
+                let line = rest.replacen("$token", token, 1);
+                self.send(name, line.as_bytes());
+            }
+        }
+        self.receive("");
+        Some(())
+    }
+
+    fn register(&mut self, name: &str, capabilities: &str) {
+        for line in format!("CAP REQ :{capabilities}\nNICK {name}\nUSER {name} 0 * :{name}\nCAP END").lines()
+        {
+            self.send(name, line.as_bytes());
+        }
+    }
+
+    fn send(&mut self, name: &str, line: &[u8]) -> Vec<String> {
+        self.send_framed(name, Some(line))
+    }
+
+    /// Sends a line, on a new connection if the client has none. Returns the replies.
+    fn send_framed(&mut self, name: &str, line: Option<&[u8]>) -> Vec<String> {
+        if !self.clients.contains_key(name) && self.clients.len() < MAX_CLIENTS {
+            let id = self.room.connect_as(ClientInfo {
+                host: format!("192.0.2.{}", self.clients.len()),
+                secure: true,
+                framing: Framing::Tcp,
+                certificate: Some(Fingerprint([1; 32])),
+                is_gateway: true,
+                must_resume: false,
+            });
+            self.clients.insert(name.to_owned(), id);
+        }
+        match (self.clients.get(name), line) {
+            (Some(id), Some(line)) => self.room.send(*id, line),
+            (Some(id), None) => self.room.send_too_long(*id),
+            (None, _) => {}
+        }
+        self.receive(name)
+    }
+
+    /// Checks the output of all clients, and returns that of one.
+    fn receive(&mut self, wanted: &str) -> Vec<String> {
+        let mut lines = Vec::new();
+        self.clients.retain(|name, id| {
+            let output = String::from_utf8(self.room.output(*id)).expect("output is UTF-8");
+            for line in output.split_inclusive('\n').map(|line| irc::one_line(line.as_bytes())) {
+                if let Some(token) = line.strip_prefix(":irc.test RESUME TOKEN ") {
+                    self.tokens.insert(name.chars().next(), token.to_owned());
+                }
+                lines.extend((name == wanted).then(|| line.to_owned()));
+            }
+            let is_closed = self.room.closed.remove(id).is_some();
+            if is_closed {
+                assert!(output.contains("ERROR "), "a connection was closed without a reason");
+                self.room.worker.forget(*id);
+            }
+            !is_closed
+        });
+        lines
+    }
+
+    /// Every client is still answered, or is disconnected; and a snapshot of the room can be restored.
+    fn check_end(mut self) {
+        self.receive("");
+        for name in self.clients.clone().keys() {
+            let mut replies = self.send(name, b"PING end");
+            let mut seconds = 0..ANSWER_WITHIN_S;
+            while self.clients.contains_key(name) && !replies.iter().any(|line| line.contains(" PONG ")) {
+                seconds.next().expect("a client is neither answered nor disconnected");
+                self.room.advance_time(1000);
+                replies = self.receive(name);
+            }
+        }
+        assert!(self.room.worker.stop_reason().is_none());
+        state::check_directory(self.room.worker.directory());
+        self.room.worker.channels().iter().for_each(state::check_channels);
+    }
+}

@@ -1,0 +1,113 @@
+//! Parsers of earlier versions, to check that their programs can read what is written today.
+//!
+//! They use the types of each release without changes, so they refuse what the released programs
+//! refuse: unknown keys and unknown values.
+
+use serde::de::DeserializeOwned;
+
+#[path = "../0.1.0/contract/lib.rs"]
+#[allow(warnings, clippy::all, reason = "a released file is never changed")]
+mod v0_1_0;
+
+#[path = "../0.2.0/contract/lib.rs"]
+#[allow(warnings, clippy::all, reason = "a released file is never changed")]
+mod v0_2_0;
+
+#[path = "../0.3.0/contract/lib.rs"]
+#[allow(warnings, clippy::all, reason = "a released file is never changed")]
+mod v0_3_0;
+
+/// Parsers of one version's node and operator. The errors are those that the programs report.
+pub struct Programs {
+    pub version: &'static str,
+    /// Parses the node's configuration file.
+    pub read_config: fn(&str) -> Result<(), String>,
+    /// Parses a node's status, as the operator does.
+    pub read_status: fn(&str) -> Result<(), String>,
+}
+
+/// The parsers of every release that has samples, oldest first.
+pub const PROGRAMS: &[Programs] = &[
+    Programs {
+        version: "0.1.0",
+        read_config: yaml::<v0_1_0::config::NodeConfig>,
+        read_status: json::<v0_1_0::status::NodeStatus>,
+    },
+    Programs {
+        version: "0.2.0",
+        read_config: yaml::<v0_2_0::config::NodeConfig>,
+        read_status: json::<v0_2_0::status::NodeStatus>,
+    },
+    Programs {
+        version: "0.3.0",
+        read_config: yaml::<v0_3_0::config::NodeConfig>,
+        read_status: json::<v0_3_0::status::NodeStatus>,
+    },
+];
+
+/// The parsers of a release and of all later ones: earlier programs do not know everything that its rooms
+/// can ask for.
+pub fn programs_since(version: &str) -> impl Iterator<Item = &'static Programs> {
+    PROGRAMS.iter().skip_while(move |programs| programs.version != version)
+}
+
+/// Returns the serialized names of all variants of an enum without data.
+///
+/// # Panics
+///
+/// If the type is not such an enum.
+pub fn variant_names<T: DeserializeOwned>() -> Vec<String> {
+    // The error for an unknown variant lists all variants.
+    let refused = serde_json::from_str::<T>("\"?\"").err().expect("no variant has this name").to_string();
+    let names: Vec<_> = refused.split('`').skip(3).step_by(2).map(str::to_owned).collect();
+    assert!(!names.is_empty(), "no variants in: {refused}");
+    names
+}
+
+fn yaml<T: DeserializeOwned>(text: &str) -> Result<(), String> {
+    serde_yaml::from_str::<T>(text).map(drop).map_err(|error| error.to_string())
+}
+
+fn json<T: DeserializeOwned>(text: &str) -> Result<(), String> {
+    serde_json::from_str::<T>(text).map(drop).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, path::Path};
+
+    use super::*;
+
+    #[test]
+    fn every_release_has_its_programs() {
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../chat-node/contract/src");
+        for release in crate::releases() {
+            for source in fs::read_dir(&sources).expect("the contract is there") {
+                let source = source.expect("the folder can be read");
+                let text = fs::read_to_string(source.path()).expect("a source can be read");
+                // The sample has no tests, and is a module of this crate.
+                let text =
+                    text.split("\n#[cfg(test)]").next().unwrap_or_default().replace("crate::", "super::");
+                release.write(&format!("contract/{}", source.file_name().display()), &text);
+            }
+            let version = &release.version;
+            assert!(
+                PROGRAMS.iter().any(|programs| programs.version == version),
+                "add version {version} to PROGRAMS in dev/released/src/programs.rs"
+            );
+        }
+    }
+
+    #[test]
+    fn variant_names_come_from_the_type() {
+        assert_eq!(variant_names::<v0_1_0::config::LogFormat>(), ["text", "json"]);
+    }
+
+    #[test]
+    fn an_earlier_node_refuses_keys_that_it_does_not_know() {
+        let Programs { read_config, read_status, .. } = &PROGRAMS[0];
+        assert_eq!(read_config("workers: 2"), Ok(()));
+        assert!(read_config("threads: 2").is_err_and(|error| error.contains("threads")));
+        assert!(read_status("{}").is_err_and(|error| error.contains("version")));
+    }
+}

@@ -1,0 +1,153 @@
+//! Pushes to a real registry that wants a password, and looks at what users can pull from it. The
+//! registry is Debian's `docker-registry`, started by the test on an address of its own.
+//!
+//! `cargo test --manifest-path dev/xtask/push/Cargo.toml`
+
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use oci_client::client::{ClientConfig, ClientProtocol};
+use oci_client::manifest::OciManifest;
+use oci_client::secrets::RegistryAuth;
+use oci_client::{Client, Reference};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+/// `user:secret`, as bcrypt hashes it.
+const PASSWORDS: &str = "user:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
+
+struct Server {
+    process: Child,
+    address: SocketAddr,
+}
+
+impl Server {
+    fn start(directory: &Path) -> Self {
+        let address = loopback::reserve();
+        let passwords = directory.join("passwords");
+        fs::write(&passwords, PASSWORDS).unwrap();
+        // JSON is YAML.
+        let settings = json!({
+            "version": 0.1,
+            "storage": {"filesystem": {"rootdirectory": directory.join("storage")}},
+            "http": {"addr": address.to_string()},
+            "auth": {"htpasswd": {"realm": "test", "path": passwords}},
+        });
+        let file = directory.join("registry.yaml");
+        fs::write(&file, settings.to_string()).unwrap();
+        let process = Command::new("docker-registry")
+            .arg("serve")
+            .arg(file)
+            .stdout(Stdio::null())
+            .stderr(File::create(directory.join("log")).unwrap())
+            .spawn()
+            .expect("the program docker-registry, of the Debian package with this name");
+        let server = Self { process, address };
+        let start = Instant::now();
+        while TcpStream::connect(address).is_err() {
+            let log = || fs::read_to_string(directory.join("log")).unwrap();
+            assert!(start.elapsed() < Duration::from_secs(20), "the registry does not answer: {}", log());
+            sleep(Duration::from_millis(20));
+        }
+        server
+    }
+
+    fn push(&self, directory: &Path, password: &str, archives: &[PathBuf]) -> Output {
+        use base64::{Engine, prelude::BASE64_STANDARD};
+        let login = BASE64_STANDARD.encode(format!("user:{password}"));
+        let config = json!({"auths": {self.address.to_string(): {"auth": login}}});
+        fs::write(directory.join("config.json"), config.to_string()).unwrap();
+        Command::new(env!("CARGO_BIN_EXE_push"))
+            .env("DOCKER_CONFIG", directory)
+            .args(["--plain-http", "--registry", &format!("{}/team", self.address)])
+            .args(archives)
+            .output()
+            .unwrap()
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// An archive as `cargo xtask images` writes it, with a text instead of a layer.
+fn archive(directory: &Path, architecture: &str) -> PathBuf {
+    let path = directory.join(format!("chat-node-1-{architecture}.tar"));
+    let mut tar = tar::Builder::new(File::create(&path).unwrap());
+    let mut add = |name: &str, bytes: &[u8]| {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(bytes.len() as u64);
+        header.set_mode(0o644);
+        tar.append_data(&mut header, name, bytes).unwrap();
+    };
+    let mut blob = |media_type: &str, bytes: &[u8]| {
+        let hex: String = Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect();
+        add(&format!("blobs/sha256/{hex}"), bytes);
+        json!({"mediaType": media_type, "digest": format!("sha256:{hex}"), "size": bytes.len()})
+    };
+    let config = json!({"architecture": architecture, "os": "linux"}).to_string();
+    let config = blob("application/vnd.oci.image.config.v1+json", config.as_bytes());
+    let layer = blob("application/vnd.oci.image.layer.v1.tar", architecture.as_bytes());
+    let media_type = "application/vnd.oci.image.manifest.v1+json";
+    let manifest = json!({"schemaVersion": 2, "mediaType": media_type, "config": config, "layers": [layer]});
+    let mut entry = blob(media_type, manifest.to_string().as_bytes());
+    entry["platform"] = json!({"architecture": architecture, "os": "linux"});
+    entry["annotations"] = json!({"io.containerd.image.name": "localhost/chat/chat-node:1"});
+    add("index.json", json!({"schemaVersion": 2, "manifests": [entry]}).to_string().as_bytes());
+    tar.finish().unwrap();
+    fs::write(path.with_extension("cdx.json"), format!("components for {architecture}")).unwrap();
+    path
+}
+
+#[tokio::test]
+async fn users_pull_their_platform_and_its_components() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let server = Server::start(directory);
+    let archives = ["amd64", "arm64"].map(|architecture| archive(directory, architecture));
+
+    let refused = server.push(directory, "wrong", &archives);
+    let message = String::from_utf8(refused.stderr).unwrap();
+    assert!(!refused.status.success());
+    assert!(message.contains("docker login"), "{message}");
+
+    // Twice, because a release may be pushed again after a failure.
+    for _ in 0..2 {
+        let pushed = server.push(directory, "secret", &archives);
+        assert!(pushed.status.success(), "{}", String::from_utf8_lossy(&pushed.stderr));
+    }
+
+    rustls::crypto::ring::default_provider().install_default().unwrap();
+    let client = Client::new(ClientConfig { protocol: ClientProtocol::Http, ..ClientConfig::default() });
+    let login = RegistryAuth::Basic("user".to_owned(), "secret".to_owned());
+    let repository = format!("{}/team/chat-node", server.address);
+    let image: Reference = format!("{repository}:1").parse().unwrap();
+    let (OciManifest::ImageIndex(index), _) = client.pull_manifest(&image, &login).await.unwrap() else {
+        panic!("the tag names one platform only");
+    };
+    assert_eq!(index.manifests.len(), 2);
+    for (entry, architecture) in index.manifests.iter().zip(["amd64", "arm64"]) {
+        let platform = serde_json::to_value(&entry.platform).unwrap();
+        assert_eq!(platform, json!({"architecture": architecture, "os": "linux"}));
+        let image: Reference = format!("{repository}@{}", entry.digest).parse().unwrap();
+        let referrers = client.pull_referrers(&image, Some("application/vnd.cyclonedx+json")).await.unwrap();
+        assert_eq!(referrers.manifests.len(), 1, "one list of components");
+        let list: Reference = format!("{repository}@{}", referrers.manifests[0].digest).parse().unwrap();
+        let (manifest, _) = client
+            .pull_manifest_raw(&list, &login, &["application/vnd.oci.image.manifest.v1+json"])
+            .await
+            .unwrap();
+        let manifest: Value = serde_json::from_slice(&manifest).unwrap();
+        let mut components = Vec::new();
+        let digest = manifest["layers"][0]["digest"].as_str().unwrap();
+        client.pull_blob(&list, digest, &mut components).await.unwrap();
+        assert_eq!(components, format!("components for {architecture}").as_bytes());
+    }
+}

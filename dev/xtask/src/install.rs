@@ -1,0 +1,131 @@
+//! Installs the product with helm, as a user would.
+
+use std::{ffi::OsString, fs};
+
+use anyhow::{Context, Result};
+
+use crate::{
+    build::Images,
+    step::{Step, heading, target_dir},
+};
+
+/// Namespace of the operator.
+const OPERATOR_NAMESPACE: &str = "chatroom-system";
+
+/// An existing cluster, and how to reach it.
+pub(crate) struct Target {
+    /// Environment variables for kubectl and helm.
+    pub(crate) environment: Vec<(String, String)>,
+    /// Context of the kubeconfig; `None` for the current one.
+    pub(crate) context: Option<String>,
+}
+
+impl Target {
+    pub(crate) fn kubectl(&self) -> Step {
+        self.step("kubectl", "--context")
+    }
+
+    pub(crate) fn helm(&self) -> Step {
+        self.step("helm", "--kube-context")
+    }
+
+    fn step(&self, program: &str, context_flag: &str) -> Step {
+        // `Command` looks a program up in our PATH, not in the one that it passes on.
+        let path = self.environment.iter().find(|(name, _)| name == "PATH").map(|(_, path)| path.as_str());
+        let program = path
+            .into_iter()
+            .flat_map(|path| path.split(':'))
+            .map(|folder| std::path::Path::new(folder).join(program))
+            .find(|file| file.is_file())
+            .map_or_else(|| OsString::from(program), std::path::PathBuf::into_os_string);
+        let mut step = Step::new(program);
+        for (name, value) in &self.environment {
+            step = step.env(name, value);
+        }
+        match &self.context {
+            Some(context) => step.args([context_flag, context]),
+            None => step,
+        }
+    }
+}
+
+/// Installs the CRDs and the operator.
+pub(crate) fn operator(target: &Target, images: &Images) -> Result<()> {
+    heading("operator");
+    let upgrade = |release: &str| {
+        target.helm().args(["upgrade", "--install", release]).args([format!("charts/{release}")]).args([
+            "--namespace",
+            OPERATOR_NAMESPACE,
+            "--create-namespace",
+            "--wait",
+            "--timeout",
+            "120s",
+        ])
+    };
+    upgrade("chatroom-operator-crds").run()?;
+    upgrade("chatroom-operator")
+        .args(image_values("image", &images.operator))
+        .args(image_values("nodeImage", &images.chat_node))
+        .args(images.store.as_deref().map_or_else(Vec::new, |store| image_values("storeImage", store)))
+        .args(pull_secret(images))
+        .run()
+}
+
+/// The room that everybody begins with: people apply it with kubectl.
+const LOUNGE: &str = "manifests/examples/lounge.yaml";
+
+/// Installs the same room as the example `lounge`, and lets two clients talk in it.
+pub(crate) fn room(target: &Target, images: &Images) -> Result<()> {
+    heading("the room `lounge`");
+    let example = fs::read_to_string(LOUNGE).with_context(|| format!("cannot read {LOUNGE}"))?;
+    let values = target_dir().join("lounge-values.yaml");
+    fs::create_dir_all(target_dir())
+        .and_then(|()| fs::write(&values, chart_values(&example)))
+        .with_context(|| format!("cannot write {}", values.display()))?;
+    target
+        .helm()
+        .args(["upgrade", "--install", "lounge", "charts/chatroom", "--namespace", "default"])
+        .args(["--values".as_ref(), values.as_os_str()])
+        .args(image_values("test.image", &images.chat_node))
+        .args(pull_secret(images))
+        .args(["--wait", "--timeout", "180s"])
+        .run()?;
+    heading("two clients talk in it");
+    target.helm().args(["test", "lounge", "--namespace", "default", "--logs", "--timeout", "120s"]).run()?;
+    target.kubectl().args(["get", "chatrooms", "--namespace", "default", "--output", "wide"]).run()
+}
+
+/// The values with which the chart creates the room of a manifest: its spec.
+fn chart_values(manifest: &str) -> String {
+    let spec = manifest.lines().skip_while(|line| *line != "spec:").skip(1);
+    spec.map(|line| format!("{}\n", line.strip_prefix("  ").unwrap_or(line))).collect()
+}
+
+/// The operator also hands the Secret on to the rooms.
+fn pull_secret(images: &Images) -> Option<String> {
+    images.pull_secret.as_ref().map(|name| format!("--set-string=global.imagePullSecrets[0]={name}"))
+}
+
+fn image_values(key: &str, reference: &str) -> Vec<String> {
+    let (repository, tag) = reference.rsplit_once(':').unwrap_or((reference, "latest"));
+    vec![
+        "--set-string".to_owned(),
+        format!("{key}.repository={repository}"),
+        "--set-string".to_owned(),
+        format!("{key}.tag={tag}"),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chart_gets_the_spec_of_the_example() {
+        let example = fs::read_to_string(format!("../../{LOUNGE}")).unwrap();
+        let values = chart_values(&example);
+        let top: Vec<_> = values.lines().filter(|line| !line.starts_with([' ', '-'])).collect();
+        assert_eq!(top, ["chat:", "mode:"], "{values}");
+        assert!(values.contains("\n  stateful:\n    tolerate:\n      nodeFailures: 1\n"), "{values}");
+    }
+}

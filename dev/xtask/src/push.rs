@@ -1,0 +1,109 @@
+//! `images --push`: the images and the charts in a registry.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, bail};
+
+use crate::{
+    images::Archive,
+    requirements,
+    step::{Step, heading, target_dir},
+};
+
+const CHARTS: [&str; 3] = ["chatroom-operator-crds", "chatroom-operator", "chatroom"];
+
+/// Fails early if something is missing that the push needs, because the builds before it take long.
+pub(crate) fn check() -> Result<()> {
+    if requirements::find("helm").is_none() {
+        bail!("pushing charts needs helm, which is not in PATH. Install it: https://helm.sh");
+    }
+    Ok(())
+}
+
+pub(crate) fn images(registry: &str, archives: &[Archive]) -> Result<()> {
+    heading("the program that pushes images");
+    // It is no member of the workspace, so that the tests do not build it.
+    let build = target_dir().join("push");
+    Step::cargo()
+        .args([
+            "build",
+            "--quiet",
+            "--locked",
+            "--manifest-path",
+            "dev/xtask/push/Cargo.toml",
+            "--target-dir",
+        ])
+        .args([&build])
+        .run()?;
+    heading(&format!("images to {registry}"));
+    Step::new(build.join("debug/push"))
+        .args(["--registry", registry])
+        .args(plain_http(registry))
+        .args(archives.iter().map(|archive| &archive.file))
+        .run()
+}
+
+pub(crate) fn charts(registry: &str) -> Result<()> {
+    heading(&format!("charts to {registry}"));
+    for chart in CHARTS {
+        let package = package(chart, registry)?;
+        Step::new("helm")
+            .args(["push".as_ref(), package.as_os_str()])
+            .args([format!("oci://{registry}/charts")])
+            .args(plain_http(registry))
+            .run()?;
+    }
+    Ok(())
+}
+
+/// Registries on this host need no TLS, as with Docker.
+fn plain_http(registry: &str) -> Option<&'static str> {
+    is_loopback(registry).then_some("--plain-http")
+}
+
+/// Packages a chart whose default images are those in the registry.
+fn package(chart: &str, registry: &str) -> Result<PathBuf> {
+    let directory = target_dir().join("charts");
+    let copy = directory.join(chart);
+    if copy.exists() {
+        fs::remove_dir_all(&copy).with_context(|| format!("cannot remove {}", copy.display()))?;
+    }
+    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    Step::new("cp")
+        .args(["-r".as_ref(), Path::new("charts").join(chart).as_os_str(), copy.as_os_str()])
+        .run()?;
+    let values = copy.join("values.yaml");
+    let text = fs::read_to_string(&values).with_context(|| format!("cannot read {}", values.display()))?;
+    fs::write(&values, text.replace("localhost/chat/", &format!("{registry}/")))
+        .with_context(|| format!("cannot write {}", values.display()))?;
+    Step::new("helm")
+        .args(["package".as_ref(), copy.as_os_str(), "--destination".as_ref(), directory.as_os_str()])
+        .run()?;
+    Ok(directory.join(format!("{chart}-{}.tgz", env!("CARGO_PKG_VERSION"))))
+}
+
+fn is_loopback(registry: &str) -> bool {
+    let host = registry.split('/').next().unwrap_or_default();
+    let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
+    host == "localhost"
+        || host == "[::1]"
+        || host.parse().is_ok_and(|ip: std::net::Ipv4Addr| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_loopback;
+
+    #[test]
+    fn only_registries_on_this_host_need_no_tls() {
+        for local in ["localhost:5000", "127.0.0.1:5000/team", "[::1]:5000"] {
+            assert!(is_loopback(local), "{local}");
+        }
+        for remote in ["registry.example/localhost", "localhost.example:5000", "10.0.0.1:5000"] {
+            assert!(!is_loopback(remote), "{remote}");
+        }
+    }
+}

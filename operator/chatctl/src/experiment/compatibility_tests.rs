@@ -1,0 +1,67 @@
+//! Compatibility: the experiments of every release run, and their results are shown again. The samples
+//! are in `dev/released`.
+
+use std::{fs, path::Path};
+
+use released::data;
+
+use super::{ASSUMED_START, file::parse, report, results::Results, simulation::simulate};
+
+/// Fields that the examples leave out.
+const OTHER_FIELDS: &str = "\
+apiVersion: chatroom.dev/v1alpha1
+kind: ChatExperiment
+metadata: {name: other-fields}
+spec:
+  room: {node: {maxConnections: 50}}
+  load:
+    channelSize: 10
+    messagesPerSecond: 2
+    csv: |
+      0,20
+      1m,90
+    speed: 2
+    resources: {requests: {cpu: 500m}}
+  slo: {acknowledgedWithinMilliseconds: 100}
+  repeats: 2
+  arms:
+    - name: HPA
+      hpa: {minReplicas: 2, maxReplicas: 4, connectionsPerNode: 40, scaleDownStabilization: 1m}
+";
+
+#[test]
+fn experiments_of_every_release_are_still_accepted() {
+    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../manifests/experiments");
+    let mut accepted = 0;
+    for release in released::releases() {
+        release.write("experiments/other-fields.yaml", OTHER_FIELDS);
+        for example in fs::read_dir(&examples).unwrap().map(|file| file.unwrap()) {
+            let text = fs::read_to_string(example.path()).unwrap();
+            release.write(&format!("experiments/{}", example.file_name().display()), &text);
+        }
+        for (file, text) in release.samples("experiments") {
+            let parsed = parse(&text);
+            assert!(parsed.is_ok(), "{file} of {} is rejected now: {parsed:?}", release.version);
+            accepted += 1;
+        }
+    }
+    assert!(accepted > 0, "no release has experiments");
+}
+
+#[test]
+fn results_of_every_release_are_still_read_and_written() {
+    let mut results = simulate(&parse(OTHER_FIELDS).unwrap(), ASSUMED_START);
+    results.cores = 2;
+    results.runs[0].samples.truncate(1);
+    let today = serde_json::to_string_pretty(&results).unwrap() + "\n";
+    released::check("experiment-results.json", &today, |released, today| {
+        match serde_json::from_str::<Results>(released) {
+            Ok(results) => {
+                assert!(report::html(&results).contains("HPA"), "the report names the arms");
+                let values = [released, today].map(|text| serde_json::from_str(text).unwrap());
+                data::missing_keys(&values[0], &values[1])
+            }
+            Err(error) => vec![format!("cannot be read: {error}")],
+        }
+    });
+}

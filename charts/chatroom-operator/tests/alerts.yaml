@@ -1,9 +1,11 @@
 # Tests of files/alerts.yaml, for `promtool test rules`.
 rule_files: [../files/alerts.yaml]
+# Each test also names the interval of its series, for which the promtool of Debian 12 has no default.
 evaluation_interval: 1m
 
 tests:
   - name: a room that refuses writes
+    interval: 1m
     input_series:
       - series: chat_read_only{namespace="chat", chatroom="lounge", pod="lounge-0"}
         values: 0x5 1x10 0x10
@@ -24,6 +26,7 @@ tests:
       - {eval_time: 20m, alertname: ChatRoomReadOnly}
 
   - name: clients return to nodes that restarted because the store had lost messages
+    interval: 1m
     input_series:
       - series: chat_resumes_after_loss_total{namespace="chat", chatroom="lounge", pod="lounge-old"}
         values: 0x5 _x60
@@ -44,6 +47,7 @@ tests:
       - {eval_time: 40m, alertname: ChatRoomLostMessages}
 
   - name: a room that is not ready for two different reasons, one that was scaled to zero, and one that starts
+    interval: 1m
     input_series:
       - series: chatroom_operator_room_ready{namespace="chat", chatroom="lounge", reason="VolumePending"}
         values: 0x5 _x20
@@ -68,6 +72,7 @@ tests:
                 chatroom lounge` names the cause.
 
   - name: a node that Prometheus cannot reach, and another program that is no chat node
+    interval: 1m
     input_series:
       - series: up{namespace="chat", chatroom="lounge", pod="lounge-0"}
         values: 1x5 0x20
@@ -87,6 +92,7 @@ tests:
                 9090. Otherwise `kubectl describe chatroom` names the cause.
 
   - name: a node that stops while the others continue, in a room where shard 2 rests
+    interval: 1m
     input_series:
       - series: chat_shard_position{namespace="chat", chatroom="lounge", shard="1", pod="lounge-0"}
         values: 100+10x60
@@ -108,6 +114,7 @@ tests:
             value: 1
 
   - name: slow acknowledgements
+    interval: 1m
     input_series:
       - series: chat_acknowledge_seconds_bucket{namespace="chat", chatroom="lounge", pod="lounge-0", le="1.0"}
         values: 0+90x40
@@ -126,6 +133,7 @@ tests:
           - {labels: '{alertname="ChatRoomSlow", chatroom="lounge"}', value: 1}
 
   - name: refused connections
+    interval: 1m
     input_series:
       - series: chat_connections_closed_total{namespace="chat", chatroom="lounge", pod="lounge-0", reason="node_full"}
         values: 0+5x40
@@ -141,6 +149,7 @@ tests:
           - {labels: '{alertname="ChatRoomAddressFull", chatroom="market"}', value: 1}
 
   - name: a certificate in its last week. Time starts at 0, and a day has 86,400 seconds
+    interval: 1m
     input_series:
       - series: chat_certificate_not_after_seconds{namespace="chat", chatroom="lounge", pod="lounge-0", listener="ircs"}
         values: 525600x120
@@ -159,6 +168,7 @@ tests:
                 room is paused or the operator is down.
 
   - name: a backup that succeeds at its second attempt, and one that fails
+    interval: 1m
     input_series:
       - series: chatroom_operator_leader{namespace="system", pod="a"}
         values: 1x60
@@ -175,6 +185,7 @@ tests:
           - {labels: '{alertname="ChatRoomBackupFailing", chatroom="forum"}', value: 1}
 
   - name: an operator that leads, then only a standby
+    interval: 1m
     input_series:
       - series: chatroom_operator_leader{namespace="system", pod="a"}
         values: 1x10 _x40
@@ -190,6 +201,7 @@ tests:
             value: 1
 
   - name: an operator that fails, with a bug
+    interval: 1m
     input_series:
       - series: chatroom_operator_leader{namespace="system", pod="a"}
         values: 1x150

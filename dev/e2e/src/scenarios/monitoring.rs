@@ -77,7 +77,7 @@ pub(super) async fn prometheus_scrapes_the_rooms(world: &mut World) -> Result<St
     let directory = TempDir::new()?;
     let file = directory.path().join("prometheus.yaml");
     fs::write(&file, configuration)?;
-    let tools = cluster.run("charts/testing/tools", &[], BUILD_WITHIN).await?;
+    let tools = cluster.run("charts/testing/tools", &["prometheus"], BUILD_WITHIN).await?;
     let program = Path::new(tools.trim()).join("prometheus");
     let files = [format!("{}=/prometheus.yaml", file.display()), format!("{ALERTS}=/alerts.yaml")];
     let image = cluster.image("prometheus", &program, &files).await?;

@@ -110,6 +110,9 @@ enum Verb {
         /// Release of Kubernetes.
         #[arg(long, default_value = "prebuilt")]
         kubernetes: Release,
+        /// Compile metrics-server as well.
+        #[arg(long)]
+        metrics_server: bool,
     },
     /// Print the path of a Go compiler, which is installed if there is none.
     #[command(hide = true)]
@@ -117,6 +120,10 @@ enum Verb {
     /// Print the path of a program, which is installed from conda-forge if it is missing; nothing if it cannot be.
     #[command(hide = true)]
     Conda { program: String, package: String },
+    /// Print the path of a program, which is unpacked from the first of Debian's packages that has it if it is missing;
+    /// nothing if it cannot be.
+    #[command(hide = true)]
+    Debian { program: String, packages: Vec<String> },
     /// Print shell commands that set PATH and KUBECONFIG: eval "$(devcluster env)"
     Env,
     /// Start a cluster, inject every kind of fault, and check that it recovers and is removed
@@ -210,21 +217,21 @@ fn run(verb: Verb) -> Result<()> {
         }
         Verb::ApiServer { action: ApiServerAction::Stop } => Cluster::running()?.kill_api_server(),
         Verb::ApiServer { action: ApiServerAction::Start } => Cluster::running()?.start_api_server(),
-        Verb::Build { kubernetes } => {
+        Verb::Build { kubernetes, metrics_server } => {
             requirements::ensure()?;
-            addons::ensure_images(&Programs::ensure(kubernetes)?).map(drop)
+            let mut programs = Programs::ensure(kubernetes)?;
+            if metrics_server {
+                programs.add_metrics_server()?;
+            }
+            addons::ensure_images(&programs).map(drop)
         }
         Verb::Metrics { if_possible } => metrics(if_possible),
         Verb::Go => {
             println!("{}", programs::ensure_go()?.display());
             Ok(())
         }
-        Verb::Conda { program, package } => {
-            if let Some(path) = programs::from_conda_forge(&program, &package)? {
-                println!("{}", path.display());
-            }
-            Ok(())
-        }
+        Verb::Conda { program, package } => programs::from_conda_forge(&program, &package).map(print_path),
+        Verb::Debian { program, packages } => programs::from_debian(&program, &packages).map(print_path),
         Verb::Env => env(),
         Verb::SelfTest { nodes } => self_test::run(nodes),
         Verb::NodeAgent { node, kubeconfig } => {
@@ -234,6 +241,12 @@ fn run(verb: Verb) -> Result<()> {
         }
         Verb::Machine { step: MachineStep::Enter { name } } => init::enter(&name).map(|never| match never {}),
         Verb::Machine { step: MachineStep::Init { name } } => init::init(&name).map(|never| match never {}),
+    }
+}
+
+fn print_path(path: Option<PathBuf>) {
+    if let Some(path) = path {
+        println!("{}", path.display());
     }
 }
 

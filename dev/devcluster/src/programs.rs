@@ -49,14 +49,23 @@ pub enum Release {
 
 /// Path of a program for tests, from PATH or from a package of conda-forge; `None` if that cannot be installed.
 pub(crate) fn from_conda_forge(program: &str, package: &str) -> Result<Option<PathBuf>> {
+    from_cache(program, |cache| conda::folders(cache, &[package.to_owned()]))
+}
+
+/// The same from the first of these packages of Debian that has the program.
+pub(crate) fn from_debian(program: &str, packages: &[String]) -> Result<Option<PathBuf>> {
+    let found = packages.iter().map(|package| from_cache(program, |cache| packages::folders(cache, package)));
+    found.filter_map(Result::transpose).next().transpose()
+}
+
+fn from_cache(program: &str, install: impl FnOnce(&Path) -> Result<Vec<PathBuf>>) -> Result<Option<PathBuf>> {
     if let Some(found) = crate::requirements::find_program(program) {
         return Ok(Some(found));
     }
     let cache = cache()?.join("programs");
     fs::create_dir_all(&cache).with_context(|| format!("cannot create the cache {}", cache.display()))?;
     let _lock = lock(&cache)?;
-    let folders = conda::folders(&cache, &[package.to_owned()])?;
-    Ok(folders.iter().map(|folder| folder.join(program)).find(|file| file.is_file()))
+    Ok(install(&cache)?.iter().map(|folder| folder.join(program)).find(|file| file.is_file()))
 }
 
 /// Where each program is on this host.

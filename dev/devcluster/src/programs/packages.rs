@@ -2,7 +2,7 @@
 //! starts a service, and containerd does not replace that of Docker.
 
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
@@ -22,22 +22,27 @@ const DEADLINE: Duration = Duration::from_secs(300);
 /// other versions, are left out.
 pub(super) fn find(cache: &Path, missing: &[&'static Part]) -> Result<Vec<Found>> {
     let mut found = Vec::new();
-    if ["apt-get", "dpkg-deb"].iter().any(|program| find_program(program).is_none()) {
-        return Ok(found);
-    }
     for part in missing {
-        let Some(package) = part.debian else { continue };
-        let folder = cache.join(format!("debian-{package}"));
-        if folder.exists() {
-            prune::used(&folder)?;
-        } else if let Err(error) = unpack(package, &folder) {
-            warn!("Debian's package {package} cannot be unpacked, so its programs are compiled: {error:#}");
-            continue;
+        if let Some(package) = part.debian {
+            found.extend(find_in(part, &folders(cache, package)?));
         }
-        let folders = ["usr/bin", "usr/sbin", "usr/lib/cni"].map(|inside| folder.join(inside));
-        found.extend(find_in(part, &folders));
     }
     Ok(found)
+}
+
+/// The folders with the programs of this package, which is unpacked unless the cache has it. If that fails, there are none.
+pub(super) fn folders(cache: &Path, package: &str) -> Result<Vec<PathBuf>> {
+    if ["apt-get", "dpkg-deb"].iter().any(|program| find_program(program).is_none()) {
+        return Ok(Vec::new());
+    }
+    let folder = cache.join(format!("debian-{package}"));
+    if folder.exists() {
+        prune::used(&folder)?;
+    } else if let Err(error) = unpack(package, &folder) {
+        warn!("Debian's package {package} cannot be unpacked, so its programs are compiled: {error:#}");
+        return Ok(Vec::new());
+    }
+    Ok(["usr/bin", "usr/sbin", "usr/lib/cni"].map(|inside| folder.join(inside)).into())
 }
 
 fn unpack(package: &str, folder: &Path) -> Result<()> {

@@ -7,7 +7,7 @@ use clap::Parser;
 use e2e::{
     cluster::Cluster,
     numbers,
-    scenarios::{self, Programs, Track, World},
+    scenarios::{self, Programs, Stage, Track, World},
 };
 
 /// End-to-end tests of the whole product, on a development cluster on this host.
@@ -44,6 +44,9 @@ struct Arguments {
     /// Run the long scenarios too.
     #[arg(long)]
     full: bool,
+    /// Run only the scenarios of this stage.
+    #[arg(long, conflicts_with_all = ["scenarios", "numbers"])]
+    stage: Option<Stage>,
     /// Measure instead of testing, and write the results to this Markdown file.
     #[arg(long, value_name = "FILE")]
     numbers: Option<PathBuf>,
@@ -83,5 +86,5 @@ async fn run(arguments: Arguments) -> Result<(usize, usize)> {
         fs::write(&file, page).with_context(|| format!("cannot write {}", file.display()))?;
         return Ok((0, 0));
     }
-    scenarios::run(&mut world, &arguments.scenarios, arguments.full).await
+    scenarios::run(&mut world, &arguments.scenarios, arguments.full, arguments.stage).await
 }

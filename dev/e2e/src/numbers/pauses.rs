@@ -61,7 +61,7 @@ pub(super) async fn measure(page: &mut String, world: &mut World) -> Result<()> 
 async fn table(page: &mut String, world: &mut World, room: &str, operations: &[&str]) -> Result<()> {
     let names: Vec<String> = operations.iter().map(|name| (*name).to_owned()).collect();
     world.pauses.clear();
-    let (_, failed) = scenarios::run(world, &names, true).await?;
+    let (_, failed) = scenarios::run(world, &names, true, None).await?;
     ensure!(failed == 0, "a scenario failed, so its pauses mean nothing");
     let _ = writeln!(
         page,

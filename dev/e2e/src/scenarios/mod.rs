@@ -35,7 +35,7 @@ use crate::{
     room::{NAME, Room},
 };
 
-pub use tracks::{Flag, Scenario, Track, run};
+pub use tracks::{Flag, Scenario, Stage, Track, run};
 
 pub use multi_node::{MultiNodeRoom, Pauses, STATELESS_ROOM};
 
@@ -200,10 +200,12 @@ scenarios! {
     scheduled_backup::room_is_backed_up_to_a_volume [] "where all traffic is denied, a stateless room is backed up on its schedule, and a stateful one begins with that",
     scheduled_backup::room_is_backed_up_to_a_bucket [ObjectStore] "a stateful room is backed up to S3 and continues as a stateless one elsewhere; mistakes on the way are reported",
     }
-    Last {
+    Scale {
     fleet::operator_manages_a_thousand_rooms [Long] "the operator manages a thousand rooms with little memory, and restarts quickly",
     other_autoscalers::keda_scales_by_connections [Long] "KEDA scales a room by the number of its connections, with the configuration from the documentation",
     other_autoscalers::helm_upgrade_keeps_the_number_of_nodes [Long] "an autoscaler sets the number of nodes, and neither `helm upgrade` nor the operator changes it",
+    }
+    Last {
     cluster_rules::cluster_assigns_the_users [] "the cluster chooses the users of pods, as OpenShift does: the operator and both kinds of rooms run",
     newcomer::first_hour_with_a_private_registry [Long] "images and charts are pushed to a registry with a password and installed from there; a first room grows to three nodes, the operator is upgraded and rolled back, and the deleted room comes back with its messages",
     backup::room_is_restored_from_one_volume [Long] "a room of three nodes is deleted, and continues from a copy of one volume",

@@ -6,15 +6,23 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
+use clap::ValueEnum;
 use futures::future::join_all;
-use tokio::{sync::RwLock, time::Instant};
+use tokio::{
+    sync::RwLock,
+    time::{Instant, timeout},
+};
 
 use super::{ALL, World, install, print_diagnostics, run_one};
 use crate::room::Room;
 
 /// How long a room may need to recover from what a scenario of another track did to the cluster.
 const SETTLES_WITHIN: Duration = Duration::from_secs(90);
+/// Time limit of a scenario. Its waits have shorter ones, with better messages.
+const LIMIT: Duration = Duration::from_mins(25);
+/// The same for a long scenario, which may compile programs.
+const LONG_LIMIT: Duration = Duration::from_mins(50);
 /// Number of scenarios in the table of the slowest.
 const SLOWEST: usize = 12;
 
@@ -35,8 +43,21 @@ pub enum Track {
     Team,
     /// Rooms that are backed up and restored.
     Backups,
-    /// Scenarios that install another operator or fill the cluster, after all others.
+    /// Scenarios that fill the cluster or add an autoscaler to it, after the tracks above.
+    Scale,
+    /// Scenarios that install another operator, after all others.
     Last,
+}
+
+/// Tracks that can run without the others, after [`Track::SetUp`]. All of them together take over an hour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Stage {
+    /// The tracks that run side by side.
+    Rooms,
+    /// A thousand rooms, and other autoscalers.
+    Scale,
+    /// Scenarios that install the product in other ways.
+    Installations,
 }
 
 /// Each list runs beside the others. One more would use up two cores, and everything would take four times as long.
@@ -44,9 +65,18 @@ pub(super) const SIDE_BY_SIDE: [&[Track]; 5] =
     [&[Track::Lounge], &[Track::Plaza], &[Track::Forum], &[Track::Others], &[Track::Team, Track::Backups]];
 
 impl Track {
+    fn is_in(self, stage: Stage) -> bool {
+        match self {
+            Self::SetUp => true,
+            Self::Scale => stage == Stage::Scale,
+            Self::Last => stage == Stage::Installations,
+            _ => stage == Stage::Rooms,
+        }
+    }
+
     pub fn namespace(self) -> &'static str {
         match self {
-            Self::SetUp | Self::Lounge | Self::Last => "e2e",
+            Self::SetUp | Self::Lounge | Self::Scale | Self::Last => "e2e",
             Self::Plaza => "e2e-plaza",
             Self::Forum => "e2e-forum",
             Self::Others => "e2e-others",
@@ -90,9 +120,14 @@ struct Run {
 }
 
 /// Runs the scenarios in `only`, or all if it is empty; without `full`, all means all but the long
-/// ones. Returns how many passed and failed. A track ends at its first failure, since each scenario
+/// ones, and with a `stage`, only its own. Returns how many passed and failed. A track ends at its first failure, since each scenario
 /// builds on what earlier ones left, and the others end with it.
-pub async fn run(world: &mut World, only: &[String], full: bool) -> Result<(usize, usize)> {
+pub async fn run(
+    world: &mut World,
+    only: &[String],
+    full: bool,
+    stage: Option<Stage>,
+) -> Result<(usize, usize)> {
     if let Some(unknown) = only.iter().find(|name| ALL.iter().all(|known| known.name != **name)) {
         let names: Vec<&str> = ALL.iter().map(|scenario| scenario.name).collect();
         bail!("there is no scenario {unknown}. These exist:\n{}", names.join("\n"));
@@ -102,12 +137,13 @@ pub async fn run(world: &mut World, only: &[String], full: bool) -> Result<(usiz
         [] => (full || !scenario.has(Flag::Long)) && (has_object_store || !scenario.has(Flag::ObjectStore)),
         only => only.iter().any(|name| name == scenario.name),
     };
+    let is_in_stage = |scenario: &&Scenario| stage.is_none_or(|stage| scenario.track.is_in(stage));
     if !only.is_empty() {
         // The scenario that builds the images may not be among them.
         install::build_images(world).await?;
     }
     let run = Run {
-        chosen: ALL.iter().filter(is_chosen).copied().collect(),
+        chosen: ALL.iter().filter(is_chosen).filter(is_in_stage).copied().collect(),
         cluster: RwLock::new(()),
         has_failed: AtomicBool::new(false),
     };
@@ -117,6 +153,7 @@ pub async fn run(world: &mut World, only: &[String], full: bool) -> Result<(usiz
         times.extend(passed);
         world.pauses.extend(ended.pauses);
     }
+    times.extend(run.track(Track::Scale, world).await);
     times.extend(run.track(Track::Last, world).await);
 
     times.sort_by_key(|(_, took)| Reverse(*took));
@@ -156,8 +193,11 @@ impl Run {
             let Scenario { name, text, .. } = scenario;
             eprintln!("--- {name}: {text}");
             let start = Instant::now();
+            let limit = if scenario.has(Flag::Long) { LONG_LIMIT } else { LIMIT };
             let outcome = match settle(track, world).await {
-                Ok(()) => run_one(name, world).await,
+                Ok(()) => timeout(limit, run_one(name, world))
+                    .await
+                    .unwrap_or_else(|_| Err(anyhow!("the scenario did not end within its time limit"))),
                 Err(error) => Err(error.context("the room did not recover from an earlier scenario")),
             };
             drop((shared, exclusive));

@@ -1,0 +1,63 @@
+// Checks every JavaScript file of the tree that exempt.txt does not list: all of them with ESLint, and those that are
+// no tests with TypeScript, as `tsc --checkJs --noEmit --strict` does.
+//
+//     npm ci --prefix dev/javascript
+//     node dev/javascript/check.mjs [ROOT]
+
+import fs from 'node:fs';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+import { lint } from './lint.mjs';
+import { checkTypes } from './types.mjs';
+
+const EXEMPT = 'dev/javascript/exempt.txt';
+
+/**
+ * Lists the JavaScript files below a folder, without packages and build results.
+ * @param {string} root
+ * @param {string} folder Relative to the root, like the results.
+ * @returns {string[]}
+ */
+function scripts(root, folder) {
+  if (fs.existsSync(path.join(root, folder, 'CACHEDIR.TAG'))) return [];
+  return fs.readdirSync(path.join(root, folder), { withFileTypes: true }).flatMap((entry) => {
+    const file = path.join(folder, entry.name);
+    if (file === 'target' || ['.git', 'node_modules'].includes(entry.name)) return [];
+    if (entry.isDirectory()) return scripts(root, file);
+    return /\.[cm]?js$/.test(file) ? [file] : [];
+  });
+}
+
+/** @param {string} file */
+function isTest(file) {
+  return /^dev\/e2e\/|(^|\/)tests\/|\.test\.[cm]?js$/.test(file);
+}
+
+/**
+ * The product ships no program for Node, so its scripts run in a browser.
+ * @param {string} file
+ */
+function isForBrowser(file) {
+  return !file.startsWith('dev/') && !isTest(file);
+}
+
+const root = path.resolve(process.argv[2] ?? fileURLToPath(new URL('../..', import.meta.url)));
+const lines = fs.readFileSync(path.join(root, EXEMPT), 'utf8').split('\n');
+const exempt = lines.filter((line) => line !== '' && !line.startsWith('#'));
+const all = scripts(root, '');
+const files = all.filter((file) => !exempt.includes(file));
+const forBrowser = files.filter(isForBrowser);
+const forNode = files.filter((file) => !isForBrowser(file));
+const toolsForNode = forNode.filter((file) => !isTest(file));
+
+const problems = [
+  ...exempt.filter((file) => !all.includes(file)).map((file) => `${EXEMPT}: ${file} does not exist. Remove its line.`),
+  ...(await lint(root, forBrowser, 'browser')),
+  ...(await lint(root, forNode, 'node')),
+  ...checkTypes(root, forBrowser, 'browser', exempt),
+  ...checkTypes(root, toolsForNode, 'node', exempt),
+];
+for (const problem of problems) console.error(problem);
+console.log(`${files.length} files checked, ${exempt.length} exempt, ${problems.length} problems`);
+process.exitCode = problems.length === 0 ? 0 : 1;

@@ -1,0 +1,32 @@
+// Gives every test of `node --test` a time limit, after which its file fails with the test's name:
+//
+//     node --import=./dev/javascript/time-limit.mjs --test FILE…
+//
+// Node 18 has no `--test-timeout`, and that of Node 20 names only the file. The timer runs in a thread of its own, so
+// it also ends a test that never yields.
+
+import fs from 'node:fs';
+import { beforeEach } from 'node:test';
+import { isMainThread, parentPort, Worker } from 'node:worker_threads';
+
+const LIMIT_SECONDS = 120;
+
+if (!isMainThread) {
+  /** @type {NodeJS.Timeout | undefined} */
+  let timer;
+  parentPort?.on('message', (/** @type {{ what: string, seconds: number }} */ { what, seconds }) => {
+    clearTimeout(timer);
+    timer = setTimeout(() => {
+      // The console of a worker writes through the main thread.
+      fs.writeSync(2, `${what} did not end within its time limit of ${seconds} s\n`);
+      process.kill(process.pid, 'SIGKILL');
+    }, seconds * 1000);
+  });
+} else if (process.env.NODE_TEST_CONTEXT) {
+  // This is the process of one test file, and not the runner.
+  const watchdog = new Worker(new URL(import.meta.url), { execArgv: [] });
+  watchdog.unref();
+  watchdog.postMessage({ what: `the import of ${process.argv[1]}`, seconds: LIMIT_SECONDS });
+  const seconds = Number(process.env.TEST_LIMIT_SECONDS ?? LIMIT_SECONDS);
+  beforeEach((test) => watchdog.postMessage({ what: `the test "${test.name}"`, seconds }));
+}

@@ -140,32 +140,3 @@ pub(crate) fn environment(devcluster: &PathBuf) -> Result<Vec<(String, String)>>
     let names = ["KUBECONFIG", "PATH"].map(str::to_owned);
     Ok(names.into_iter().zip(text.lines().map(str::to_owned)).collect())
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Cargo builds the shipped packages together and compiles each dependency once, with the features
-    /// that any of them asks for: a test server that one program needs would be in all of them.
-    #[test]
-    fn shipped_programs_contain_no_test_code() {
-        let packages = SHIPPED.iter().flat_map(|package| ["--package", package]);
-        let tree = Step::cargo()
-            .args(["tree", "--locked", "--offline", "--edges", "features,no-dev", "--prefix", "none"])
-            .args(packages)
-            .output()
-            .unwrap();
-        assert!(tree.contains("chat-postgres v"), "{tree}");
-        let is_for_tests = |line: &&str| {
-            TEST_FEATURES.iter().any(|feature| line.ends_with(&format!("feature \"{feature}\"")))
-                || TEST_PACKAGES.iter().any(|package| line.starts_with(&format!("{package} v")))
-        };
-        let found: Vec<_> = tree.lines().filter(is_for_tests).collect();
-        assert!(found.is_empty(), "`cargo tree --invert` shows why these are needed: {found:?}");
-    }
-
-    /// Features of our packages. Libraries may have features of similar names.
-    const TEST_FEATURES: [&str; 2] = ["test-server", "mutations"];
-    const TEST_PACKAGES: [&str; 7] =
-        ["bench", "chat-simulation", "chat-transcripts", "devcluster", "e2e", "fuzz", "released"];
-}

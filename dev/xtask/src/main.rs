@@ -17,6 +17,7 @@ mod push;
 mod requirements;
 mod step;
 mod up;
+mod watchdog;
 
 use std::process::ExitCode;
 

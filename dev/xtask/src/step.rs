@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 
-use crate::parts;
+use crate::{parts, watchdog::watch};
 
 /// Changes to the directory of the workspace, so that relative paths work wherever the command was
 /// typed.
@@ -71,16 +71,17 @@ impl Step {
         let cannot_start = || format!("cannot start `{text}`");
         let status = if parts::in_background() {
             let (mut read, write) = std::io::pipe()?;
-            let mut child =
-                self.0.stdout(write.try_clone()?).stderr(write).spawn().with_context(cannot_start)?;
+            let child = self.0.stdout(write.try_clone()?).stderr(write).spawn().with_context(cannot_start)?;
             // The command also holds the other end of the pipe.
             drop(self);
-            let mut output = Vec::new();
-            read.read_to_end(&mut output)?;
-            eprintln!("\n{text}:\n{}", String::from_utf8_lossy(&output).trim_end());
-            child.wait()?
+            watch(child, &text, |mut child| {
+                let mut output = Vec::new();
+                read.read_to_end(&mut output)?;
+                eprintln!("\n{text}:\n{}", String::from_utf8_lossy(&output).trim_end());
+                Ok(child.wait()?)
+            })?
         } else {
-            self.0.status().with_context(cannot_start)?
+            watch(self.0.spawn().with_context(cannot_start)?, &text, |mut child| Ok(child.wait()?))?
         };
         if !status.success() {
             bail!("`{text}` failed ({status})");
@@ -116,8 +117,9 @@ impl Step {
     /// Runs the command to its end and returns its standard output.
     pub(crate) fn output(mut self) -> Result<String> {
         let text = self.text();
-        let output =
-            self.0.stderr(Stdio::inherit()).output().with_context(|| format!("cannot start `{text}`"))?;
+        let child =
+            self.0.stdout(Stdio::piped()).spawn().with_context(|| format!("cannot start `{text}`"))?;
+        let output = watch(child, &text, |child| Ok(child.wait_with_output()?))?;
         if !output.status.success() {
             bail!("`{text}` failed ({})", output.status);
         }

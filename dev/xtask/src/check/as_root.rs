@@ -1,0 +1,75 @@
+//! The parts that need root, since they create namespaces, cgroups and mounts. Without root they are left out.
+
+use std::{env, ffi::OsStr, time::Duration};
+
+use anyhow::{Context, Result};
+
+use super::tools::Tools;
+use crate::{
+    build::{self, Programs},
+    faults,
+    parts::{LONG, Parts, SHORT},
+    requirements,
+    step::Step,
+};
+
+/// Gets the programs of the everyday cluster ahead of time.
+pub(super) fn get_kubernetes(parts: &Parts) -> Result<()> {
+    if !requirements::is_root() {
+        return Ok(());
+    }
+    parts.run("the programs of Kubernetes", LONG, || devcluster(&["build", "--metrics-server"]))
+}
+
+pub(super) fn scenarios(
+    parts: &Parts,
+    title: &str,
+    tools: &Tools,
+    programs: &Programs,
+    arguments: &[&str],
+) -> Result<()> {
+    run(parts, title, LONG, || end_to_end(tools, programs, arguments))
+}
+
+pub(super) fn self_test(parts: &Parts) -> Result<()> {
+    get_kubernetes(parts)?;
+    run(parts, "the development cluster's own test", SHORT, || devcluster(&["self-test"]))
+}
+
+pub(super) fn store_faults(parts: &Parts, tools: &Tools, store: &str) -> Result<()> {
+    run(parts, &format!("all faults of the store {store}"), LONG, || {
+        tools.add_to(faults::round(store, true))?.run()
+    })
+}
+
+/// Runs the end-to-end program with these additional arguments in a new cluster, then removes that.
+pub(super) fn end_to_end<S: AsRef<OsStr>>(tools: &Tools, programs: &Programs, arguments: &[S]) -> Result<()> {
+    let store = requirements::store()?;
+    let xtask = env::current_exe().context("cannot find the path of this program")?;
+    // The scenarios begin with an empty cluster. A run that was killed has left its own, as does `xtask up`.
+    devcluster(&["down"])?;
+    let ran = tools
+        .add_to(Step::new(build::program("e2e")))?
+        .args([OsStr::new("--operator"), programs.operator.as_os_str()])
+        .args([OsStr::new("--chat-node"), programs.chat_node.as_os_str()])
+        .args([OsStr::new("--store"), store.as_os_str()])
+        .args([OsStr::new("--devcluster"), build::program("devcluster").as_os_str()])
+        .args([OsStr::new("--xtask"), xtask.as_os_str()])
+        .args(arguments)
+        .run();
+    // Removes what the program has left, after a failure as well.
+    let gone = devcluster(&["down"]);
+    ran.and(gone)
+}
+
+fn run(parts: &Parts, title: &str, limit: Duration, part: impl FnOnce() -> Result<()>) -> Result<()> {
+    if requirements::is_root() {
+        return parts.run(title, limit, part);
+    }
+    parts.leave_out(title, "this part needs root");
+    Ok(())
+}
+
+fn devcluster(arguments: &[&str]) -> Result<()> {
+    Step::new(build::program("devcluster")).args(arguments).run()
+}

@@ -1,0 +1,152 @@
+//! The parts of `--full`. Each builds what it needs, and ends within an hour on two cores with empty caches.
+
+use anyhow::Result;
+use clap::ValueEnum;
+
+use super::{PUSH, as_root, everyday, tools::Tools};
+use crate::{
+    build::{Compiler, Programs},
+    parts::{LONG, Parts},
+    requirements,
+    step::{Step, target_dir},
+};
+
+/// Scenarios that run in other clusters as well: each kind of room is created, used, changed and deleted.
+const IN_OTHER_CLUSTERS: [&str; 11] = [
+    "operator_waits_for_the_crd",
+    "operator_is_installed_by_helm",
+    "invalid_specs_are_rejected",
+    "room_becomes_ready",
+    "image_is_rolled_out",
+    "room_is_deleted",
+    "stateless_room_becomes_ready",
+    "stateless_room_is_deleted",
+    "stateful_room_becomes_ready",
+    "stateful_room_scales",
+    "stateful_room_is_deleted",
+];
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(super) enum Part {
+    /// The same as `cargo xtask test`.
+    Everyday,
+    /// 2,000 seeds of the simulation, and every transcript in a stateful room of its own.
+    Seeds,
+    /// The bugs that the simulation must find.
+    KnownBugs,
+    /// Links in comments, pushing images, and the development cluster's own test.
+    Tools,
+    /// All faults of Valkey as the store of a room.
+    Valkey,
+    /// All faults of PostgreSQL as the store of a room.
+    Postgres,
+    /// All faults of JetStream as the store of a room.
+    Jetstream,
+    /// In the newest Kubernetes: all scenarios in which rooms are used, changed and broken.
+    Rooms,
+    /// In the newest Kubernetes: a thousand rooms, and other autoscalers.
+    Scale,
+    /// In the newest Kubernetes: installations, upgrades and restores.
+    Installations,
+    /// The most important scenarios in a prebuilt Kubernetes, with IPv4 and with IPv6 only.
+    Prebuilt,
+    /// The most important scenarios in the oldest Kubernetes.
+    Oldest,
+}
+
+/// Runs them one after the other, since each keeps the processors busy.
+pub(super) fn run(parts: &Parts, chosen: &[Part]) -> Result<()> {
+    chosen.iter().try_for_each(|part| match part {
+        Part::Everyday => everyday::run(parts),
+        Part::Seeds => seeds(parts),
+        Part::KnownBugs => known_bugs(parts),
+        Part::Tools => tools(parts),
+        Part::Valkey => store_faults(parts, "valkey"),
+        Part::Postgres => store_faults(parts, "postgres"),
+        Part::Jetstream => store_faults(parts, "jetstream"),
+        Part::Rooms => in_newest_cluster(parts, "rooms"),
+        Part::Scale => in_newest_cluster(parts, "scale"),
+        Part::Installations => in_newest_cluster(parts, "installations"),
+        Part::Prebuilt => in_other_clusters(parts, &[["--kubernetes", "prebuilt"], ["--ip-family", "ipv6"]]),
+        Part::Oldest => in_other_clusters(parts, &[["--kubernetes", "oldest"]]),
+    })
+}
+
+/// Installs the system packages, builds `devcluster` and these programs, and gets the tools.
+fn prepare(parts: &Parts, programs: &[&str]) -> Result<Tools> {
+    parts.run("system packages, and the programs for the tests", LONG, || {
+        requirements::ensure(true)?;
+        Compiler::Clippy.build(&[&["devcluster"], programs].concat())
+    })?;
+    Tools::get(parts)
+}
+
+fn seeds(parts: &Parts) -> Result<()> {
+    let tools = prepare(parts, &[])?;
+    parts.run("more seeds and transcripts", LONG, || {
+        tools
+            .nextest(Compiler::Clippy)?
+            .args(["--workspace", "--profile", "long", "--test", "seeds", "--test", "server"])
+            .args(["--filterset", "binary(seeds) | test(/^transcripts::/)"])
+            .env("SIMULATION_SEEDS", "2000")
+            .env("ALL_TRANSCRIPTS", "1")
+            .run()
+    })
+}
+
+fn known_bugs(parts: &Parts) -> Result<()> {
+    let tools = prepare(parts, &[])?;
+    parts.run("bugs that the simulation must find", LONG, || {
+        tools
+            .nextest(Compiler::Clippy)?
+            .args(["--package", "chat-simulation", "--features", "mutations", "--profile", "long"])
+            // With openraft's checks of its own state, which everyday builds leave out.
+            .args(["--config", "profile.dev.package.validit.debug-assertions=true"])
+            .run()
+    })
+}
+
+fn tools(parts: &Parts) -> Result<()> {
+    let tools = prepare(parts, &[])?;
+    // Not among the everyday tests: it checks all libraries once more, in another form.
+    parts.run("links in comments", LONG, || {
+        let document = ["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"];
+        let flags = "--cfg tokio_unstable --allow warnings --deny rustdoc::broken_intra_doc_links";
+        Step::cargo().args(document).env("RUSTDOCFLAGS", flags).run()
+    })?;
+    parts.run("pushing images to a registry", LONG, || {
+        let push = tools.nextest(Compiler::Rustc)?.args(["--locked", "--manifest-path", PUSH]);
+        push.args(["--target-dir".into(), target_dir().join("push")]).run()
+    })?;
+    as_root::self_test(parts)
+}
+
+fn store_faults(parts: &Parts, store: &str) -> Result<()> {
+    as_root::store_faults(parts, &prepare(parts, &["bench", "chat-node"])?, store)
+}
+
+fn in_newest_cluster(parts: &Parts, stage: &str) -> Result<()> {
+    let (tools, programs) = prepare_cluster(parts)?;
+    let title = format!("the scenarios of the stage `{stage}` in the newest Kubernetes");
+    as_root::scenarios(
+        parts,
+        &title,
+        &tools,
+        &programs,
+        &["--full", "--kubernetes", "newest", "--stage", stage],
+    )
+}
+
+fn in_other_clusters(parts: &Parts, clusters: &[[&str; 2]]) -> Result<()> {
+    let (tools, programs) = prepare_cluster(parts)?;
+    clusters.iter().try_for_each(|cluster| {
+        let title = format!("the most important scenarios with {}", cluster.join(" "));
+        let scenarios = IN_OTHER_CLUSTERS.iter().flat_map(|name| ["--scenario", name]);
+        let arguments: Vec<_> = cluster.iter().copied().chain(scenarios).collect();
+        as_root::scenarios(parts, &title, &tools, &programs, &arguments)
+    })
+}
+
+fn prepare_cluster(parts: &Parts) -> Result<(Tools, Programs)> {
+    Ok((prepare(parts, &["e2e"])?, parts.run("the programs as they are shipped", LONG, Programs::release)?))
+}

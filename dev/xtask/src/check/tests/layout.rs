@@ -1,0 +1,112 @@
+//! The product and its tools are apart: nothing in `dev/` ships.
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use serde_json::Value;
+
+use super::workspace;
+use crate::{build::SHIPPED, step::Step};
+
+/// Features of the product's crates that only tests and tools enable.
+const TEST_FEATURES: [&str; 2] = ["test-server", "mutations"];
+
+fn is_in_dev(path: &Value) -> bool {
+    path.as_str().is_some_and(|path| Path::new(path).starts_with(workspace().join("dev")))
+}
+
+fn packages() -> Vec<Value> {
+    let metadata =
+        Step::cargo().args(["metadata", "--no-deps", "--offline", "--format-version", "1"]).output();
+    let metadata: Value = serde_json::from_str(&metadata.unwrap()).unwrap();
+    metadata["packages"].as_array().unwrap().clone()
+}
+
+/// The features of a package that enable one of its optional dependencies.
+fn features_that_enable<'a>(package: &'a Value, dependency: &Value) -> impl Iterator<Item = &'a str> {
+    let name = dependency["rename"].as_str().or(dependency["name"].as_str());
+    let is_it =
+        move |enabled: &Value| enabled.as_str().unwrap().trim_start_matches("dep:").split('/').next() == name;
+    let features = package["features"].as_object().unwrap().iter();
+    features
+        .filter(move |(_, enabled)| enabled.as_array().unwrap().iter().any(is_it))
+        .map(|(name, _)| name.as_str())
+}
+
+#[test]
+fn outside_dev_a_crate_uses_dev_only_for_tests() {
+    let mut uses = 0;
+    for package in packages().iter().filter(|package| !is_in_dev(&package["manifest_path"])) {
+        for dependency in
+            package["dependencies"].as_array().unwrap().iter().filter(|it| is_in_dev(&it["path"]))
+        {
+            let is_behind_test_features = dependency["optional"] == true
+                && features_that_enable(package, dependency).all(|feature| TEST_FEATURES.contains(&feature));
+            assert!(
+                dependency["kind"] == "dev" || is_behind_test_features,
+                "{} depends on {}, which is in dev/. Make that a dev-dependency, or move the crate out of dev/",
+                package["name"],
+                dependency["name"],
+            );
+            uses += 1;
+        }
+    }
+    assert!(uses > 0, "no path is recognised as one in dev/");
+}
+
+/// Cargo builds the shipped packages together and compiles each dependency once, with the features
+/// that any of them asks for: a test server that one program needs would be in all of them.
+#[test]
+fn shipped_programs_contain_no_test_code() {
+    let tree = Step::cargo()
+        .args([
+            "tree",
+            "--locked",
+            "--offline",
+            "--edges",
+            "no-dev",
+            "--prefix",
+            "none",
+            "--format",
+            "{p} {f}",
+        ])
+        .args(SHIPPED.iter().flat_map(|package| ["--package", package]))
+        .output()
+        .unwrap();
+    assert!(tree.contains("chat-postgres v"), "{tree}");
+    for package in packages() {
+        let name = package["name"].as_str().unwrap();
+        for line in tree.lines().filter(|line| line.starts_with(&format!("{name} v"))) {
+            let has_test_feature = line.split([' ', ',']).any(|word| TEST_FEATURES.contains(&word));
+            assert!(
+                !has_test_feature && !is_in_dev(&package["manifest_path"]),
+                "test code would be shipped: {line}. `cargo tree --invert {name}` shows why"
+            );
+        }
+    }
+}
+
+/// The files that Git tracks. An archive of the sources has none, and nothing can be committed there.
+fn tracked_files() -> Option<Vec<String>> {
+    workspace().join(".git").exists().then(|| {
+        let git = Step::new("git").args(["-c", "safe.directory=*", "-C"]).args([workspace()]);
+        git.args(["ls-files", "-z"]).output().unwrap().split_terminator('\0').map(str::to_owned).collect()
+    })
+}
+
+#[test]
+fn six_folders_are_visible_at_the_top() {
+    let Some(files) = tracked_files() else { return };
+    let folders = files.iter().filter_map(|file| Some(file.split_once('/')?.0));
+    let visible: BTreeSet<_> = folders.filter(|folder| !folder.starts_with('.')).collect();
+    assert_eq!(visible, ["charts", "chat-node", "dev", "docs", "manifests", "operator"].into());
+}
+
+#[test]
+fn lock_files_of_npm_name_no_registry() {
+    for file in tracked_files().iter().flatten().filter(|file| file.ends_with("package-lock.json")) {
+        assert!(
+            !fs::read_to_string(workspace().join(file)).unwrap().contains(r#""resolved""#),
+            "{file} names a registry. Write it again with `npm install --omit-lockfile-registry-resolved`"
+        );
+    }
+}

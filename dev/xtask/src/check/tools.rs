@@ -1,0 +1,151 @@
+//! Programs that the tests run, and that are no system packages. Programs that exist are used: from PATH, from
+//! conda-forge, or from a Debian package that is only unpacked. `devcluster` gets and caches them.
+
+use std::{
+    env, fs,
+    path::{self, Path, PathBuf},
+};
+
+use anyhow::Result;
+
+use crate::{
+    build::{self, Compiler},
+    parts::{LONG, Parts},
+    requirements,
+    step::{Step, target_dir},
+};
+
+pub(super) const ACTIONLINT: Packaged = Packaged { program: "actionlint", package: "actionlint>=1.7,<2" };
+pub(super) const CARGO_DENY: Packaged = Packaged { program: "cargo-deny", package: "cargo-deny>=0.19,<0.20" };
+const HELM: Packaged = Packaged { program: "helm", package: "kubernetes-helm>=4.2,<4.4" };
+const NEXTEST: Packaged = Packaged { program: "cargo-nextest", package: "cargo-nextest>=0.9.132,<0.10" };
+/// The server of SeaweedFS, which speaks S3.
+const OBJECT_STORE: Packaged = Packaged { program: "weed", package: "seaweedfs>=4.18,<5" };
+
+/// The version of cargo-nextest that is compiled on a host without conda.
+const NEXTEST_VERSION: &str = "0.9.132";
+
+/// The Go module that names the version of nats-server. Packages of it are too old for clusters.
+const NATS_MODULE: &str = "chat-node/stores/jetstream/nats-server";
+
+/// A program, and its package in conda-forge.
+pub(super) struct Packaged {
+    program: &'static str,
+    package: &'static str,
+}
+
+impl Packaged {
+    /// Returns the path of the program. If it cannot be installed, notes that `tests` are left out.
+    pub(super) fn get_for(&self, parts: &Parts, tests: &str) -> Result<Option<PathBuf>> {
+        let path = self.get()?;
+        if path.is_none() {
+            let program = self.program;
+            parts.leave_out(tests, &format!("{program} is missing. Put it into PATH, or install micromamba"));
+        }
+        Ok(path)
+    }
+
+    fn get(&self) -> Result<Option<PathBuf>> {
+        from_devcluster(&["conda", self.program, self.package])
+    }
+}
+
+/// Whether this host has a client of conda-forge.
+pub(super) fn has_conda() -> bool {
+    ["micromamba", "mamba", "conda", "pixi"].into_iter().any(|client| requirements::find(client).is_some())
+}
+
+/// The tools of the tests that run the product.
+#[derive(Default)]
+pub(super) struct Tools {
+    programs: Vec<PathBuf>,
+    nats_server: Option<PathBuf>,
+}
+
+impl Tools {
+    /// Installs what is missing. `devcluster` must be built.
+    pub(super) fn get(parts: &Parts) -> Result<Self> {
+        parts.run("tools for the tests", LONG, || {
+            let programs = [
+                OBJECT_STORE.get_for(parts, "backups to S3")?,
+                // The tests of the charts compile these two if they are missing.
+                HELM.get()?,
+                // Debian 12 has it in the package of the server, later systems in a package of its own.
+                from_devcluster(&["debian", "promtool", "prometheus", "promtool"])?,
+                from_devcluster(&["go"])?,
+                Some(NEXTEST.get()?.map_or_else(compile_nextest, Ok)?),
+            ];
+            let mut tools = Self { programs: programs.into_iter().flatten().collect(), nats_server: None };
+            if env::var_os("NATS_SERVER").is_none() {
+                tools.nats_server = Some(tools.compile_nats_server()?);
+            }
+            Ok(tools)
+        })
+    }
+
+    pub(super) fn has_object_store(&self) -> bool {
+        self.programs.iter().any(|program| program.ends_with(OBJECT_STORE.program))
+    }
+
+    /// Lets a command find the tools.
+    pub(super) fn add_to(&self, step: Step) -> Result<Step> {
+        let path: Vec<_> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
+        // A folder of the system keeps its place, or its old Go would hide the new one.
+        let folders = self.programs.iter().filter_map(|program| program.parent().map(Path::to_owned));
+        let folders = folders.filter(|folder| !path.contains(folder));
+        let step = step.env("PATH", env::join_paths(folders.chain(path.clone()))?);
+        Ok(match &self.nats_server {
+            Some(program) => step.env("NATS_SERVER", program),
+            None => step,
+        })
+    }
+
+    /// `cargo nextest run`, which ends a test at its time limit and prints its name.
+    pub(super) fn nextest(&self, compiler: Compiler) -> Result<Step> {
+        let run = ["nextest", "run", "--cargo-quiet", "--config-file", ".config/nextest.toml"];
+        Ok(self.add_to(compiler.cargo()?)?.args(run))
+    }
+
+    /// Otherwise the first test of JetStream would compile it, within the time limit of a test.
+    fn compile_nats_server(&self) -> Result<PathBuf> {
+        let program = compiled()?.join("nats-server");
+        self.add_to(Step::new("nice"))?
+            .args(["go", "build", "-C", NATS_MODULE, "-mod=readonly", "-trimpath", "-buildvcs=false", "-o"])
+            .args([program.as_os_str(), "github.com/nats-io/nats-server/v2".as_ref()])
+            .env("GOWORK", "off")
+            .env("GOFLAGS", "")
+            .env("CGO_ENABLED", "0")
+            .run()?;
+        Ok(program)
+    }
+}
+
+/// No test runs without a time limit, so this tool is never left out.
+fn compile_nextest() -> Result<PathBuf> {
+    let root = compiled()?.join(format!("cargo-nextest-{NEXTEST_VERSION}"));
+    let program = root.join("bin").join(NEXTEST.program);
+    if !program.exists() {
+        Step::cargo()
+            .args(["install", NEXTEST.program, "--version", NEXTEST_VERSION, "--locked", "--quiet"])
+            // Unoptimised and without its updater, it compiles in a fraction of the time.
+            .args(["--debug", "--no-default-features", "--features", "default-no-update", "--root"])
+            .args([&root])
+            // Cargo locks a build directory, and the workspace is compiled at the same time.
+            .args(["--target-dir".into(), root.join("build")])
+            .env("CARGO_PROFILE_DEV_DEBUG", "false")
+            .run()?;
+        fs::remove_dir_all(root.join("build"))?;
+    }
+    Ok(program)
+}
+
+/// Directory of the tools that are compiled here.
+fn compiled() -> Result<PathBuf> {
+    Ok(path::absolute(target_dir().join("tools"))?)
+}
+
+/// Runs a command of `devcluster` that prints the path of a program, or nothing.
+fn from_devcluster(command: &[&str]) -> Result<Option<PathBuf>> {
+    let path = Step::new(build::program("devcluster")).args(command).output()?;
+    Ok(Some(path.trim()).filter(|path| !path.is_empty()).map(PathBuf::from))
+}

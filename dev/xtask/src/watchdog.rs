@@ -1,0 +1,73 @@
+//! Ends a command, and the processes that it has started, at its time limit.
+
+use std::{
+    fs,
+    process::{self, Child, Command},
+    sync::mpsc::{self, RecvTimeoutError},
+    thread,
+    time::Duration,
+};
+
+use anyhow::{Result, bail};
+
+use crate::parts;
+
+/// Time for processes to end after a signal.
+const GRACE: Duration = Duration::from_secs(20);
+
+/// Calls `wait`, which waits for the child, and fails if that takes longer than the [limit](parts::limit) of the
+/// current part. `text` names the command.
+pub(crate) fn watch<T>(child: Child, text: &str, wait: impl FnOnce(Child) -> Result<T>) -> Result<T> {
+    let Some(limit) = parts::limit() else { return wait(child) };
+    let error = &format!("`{text}` did not end within its time limit of {} s", limit.as_secs());
+    let id = child.id();
+    let (waiting, ended) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        let watchdog = scope.spawn(move || {
+            let ends_within = |time| ended.recv_timeout(time) != Err(RecvTimeoutError::Timeout);
+            if ends_within(limit) {
+                return false;
+            }
+            for signal in ["TERM", "KILL"] {
+                send(signal, &with_descendants(id));
+                if ends_within(GRACE) {
+                    return true;
+                }
+            }
+            // The process belongs to another user, or a daemon keeps its output open.
+            eprintln!("error: {error}, and cannot be ended. Its process is {id}");
+            process::exit(1)
+        });
+        let outcome = wait(child);
+        drop(waiting);
+        if watchdog.join().expect("the watchdog does not panic") {
+            bail!("{error}");
+        }
+        outcome
+    })
+}
+
+fn send(signal: &str, processes: &[u32]) {
+    // The shell has `kill` built in. It fails for processes that have ended in the meantime.
+    let mut kill = Command::new("sh");
+    let _ =
+        kill.args(["-c", r#"kill -s "$0" "$@""#, signal]).args(processes.iter().map(u32::to_string)).output();
+}
+
+/// A process group would be simpler, but Ctrl-C would no longer reach the command.
+fn with_descendants(root: u32) -> Vec<u32> {
+    let with_parent = |entry: fs::DirEntry| {
+        let status = fs::read_to_string(entry.path().join("status")).ok()?;
+        let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?;
+        Some((entry.file_name().to_str()?.parse().ok()?, parent))
+    };
+    let all: Vec<(u32, u32)> =
+        fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(with_parent).collect();
+    let mut found = vec![root];
+    let mut next = 0;
+    while let Some(&id) = found.get(next) {
+        found.extend(all.iter().filter(|(_, parent)| *parent == id).map(|(child, _)| child));
+        next += 1;
+    }
+    found
+}

@@ -189,9 +189,16 @@ impl WorkerThread {
 
     pub(super) fn write(&mut self, id: ConnectionId, now: Now) {
         let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::as_mut) else { return };
-        if socket.write(id, &mut self.core, now) == WriteResult::Gone {
-            self.core.left_unread(id);
-            self.on_disconnect(id, "Connection reset by peer", now);
+        if socket.write(id, &mut self.core, now) != WriteResult::Gone {
+            return;
+        }
+        self.core.left_unread(id);
+        if socket.closing.is_some() {
+            self.remove(id);
+        } else if !socket.hung_up {
+            // The kernel may still have lines of the client: only a read ends the connection.
+            socket.hung_up = true;
+            self.ready_to_read.push(id);
         }
     }
 

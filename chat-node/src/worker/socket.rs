@@ -29,6 +29,9 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const NOT_TLS: &str =
     "ERROR :This port is for TLS: turn it on in your client, or use the port without it\r\n";
 
+/// Reason in the QUIT of a client whose host has reset the connection.
+const RESET: &str = "Connection reset by peer";
+
 /// Read buffers, shared by all sockets of a worker.
 pub(crate) struct Buffers {
     wire: Box<[u8]>,
@@ -57,6 +60,8 @@ pub(crate) struct Socket {
     pub(crate) unread: bool,
     /// The client will send nothing more after the bytes that are already there.
     pub(crate) hung_up: bool,
+    /// A write has failed. Output is dropped from then on, and input is read to its end.
+    is_broken: bool,
     /// The client has sent everything, and some of its lines still wait in the session layer.
     pub(crate) has_ended: bool,
     pub(crate) closing: Option<Closing>,
@@ -95,6 +100,7 @@ pub(crate) enum WriteResult {
     Done,
     /// Output is left until the socket is writable.
     Blocked,
+    /// The client reads nothing more. Its input may still wait.
     Gone,
 }
 
@@ -113,6 +119,7 @@ impl Socket {
             blocked: false,
             unread: false,
             hung_up: false,
+            is_broken: false,
             has_ended: false,
             closing: None,
             permit,
@@ -130,6 +137,8 @@ impl Socket {
         let Buffers { wire, plain } = buffers;
         let count = loop {
             match self.transport.read(wire) {
+                // The failed write has taken the error.
+                Ok(0) if self.is_broken => return ReadResult::Gone(RESET),
                 Ok(0) => {
                     // The client's host has rejected what was written after the end of the client's stream.
                     if matches!(self.transport.stream.take_error(), Ok(Some(_))) {
@@ -140,13 +149,14 @@ impl Socket {
                 Ok(count) => break count,
                 Err(error) => match error.kind() {
                     io::ErrorKind::Interrupted => {}
+                    io::ErrorKind::WouldBlock if self.is_broken => return ReadResult::Gone(RESET),
                     io::ErrorKind::WouldBlock => {
                         self.hung_up = false;
                         return ReadResult::Drained;
                     }
                     io::ErrorKind::ConnectionReset => {
                         core.left_unread(id);
-                        return ReadResult::Gone("Connection reset by peer");
+                        return ReadResult::Gone(RESET);
                     }
                     io::ErrorKind::TimedOut => return ReadResult::Gone("Connection timed out"),
                     _ => return ReadResult::Gone("Read error"),
@@ -301,8 +311,17 @@ impl Socket {
         self.transport.is_open()
     }
 
-    /// Writes as much output as the kernel accepts.
+    /// Writes as much output as the kernel accepts. After a failure, all output is dropped.
     pub(crate) fn write(&mut self, id: ConnectionId, core: &mut Worker, now: Now) -> WriteResult {
+        let result = if self.is_broken { WriteResult::Gone } else { self.send(id, core, now) };
+        if result == WriteResult::Gone {
+            self.is_broken = true;
+            core.consume(id, core.output(id).len());
+        }
+        result
+    }
+
+    fn send(&mut self, id: ConnectionId, core: &mut Worker, now: Now) -> WriteResult {
         if self.blocked {
             return WriteResult::Blocked;
         }

@@ -161,6 +161,18 @@ impl Client {
         }
     }
 
+    /// Sends the close frame of a WebSocket, or the `close_notify` of TLS.
+    pub(crate) fn say_goodbye(&mut self) {
+        match &mut self.wire {
+            Wire::WebSocket(socket) => socket.close(None).expect("sent"),
+            Wire::Tcp(stream) => {
+                let Stream::Tls(stream) = stream.get_mut() else { panic!("plain TCP has no goodbye") };
+                stream.conn.send_close_notify();
+                stream.flush().expect("sent");
+            }
+        }
+    }
+
     /// Sends bytes directly on the TCP connection.
     pub(crate) fn send_raw(&mut self, bytes: &[u8]) {
         self.stream().write_all(bytes).expect("sent");

@@ -1,5 +1,7 @@
 //! Clients that leave at once, and those that leave before it is their turn.
 
+mod last_lines;
+
 use std::process::Command;
 
 use crate::{
@@ -7,31 +9,6 @@ use crate::{
     node::{Node, eventually, temp_dir},
     store::{RESUMABLE, resume, token},
 };
-
-#[test]
-fn what_a_client_wrote_before_it_left_is_carried_out() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
-    let mut bob = Client::registered(&node, "bob");
-    bob.join("#builds");
-    let notifiers = [("tcp", Client::tcp(&node)), ("web", Client::websocket(&node, "text.ircv3.net"))];
-    for (name, mut notifier) in notifiers {
-        // The node finds everything at once, and the end of the connection behind it.
-        node.signal("-STOP");
-        for line in [
-            &format!("NICK {name}"),
-            "USER ci 0 * :CI",
-            "JOIN #builds",
-            "PRIVMSG #builds :Build 7 has failed",
-        ] {
-            notifier.send(line);
-        }
-        drop(notifier);
-        node.signal("-CONT");
-        assert!(bob.wait("Build 7 has failed").starts_with(&format!(":{name}!")));
-        bob.wait(" QUIT ");
-    }
-}
 
 #[test]
 fn one_liners_of_build_servers_arrive_every_time() {

@@ -89,10 +89,16 @@ impl Worker {
                 self.connections.get_mut(id).input.push_front(line);
                 return;
             }
-            self.connections.get_mut(id).input_bytes -= line.len();
+            let connection = self.connections.get_mut(id);
+            connection.input_bytes -= line.len();
+            if connection.left_because.is_some() {
+                // The client cannot answer a PING, so its connection times out only without progress.
+                connection.ping_sent_ms = None;
+            }
         }
         let Some(connection) = self.connections.find_mut(id) else { return };
-        match connection.left_because.take() {
+        let is_done = !connection.has_commands();
+        match connection.left_because.take_if(|_| is_done) {
             Some(reason) => self.close(id, 1000, &reason),
             None => self.resume_reading(id),
         }

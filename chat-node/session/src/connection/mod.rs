@@ -13,8 +13,8 @@ use chat_state::ids::Position;
 
 use crate::{
     connection::{
-        credential_check::{CredentialCheck, Exchange},
-        pending::Pending,
+        credential_check::{CredentialCheck, Exchange, Purpose},
+        pending::{Pending, PendingKind},
         rate_limit::{Arrival, TokenBucket},
         registration::{Registration, ResumeCursor},
     },
@@ -76,7 +76,7 @@ pub(crate) struct Connection {
 
     /// Lines that wait to be run.
     pub(crate) input: VecDeque<Box<[u8]>>,
-    /// Set when the client has left, and the lines in `input` are still to be run.
+    /// Set when the client has left, and its commands are not finished.
     pub(crate) left_because: Option<String>,
     pub(crate) input_bytes: usize,
     /// The I/O layer was told to stop reading.
@@ -181,7 +181,28 @@ impl Connection {
 
     /// Whether the client can continue on another node without losing anything.
     pub(crate) fn can_move(&self) -> bool {
-        self.has(Capability::Resume) && self.identity().is_some() && !self.is_drained
+        self.has(Capability::Resume) && self.identity().is_some() && self.may_be_sent_away()
+    }
+
+    /// Whether the client is still there and has not been sent away. One that has left would not repeat its commands.
+    pub(crate) fn may_be_sent_away(&self) -> bool {
+        !self.is_closed() && !self.is_drained && self.left_because.is_none()
+    }
+
+    /// Whether commands of the client wait or are under way. A sign-in is none: it has no effect without the client.
+    pub(crate) fn has_commands(&self) -> bool {
+        let is_command = |pending: &Pending| {
+            !matches!(
+                pending.kind,
+                PendingKind::Quit | PendingKind::ConfirmToken | PendingKind::RememberDevice(_)
+            )
+        };
+        !self.input.is_empty()
+            || self.pending.iter().any(is_command)
+            || self
+                .credential_check
+                .as_ref()
+                .is_some_and(|check| !matches!(check.purpose, Purpose::SignIn(_) | Purpose::Enter))
     }
 
     pub(crate) fn is_closed(&self) -> bool {

@@ -134,7 +134,8 @@ impl Worker {
         if let Some(label) = label {
             (0..answered).for_each(|_| self.complete_label(id, label));
         }
-        if !self.connections.get(id).input.is_empty() {
+        let connection = self.connections.get(id);
+        if !connection.input.is_empty() || connection.left_because.is_some() {
             self.runnable.push(id);
         }
     }

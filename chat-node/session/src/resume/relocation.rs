@@ -42,9 +42,8 @@ impl Worker {
         let Some(pace) = &self.relocation.drain else { return };
         let budget = pace.due(now);
         let jitter = (pace.per_second / RECONNECTS_PER_SECOND).min(MAX_RECONNECT_JITTER_S);
-        let waiting = |connection: &Connection| !connection.is_closed() && !connection.is_drained;
         let leaving: Vec<ConnectionId> =
-            self.connections_that(waiting).map(|(id, _)| id).take(budget).collect();
+            self.connections_that(Connection::may_be_sent_away).map(|(id, _)| id).take(budget).collect();
         for id in leaving {
             if let Some(pace) = &mut self.relocation.drain {
                 pace.done += 1;

@@ -190,22 +190,17 @@ impl Worker {
 
     /// The client will send nothing more. `reason` appears in the QUIT of a session that cannot be resumed.
     ///
-    /// Lines that the client sent before and that still wait are carried out, since a program may send its
-    /// message and leave at once. Returns false in this case: [`Self::take_closing`] returns the connection
-    /// when that is done. If the client does not read either, the caller says so with a second call.
+    /// Commands that the client sent before are finished, since a program may send its message and leave at
+    /// once. Returns false if there are any: [`Self::take_closing`] returns the connection when they are done.
     pub fn disconnect(&mut self, id: ConnectionId, reason: &str, now: Now) -> bool {
         self.now = now;
         let connection = self.connections.get_mut(id);
-        if connection.input.is_empty() || connection.is_closed() {
+        if !connection.has_commands() || connection.is_closed() {
             self.withdraw(id);
             self.detach(id, reason);
             return true;
         }
-        if connection.left_because.is_some() {
-            (connection.output, connection.written) = (Vec::new(), 0);
-        } else {
-            connection.left_because = Some(reason.to_owned());
-        }
+        connection.left_because.get_or_insert_with(|| reason.to_owned());
         false
     }
 

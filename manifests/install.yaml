@@ -51,7 +51,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "One chat service: nodes that serve IRC channels to clients over TCP and WebSocket, with a small web page."
+        description: "One chat service: nodes that serve IRC channels to clients over TCP and WebSocket, with a web client."
         properties:
           spec:
             description: Desired state of the chat service.
@@ -60,7 +60,7 @@ spec:
                 description: The built-in autoscaler, which sets `replicas`.
                 properties:
                   connectionsPerNode:
-                    description: Client connections that a node has on average.
+                    description: Target for the average number of client connections per node.
                     maximum: 1000000.0
                     minimum: 1.0
                     type: integer
@@ -69,15 +69,15 @@ spec:
                     - {}
                     - {}
                     description: |-
-                      CPU that a node uses on average, such as 500m. Choose clearly more than a node without clients uses:
+                      Target for the average CPU usage per node, such as 500m. Choose clearly more than an idle node uses:
                       that part does not shrink with more nodes.
                     pattern: >-
                       ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                     x-kubernetes-int-or-string: true
                   deliveriesPerNode:
                     description: |-
-                      Messages that a node delivers to clients per second, on average. A message to a channel counts
-                      once for each member.
+                      Target for the average number of messages that a node delivers to clients per second. A message to a
+                      channel counts once for each member.
                     maximum: 1000000000.0
                     minimum: 1.0
                     type: integer
@@ -95,8 +95,9 @@ spec:
                     type: integer
                   lookAhead:
                     description: |-
-                      Grow for the load that the room will have after this time, such as 1m; at most 1h. Choose the time that a
-                      new node needs until it serves. A forecast is used only while earlier ones were right.
+                      Predictive scaling: scale up for the load that is forecast this far ahead, such as 1m; at most 1h.
+                      Choose the time that a new node needs until it serves. A forecast is used only while earlier ones were
+                      right.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
@@ -104,20 +105,20 @@ spec:
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   maxDelayMilliseconds:
                     description: |-
-                      The room grows while most of its nodes are later than this for what their clients send, 99 of 100 times,
-                      because they are busy or get no CPU. It is no target: another one says when the room shrinks.
+                      Latency limit: the room scales up while most nodes take longer than this to process client input (99th
+                      percentile), because they are busy or get no CPU. It never scales down, so set a target too.
                     maximum: 60000.0
                     minimum: 1.0
                     type: integer
                   maxReplicas:
-                    description: Largest number of nodes.
+                    description: Maximum number of nodes.
                     maximum: 10000.0
                     minimum: 1.0
                     type: integer
                   minReplicas:
                     default: 1
                     description: >-
-                      Smallest number of nodes. A stateful room always has as many as `tolerate`
+                      Minimum number of nodes. A stateful room always has as many as `tolerate`
                       requires.
                     maximum: 10000.0
                     minimum: 1.0
@@ -125,8 +126,8 @@ spec:
                   scaleDownAfter:
                     default: 5m
                     description: >-
-                      How long fewer nodes must have been enough before the room shrinks, such as 5m;
-                      at most 1h.
+                      How long fewer nodes must have been enough before the room scales down, such as
+                      5m; at most 1h.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
@@ -135,17 +136,17 @@ spec:
                   scaleUpAfter:
                     default: 0s
                     description: >-
-                      How long more nodes must have been needed before the room grows, such as 30s;
-                      at most 1h.
+                      How long more nodes must have been needed before the room scales up, such as
+                      30s; at most 1h.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
                     - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   schedule:
-                    description: Times of the week at which the room has more nodes than `minReplicas`.
+                    description: "Scheduled scaling: times of the week with a higher minimum than `minReplicas`."
                     items:
-                      description: A smallest number of nodes for a part of the day.
+                      description: A minimum number of nodes for a part of the day.
                       properties:
                         days:
                           description: Days on which it begins. By default every day.
@@ -166,7 +167,7 @@ spec:
                           pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
                           type: string
                         minReplicas:
-                          description: Smallest number of nodes in this time. `maxReplicas` still holds.
+                          description: Minimum number of nodes in this time. `maxReplicas` still applies.
                           maximum: 10000.0
                           minimum: 1.0
                           type: integer
@@ -199,13 +200,13 @@ spec:
                     has(self.connectionsPerNode) || has(self.deliveriesPerNode) ||
                     has(self.cpuPerNode)
               backup:
-                description: Backups on a schedule, to S3 or to a volume.
+                description: Scheduled backups, to S3 or to a volume.
                 properties:
                   keep:
                     default: 14
                     description: >-
-                      So many of the newest backups are kept. Those of an earlier room of the same
-                      name are never deleted.
+                      Number of backups to keep. Backups of an earlier room of the same name are
+                      never deleted.
                     maximum: 100000.0
                     minimum: 1.0
                     type: integer
@@ -230,7 +231,7 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         default: {}
-                        description: The most that may be used.
+                        description: Resource limits.
                         type: object
                       requests:
                         additionalProperties:
@@ -241,15 +242,15 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         description: |-
-                          Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
-                          and where there is none, 50m of CPU and 64Mi of memory.
+                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
+                          none, 50m of CPU and 64Mi of memory.
                         type: object
                     type: object
                   schedule:
                     default: 0 3 * * *
                     description: |-
-                      When, as in a CronJob: minute, hour, day of the month, month, day of the week; or @hourly, @daily,
-                      @weekly.
+                      Cron schedule, as in a CronJob: minute, hour, day of the month, month, day of the week; or @hourly,
+                      @daily, @weekly.
                     maxLength: 200
                     minLength: 1
                     type: string
@@ -268,7 +269,7 @@ spec:
                     type: string
                   timeout:
                     default: 1h
-                    description: A backup that takes longer has failed.
+                    description: Time limit for a backup; one that takes longer fails.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
@@ -278,7 +279,7 @@ spec:
                     description: "Where the backups are stored: exactly one of the keys."
                     properties:
                       s3:
-                        description: A bucket of S3, or of a server that speaks its protocol.
+                        description: A bucket in S3 or in S3-compatible object storage.
                         properties:
                           bucket:
                             description: Name of the bucket, which must exist.
@@ -290,8 +291,8 @@ spec:
                               rule: self.matches('^[-._a-zA-Z0-9]+$')
                           caFrom:
                             description: >-
-                              CA certificates that the server's certificate is verified with, besides the
-                              public ones.
+                              CA certificates that verify the server's certificate, in addition to the public
+                              CAs.
                             properties:
                               configMapKeyRef:
                                 description: A key of a ConfigMap in the room's namespace.
@@ -338,7 +339,7 @@ spec:
                             - message: set exactly one of secretKeyRef and configMapKeyRef
                               rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
                           endpoint:
-                            description: URL of the server, if it is not that of AWS.
+                            description: Endpoint URL, for object storage other than AWS.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
@@ -428,25 +429,25 @@ spec:
                     properties:
                       guests:
                         description: |-
-                          Account in this Secret whose password lets people in without an account of their own, where
-                          `required` is set. Clients send it as the password of the server.
+                          Account in this Secret whose password admits guests when `required` is set. Clients send it as the
+                          server password.
                         maxLength: 253
                         minLength: 1
                         type: string
                       offlineMessages:
                         description: |-
-                          Whether a direct message waits for the owner of an account who is not connected, as long as the history keeps
-                          it. If omitted, it does.
+                          Whether direct messages to an offline account are stored for its owner, as long as the history keeps
+                          them. If omitted, true.
                         type: boolean
                       oidc:
-                        description: |-
-                          Identity provider (OpenID Connect) that people sign in with. Their accounts are made at the first
-                          sign-in.
+                        description: >-
+                          Identity provider (OpenID Connect) that people sign in with. The first sign-in
+                          creates the account.
                         properties:
                           caFrom:
                             description: |-
-                              Source of the CA certificates (PEM) that the provider's certificate is verified with. If omitted,
-                              public authorities are trusted. Read again when it changes.
+                              Source of the CA certificates (PEM) that verify the provider's certificate. If omitted, public CAs are
+                              trusted. Reloaded when it changes.
                             properties:
                               configMapKeyRef:
                                 description: A key of a ConfigMap in the room's namespace.
@@ -493,16 +494,14 @@ spec:
                             - message: set exactly one of secretKeyRef and configMapKeyRef
                               rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
                           clientId:
-                            description: >-
-                              The client as which you have registered the room there. Tokens must be for it
-                              (claim `aud`).
+                            description: Client ID of the room at the provider. Tokens must name it in the `aud` claim.
                             maxLength: 253
                             minLength: 1
                             type: string
                           clientSecretFrom:
-                            description: |-
-                              Source of the client's secret, which the web page needs unless the provider knows the client as a
-                              public one.
+                            description: >-
+                              Source of the client secret, which the web client needs unless it is a public
+                              client.
                             properties:
                               secretKeyRef:
                                 description: A key of a Secret in the room's namespace.
@@ -528,15 +527,15 @@ spec:
                             - secretKeyRef
                             type: object
                           issuer:
-                            description: >-
-                              Address of the provider, as in the claim `iss` of its tokens, such as
+                            description: |-
+                              Issuer URL, as in the `iss` claim of the provider's tokens, such as
                               https://login.example.org/realms/company.
                             maxLength: 1000
                             minLength: 1
                             type: string
                           usernameClaim:
                             default: preferred_username
-                            description: Claim that names the account of somebody who signs in for the first time.
+                            description: Claim that provides the account name at the first sign-in.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -546,8 +545,8 @@ spec:
                         type: object
                       operators:
                         description: |-
-                          Accounts in this Secret, or of the identity provider, whose owners may moderate every channel and
-                          disconnect people, after the command OPER.
+                          Server operators: accounts in this Secret, or of the identity provider, whose owners may moderate
+                          every channel and disconnect people, after the command OPER.
                         items:
                           type: string
                         maxItems: 100
@@ -568,14 +567,14 @@ spec:
                         type: boolean
                       secretName:
                         description: |-
-                          Secret with accounts that you manage: each key is the name of one, and its value the password.
-                          Changes take effect within about a minute.
+                          Secret with managed accounts: each key is an account name, and its value the password. Changes take
+                          effect within about a minute.
                         maxLength: 253
                         minLength: 1
                         type: string
                       staySignedIn:
                         description: |-
-                          How long a browser stays signed in, from the sign-in on, such as 12h; with 0s, only as long as its tab is
+                          How long a browser stays signed in after a sign-in, such as 12h; with 0s, only as long as its tab is
                           open. If omitted, 30d.
                         maxLength: 12
                         type: string
@@ -591,15 +590,15 @@ spec:
                       properties:
                         flood:
                           description: |-
-                            How many messages a member may write in how many seconds, such as "5:10". Operators, and people with
-                            voice, may write more.
+                            Flood limit for each member as MESSAGES:SECONDS, such as "5:10". Operators and people with voice are
+                            exempt.
                           maxLength: 9
                           type: string
                           x-kubernetes-validations:
                           - message: "write a number of messages and one of seconds: \"5:10\""
                             rule: self.matches('^[1-9][0-9]{0,3}:[1-9][0-9]{0,3}$')
                         key:
-                          description: "Key that people need to join: `/join #team KEY`. Members see it."
+                          description: "Channel key that people need to join: `/join #team KEY`. Members see it."
                           maxLength: 100
                           type: string
                           x-kubernetes-validations:
@@ -609,9 +608,9 @@ spec:
                             rule: "!self.matches('[^!-~]|,') && !self.startsWith(':')"
                         modes:
                           description: |-
-                            Modes that are always on, by their letters: C (no CTCP requests), R (only people with an account
-                            join), i (by invitation only), m (only operators and people with voice write), n (only members
-                            write), s (not listed), t (only operators set the topic).
+                            Channel modes that are always on: C (no CTCP requests), R (only people with an account join), i (by
+                            invitation only), m (only operators and people with voice write), n (only members write), s (not
+                            listed), t (only operators set the topic).
                           maxLength: 10
                           type: string
                           x-kubernetes-validations:
@@ -627,8 +626,8 @@ spec:
                             rule: self == '' || self.matches('^#[^[:space:][:cntrl:],:]+$')
                         operators:
                           description: |-
-                            Accounts in `accounts.secretName`, or of the identity provider, whose owners become operators of the
-                            channel when they join.
+                            Managed accounts, or accounts of the identity provider, whose owners become operators of the channel
+                            when they join.
                           items:
                             type: string
                           maxItems: 100
@@ -655,8 +654,8 @@ spec:
                     x-kubernetes-list-type: map
                   contact:
                     description: >-
-                      Contact of those who run this room, such as chat@example.org. The command ADMIN
-                      shows it.
+                      Contact of the room's administrators, such as chat@example.org. The command
+                      ADMIN shows it.
                     maxLength: 300
                     minLength: 1
                     type: string
@@ -666,8 +665,8 @@ spec:
                   hideAddresses:
                     default: true
                     description: |-
-                      Whether people see a host without meaning instead of each other's IP addresses. Server operators
-                      see both. A change applies to people who connect from then on.
+                      Whether users see cloaked hosts instead of each other's IP addresses. Server operators see both. A
+                      change applies to new connections.
                     type: boolean
                   history:
                     default:
@@ -774,7 +773,7 @@ spec:
                     default:
                       enabled: true
                       port: 6667
-                    description: IRC over TCP, clear text.
+                    description: IRC over TCP, plain text.
                     properties:
                       enabled:
                         default: true
@@ -792,9 +791,9 @@ spec:
                     properties:
                       certificateSecret:
                         description: |-
-                          Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key
-                          (`tls.key`), as cert-manager and `kubectl create secret tls` create it. The nodes load a
-                          renewed certificate without a restart.
+                          Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key (`tls.key`), as
+                          cert-manager and `kubectl create secret tls` create it. The nodes reload a renewed certificate without
+                          a restart.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -819,9 +818,9 @@ spec:
                     type: object
                   trustedProxies:
                     description: |-
-                      Networks, such as 10.0.0.0/8, of the proxies and load balancers that name the clients behind
-                      them: by the PROXY protocol, or on the web listeners by `Forwarded` or `X-Forwarded-For`.
-                      Without this, all clients of a proxy share its address, by which nodes limit and ban.
+                      Networks, such as 10.0.0.0/8, of the proxies and load balancers that may pass on client addresses: by
+                      the PROXY protocol, or on the web listeners by `Forwarded` or `X-Forwarded-For`. Without this, all
+                      clients of a proxy share its address, and so its limits and bans.
                     items:
                       maxLength: 64
                       type: string
@@ -832,13 +831,13 @@ spec:
                       allowedOrigins: []
                       enabled: true
                       port: 8080
-                    description: The web page and IRC over WebSocket, clear text.
+                    description: The web client and IRC over WebSocket, plain text.
                     properties:
                       allowedOrigins:
                         default: []
                         description: |-
-                          Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in
-                          addition to the node's own page.
+                          Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in addition to the
+                          node's own web client.
                         items:
                           maxLength: 253
                           type: string
@@ -860,13 +859,13 @@ spec:
                         type: integer
                     type: object
                   webs:
-                    description: The web page and IRC over WebSocket, over TLS; disabled if omitted.
+                    description: The web client and IRC over WebSocket, over TLS; disabled if omitted.
                     properties:
                       allowedOrigins:
                         default: []
                         description: |-
-                          Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in
-                          addition to the node's own page.
+                          Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in addition to the
+                          node's own web client.
                         items:
                           maxLength: 253
                           type: string
@@ -878,9 +877,9 @@ spec:
                           rule: self.all(origin, origin.matches('^https?://[^/[:space:]]+$'))
                       certificateSecret:
                         description: |-
-                          Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key
-                          (`tls.key`), as cert-manager and `kubectl create secret tls` create it. The nodes load a
-                          renewed certificate without a restart.
+                          Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key (`tls.key`), as
+                          cert-manager and `kubectl create secret tls` create it. The nodes reload a renewed certificate without
+                          a restart.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -916,9 +915,9 @@ spec:
                       replaceAfter:
                         default: 1m
                         description: |-
-                          How long a node may be missing, because its Kubernetes node is lost or its pod finds no place,
-                          before another node with a new volume replaces it. Write more than a new Kubernetes node
-                          takes to start, if an autoscaler adds them.
+                          How long a node may be missing, because its Kubernetes node is lost or its pod is unschedulable,
+                          before another node with a new volume replaces it. Choose more than a new Kubernetes node takes to
+                          start, if an autoscaler adds them.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
@@ -979,10 +978,9 @@ spec:
                           nodeFailures:
                             default: 1
                             description: |-
-                              Number of nodes, f, that may fail at the same time without interrupting the chat. Every
-                              message is on the disks of f + 1 nodes before its sender sees the acknowledgement, and the
-                              room has at least 2f + 1 nodes; 0 allows a room with a single node. It can change while people
-                              talk.
+                              Number of nodes, f, that may fail at the same time without interrupting the chat. Every message is on
+                              the disks of f + 1 nodes before its sender sees the acknowledgement, and the room has at least 2f + 1
+                              nodes; 0 allows a room with a single node. It can be changed without downtime.
                             maximum: 3.0
                             minimum: 0.0
                             type: integer
@@ -1015,9 +1013,8 @@ spec:
                             properties:
                               caFrom:
                                 description: |-
-                                  Source of the CA certificates (PEM) that the servers' certificates are verified with. If
-                                  omitted, those in the node's image are used; the project's own image has none. Read again when
-                                  it changes.
+                                  Source of the CA certificates (PEM) that verify the servers' certificates. If omitted, those in the
+                                  node's image are used; the project's own image has none. Reloaded when it changes.
                                 properties:
                                   configMapKeyRef:
                                     description: A key of a ConfigMap in the room's namespace.
@@ -1091,16 +1088,15 @@ spec:
                                 type: object
                               replicas:
                                 description: >-
-                                  Number of servers that keep the stream. If omitted, as many as there are, but
-                                  at most 3.
+                                  Number of replicas of the stream. If omitted, one for each server, but at most
+                                  3.
                                 maximum: 5.0
                                 minimum: 1.0
                                 type: integer
                               urlFrom:
                                 description: |-
                                   Source of the servers' URL: `nats://USER:PASSWORD@HOST:PORT`, or `tls://`, with several servers
-                                  separated by commas. The nodes read it again when it changes. It must keep pointing to the same
-                                  account.
+                                  separated by commas. The nodes reload it when it changes. It must keep pointing to the same account.
                                 properties:
                                   secretKeyRef:
                                     description: A key of a Secret in the room's namespace.
@@ -1162,8 +1158,95 @@ spec:
                             properties:
                               caFrom:
                                 description: |-
-                                  Source of the CA certificates (PEM) that the database's certificate is verified with. If
-                                  omitted, the URL's `sslmode` decides, as in other clients of PostgreSQL. Read again when it
+                                  Source of the CA certificates (PEM) that verify the database's certificate. If omitted, the URL's
+                                  `sslmode` decides, as in other PostgreSQL clients. Reloaded when it changes.
+                                properties:
+                                  configMapKeyRef:
+                                    description: A key of a ConfigMap in the room's namespace.
+                                    properties:
+                                      key:
+                                        description: Key in the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                          rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - key
+                                    - name
+                                    type: object
+                                  secretKeyRef:
+                                    description: A key of a Secret in the room's namespace.
+                                    properties:
+                                      key:
+                                        description: Key in the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                          rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - key
+                                    - name
+                                    type: object
+                                type: object
+                                x-kubernetes-validations:
+                                - message: set exactly one of secretKeyRef and configMapKeyRef
+                                  rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
+                              urlFrom:
+                                description: |-
+                                  Source of the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`, with several hosts,
+                                  separated by commas, if any of them may become the primary. The nodes reload it when it changes, for
+                                  example for a new password. It must keep pointing to the same data.
+                                properties:
+                                  secretKeyRef:
+                                    description: A key of a Secret in the room's namespace.
+                                    properties:
+                                      key:
+                                        description: Key in the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                          rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - key
+                                    - name
+                                    type: object
+                                required:
+                                - secretKeyRef
+                                type: object
+                            required:
+                            - urlFrom
+                            type: object
+                          valkey:
+                            description: |-
+                              Your own Valkey (7.2 or newer) or Redis (6.2 or newer): one server, a primary with replicas, also
+                              behind Sentinel, or a cluster. It must have `maxmemory-policy noeviction`. With `appendonly yes`
+                              and `appendfsync always`, every acknowledged message is on its disk.
+                            properties:
+                              caFrom:
+                                description: |-
+                                  Source of the CA certificates (PEM) that verify the store's certificate if the URL is `rediss://`. If
+                                  omitted, those in the node's image are used; the project's own image has none. Reloaded when it
                                   changes.
                                 properties:
                                   configMapKeyRef:
@@ -1212,97 +1295,9 @@ spec:
                                   rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
                               urlFrom:
                                 description: |-
-                                  Source of the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`, with several
-                                  hosts, separated by commas, if any of them may become the primary. The nodes read it again when
-                                  it changes, for example for a new password. It must keep pointing to the same data.
-                                properties:
-                                  secretKeyRef:
-                                    description: A key of a Secret in the room's namespace.
-                                    properties:
-                                      key:
-                                        description: Key in the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                        x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
-                                          rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
-                                      name:
-                                        description: Name of the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                    required:
-                                    - key
-                                    - name
-                                    type: object
-                                required:
-                                - secretKeyRef
-                                type: object
-                            required:
-                            - urlFrom
-                            type: object
-                          valkey:
-                            description: |-
-                              Your own Valkey (7.2 or newer) or Redis (6.2 or newer): one server, a primary with replicas, also
-                              behind Sentinel, or a cluster. It must have `maxmemory-policy noeviction`. With `appendonly yes`
-                              and `appendfsync always`, every acknowledged message is on its disk.
-                            properties:
-                              caFrom:
-                                description: |-
-                                  Source of the CA certificates (PEM) that the store's certificate is verified with if the URL
-                                  is `rediss://`. If omitted, those in the node's image are used; the project's own image has
-                                  none. Read again when it changes.
-                                properties:
-                                  configMapKeyRef:
-                                    description: A key of a ConfigMap in the room's namespace.
-                                    properties:
-                                      key:
-                                        description: Key in the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                        x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
-                                          rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
-                                      name:
-                                        description: Name of the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                    required:
-                                    - key
-                                    - name
-                                    type: object
-                                  secretKeyRef:
-                                    description: A key of a Secret in the room's namespace.
-                                    properties:
-                                      key:
-                                        description: Key in the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                        x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
-                                          rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
-                                      name:
-                                        description: Name of the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                    required:
-                                    - key
-                                    - name
-                                    type: object
-                                type: object
-                                x-kubernetes-validations:
-                                - message: set exactly one of secretKeyRef and configMapKeyRef
-                                  rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
-                              urlFrom:
-                                description: |-
-                                  Source of the store's URL: `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for
-                                  TLS. With `?replicas=1`, a message is acknowledged once a replica has it too. The nodes read it
-                                  again when it changes, for example for a new password. It must keep pointing to the same data.
+                                  Source of the store's URL: `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for TLS. With
+                                  `?replicas=1`, a message is acknowledged once a replica has it too. The nodes reload it when it
+                                  changes, for example for a new password. It must keep pointing to the same data.
                                 properties:
                                   secretKeyRef:
                                     description: A key of a Secret in the room's namespace.
@@ -1353,7 +1348,7 @@ spec:
                 description: The NetworkPolicies of the room.
                 properties:
                   egress:
-                    description: "Rules for further connections from the nodes, as in a NetworkPolicy: a sidecar may need one."
+                    description: "Additional egress rules for the nodes, as in a NetworkPolicy: a sidecar may need one."
                     items:
                       description: >-
                         NetworkPolicyEgressRule describes a particular set of traffic that is allowed
@@ -1528,7 +1523,7 @@ spec:
                       mesh needs more.
                     type: boolean
                   ingress:
-                    description: Rules for further connections to the nodes, as in a NetworkPolicy.
+                    description: Additional ingress rules for the nodes, as in a NetworkPolicy.
                     items:
                       description: >-
                         NetworkPolicyIngressRule describes a particular set of traffic that is allowed
@@ -1718,23 +1713,21 @@ spec:
                 properties:
                   commandBurst:
                     default: 20
-                    description: Commands that a client may send at once. Further ones wait.
+                    description: "Rate limit: commands that a client may send in a burst. Further ones wait."
                     maximum: 1000000.0
                     minimum: 1.0
                     type: integer
                   commandsPerSecond:
                     default: 5
-                    description: >-
-                      Commands per second that are accepted of a client after that. Raise it for
-                      rooms with busy bots.
+                    description: "Rate limit: commands per second after the burst. Raise it for rooms with busy bots."
                     maximum: 1000000.0
                     minimum: 1.0
                     type: integer
                   drainDeadline:
                     default: 30s
                     description: |-
-                      How long a node that is being stopped may take to move its clients to other nodes, such as
-                      30s; at most 10m.
+                      Time limit for a graceful shutdown, in which a node moves its clients to other nodes, such as 30s; at
+                      most 10m.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
@@ -1785,7 +1778,7 @@ spec:
                     default: 10000
                     description: |-
                       Maximum number of connections of each node; further clients are refused. Up to a tenth more are
-                      accepted from clients that return to their session.
+                      accepted from clients that resume their session.
                     maximum: 1000000.0
                     minimum: 1.0
                     type: integer
@@ -1800,8 +1793,8 @@ spec:
                   rebalanceRate:
                     default: 500
                     description: |-
-                      How many clients each node may send to other nodes per second when these have fewer, as after
-                      the start of a new node; 0 turns this off. Only clients that lose nothing by it are moved.
+                      How many clients each node may send to other nodes per second when these have fewer, as after the
+                      start of a new node; 0 turns this off. Only clients that can resume are moved.
                     maximum: 10000.0
                     minimum: 0.0
                     type: integer
@@ -1822,7 +1815,7 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         default: {}
-                        description: The most that may be used.
+                        description: Resource limits.
                         type: object
                       requests:
                         additionalProperties:
@@ -1833,8 +1826,8 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         description: |-
-                          Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
-                          and where there is none, 50m of CPU and 64Mi of memory.
+                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
+                          none, 50m of CPU and 64Mi of memory.
                         type: object
                     type: object
                   resumeWindow:
@@ -1848,7 +1841,7 @@ spec:
                   stopDelay:
                     description: |-
                       How long a node whose pod is deleted keeps accepting clients before it moves them, so that load
-                      balancers can take it out first; at most 10m. If omitted: 30s for a Service of type LoadBalancer,
+                      balancers can deregister it first; at most 10m. If omitted: 30s for a Service of type LoadBalancer,
                       15s for a NodePort with externalTrafficPolicy Local, otherwise 0s.
                     maxLength: 12
                     type: string
@@ -1892,23 +1885,25 @@ spec:
                     type: object
                   spec:
                     description: |-
-                      Fields of a pod's spec, as in `kubectl explain pod.spec`. Lists of named elements are merged
-                      by name: an element `chat-node` in `containers` adds to the node's own container. What the
-                      operator needs to keep its guarantees cannot be set here.
+                      Fields of a pod's spec, as in `kubectl explain pod.spec`. Lists of named elements are merged by name:
+                      an element `chat-node` in `containers` adds to the node's own container. Fields that the operator's
+                      guarantees depend on cannot be set here.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
               replicas:
                 description: |-
-                  Number of nodes that serve clients. Written by users, `kubectl scale` and autoscalers. If it
-                  is missing, the operator sets it: to 1, or, in a stateful room, to the minimum that
-                  `tolerate` requires (3 by default). A number that is not possible is accepted nevertheless:
-                  the condition ScalingLimited then reports how many nodes run instead.
+                  Number of nodes that serve clients. Written by users, `kubectl scale` and autoscalers. If it is
+                  missing, the operator sets it: to 1, or, in a stateful room, to the minimum that `tolerate` requires
+                  (3 by default). A number below that minimum is accepted: the condition ScalingLimited then reports how
+                  many nodes run instead.
                 format: int32
                 minimum: 0.0
                 type: integer
               restore:
-                description: The backup with which a new room begins. A room that has data is never changed.
+                description: >-
+                  The backup that a new room is restored from. A room that has data is never
+                  changed.
                 properties:
                   backup:
                     description: >-
@@ -1925,7 +1920,7 @@ spec:
                     description: "Where the backup is, as in `backup.to` of its room: exactly one of the keys."
                     properties:
                       s3:
-                        description: A bucket of S3, or of a server that speaks its protocol.
+                        description: A bucket in S3 or in S3-compatible object storage.
                         properties:
                           bucket:
                             description: Name of the bucket, which must exist.
@@ -1937,8 +1932,8 @@ spec:
                               rule: self.matches('^[-._a-zA-Z0-9]+$')
                           caFrom:
                             description: >-
-                              CA certificates that the server's certificate is verified with, besides the
-                              public ones.
+                              CA certificates that verify the server's certificate, in addition to the public
+                              CAs.
                             properties:
                               configMapKeyRef:
                                 description: A key of a ConfigMap in the room's namespace.
@@ -1985,7 +1980,7 @@ spec:
                             - message: set exactly one of secretKeyRef and configMapKeyRef
                               rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
                           endpoint:
-                            description: URL of the server, if it is not that of AWS.
+                            description: Endpoint URL, for object storage other than AWS.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
@@ -2061,7 +2056,7 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         default: {}
-                        description: The most that may be used.
+                        description: Resource limits.
                         type: object
                       requests:
                         additionalProperties:
@@ -2072,8 +2067,8 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         description: |-
-                          Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
-                          and where there is none, 50m of CPU and 64Mi of memory.
+                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
+                          none, 50m of CPU and 64Mi of memory.
                         type: object
                     type: object
                   room:
@@ -2159,12 +2154,12 @@ spec:
                         minimum: 1.0
                         type: integer
                       web:
-                        description: Port for the web page.
+                        description: Port for the web client.
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
                       webs:
-                        description: Port for the web page over TLS.
+                        description: Port for the web client over TLS.
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
@@ -2396,7 +2391,7 @@ spec:
                     description: Why expired backups could not be deleted.
                     type: string
                   takenAt:
-                    description: The moment whose state it has.
+                    description: Point in time that the backup contains.
                     format: date-time
                     type: string
                 required:
@@ -2491,7 +2486,7 @@ spec:
                       - Draining
                       type: string
                     version:
-                      description: Version of the node's program.
+                      description: Version of the node's binary.
                       type: string
                   required:
                   - pod
@@ -2519,15 +2514,13 @@ spec:
                 format: int32
                 type: integer
               restore:
-                description: >-
-                  What became of `spec.restore`. Once this is present, nothing is restored any
-                  more.
+                description: Result of `spec.restore`. Once this is present, nothing is restored any more.
                 properties:
                   backup:
                     description: Name of that backup.
                     type: string
                   restored:
-                    description: Whether the room began with a backup. If not, it had data already.
+                    description: Whether the room was restored from a backup. If not, it had data already.
                     type: boolean
                 required:
                 - restored
@@ -2631,22 +2624,22 @@ spec:
                           minimum: 1.0
                           type: integer
                         cpuPercent:
-                          description: |-
-                            Target for the CPU of the nodes, in percent of what `node.resources.requests` reserves. Needs a
-                            cluster with a metrics server.
+                          description: >-
+                            Target for the CPU of the nodes, in percent of the CPU request. Needs a cluster
+                            with a metrics server.
                           minimum: 1.0
                           type: integer
                         maxReplicas:
-                          description: Largest number of nodes.
+                          description: Maximum number of nodes.
                           minimum: 1.0
                           type: integer
                         minReplicas:
-                          description: Smallest number of nodes.
+                          description: Minimum number of nodes.
                           minimum: 1.0
                           type: integer
                         scaleDownStabilization:
                           description: |-
-                            How long fewer nodes must have been enough before the room shrinks, such as 5m; at most 1h. In a
+                            How long fewer nodes must have been enough before the room scales down, such as 5m; at most 1h. In a
                             HorizontalPodAutoscaler this is `behavior.scaleDown.stabilizationWindowSeconds`.
                           maxLength: 12
                           type: string
@@ -2677,7 +2670,7 @@ spec:
                 minItems: 1
                 type: array
               faults:
-                description: Faults that every room meets at certain times.
+                description: Faults that are injected into every room at given times.
                 items:
                   description: A fault at a certain time. Several at the same time are several entries.
                   properties:
@@ -2689,12 +2682,14 @@ spec:
                       - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
                         rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     killNodes:
-                      description: So many nodes end without a warning. Kubernetes replaces them.
+                      description: >-
+                        Number of nodes that are killed without a graceful shutdown. Kubernetes
+                        replaces them.
                       maximum: 100.0
                       minimum: 1.0
                       type: integer
                     reconnectPercent:
-                      description: So many of 100 clients lose their connection at the same moment.
+                      description: Percentage of the clients that lose their connection at the same moment.
                       maximum: 100.0
                       minimum: 1.0
                       type: integer
@@ -2742,7 +2737,7 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         default: {}
-                        description: The most that may be used.
+                        description: Resource limits.
                         type: object
                       requests:
                         additionalProperties:
@@ -2753,8 +2748,8 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         description: |-
-                          Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
-                          and where there is none, 50m of CPU and 64Mi of memory.
+                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
+                          none, 50m of CPU and 64Mi of memory.
                         type: object
                     type: object
                   speed:
@@ -2811,14 +2806,12 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               slo:
-                description: >-
-                  The service that clients should get. The results show for how long it was
-                  missed.
+                description: The service level objective (SLO). The results show for how long it was missed.
                 properties:
                   acknowledgedWithinMilliseconds:
                     description: |-
-                      In each second, 99 of 100 messages are acknowledged within this time, and 99 of 100 clients have a
-                      connection.
+                      Latency objective: in each second, 99 % of the messages are acknowledged within this time, and 99 % of
+                      the clients are connected.
                     maximum: 60000.0
                     minimum: 1.0
                     type: integer
@@ -2891,8 +2884,8 @@ spec:
               message:
                 default: ""
                 description: >-
-                  Current step of the experiment, the reason of its failure, or the place of its
-                  results.
+                  Current step of the experiment, the reason of its failure, or the location of
+                  its results.
                 type: string
               observedGeneration:
                 default: 0

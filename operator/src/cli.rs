@@ -23,7 +23,8 @@ pub struct Cli {
 enum Command {
     /// Run the operator (the default without a subcommand).
     Run(Box<RunOptions>),
-    /// Generate the CRDs, RBAC rules, plain install manifests and example rooms of the repository.
+    /// Generate the CRDs, RBAC rules, plain install manifests, example rooms and configuration reference of
+    /// the repository.
     Generate(GenerateOptions),
 }
 
@@ -49,8 +50,8 @@ pub struct RunOptions {
     /// updated one after the other; changes of a room's own spec do not wait.
     #[arg(long, env = "ROLLOUT_PAUSE", value_name = "DURATION", default_value = "0s")]
     pub rollout_pause: Span,
-    /// Highest feature level of the logs of all rooms that set no `spec.node.featureLevel`. It keeps
-    /// the way back to an earlier version open.
+    /// Highest feature level of the logs of all rooms that set no `spec.node.featureLevel`. It keeps a
+    /// rollback to an earlier version possible.
     #[arg(long, env = "FEATURE_LEVEL", value_name = "LEVEL", value_parser = clap::value_parser!(u16).range(1..))]
     pub feature_level: Option<u16>,
     /// Secret with which the pods of all rooms pull their images, in the namespace of each room. Can

@@ -55,22 +55,22 @@ spec:
                           minimum: 1.0
                           type: integer
                         cpuPercent:
-                          description: |-
-                            Target for the CPU of the nodes, in percent of what `node.resources.requests` reserves. Needs a
-                            cluster with a metrics server.
+                          description: >-
+                            Target for the CPU of the nodes, in percent of the CPU request. Needs a cluster
+                            with a metrics server.
                           minimum: 1.0
                           type: integer
                         maxReplicas:
-                          description: Largest number of nodes.
+                          description: Maximum number of nodes.
                           minimum: 1.0
                           type: integer
                         minReplicas:
-                          description: Smallest number of nodes.
+                          description: Minimum number of nodes.
                           minimum: 1.0
                           type: integer
                         scaleDownStabilization:
                           description: |-
-                            How long fewer nodes must have been enough before the room shrinks, such as 5m; at most 1h. In a
+                            How long fewer nodes must have been enough before the room scales down, such as 5m; at most 1h. In a
                             HorizontalPodAutoscaler this is `behavior.scaleDown.stabilizationWindowSeconds`.
                           maxLength: 12
                           type: string
@@ -101,7 +101,7 @@ spec:
                 minItems: 1
                 type: array
               faults:
-                description: Faults that every room meets at certain times.
+                description: Faults that are injected into every room at given times.
                 items:
                   description: A fault at a certain time. Several at the same time are several entries.
                   properties:
@@ -113,12 +113,14 @@ spec:
                       - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
                         rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     killNodes:
-                      description: So many nodes end without a warning. Kubernetes replaces them.
+                      description: >-
+                        Number of nodes that are killed without a graceful shutdown. Kubernetes
+                        replaces them.
                       maximum: 100.0
                       minimum: 1.0
                       type: integer
                     reconnectPercent:
-                      description: So many of 100 clients lose their connection at the same moment.
+                      description: Percentage of the clients that lose their connection at the same moment.
                       maximum: 100.0
                       minimum: 1.0
                       type: integer
@@ -166,7 +168,7 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         default: {}
-                        description: The most that may be used.
+                        description: Resource limits.
                         type: object
                       requests:
                         additionalProperties:
@@ -177,8 +179,8 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         description: |-
-                          Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
-                          and where there is none, 50m of CPU and 64Mi of memory.
+                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
+                          none, 50m of CPU and 64Mi of memory.
                         type: object
                     type: object
                   speed:
@@ -235,14 +237,12 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               slo:
-                description: >-
-                  The service that clients should get. The results show for how long it was
-                  missed.
+                description: The service level objective (SLO). The results show for how long it was missed.
                 properties:
                   acknowledgedWithinMilliseconds:
                     description: |-
-                      In each second, 99 of 100 messages are acknowledged within this time, and 99 of 100 clients have a
-                      connection.
+                      Latency objective: in each second, 99 % of the messages are acknowledged within this time, and 99 % of
+                      the clients are connected.
                     maximum: 60000.0
                     minimum: 1.0
                     type: integer
@@ -315,8 +315,8 @@ spec:
               message:
                 default: ""
                 description: >-
-                  Current step of the experiment, the reason of its failure, or the place of its
-                  results.
+                  Current step of the experiment, the reason of its failure, or the location of
+                  its results.
                 type: string
               observedGeneration:
                 default: 0

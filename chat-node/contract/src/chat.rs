@@ -33,16 +33,16 @@ pub struct DeclaredChannel {
     }])))]
     pub topic: String,
 
-    /// Accounts in `accounts.secretName`, or of the identity provider, whose owners become operators of the
-    /// channel when they join.
+    /// Managed accounts, or accounts of the identity provider, whose owners become operators of the channel
+    /// when they join.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = 100)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-list-type" = "set")))]
     pub operators: Vec<String>,
 
-    /// Modes that are always on, by their letters: C (no CTCP requests), R (only people with an account
-    /// join), i (by invitation only), m (only operators and people with voice write), n (only members
-    /// write), s (not listed), t (only operators set the topic).
+    /// Channel modes that are always on: C (no CTCP requests), R (only people with an account join), i (by
+    /// invitation only), m (only operators and people with voice write), n (only members write), s (not
+    /// listed), t (only operators set the topic).
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = 10)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
@@ -51,7 +51,7 @@ pub struct DeclaredChannel {
     }])))]
     pub modes: String,
 
-    /// Key that people need to join: `/join #team KEY`. Members see it.
+    /// Channel key that people need to join: `/join #team KEY`. Members see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = ChatLimits::MAX.key_length)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
@@ -60,8 +60,8 @@ pub struct DeclaredChannel {
     }])))]
     pub key: Option<String>,
 
-    /// How many messages a member may write in how many seconds, such as "5:10". Operators, and people with
-    /// voice, may write more.
+    /// Flood limit for each member as MESSAGES:SECONDS, such as "5:10". Operators and people with voice are
+    /// exempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = 9)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{

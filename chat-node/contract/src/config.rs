@@ -1,7 +1,7 @@
 //! The configuration file of a chat node (YAML).
 //!
-//! Every key has a default, so an empty file is a working configuration. Unknown keys are errors,
-//! so that a typing mistake is never silently ignored.
+//! Every key has a default, so an empty file is a working configuration. Unknown keys are errors, so that a
+//! typo is never silently ignored. The comments of the fields are the text of `docs/configuration.md`.
 
 use std::{net::Ipv4Addr, path::PathBuf};
 
@@ -19,14 +19,15 @@ use crate::{duration::Span, known_keys};
 
 /// The configuration file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct NodeConfig {
-    /// The name that clients see as `NETWORK=`; the ChatRoom's name.
+    /// Network name that clients see as `NETWORK=`. The operator sets the ChatRoom's name.
     pub network: String,
-    /// The server name in the lines it sends. No spaces; contains a dot or is a host name.
+    /// Server name in the lines that the node sends: a host name, without spaces.
     pub server_name: String,
-    /// Increases with every change of `chat` or `log.raft.tolerate`. A node that runs without the
-    /// operator omits it and counts the changes itself.
+    /// Revision of the settings that are stored in the log: `chat`, `resumeWindow` and `log.raft.tolerate`.
+    /// If it is set, raise it with every change of them. If omitted, the node counts the changes itself.
     pub revision: Option<u64>,
     /// The data directory: write-ahead log, snapshots, history.
     pub data: PathBuf,
@@ -37,29 +38,30 @@ pub struct NodeConfig {
     pub limits: ConnectionLimits,
     #[serde(skip_serializing_if = "Accounts::is_default")]
     pub accounts: Accounts,
-    /// Contact of those who run this server, for the command ADMIN.
+    /// Contact of the administrators, which the command ADMIN shows: one line of at most 300 bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contact: Option<String>,
-    /// Whether people see a host without meaning instead of each other's addresses. Server operators see
-    /// both.
+    /// Whether users see cloaked hosts instead of each other's IP addresses. Server operators see both.
     #[serde(skip_serializing_if = "is_true")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub hide_addresses: bool,
     pub chat: ChatSettings,
-    /// The highest feature level that this node allows for the room's log, so that an older version
-    /// can still take over again. If omitted, the log rises to the level that all nodes support. A
-    /// log never returns to a lower level.
+    /// The highest feature level that this node allows for the room's log, so that a rollback to an older
+    /// version stays possible. If omitted, the log rises to the level that all nodes support. A log never
+    /// returns to a lower level.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<u16>,
     /// How long a session can be resumed after its connection was lost.
     pub resume_window: Span,
-    /// Longest duration of a drain.
+    /// Time limit for a graceful shutdown, in which the node moves its clients and saves its state.
     pub drain_deadline: Span,
+    /// Logging.
     pub telemetry: Telemetry,
 }
 
 impl NodeConfig {
-    /// The configuration without the keys that a running node takes over from its file. A change of the others needs a
-    /// restart.
+    /// The configuration without the keys that a running node reloads from its file. A change of the others
+    /// needs a restart.
     pub fn fixed_part(&self) -> Self {
         let default = Self::default();
         let Accounts { directory, oidc, .. } = self.accounts.clone();
@@ -79,6 +81,7 @@ impl NodeConfig {
 
 /// Where the log is stored; exactly one of these keys.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub enum LogConfig {
     /// A write-ahead log in the data directory of this node.
@@ -88,9 +91,10 @@ pub enum LogConfig {
     },
     /// Valkey or Redis, shared by all nodes of the room; the nodes store nothing themselves.
     Valkey(StoreLog),
-    /// A PostgreSQL database, used in the same way.
+    /// A PostgreSQL database, shared by all nodes of the room.
     Postgres(StoreLog),
-    /// A stream in NATS JetStream, used in the same way.
+    /// A stream in NATS JetStream (2.12 or newer in a cluster, 2.9 or newer as a single server), shared by
+    /// all nodes of the room.
     #[serde(rename = "jetstream")]
     JetStream(JetStreamLog),
     /// Write-ahead logs in the data directories of the room's nodes, replicated with Raft.
@@ -100,6 +104,7 @@ pub enum LogConfig {
 /// A log that the nodes of a room replicate with Raft. An entry is acknowledged once it is on the
 /// disks of a majority of its shard's voters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RaftLog {
     /// Number of channel shards; fixed once the room is bootstrapped.
@@ -109,10 +114,11 @@ pub struct RaftLog {
     /// that of the node that started last.
     #[serde(default = "default_tolerated")]
     pub tolerate: u16,
-    /// This node's unique name in the room: the pod's name, where there is one.
+    /// Unique name of this node in the room. Required, here or as `--name`.
     #[serde(default)]
     pub name: String,
-    /// `HOST:PORT` at which the other nodes reach this node's peer listener.
+    /// `HOST:PORT` at which the other nodes reach this node's peer listener. Required, here or as
+    /// `--advertise`.
     #[serde(default)]
     pub advertise: String,
     /// `HOST:PORT` of nodes of the room. A node that is new or has moved contacts any of them
@@ -127,51 +133,55 @@ pub struct RaftLog {
 
 /// Where a node runs; empty means unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct FailureDomains {
-    /// The host: the name of the Kubernetes node.
+    /// Host that the node runs on, such as its Kubernetes node.
     pub host: String,
+    /// Zone of that host.
     pub zone: String,
 }
 
 /// A log in a store that the nodes of a room share.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct StoreLog {
     /// Number of channel shards; fixed once the room exists in the store.
     pub shards: u16,
     /// Identifies the room in the store: the same for all its nodes, and different for every room.
     pub room: String,
-    /// A file with the store's URL on one line, with user and password. It is read again for every
-    /// connection, so the password may change while the node runs. For Valkey (7.2 or newer) or Redis
-    /// (6.2 or newer): `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for TLS. For
-    /// PostgreSQL (13 or newer): `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`.
+    /// File with the store's URL on one line, with user and password. It is reloaded for every connection, so
+    /// the password may change while the node runs. For Valkey (7.2 or newer) or Redis (6.2 or newer):
+    /// `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for TLS. For PostgreSQL (13 or newer):
+    /// `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`.
     pub url_file: PathBuf,
-    /// CA certificates (PEM) that verify the store's certificate. If omitted, those of the system are
-    /// used; for PostgreSQL only if the URL has `sslmode=verify-full`. Read again for every connection.
+    /// CA certificates (PEM) that verify the store's certificate. If omitted, the system's CAs are used; for
+    /// PostgreSQL only if the URL has `sslmode=verify-full`. Reloaded for every connection.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
 /// A log in NATS JetStream: 2.12 or newer in a cluster, 2.9 or newer as a single server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct JetStreamLog {
-    /// As for other stores.
+    /// Number of channel shards; fixed once the room exists in the store.
     pub shards: u16,
-    /// As for other stores.
+    /// Identifies the room in the store: the same for all its nodes, and different for every room.
     pub room: String,
-    /// As for other stores: `nats://USER:PASSWORD@HOST:PORT`, or `tls://`, with several servers
-    /// separated by commas.
+    /// File with the servers' URL on one line: `nats://USER:PASSWORD@HOST:PORT`, or `tls://`, with several
+    /// servers separated by commas. Reloaded for every connection.
     pub url_file: PathBuf,
-    /// As for other stores.
+    /// CA certificates (PEM) that verify the servers' certificates. If omitted, the system's CAs are used.
+    /// Reloaded for every connection.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
-    /// A credentials file of NATS (a JWT and its key), if the URL has no user. Read again for every
-    /// connection.
+    /// NATS credentials file (a JWT and its key), if the URL has no user. Reloaded for every connection.
     #[serde(default)]
     pub credentials_file: Option<PathBuf>,
-    /// Number of servers that keep the stream; if omitted, as many as there are, but at most 3.
+    /// Number of replicas of the stream; if omitted, one for each server, but at most 3.
     #[serde(default)]
     pub replicas: Option<u16>,
 }
@@ -199,31 +209,35 @@ impl LogConfig {
 
 /// Rules for accounts. The accounts themselves are in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Accounts {
     /// Whether people may register accounts.
     pub registration: bool,
     /// Whether only people with an account may connect.
     pub required: bool,
-    /// A directory with a file for each account that administrators manage. The file's name is the
-    /// account's, and its text the password. Read again when it changes.
+    /// Directory of managed accounts, one file each: the file name is the account, and the content its
+    /// password. The files are reloaded when they change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory: Option<PathBuf>,
-    /// Managed account whose password lets people in without an account of their own, where one is
-    /// required. Clients send it alone, as the password of the server.
+    /// Managed account whose password admits guests when `required` is set. Clients send it as the server
+    /// password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guests: Option<String>,
-    /// People also sign in with the tokens of this identity provider, which gives them their accounts.
+    /// OpenID Connect (OIDC) provider that people can sign in with. The first sign-in creates the account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc: Option<IdentityProvider>,
-    /// Managed accounts whose owners may moderate every channel and disconnect people, after `OPER`.
+    /// Server operators: managed accounts, or accounts of the identity provider, whose owners may moderate
+    /// every channel and disconnect people, after `OPER`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub operators: Vec<String>,
-    /// How long a browser stays signed in, from the sign-in on; with 0s, only as long as its tab is open.
+    /// How long a browser stays signed in after a sign-in; with 0s, only as long as its tab is open.
     #[serde(skip_serializing_if = "is_default_stay")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub stay_signed_in: Span,
-    /// Whether a direct message waits for the owner of an account who is not connected.
+    /// Whether direct messages to an offline account are stored for its owner.
     #[serde(skip_serializing_if = "is_true")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub offline_messages: bool,
 }
 
@@ -235,20 +249,21 @@ fn is_default_stay(span: &Span) -> bool {
 
 /// An identity provider that speaks OpenID Connect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct IdentityProvider {
-    /// As in the claim `iss` of its tokens. Its configuration is found below this address.
+    /// Issuer URL, as in the `iss` claim of the provider's tokens. The discovery document is fetched from
+    /// there.
     pub issuer: String,
-    /// The client as which the room is registered there. Tokens must be for it (claim `aud`).
+    /// Client ID of the room at the provider. Tokens must name it in the `aud` claim.
     pub client_id: String,
-    /// Claim that names the account of somebody who signs in for the first time.
+    /// Claim that provides the account name at the first sign-in.
     #[serde(default = "default_username_claim")]
     pub username_claim: String,
-    /// CA certificates (PEM) that verify the provider's certificate; if omitted, those of the system.
+    /// CA certificates (PEM) that verify the provider's certificate; if omitted, the system's CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// File with the client's secret, which the page needs to sign people in, unless the provider knows the
-    /// client as a public one.
+    /// File with the client secret, which the web client needs for sign-in unless it is a public client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_file: Option<PathBuf>,
 }
@@ -258,7 +273,7 @@ pub fn default_username_claim() -> String {
 }
 
 impl IdentityProvider {
-    /// Address of the provider's configuration.
+    /// URL of the provider's discovery document.
     pub fn configuration_url(&self) -> String {
         format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'))
     }
@@ -310,6 +325,7 @@ impl Default for Accounts {
 
 /// Settings of the chat service. They are entries of the log, and so the same on every node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct ChatSettings {
     /// Message of the day; may have several lines.
@@ -324,13 +340,17 @@ pub struct ChatSettings {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Telemetry {
+    /// Log level.
     pub level: LogLevel,
+    /// Log format.
     pub format: LogFormat,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub enum LogLevel {
     Error,
@@ -341,6 +361,7 @@ pub enum LogLevel {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub enum LogFormat {
     Text,

@@ -6,21 +6,23 @@ use crate::duration::Span;
 
 /// Connection limits of this node; they are not part of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct ConnectionLimits {
+    /// Maximum number of client connections. Up to a tenth more are accepted from clients that resume.
     pub max_connections: u32,
-    /// Per client address; loopback is exempt.
+    /// Maximum number of connections from one client address; loopback is exempt.
     pub max_connections_per_address: u32,
-    /// Time limit for registration. Somebody whose nick is taken has a minute to choose another.
+    /// Time limit for IRC registration. A client whose nick is taken has a minute to choose another.
     pub registration: Span,
     /// The server sends PING after this time without a line from the client, or without one to it.
     /// Many proxies close a connection after 60 seconds in which the server sent nothing.
     pub ping_after: Span,
     /// Time limit for answering a PING.
     pub pong_within: Span,
-    /// Commands that a client may send at once.
+    /// Rate limit: commands that a client may send in a burst.
     pub command_burst: u32,
-    /// Commands per second after the burst.
+    /// Rate limit: commands per second after the burst.
     pub commands_per_second: u32,
     /// Input buffered for a client that exceeds its rate, in bytes; above that the connection is
     /// closed with `Excess Flood`.

@@ -2,8 +2,7 @@
 //! and exit codes, the admin API and the metric names.
 //!
 //! Types and constants only. The operator writes [`config::NodeConfig`] into a ConfigMap and reads
-//! [`status::NodeStatus`]; the node does the opposite. Neither program depends on anything else of
-//! the other.
+//! [`status::NodeStatus`]; the node does the opposite. Neither binary depends on anything else of the other.
 
 pub mod backup;
 mod chat;
@@ -16,5 +15,6 @@ mod listeners;
 pub mod metrics;
 pub mod ports;
 pub mod process;
+pub mod ranges;
 pub mod status;
 pub mod text;

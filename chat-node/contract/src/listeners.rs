@@ -16,39 +16,45 @@ use serde::{
 
 use crate::{duration::Span, ports};
 
-/// Where the node listens. `[::]` stands for all IPv4 and IPv6 addresses, and is the default;
-/// `0.0.0.0` stands for all IPv4 addresses, unless
-/// [`ANY_ADDRESS_VARIABLE`](crate::process::ANY_ADDRESS_VARIABLE) says otherwise.
+/// Where the node listens. `[::]` stands for all IPv4 and IPv6 addresses, and `0.0.0.0` for all IPv4
+/// addresses, unless `--any-address` replaces it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Listeners {
-    /// IRC over TCP; `null` or `off` disables it.
+    /// IRC over TCP. An address alone is short for `{address: …}`; `null` or `off` disables the listener.
     #[serde(deserialize_with = "address_or_keys")]
     pub irc: Option<TcpListener>,
-    /// IRC over TLS; disabled unless set.
+    /// IRC over TLS; disabled unless set. Its certificate is reloaded when the files change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ircs: Option<SecureTcpListener>,
-    /// Web page and WebSocket; `null` or `off` disables both.
+    /// Web client and WebSocket. An address alone is short for `{address: …}`; `null` or `off` disables the
+    /// listener.
     #[serde(deserialize_with = "address_or_keys")]
     pub web: Option<WebListener>,
-    /// Web page and WebSocket over TLS; disabled unless set.
+    /// Web client and WebSocket over TLS; disabled unless set. Its certificate is reloaded when the files
+    /// change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webs: Option<SecureWebListener>,
-    /// Probes and metrics; also `/v1/*`, unless `control` is set.
+    /// Probes and metrics; also the admin API (`/v1/*`), unless `control` is set.
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub admin: SocketAddr,
-    /// Whether everybody who reaches `admin` may fetch a backup, which has all messages.
+    /// Whether everybody who reaches `admin` may fetch a backup, which contains all messages.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub backups_on_admin: bool,
-    /// `/v1/*` only for clients with a certificate; disabled unless set.
+    /// The admin API (`/v1/*`) over mutual TLS; disabled unless set. Its certificates are reloaded when the
+    /// files change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub control: Option<ControlListener>,
     /// Connections from the other nodes of a room with a `raft` log; disabled unless set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<PeerListener>,
-    /// Networks of the proxies and load balancers that name the clients behind them: by the PROXY
-    /// protocol, or on `web` and `webs` by `Forwarded` and the `X-Forwarded-` headers.
-    /// Nobody else is believed.
+    /// Networks of the proxies and load balancers that may pass on client addresses: by the PROXY protocol,
+    /// or on `web` and `webs` by `Forwarded` and the `X-Forwarded-` headers. Headers from other addresses are
+    /// ignored.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<String>", extend("format" = "network")))]
     pub trusted_proxies: Vec<IpNet>,
 }
 
@@ -96,8 +102,11 @@ where
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct TcpListener {
+    /// Address to listen on.
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
 }
 
@@ -108,11 +117,14 @@ impl From<SocketAddr> for TcpListener {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct WebListener {
+    /// Address to listen on.
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
-    /// Origins (`https://chat.example.org`) whose pages may open a WebSocket here, in addition to
-    /// the node's own page.
+    /// Origins (`https://chat.example.org`) whose pages may open a WebSocket here, in addition to the node's
+    /// own web client.
     #[serde(default)]
     pub allowed_origins: Vec<String>,
 }
@@ -125,9 +137,12 @@ impl From<SocketAddr> for WebListener {
 
 /// IRC over TLS. The files are reloaded when they change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SecureTcpListener {
+    /// Address to listen on.
     #[serde(default = "any_ircs")]
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
     /// The certificate and its intermediate certificates, without the root (PEM).
     pub certificate_file: PathBuf,
@@ -143,26 +158,32 @@ pub struct SecureTcpListener {
     pub sts_port: Option<NonZeroU16>,
 }
 
-/// Web page and WebSocket over TLS. The files are reloaded when they change.
+/// Web client and WebSocket over TLS. The files are reloaded when they change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SecureWebListener {
+    /// Address to listen on.
     #[serde(default = "any_webs")]
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
     /// The certificate and its intermediate certificates, without the root (PEM).
     pub certificate_file: PathBuf,
     /// The certificate's private key (PEM).
     pub key_file: PathBuf,
-    /// As in [`WebListener`].
+    /// Further origins that may open a WebSocket here, as in `listeners.web.allowedOrigins`.
     #[serde(default)]
     pub allowed_origins: Vec<String>,
 }
 
 /// `/v1/*` over mutual TLS. The files are reloaded when they change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ControlListener {
+    /// Address to listen on.
     #[serde(default = "any_control")]
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
     /// The certificate and its intermediate certificates, without the root (PEM).
     pub certificate_file: PathBuf,
@@ -172,23 +193,30 @@ pub struct ControlListener {
     pub client_ca_file: PathBuf,
 }
 
-/// Listener for the other nodes of a room, with mutual TLS or without TLS. Without TLS, the node
-/// accepts everybody who can reach the port. The files are reloaded when they change.
+/// Listener for the other nodes of a room.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PeerListener {
+    /// Address to listen on.
     #[serde(default = "any_peer")]
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
+    /// Mutual TLS between the nodes (PEM files, reloaded when they change). Without it, the node accepts
+    /// everybody who can reach the port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<PeerTls>,
 }
 
 /// Mutual TLS between nodes, for outgoing and incoming connections (PEM files).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PeerTls {
-    /// Must be valid for the name [`PEER_NAME`], and for client and server authentication.
+    /// The node's certificate. It must be valid for the name `peer.chatroom.dev`, and for client and server
+    /// authentication.
     pub certificate_file: PathBuf,
+    /// The certificate's private key.
     pub key_file: PathBuf,
     /// CA certificates that verify the other node's certificate. These CAs must sign only for nodes
     /// of this room.

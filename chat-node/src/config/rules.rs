@@ -3,48 +3,17 @@
 use std::{collections::BTreeSet, net::SocketAddr, path::Path};
 
 use chat_protocol::{mode::parse_flood, name};
-use chat_state::ids::FeatureLevel;
 use contract::{
     config::{
-        CHANNEL_FLAGS, ChatLimits, IdentityProvider, LogConfig, MAX_CONNECTIONS, MAX_HISTORY_MESSAGES,
-        MAX_MOTD_LINE_BYTES, MAX_MOTD_LINES, MAX_RESUME_WINDOW, MAX_SHARDS, MAX_TOLERATED, MAX_WORKERS,
+        CHANNEL_FLAGS, ChatLimits, IdentityProvider, LogConfig, MAX_MOTD_LINE_BYTES, MAX_MOTD_LINES,
         NodeConfig, RaftLog,
     },
     duration::Span,
+    ranges,
 };
 
 /// Separator between keys that conflict with each other.
 pub(super) const AND: &str = " and ";
-
-/// Minimum and maximum of each number.
-const RANGES: &[(&str, u64, u64)] = &[
-    ("workers", 1, MAX_WORKERS as u64),
-    ("revision", 1, u64::MAX),
-    ("featureLevel", 1, FeatureLevel::SUPPORTED.0 as u64),
-    ("log.local.shards", 1, MAX_SHARDS as u64),
-    ("log.jetstream.replicas", 1, 5),
-    ("log.jetstream.shards", 1, MAX_SHARDS as u64),
-    ("log.postgres.shards", 1, MAX_SHARDS as u64),
-    ("log.valkey.shards", 1, MAX_SHARDS as u64),
-    ("log.raft.shards", 1, MAX_SHARDS as u64),
-    ("log.raft.tolerate", 0, MAX_TOLERATED as u64),
-    ("limits.maxConnections", 1, MAX_CONNECTIONS as u64),
-    ("limits.maxConnectionsPerAddress", 1, MAX_CONNECTIONS as u64),
-    ("limits.commandBurst", 1, 1_000_000_000),
-    ("limits.commandsPerSecond", 1, 1_000_000_000),
-    // One line with all its tags must fit.
-    ("limits.maxWaitingInput", 8_192, 16 * 1024 * 1024),
-    ("limits.maxWaitingOutput", 65_536, 256 * 1024 * 1024),
-    ("chat.limits.nickLength", 1, ChatLimits::MAX.nick_length as u64),
-    ("chat.limits.channelsPerUser", 1, ChatLimits::MAX.channels_per_user as u64),
-    ("chat.limits.channelLength", 2, ChatLimits::MAX.channel_length as u64),
-    ("chat.limits.topicLength", 1, ChatLimits::MAX.topic_length as u64),
-    ("chat.limits.kickLength", 1, ChatLimits::MAX.kick_length as u64),
-    ("chat.limits.awayLength", 1, ChatLimits::MAX.away_length as u64),
-    ("chat.limits.keyLength", 1, ChatLimits::MAX.key_length as u64),
-    ("chat.limits.listEntries", 1, ChatLimits::MAX.list_entries as u64),
-    ("chat.history.maxMessages", 0, MAX_HISTORY_MESSAGES as u64),
-];
 
 /// Returns the first violated rule: its key, or several keys joined by [`AND`], and the reason.
 pub(super) fn check(config: &NodeConfig) -> Result<(), (String, String)> {
@@ -56,8 +25,8 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), (String, String)> {
     check_channel_modes(config)?;
     check_accounts(config)?;
     check_chat(config)?;
-    check_duration("drainDeadline", config.drain_deadline, 1, 3_600)?;
-    check_duration("resumeWindow", config.resume_window, 1, MAX_RESUME_WINDOW.as_secs())
+    check_duration("drainDeadline", config.drain_deadline)?;
+    check_duration("resumeWindow", config.resume_window)
 }
 
 fn check_names(config: &NodeConfig) -> Result<(), (String, String)> {
@@ -235,9 +204,7 @@ fn check_listeners(config: &NodeConfig) -> Result<(), (String, String)> {
         }
     }
     let sts = listeners.ircs.as_ref().and_then(|ircs| ircs.sts_duration);
-    sts.map_or(Ok(()), |sts| {
-        check_duration("listeners.ircs.stsDuration", sts, 0, contract::duration::MAX_SECONDS)
-    })
+    sts.map_or(Ok(()), |sts| check_duration("listeners.ircs.stsDuration", sts))
 }
 
 /// Why two listeners cannot have these addresses.
@@ -271,9 +238,9 @@ fn check_limits(config: &NodeConfig) -> Result<(), (String, String)> {
     let limits = &config.limits;
     check_range("limits.maxConnections", limits.max_connections.into())?;
     check_range("limits.maxConnectionsPerAddress", limits.max_connections_per_address.into())?;
-    check_duration("limits.registration", limits.registration, 1, 3_600)?;
-    check_duration("limits.pingAfter", limits.ping_after, 1, 86_400)?;
-    check_duration("limits.pongWithin", limits.pong_within, 1, 86_400)?;
+    check_duration("limits.registration", limits.registration)?;
+    check_duration("limits.pingAfter", limits.ping_after)?;
+    check_duration("limits.pongWithin", limits.pong_within)?;
     check_range("limits.commandBurst", limits.command_burst.into())?;
     check_range("limits.commandsPerSecond", limits.commands_per_second.into())?;
     check_range("limits.maxWaitingInput", limits.max_waiting_input as u64)?;
@@ -295,7 +262,7 @@ fn check_chat(config: &NodeConfig) -> Result<(), (String, String)> {
     ] {
         check_range(&format!("chat.limits.{key}"), value.into())?;
     }
-    check_duration("chat.history.maxAge", chat.history.max_age, 1, contract::duration::MAX_SECONDS)?;
+    check_duration("chat.history.maxAge", chat.history.max_age)?;
     check_range("chat.history.maxMessages", chat.history.max_messages.into())?;
 
     ensure(chat.motd.lines().count() <= MAX_MOTD_LINES, "chat.motd", || {
@@ -332,18 +299,12 @@ fn ensure(holds: bool, key: &str, reason: impl FnOnce() -> String) -> Result<(),
     if holds { Ok(()) } else { Err((key.to_owned(), reason())) }
 }
 
-/// Minimum and maximum of a number.
-pub(super) fn range_of(key: &str) -> Option<(u64, u64)> {
-    RANGES.iter().find(|(of, ..)| *of == key).map(|(_, low, high)| (*low, *high))
-}
-
 fn check_range(key: &str, value: u64) -> Result<(), (String, String)> {
-    let (low, high) = range_of(key).expect("every number that is checked has a range");
+    let (low, high) = ranges::of_number(key).expect("every number that is checked has a range");
     ensure((low..=high).contains(&value), key, || format!("is {value}, must be from {low} to {high}"))
 }
 
-fn check_duration(key: &str, value: Span, low: u64, high: u64) -> Result<(), (String, String)> {
-    ensure((low..=high).contains(&value.as_secs()), key, || {
-        format!("is {value}, must be from {} to {}", Span::from_secs(low), Span::from_secs(high))
-    })
+fn check_duration(key: &str, value: Span) -> Result<(), (String, String)> {
+    let (low, high) = ranges::of_duration(key).expect("every duration that is checked has a range");
+    ensure((low..=high).contains(&value), key, || format!("is {value}, must be from {low} to {high}"))
 }

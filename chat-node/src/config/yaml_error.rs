@@ -3,7 +3,7 @@
 
 use serde_yaml::Error;
 
-use super::rules::range_of;
+use contract::ranges;
 
 const NO_CHANNEL_NAME: &str =
     r##"is missing; `#` begins a comment in YAML, so write the name in quotes: `- name: "#lounge"`"##;
@@ -80,14 +80,14 @@ pub(super) fn explain(path: Option<&str>, error: &Error) -> KeyError {
 
 /// Describes the value that a key needs.
 fn value_of(key: &str) -> String {
-    match range_of(key) {
+    match ranges::of_number(key) {
         Some((low, high)) => format!("must be a whole number from {low} to {high}"),
         None => "must be another kind of value".to_owned(),
     }
 }
 
 fn shape(key: &str, expected: &str) -> String {
-    if range_of(key).is_some() {
+    if ranges::of_number(key).is_some() {
         return value_of(key);
     }
     if expected.contains("mapping") {

@@ -25,44 +25,45 @@ pub const MAX_SCALING_DELAY: Span = Span::from_secs(3600);
     }
 ]))]
 pub struct Autoscaling {
-    /// Smallest number of nodes. A stateful room always has as many as `tolerate` requires.
+    /// Minimum number of nodes. A stateful room always has as many as `tolerate` requires.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 10_000))]
     pub min_replicas: u32,
 
-    /// Largest number of nodes.
+    /// Maximum number of nodes.
     #[schemars(range(min = 1, max = 10_000))]
     pub max_replicas: u32,
 
-    /// Client connections that a node has on average.
+    /// Target for the average number of client connections per node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub connections_per_node: Option<u32>,
 
-    /// Messages that a node delivers to clients per second, on average. A message to a channel counts
-    /// once for each member.
+    /// Target for the average number of messages that a node delivers to clients per second. A message to a
+    /// channel counts once for each member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000_000))]
     pub deliveries_per_node: Option<u32>,
 
-    /// CPU that a node uses on average, such as 500m. Choose clearly more than a node without clients uses:
+    /// Target for the average CPU usage per node, such as 500m. Choose clearly more than an idle node uses:
     /// that part does not shrink with more nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "shared_schemas::quantity")]
     pub cpu_per_node: Option<IntOrString>,
 
-    /// The room grows while most of its nodes are later than this for what their clients send, 99 of 100 times,
-    /// because they are busy or get no CPU. It is no target: another one says when the room shrinks.
+    /// Latency limit: the room scales up while most nodes take longer than this to process client input (99th
+    /// percentile), because they are busy or get no CPU. It never scales down, so set a target too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 60_000))]
     pub max_delay_milliseconds: Option<u32>,
 
-    /// Grow for the load that the room will have after this time, such as 1m; at most 1h. Choose the time that a
-    /// new node needs until it serves. A forecast is used only while earlier ones were right.
+    /// Predictive scaling: scale up for the load that is forecast this far ahead, such as 1m; at most 1h.
+    /// Choose the time that a new node needs until it serves. A forecast is used only while earlier ones were
+    /// right.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub look_ahead: Option<DurationText>,
 
-    /// Times of the week at which the room has more nodes than `minReplicas`.
+    /// Scheduled scaling: times of the week with a higher minimum than `minReplicas`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 50))]
     pub schedule: Vec<ScheduledMinimum>,
@@ -72,11 +73,11 @@ pub struct Autoscaling {
     #[schemars(range(max = 1_000))]
     pub headroom_percent: u32,
 
-    /// How long more nodes must have been needed before the room grows, such as 30s; at most 1h.
+    /// How long more nodes must have been needed before the room scales up, such as 30s; at most 1h.
     #[serde(default = "at_once")]
     pub scale_up_after: DurationText,
 
-    /// How long fewer nodes must have been enough before the room shrinks, such as 5m; at most 1h.
+    /// How long fewer nodes must have been enough before the room scales down, such as 5m; at most 1h.
     #[serde(default = "five_minutes")]
     pub scale_down_after: DurationText,
 
@@ -85,7 +86,7 @@ pub struct Autoscaling {
     pub dry_run: bool,
 }
 
-/// A smallest number of nodes for a part of the day.
+/// A minimum number of nodes for a part of the day.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScheduledMinimum {
@@ -107,7 +108,7 @@ pub struct ScheduledMinimum {
     #[schemars(length(min = 1, max = 50))]
     pub time_zone: String,
 
-    /// Smallest number of nodes in this time. `maxReplicas` still holds.
+    /// Minimum number of nodes in this time. `maxReplicas` still applies.
     #[schemars(range(min = 1, max = 10_000))]
     pub min_replicas: u32,
 }

@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use super::{CaSource, DurationText, Resources};
 
-/// Backups on a schedule, while people chat. They are stored in the folder NAMESPACE/ROOM of the
-/// destination. The condition BackedUp says how the last one went. A change restarts no node.
+/// Scheduled online backups. They are stored in the folder NAMESPACE/ROOM of the destination. The condition
+/// BackedUp reports the result of the last one. A change restarts no node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Backup {
     /// Where the backups are stored: exactly one of the keys.
     pub to: BackupPlace,
 
-    /// When, as in a CronJob: minute, hour, day of the month, month, day of the week; or @hourly, @daily,
-    /// @weekly.
+    /// Cron schedule, as in a CronJob: minute, hour, day of the month, month, day of the week; or @hourly,
+    /// @daily, @weekly.
     #[serde(default = "every_night")]
     #[schemars(length(min = 1, max = 200))]
     #[schemars(extend("x-kubernetes-validations" = [{
@@ -34,7 +34,7 @@ pub struct Backup {
     #[serde(default)]
     pub suspend: bool,
 
-    /// So many of the newest backups are kept. Those of an earlier room of the same name are never deleted.
+    /// Number of backups to keep. Backups of an earlier room of the same name are never deleted.
     #[serde(default = "two_weeks")]
     #[schemars(range(min = 1, max = 100_000))]
     pub keep: u32,
@@ -43,7 +43,7 @@ pub struct Backup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_for: Option<DurationText>,
 
-    /// A backup that takes longer has failed.
+    /// Time limit for a backup; one that takes longer fails.
     #[serde(default = "an_hour")]
     pub timeout: DurationText,
 
@@ -52,8 +52,8 @@ pub struct Backup {
     pub resources: Option<Resources>,
 }
 
-/// The backup with which a new room begins. It may be of a room of any mode with the same number of shards.
-/// A room that has data is never changed: the condition Restored says what happened.
+/// The backup that a new room is restored from. It may come from a room of any mode with the same number of
+/// shards. A room that has data is never changed: the condition Restored says what happened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Restore {
@@ -86,17 +86,17 @@ pub struct Restore {
 
 const LABEL: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
 
-/// A place for backups.
+/// A location of backups.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum BackupPlace {
-    /// A bucket of S3, or of a server that speaks its protocol.
+    /// A bucket in S3 or in S3-compatible object storage.
     S3(S3Bucket),
     /// A volume that you provide.
     Volume(BackupVolume),
 }
 
-/// A bucket of S3.
+/// An S3 bucket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -121,7 +121,7 @@ pub struct S3Bucket {
     }]))]
     pub prefix: Option<String>,
 
-    /// URL of the server, if it is not that of AWS.
+    /// Endpoint URL, for object storage other than AWS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     #[schemars(extend("x-kubernetes-validations" = [{
@@ -146,7 +146,7 @@ pub struct S3Bucket {
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// CA certificates that the server's certificate is verified with, besides the public ones.
+    /// CA certificates that verify the server's certificate, in addition to the public CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_from: Option<CaSource>,
 }
@@ -167,7 +167,7 @@ pub struct LastBackup {
     /// Name of the file, for `spec.restore.backup`.
     pub name: String,
 
-    /// The moment whose state it has.
+    /// Point in time that the backup contains.
     pub taken_at: Time,
 
     /// Size of the file.
@@ -181,11 +181,11 @@ pub struct LastBackup {
     pub not_deleted: Option<String>,
 }
 
-/// What became of `spec.restore`. Once this is present, nothing is restored any more.
+/// Result of `spec.restore`. Once this is present, nothing is restored any more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreResult {
-    /// Whether the room began with a backup. If not, it had data already.
+    /// Whether the room was restored from a backup. If not, it had data already.
     pub restored: bool,
 
     /// Name of that backup.

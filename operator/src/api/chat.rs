@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{CaSource, DurationText, SecretSource};
 
-/// Settings of the chat service, the same on every node. Running nodes take over a change; only accounts.oidc
-/// and accounts.secretName trigger a rollout.
+/// Settings of the chat service, the same on every node. Running nodes reload changes; only accounts.oidc and
+/// accounts.secretName trigger a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Chat {
@@ -15,7 +15,7 @@ pub struct Chat {
     #[schemars(length(max = 8192))]
     pub motd: String,
 
-    /// Contact of those who run this room, such as chat@example.org. The command ADMIN shows it.
+    /// Contact of the room's administrators, such as chat@example.org. The command ADMIN shows it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 300))]
     #[schemars(extend("x-kubernetes-validations" = [{
@@ -32,8 +32,8 @@ pub struct Chat {
     /// Accounts: names that belong to people, who sign in with a password.
     pub accounts: Accounts,
 
-    /// Whether people see a host without meaning instead of each other's IP addresses. Server operators
-    /// see both. A change applies to people who connect from then on.
+    /// Whether users see cloaked hosts instead of each other's IP addresses. Server operators see both. A
+    /// change applies to new connections.
     pub hide_addresses: bool,
 
     /// How much history each channel keeps.
@@ -53,37 +53,36 @@ pub struct Accounts {
     /// Whether only people with an account may connect. Requires `secretName` or `oidc`.
     pub required: bool,
 
-    /// Secret with accounts that you manage: each key is the name of one, and its value the password.
-    /// Changes take effect within about a minute.
+    /// Secret with managed accounts: each key is an account name, and its value the password. Changes take
+    /// effect within about a minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// Account in this Secret whose password lets people in without an account of their own, where
-    /// `required` is set. Clients send it as the password of the server.
+    /// Account in this Secret whose password admits guests when `required` is set. Clients send it as the
+    /// server password.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub guests: Option<String>,
 
-    /// Identity provider (OpenID Connect) that people sign in with. Their accounts are made at the first
-    /// sign-in.
+    /// Identity provider (OpenID Connect) that people sign in with. The first sign-in creates the account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc: Option<IdentityProvider>,
 
-    /// Accounts in this Secret, or of the identity provider, whose owners may moderate every channel and
-    /// disconnect people, after the command OPER.
+    /// Server operators: accounts in this Secret, or of the identity provider, whose owners may moderate
+    /// every channel and disconnect people, after the command OPER.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub operators: Vec<String>,
 
-    /// How long a browser stays signed in, from the sign-in on, such as 12h; with 0s, only as long as its tab is
+    /// How long a browser stays signed in after a sign-in, such as 12h; with 0s, only as long as its tab is
     /// open. If omitted, 30d.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stay_signed_in: Option<DurationText>,
 
-    /// Whether a direct message waits for the owner of an account who is not connected, as long as the history keeps
-    /// it. If omitted, it does.
+    /// Whether direct messages to an offline account are stored for its owner, as long as the history keeps
+    /// them. If omitted, true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offline_messages: Option<bool>,
 }
@@ -92,26 +91,26 @@ pub struct Accounts {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct IdentityProvider {
-    /// Address of the provider, as in the claim `iss` of its tokens, such as https://login.example.org/realms/company.
+    /// Issuer URL, as in the `iss` claim of the provider's tokens, such as
+    /// https://login.example.org/realms/company.
     #[schemars(length(min = 1, max = 1000))]
     pub issuer: String,
 
-    /// The client as which you have registered the room there. Tokens must be for it (claim `aud`).
+    /// Client ID of the room at the provider. Tokens must name it in the `aud` claim.
     #[schemars(length(min = 1, max = 253))]
     pub client_id: String,
 
-    /// Source of the client's secret, which the web page needs unless the provider knows the client as a
-    /// public one.
+    /// Source of the client secret, which the web client needs unless it is a public client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_from: Option<SecretSource>,
 
-    /// Claim that names the account of somebody who signs in for the first time.
+    /// Claim that provides the account name at the first sign-in.
     #[serde(default = "config::default_username_claim")]
     #[schemars(length(min = 1, max = 253))]
     pub username_claim: String,
 
-    /// Source of the CA certificates (PEM) that the provider's certificate is verified with. If omitted,
-    /// public authorities are trusted. Read again when it changes.
+    /// Source of the CA certificates (PEM) that verify the provider's certificate. If omitted, public CAs are
+    /// trusted. Reloaded when it changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_from: Option<CaSource>,
 }
@@ -119,7 +118,7 @@ pub struct IdentityProvider {
 /// Who may create accounts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Registration {
-    /// Everybody, by registering the own nick.
+    /// Everybody, by registering their nick.
     #[default]
     Open,
     /// Only you, in the Secret.

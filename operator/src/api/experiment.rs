@@ -31,7 +31,7 @@ pub struct ChatExperimentSpec {
     /// The clients, which are the same for every arm.
     pub load: Load,
 
-    /// Faults that every room meets at certain times.
+    /// Faults that are injected into every room at given times.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub faults: Vec<Fault>,
@@ -40,7 +40,7 @@ pub struct ChatExperimentSpec {
     #[schemars(length(min = 1, max = 50))]
     pub arms: Vec<Arm>,
 
-    /// The service that clients should get. The results show for how long it was missed.
+    /// The service level objective (SLO). The results show for how long it was missed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slo: Option<Slo>,
 
@@ -54,8 +54,8 @@ pub struct ChatExperimentSpec {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Slo {
-    /// In each second, 99 of 100 messages are acknowledged within this time, and 99 of 100 clients have a
-    /// connection.
+    /// Latency objective: in each second, 99 % of the messages are acknowledged within this time, and 99 % of
+    /// the clients are connected.
     #[schemars(range(min = 1, max = 60_000))]
     pub acknowledged_within_milliseconds: u32,
 }
@@ -126,12 +126,12 @@ pub struct Fault {
     /// Time since the clients began to arrive, such as 30s.
     pub at: DurationText,
 
-    /// So many of 100 clients lose their connection at the same moment.
+    /// Percentage of the clients that lose their connection at the same moment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100))]
     pub reconnect_percent: Option<u32>,
 
-    /// So many nodes end without a warning. Kubernetes replaces them.
+    /// Number of nodes that are killed without a graceful shutdown. Kubernetes replaces them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100))]
     pub kill_nodes: Option<u32>,
@@ -164,17 +164,16 @@ pub struct Arm {
     "message": "set exactly one of cpuPercent and connectionsPerNode"
 }]))]
 pub struct Hpa {
-    /// Smallest number of nodes.
+    /// Minimum number of nodes.
     #[serde(default = "one")]
     #[schemars(range(min = 1))]
     pub min_replicas: u32,
 
-    /// Largest number of nodes.
+    /// Maximum number of nodes.
     #[schemars(range(min = 1))]
     pub max_replicas: u32,
 
-    /// Target for the CPU of the nodes, in percent of what `node.resources.requests` reserves. Needs a
-    /// cluster with a metrics server.
+    /// Target for the CPU of the nodes, in percent of the CPU request. Needs a cluster with a metrics server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub cpu_percent: Option<u32>,
@@ -185,7 +184,7 @@ pub struct Hpa {
     #[schemars(range(min = 1))]
     pub connections_per_node: Option<u32>,
 
-    /// How long fewer nodes must have been enough before the room shrinks, such as 5m; at most 1h. In a
+    /// How long fewer nodes must have been enough before the room scales down, such as 5m; at most 1h. In a
     /// HorizontalPodAutoscaler this is `behavior.scaleDown.stabilizationWindowSeconds`.
     #[serde(default = "five_minutes")]
     pub scale_down_stabilization: DurationText,
@@ -218,7 +217,7 @@ pub struct ChatExperimentStatus {
     /// State of the experiment in one word: Starting, Running, Complete or Failed.
     pub summary: String,
 
-    /// Current step of the experiment, the reason of its failure, or the place of its results.
+    /// Current step of the experiment, the reason of its failure, or the location of its results.
     pub message: String,
 
     /// Number of complete runs, and of all, such as 3/6.

@@ -39,9 +39,9 @@ pub struct Stateful {
     /// Volume of each node.
     pub storage: Storage,
 
-    /// How long a node may be missing, because its Kubernetes node is lost or its pod finds no place,
-    /// before another node with a new volume replaces it. Write more than a new Kubernetes node
-    /// takes to start, if an autoscaler adds them.
+    /// How long a node may be missing, because its Kubernetes node is lost or its pod is unschedulable,
+    /// before another node with a new volume replaces it. Choose more than a new Kubernetes node takes to
+    /// start, if an autoscaler adds them.
     pub replace_after: DurationText,
 }
 
@@ -60,10 +60,9 @@ impl Default for Stateful {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Tolerate {
-    /// Number of nodes, f, that may fail at the same time without interrupting the chat. Every
-    /// message is on the disks of f + 1 nodes before its sender sees the acknowledgement, and the
-    /// room has at least 2f + 1 nodes; 0 allows a room with a single node. It can change while people
-    /// talk.
+    /// Number of nodes, f, that may fail at the same time without interrupting the chat. Every message is on
+    /// the disks of f + 1 nodes before its sender sees the acknowledgement, and the room has at least 2f + 1
+    /// nodes; 0 allows a room with a single node. It can be changed without downtime.
     #[schemars(range(min = 0, max = config::MAX_TOLERATED))]
     pub node_failures: u16,
 }
@@ -196,14 +195,14 @@ impl Default for ManagedStore {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ValkeyStore {
-    /// Source of the store's URL: `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for
-    /// TLS. With `?replicas=1`, a message is acknowledged once a replica has it too. The nodes read it
-    /// again when it changes, for example for a new password. It must keep pointing to the same data.
+    /// Source of the store's URL: `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for TLS. With
+    /// `?replicas=1`, a message is acknowledged once a replica has it too. The nodes reload it when it
+    /// changes, for example for a new password. It must keep pointing to the same data.
     pub url_from: SecretSource,
 
-    /// Source of the CA certificates (PEM) that the store's certificate is verified with if the URL
-    /// is `rediss://`. If omitted, those in the node's image are used; the project's own image has
-    /// none. Read again when it changes.
+    /// Source of the CA certificates (PEM) that verify the store's certificate if the URL is `rediss://`. If
+    /// omitted, those in the node's image are used; the project's own image has none. Reloaded when it
+    /// changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_from: Option<CaSource>,
 }
@@ -213,14 +212,13 @@ pub struct ValkeyStore {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PostgresStore {
-    /// Source of the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`, with several
-    /// hosts, separated by commas, if any of them may become the primary. The nodes read it again when
-    /// it changes, for example for a new password. It must keep pointing to the same data.
+    /// Source of the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`, with several hosts,
+    /// separated by commas, if any of them may become the primary. The nodes reload it when it changes, for
+    /// example for a new password. It must keep pointing to the same data.
     pub url_from: SecretSource,
 
-    /// Source of the CA certificates (PEM) that the database's certificate is verified with. If
-    /// omitted, the URL's `sslmode` decides, as in other clients of PostgreSQL. Read again when it
-    /// changes.
+    /// Source of the CA certificates (PEM) that verify the database's certificate. If omitted, the URL's
+    /// `sslmode` decides, as in other PostgreSQL clients. Reloaded when it changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_from: Option<CaSource>,
 }
@@ -230,13 +228,11 @@ pub struct PostgresStore {
 #[serde(rename_all = "camelCase")]
 pub struct JetStreamStore {
     /// Source of the servers' URL: `nats://USER:PASSWORD@HOST:PORT`, or `tls://`, with several servers
-    /// separated by commas. The nodes read it again when it changes. It must keep pointing to the same
-    /// account.
+    /// separated by commas. The nodes reload it when it changes. It must keep pointing to the same account.
     pub url_from: SecretSource,
 
-    /// Source of the CA certificates (PEM) that the servers' certificates are verified with. If
-    /// omitted, those in the node's image are used; the project's own image has none. Read again when
-    /// it changes.
+    /// Source of the CA certificates (PEM) that verify the servers' certificates. If omitted, those in the
+    /// node's image are used; the project's own image has none. Reloaded when it changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_from: Option<CaSource>,
 
@@ -244,13 +240,13 @@ pub struct JetStreamStore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials_from: Option<SecretSource>,
 
-    /// Number of servers that keep the stream. If omitted, as many as there are, but at most 3.
+    /// Number of replicas of the stream. If omitted, one for each server, but at most 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
     pub replicas: Option<u16>,
 }
 
-/// Source of a value that nobody else may know.
+/// Source of a secret value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecretSource {

@@ -33,23 +33,23 @@ use super::DurationText;
     }
 ]))]
 pub struct Listeners {
-    /// IRC over TCP, clear text.
+    /// IRC over TCP, plain text.
     pub irc: IrcListener,
 
     /// IRC over TLS; disabled if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ircs: Option<SecureIrcListener>,
 
-    /// The web page and IRC over WebSocket, clear text.
+    /// The web client and IRC over WebSocket, plain text.
     pub web: WebListener,
 
-    /// The web page and IRC over WebSocket, over TLS; disabled if omitted.
+    /// The web client and IRC over WebSocket, over TLS; disabled if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webs: Option<SecureWebListener>,
 
-    /// Networks, such as 10.0.0.0/8, of the proxies and load balancers that name the clients behind
-    /// them: by the PROXY protocol, or on the web listeners by `Forwarded` or `X-Forwarded-For`.
-    /// Without this, all clients of a proxy share its address, by which nodes limit and ban.
+    /// Networks, such as 10.0.0.0/8, of the proxies and load balancers that may pass on client addresses: by
+    /// the PROXY protocol, or on the web listeners by `Forwarded` or `X-Forwarded-For`. Without this, all
+    /// clients of a proxy share its address, and so its limits and bans.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(max = 64)))]
     pub trusted_proxies: Vec<String>,
@@ -76,9 +76,9 @@ pub struct SecureIrcListener {
     #[schemars(range(min = 1, max = 65_535))]
     pub port: u16,
 
-    /// Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key
-    /// (`tls.key`), as cert-manager and `kubectl create secret tls` create it. The nodes load a
-    /// renewed certificate without a restart.
+    /// Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key (`tls.key`), as
+    /// cert-manager and `kubectl create secret tls` create it. The nodes reload a renewed certificate without
+    /// a restart.
     #[schemars(length(min = 1, max = 253))]
     pub certificate_secret: String,
 
@@ -89,7 +89,7 @@ pub struct SecureIrcListener {
     pub sts_duration: Option<DurationText>,
 }
 
-/// The web page and IRC over WebSocket, over TLS.
+/// The web client and IRC over WebSocket, over TLS.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecureWebListener {
@@ -98,14 +98,14 @@ pub struct SecureWebListener {
     #[schemars(range(min = 1, max = 65_535))]
     pub port: u16,
 
-    /// Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key
-    /// (`tls.key`), as cert-manager and `kubectl create secret tls` create it. The nodes load a
-    /// renewed certificate without a restart.
+    /// Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key (`tls.key`), as
+    /// cert-manager and `kubectl create secret tls` create it. The nodes reload a renewed certificate without
+    /// a restart.
     #[schemars(length(min = 1, max = 253))]
     pub certificate_secret: String,
 
-    /// Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in
-    /// addition to the node's own page.
+    /// Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in addition to the
+    /// node's own web client.
     #[serde(default)]
     #[schemars(length(max = 64), inner(length(max = 253)))]
     #[schemars(extend("x-kubernetes-list-type" = "set", "x-kubernetes-validations" = [{
@@ -123,7 +123,7 @@ fn webs_port() -> u16 {
     contract::ports::WEBS
 }
 
-/// The web page and IRC over WebSocket.
+/// The web client and IRC over WebSocket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct WebListener {
@@ -134,8 +134,8 @@ pub struct WebListener {
     #[schemars(range(min = 1, max = 65_535))]
     pub port: u16,
 
-    /// Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in
-    /// addition to the node's own page.
+    /// Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in addition to the
+    /// node's own web client.
     #[schemars(length(max = 64), inner(length(max = 253)))]
     #[schemars(extend("x-kubernetes-list-type" = "set", "x-kubernetes-validations" = [{
         "rule": "self.all(origin, origin.matches('^https?://[^/[:space:]]+$'))",
@@ -236,12 +236,12 @@ pub struct NodePorts {
     #[schemars(range(min = 1, max = 65_535))]
     pub ircs: Option<u16>,
 
-    /// Port for the web page.
+    /// Port for the web client.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub web: Option<u16>,
 
-    /// Port for the web page over TLS.
+    /// Port for the web client over TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub webs: Option<u16>,
@@ -255,8 +255,8 @@ impl Service {
     }
 }
 
-/// The NetworkPolicies of the room: clients reach the client ports, the operator reaches the admin
-/// and control ports, and nodes reach name servers and their store, or each other.
+/// The NetworkPolicies of the room: clients reach the client ports, the operator reaches the admin and
+/// control ports, and nodes reach DNS and their store, or each other.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NetworkPolicy {
@@ -264,11 +264,11 @@ pub struct NetworkPolicy {
     /// mesh needs more.
     pub enabled: bool,
 
-    /// Rules for further connections to the nodes, as in a NetworkPolicy.
+    /// Additional ingress rules for the nodes, as in a NetworkPolicy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ingress: Vec<NetworkPolicyIngressRule>,
 
-    /// Rules for further connections from the nodes, as in a NetworkPolicy: a sidecar may need one.
+    /// Additional egress rules for the nodes, as in a NetworkPolicy: a sidecar may need one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub egress: Vec<NetworkPolicyEgressRule>,
 }

@@ -4,13 +4,13 @@ use contract::config::{self, LogFormat, LogLevel, NodeConfig};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{DurationText, Resources, shared_schemas};
+use super::{DurationText, Resources};
 
 /// A node accepts several thousand connections per second, also over TLS.
 const DEFAULT_REBALANCE_RATE: u32 = 500;
 
-/// How each node runs. The limits of connections and commands, resumeWindow, rebalanceRate and logLevel
-/// change without a restart; the other fields trigger a rollout of the nodes.
+/// How each node runs. The limits of connections and commands, resumeWindow, rebalanceRate and logLevel are
+/// reloaded without a restart; the other fields trigger a rollout of the nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Node {
@@ -35,7 +35,7 @@ pub struct Node {
     pub resources: Resources,
 
     /// Maximum number of connections of each node; further clients are refused. Up to a tenth more are
-    /// accepted from clients that return to their session.
+    /// accepted from clients that resume their session.
     #[schemars(range(min = 1, max = config::MAX_CONNECTIONS))]
     pub max_connections: u32,
 
@@ -44,11 +44,11 @@ pub struct Node {
     #[schemars(range(min = 1, max = config::MAX_CONNECTIONS))]
     pub max_connections_per_address: u32,
 
-    /// Commands that a client may send at once. Further ones wait.
+    /// Rate limit: commands that a client may send in a burst. Further ones wait.
     #[schemars(range(min = 1, max = 1_000_000))]
     pub command_burst: u32,
 
-    /// Commands per second that are accepted of a client after that. Raise it for rooms with busy bots.
+    /// Rate limit: commands per second after the burst. Raise it for rooms with busy bots.
     #[schemars(range(min = 1, max = 1_000_000))]
     pub commands_per_second: u32,
 
@@ -63,27 +63,25 @@ pub struct Node {
     /// How long a session is kept after its connection is lost, such as 5m.
     pub resume_window: DurationText,
 
-    /// How long a node that is being stopped may take to move its clients to other nodes, such as
-    /// 30s; at most 10m.
+    /// Time limit for a graceful shutdown, in which a node moves its clients to other nodes, such as 30s; at
+    /// most 10m.
     pub drain_deadline: DurationText,
 
     /// How long a node whose pod is deleted keeps accepting clients before it moves them, so that load
-    /// balancers can take it out first; at most 10m. If omitted: 30s for a Service of type LoadBalancer,
+    /// balancers can deregister it first; at most 10m. If omitted: 30s for a Service of type LoadBalancer,
     /// 15s for a NodePort with externalTrafficPolicy Local, otherwise 0s.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_delay: Option<DurationText>,
 
-    /// How many clients each node may send to other nodes per second when these have fewer, as after
-    /// the start of a new node; 0 turns this off. Only clients that lose nothing by it are moved.
+    /// How many clients each node may send to other nodes per second when these have fewer, as after the
+    /// start of a new node; 0 turns this off. Only clients that can resume are moved.
     #[schemars(range(max = 10_000))]
     pub rebalance_rate: u32,
 
     /// Log level of the nodes.
-    #[schemars(schema_with = "shared_schemas::log_level")]
     pub log_level: LogLevel,
 
     /// Log format of the nodes.
-    #[schemars(schema_with = "shared_schemas::log_format")]
     pub log_format: LogFormat,
 }
 

@@ -19,9 +19,9 @@ pub struct PodTemplate {
     /// Labels and annotations of the pods.
     pub metadata: PodMetadata,
 
-    /// Fields of a pod's spec, as in `kubectl explain pod.spec`. Lists of named elements are merged
-    /// by name: an element `chat-node` in `containers` adds to the node's own container. What the
-    /// operator needs to keep its guarantees cannot be set here.
+    /// Fields of a pod's spec, as in `kubectl explain pod.spec`. Lists of named elements are merged by name:
+    /// an element `chat-node` in `containers` adds to the node's own container. Fields that the operator's
+    /// guarantees depend on cannot be set here.
     #[serde(skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "shared_schemas::any_object")]
     pub spec: Map<String, Value>,

@@ -18,13 +18,13 @@ type Amounts = BTreeMap<String, IntOrString>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Resources {
-    /// Resources that are reserved, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits,
-    /// and where there is none, 50m of CPU and 64Mi of memory.
+    /// Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
+    /// none, 50m of CPU and 64Mi of memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "shared_schemas::quantities")]
     pub requests: Option<Amounts>,
 
-    /// The most that may be used.
+    /// Resource limits.
     #[serde(default)]
     #[schemars(schema_with = "shared_schemas::quantities")]
     pub limits: Amounts,

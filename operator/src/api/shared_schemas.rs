@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use contract::config::{LogFormat, LogLevel};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
@@ -39,17 +38,6 @@ impl JsonSchema for DurationText {
             }],
         })
     }
-}
-
-/// Schema of [`LogLevel`], which cannot have one itself: `contract` does not know JSON schemas.
-pub(super) fn log_level(_: &mut SchemaGenerator) -> Schema {
-    use LogLevel::{Debug, Error, Info, Trace, Warn};
-    json_schema!({"type": "string", "enum": [Error, Warn, Info, Debug, Trace]})
-}
-
-/// Schema of [`LogFormat`].
-pub(super) fn log_format(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({"type": "string", "enum": [LogFormat::Text, LogFormat::Json]})
 }
 
 /// Schema of an object with any fields.

@@ -23,7 +23,7 @@ use super::{
     shortname = "chat",
     status = "ChatRoomStatus",
     derive = "PartialEq",
-    doc = "One chat service: nodes that serve IRC channels to clients over TCP and WebSocket, with a small web page.",
+    doc = "One chat service: nodes that serve IRC channels to clients over TCP and WebSocket, with a web client.",
     scale(
         spec_replicas_path = ".spec.replicas",
         status_replicas_path = ".status.replicas",
@@ -32,10 +32,10 @@ use super::{
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ChatRoomSpec {
-    /// Number of nodes that serve clients. Written by users, `kubectl scale` and autoscalers. If it
-    /// is missing, the operator sets it: to 1, or, in a stateful room, to the minimum that
-    /// `tolerate` requires (3 by default). A number that is not possible is accepted nevertheless:
-    /// the condition ScalingLimited then reports how many nodes run instead.
+    /// Number of nodes that serve clients. Written by users, `kubectl scale` and autoscalers. If it is
+    /// missing, the operator sets it: to 1, or, in a stateful room, to the minimum that `tolerate` requires
+    /// (3 by default). A number below that minimum is accepted: the condition ScalingLimited then reports how
+    /// many nodes run instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub replicas: Option<i32>,
@@ -73,11 +73,11 @@ pub struct ChatRoomSpec {
     #[serde(default)]
     pub network_policy: NetworkPolicy,
 
-    /// Backups on a schedule, to S3 or to a volume.
+    /// Scheduled backups, to S3 or to a volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Backup>,
 
-    /// The backup with which a new room begins. A room that has data is never changed.
+    /// The backup that a new room is restored from. A room that has data is never changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
 

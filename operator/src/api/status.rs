@@ -93,7 +93,7 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<LastBackup>,
 
-    /// What became of `spec.restore`. Once this is present, nothing is restored any more.
+    /// Result of `spec.restore`. Once this is present, nothing is restored any more.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreResult>,
 
@@ -146,7 +146,7 @@ pub struct NodeRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leads: Option<u16>,
 
-    /// Version of the node's program.
+    /// Version of the node's binary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 

@@ -1,6 +1,7 @@
 //! `operator generate`: generates files of the repository from the code. They are committed and
 //! checked for drift.
 
+mod configuration;
 mod examples;
 mod install;
 mod rbac;
@@ -60,6 +61,7 @@ pub fn files() -> anyhow::Result<BTreeMap<PathBuf, String>> {
         ("charts/chatroom-operator-crds/templates/roles.yaml".into(), documents(&rbac::roles_for_people())?),
         ("charts/chatroom-operator-crds/templates/chatrooms.yaml".into(), kept(&crd)?),
         ("charts/chatroom-operator-crds/templates/chatexperiments.yaml".into(), kept(&experiment)?),
+        ("docs/configuration.md".into(), configuration::text()?),
         ("charts/chatroom/values.schema.json".into(), values_schema::text()?),
         ("charts/chatroom-operator/files/room-rules.yaml".into(), document(&rbac::room_rules())?),
         ("charts/chatroom-operator/files/cluster-rules.yaml".into(), document(&rbac::cluster_rules())?),

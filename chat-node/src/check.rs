@@ -44,7 +44,7 @@ pub(crate) enum CheckError {
     #[error("a certificate cannot be issued for {name}: give another name with --name")]
     Name { name: String },
     #[error(
-        "the certificate of {server} is not trusted: {why}. Trust it, or its authority's, with --trust. If \
+        "the certificate of {server} is not trusted: {why}. Trust it, or its CA's, with --trust. If \
          it was issued for another name, give that name with --name"
     )]
     NotTrusted { server: String, why: CertificateError },

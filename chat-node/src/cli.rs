@@ -27,7 +27,7 @@ use crate::{
 const FAILED: u8 = 1;
 
 const AFTER_HELP: &str = "\
-Without a configuration file every key has its default: IRC on port 6667, the web page and
+Without a configuration file every key has its default: IRC on port 6667, the web client and
 WebSocket on 8080, probes, metrics and status on 9090, data in ./data.
 
 Examples:
@@ -39,9 +39,9 @@ Examples:
   chat-node backup 127.0.0.1:9090 --to ./backups --keep 7
   chat-node restore --from ./backups --data ./new-data
 
-Signals: TERM or INT drains the node (disconnects its clients, saves the state) and exits with 0; a
-second signal speeds this up. Exit codes: 0 stopped on request, 1 failed while running, 2 wrong
-configuration.";
+Signals: TERM or INT shuts the node down gracefully (disconnects its clients, saves the state) and
+exits with 0; a second signal speeds this up. Exit codes: 0 stopped on request, 1 failed while
+running, 2 invalid configuration.";
 
 /// A chat server: IRC over TCP and WebSocket, with its state in a durable log.
 #[derive(Parser)]
@@ -56,7 +56,7 @@ struct Arguments {
 #[derive(Args)]
 #[allow(rustdoc::broken_intra_doc_links, reason = "`[::]` is an address in the text of --help")]
 struct Serve {
-    /// Configuration file (YAML).
+    /// Configuration file (YAML); docs/configuration.md lists its keys.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Data directory for the log, snapshots and history; created if missing [default: data].
@@ -65,7 +65,7 @@ struct Serve {
     /// Address to listen on for IRC over TCP, or `off` [default: [::]:6667].
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = listener)]
     irc: Option<ListenerFlag>,
-    /// Address to listen on for the web page and WebSocket, or `off` [default: [::]:8080].
+    /// Address to listen on for the web client and WebSocket, or `off` [default: [::]:8080].
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = listener)]
     web: Option<ListenerFlag>,
     /// Address to listen on for probes, metrics and status [default: [::]:9090].
@@ -117,10 +117,10 @@ enum Command {
     Backup(take::Arguments),
     /// Write a backup into the empty data directory or store of a new room, before its nodes start.
     Restore(RestoreArguments),
-    /// Print the hash of a password, for the file of an account that you manage. Reads the password
-    /// from the terminal or from standard input.
+    /// Print the hash of a password, for the file of a managed account. Reads the password from the terminal
+    /// or from standard input.
     HashPassword,
-    /// Recover a room after most of its disks are permanently lost: show what would be lost if one
+    /// Unsafe recovery of a room after most of its disks are permanently lost: show what would be lost if one
     /// node continued alone, and start the recovery on that node.
     #[command(name = "rescue")]
     UnsafeRecovery(UnsafeRecoveryArguments),
@@ -165,8 +165,8 @@ struct CheckArguments {
     /// Connect with TLS.
     #[arg(long)]
     tls: bool,
-    /// Certificates (PEM) to trust: the server's own, or that of the authority that signed it
-    /// [default: those of the system].
+    /// Certificates (PEM) to trust: the server's own, or that of the CA that signed it [default: the system's
+    /// CAs].
     #[arg(long, requires = "tls", value_name = "FILE")]
     trust: Option<PathBuf>,
     /// Name in the server's certificate, if it is not HOST.

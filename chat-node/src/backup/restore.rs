@@ -41,7 +41,7 @@ pub(crate) struct Arguments {
     /// Succeed without a change if the room has data.
     #[arg(long)]
     if_empty: bool,
-    /// How long to try again while the store cannot be reached.
+    /// How long to retry while the store cannot be reached.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     wait: Span,
     /// File for the result, as JSON.

@@ -31,7 +31,7 @@ pub(crate) struct Arguments {
     /// AWS_ENDPOINT_URL and AWS_CA_BUNDLE.
     #[arg(long, value_name = "FOLDER")]
     to: String,
-    /// Delete all but so many of the newest backups [default: delete none].
+    /// Number of backups to keep; older ones are deleted [default: delete none].
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
     /// Delete backups that are older, such as 30d. With --keep, a backup stays if either flag keeps it.
@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
     /// Name in the nodes' certificate, if it is not HOST.
     #[arg(long, requires = "certificates")]
     name: Option<String>,
-    /// How long to try again while no node is ready.
+    /// How long to retry while no node is ready.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     wait: Span,
     /// File for the result, as JSON.

@@ -49,7 +49,8 @@ enum Verb {
     Faults(faults::Options),
     /// Search for input that makes a parser panic, hang or take too much memory.
     Fuzz(fuzz::Options),
-    /// Write CRDs, RBAC, the plain install and the examples into `manifests/` and the charts.
+    /// Write CRDs, RBAC, the plain install and the examples into `manifests/` and the charts, and the node's
+    /// configuration reference into `docs/`.
     Generate {
         /// Change nothing. Fail if a file is out of date.
         #[arg(long)]
@@ -60,7 +61,7 @@ enum Verb {
         #[command(subcommand)]
         what: bench::Bench,
     },
-    /// Measure the product and write docs/benchmarks.md.
+    /// Measure rooms and the operator in a cluster, and write `cluster.md` among the build results.
     Numbers,
     /// Run `up`, `down` and `test` on a new machine: in a minimal Debian on this host, without its
     /// programs and caches. Takes about an hour.

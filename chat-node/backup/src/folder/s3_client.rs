@@ -130,7 +130,7 @@ fn describe(error: &object_store::Error) -> String {
     let cause = causes.last().map(ToString::to_string).unwrap_or_default();
     if cause.contains("UnknownIssuer") {
         return format!(
-            "an unknown authority has signed the server's certificate. Provide that authority's certificate: in \
+            "an unknown CA has signed the server's certificate. Provide that CA's certificate: in \
              {CA_VARIABLE}, or in Kubernetes by s3.caFrom"
         );
     }

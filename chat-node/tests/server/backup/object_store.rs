@@ -81,7 +81,7 @@ fn mistakes_are_named() {
         command
     };
     outcome(&mut to(FOLDER)).expect("a backup");
-    fails_with(to(FOLDER).env_remove("AWS_CA_BUNDLE"), &["unknown authority", "AWS_CA_BUNDLE"]);
+    fails_with(to(FOLDER).env_remove("AWS_CA_BUNDLE"), &["unknown CA", "AWS_CA_BUNDLE"]);
     fails_with(to(FOLDER).env("AWS_CA_BUNDLE", &key), &["holds no certificate"]);
     fails_with(to(FOLDER).env("AWS_SECRET_ACCESS_KEY", "guess"), &["AWS_SECRET_ACCESS_KEY is wrong"]);
     fails_with(to(FOLDER).env("AWS_ACCESS_KEY_ID", "nobody"), &["does not know AWS_ACCESS_KEY_ID"]);

@@ -21,7 +21,7 @@ storeImage:
   repository: docker.io/valkey/valkey
   tag: 8-alpine
 
-# What all rooms have in common.
+# Settings for all rooms.
 rooms:
   # Secrets with registry credentials, to pull nodeImage and storeImage: names of Secrets that exist in
   # the namespace of each room. A room can name others in spec.podTemplate.spec.imagePullSecrets.
@@ -29,8 +29,8 @@ rooms:
   # After an upgrade of the operator, rooms are updated one after the other, with this pause between
   # them, such as 5m.
   rolloutPause: 0s
-  # Highest feature level of the rooms' logs. Set it to the current one before an upgrade to keep the
-  # way back open; docs/install.md explains it.
+  # Highest feature level of the rooms' logs. Set it to the current one before an upgrade to keep a rollback possible;
+  # docs/install.md explains it.
   featureLevel: null
 
 # Autoscaling experiments (ChatExperiment). For them, the operator may also create Jobs, and give their

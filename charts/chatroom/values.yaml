@@ -42,7 +42,7 @@ node: {}
 
 chat:
   motd: Welcome.
-  # contact: chat@example.org      # who helps people with this room
+  # contact: chat@example.org      # contact of the room's administrators
   channels:
     - name: "#lounge"
       topic: Come in, sit down.
@@ -55,10 +55,10 @@ chat:
   #   operators: [ann]             # may moderate every channel
   #   registration: Open           # Closed: only these accounts
   #   required: false              # true: nobody connects without an account
-  #   guests: everybody            # but for those who know the password of this account
+  # guests: everybody            # except guests who know the password of this account
   #   oidc: {issuer: "https://login.example.org", clientId: chat}  # people sign in with this identity provider
   #   staySignedIn: 30d            # how long a browser stays signed in
-  #   offlineMessages: true        # direct messages wait for people with an account
+  # offlineMessages: true        # direct messages to offline accounts are stored
   # hideAddresses: true            # people do not see each other's IP addresses
 
 listeners: {}
@@ -72,7 +72,7 @@ service: {}
   # sessionAffinity: None
   # annotations: {}
 
-# Backups on a schedule, to one of the two places.
+# Scheduled backups, to one of the two destinations.
 backup: null
   # schedule: "0 3 * * *"
   # keep: 14
@@ -80,7 +80,7 @@ backup: null
   #   s3: {bucket: chat-backups, region: eu-central-1, secretName: chat-backups}
   #   volume: {claimName: chat-backups}
 
-# The backup with which a new room begins. A room that has data is never changed.
+# The backup that a new room is restored from. A room that has data is never changed.
 restore: null
   # from: {s3: {bucket: chat-backups, region: eu-central-1, secretName: chat-backups}}
   # namespace: team       # of the room that was backed up; default: that of this release
@@ -88,10 +88,10 @@ restore: null
 
 paused: false
 
-# Ways to the room from outside of the cluster, besides service.type. The chart's README has complete
+# Access to the room from outside of the cluster, besides service.type. The chart's README has complete
 # examples with certificates.
 #
-# The web page, through an Ingress.
+# The web client, through an Ingress.
 ingress:
   enabled: false
   className: ""
@@ -102,7 +102,7 @@ ingress:
   tls: []
     # - {secretName: chat-example-org, hosts: [chat.example.org]}
 
-# The web page, through a Gateway.
+# The web client, through a Gateway.
 httpRoute:
   enabled: false
   annotations: {}
@@ -117,7 +117,7 @@ tcpRoute:
   annotations: {}
   parentRefs: []
     # - {name: public, namespace: gateways, sectionName: ircs}
-  # Listener of the room: irc if the Gateway ends TLS or none is wanted, ircs if the nodes do.
+  # Listener of the room: irc if the Gateway terminates TLS or there is none, ircs if the nodes do.
   listener: irc
 
 metrics:

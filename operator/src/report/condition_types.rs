@@ -159,3 +159,18 @@ pub(super) fn shortened(mut text: String, max_bytes: usize) -> String {
     }
     text
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_reference_explains_every_type_and_reason() {
+        let reference = include_str!("../../../docs/reference.md");
+        let constants =
+            include_str!("condition_types.rs").lines().filter(|line| line.starts_with("pub const "));
+        let missing: Vec<_> = constants
+            .filter_map(|line| line.split('"').nth(1))
+            .filter(|name| !['`', ' '].iter().any(|before| reference.contains(&format!("{before}{name}`"))))
+            .collect();
+        assert!(missing.is_empty(), "docs/reference.md lacks {missing:?}");
+    }
+}

@@ -31,7 +31,7 @@ enum Experiment {
     Calibrate(experiment::CalibrateOptions),
     /// Simulate an experiment, which may be larger than one host can run.
     Simulate(experiment::SimulateOptions),
-    /// Run a ChatExperiment of the cluster that this process runs in. The operator starts it so.
+    /// Run a ChatExperiment of the cluster that this process runs in. The operator uses this command.
     #[command(hide = true)]
     Job(experiment::JobOptions),
     /// Show what changed between two runs of an experiment, such as before and after an upgrade.

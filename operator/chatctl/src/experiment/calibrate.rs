@@ -28,7 +28,7 @@ pub(crate) struct CalibrateOptions {
     /// The arm whose nodes are meant. By default the first one.
     #[arg(long)]
     arm: Option<String>,
-    /// The `chat-node` program. By default the one beside this program, or in the PATH.
+    /// The `chat-node` binary. By default the one beside `chatctl`, or in the PATH.
     #[arg(long)]
     chat_node: Option<PathBuf>,
 }

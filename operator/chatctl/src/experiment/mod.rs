@@ -56,7 +56,7 @@ pub(crate) struct RunOptions {
     /// Directory for the results, which is created.
     #[arg(long, default_value = "experiment")]
     out: PathBuf,
-    /// The `chat-node` program. By default the one beside this program, or in the PATH.
+    /// The `chat-node` binary. By default the one beside `chatctl`, or in the PATH.
     #[arg(long)]
     chat_node: Option<PathBuf>,
 }

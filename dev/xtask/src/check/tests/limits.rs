@@ -15,7 +15,9 @@ fn a_test_that_hangs_fails_with_its_name() {
     if env::var_os("NEXTEST").is_none() {
         return eprintln!("skipped: the limit is that of cargo-nextest, with which `cargo xtask test` runs");
     }
-    let library = TemporaryCrate::new("#[test] fn waits_for_ever() { loop { std::thread::park() } }");
+    // It ends at last, or this test would hang as well without a limit.
+    let library =
+        TemporaryCrate::new("#[test] fn hangs() { std::thread::sleep(std::time::Duration::from_secs(60)) }");
     let settings = fs::read_to_string(workspace().join(".config/nextest.toml")).unwrap();
     let impatient = settings.replace(r#"period = "120s""#, r#"period = "100ms""#);
     assert_ne!(impatient, settings, "the period of the default profile has changed");
@@ -28,10 +30,7 @@ fn a_test_that_hangs_fails_with_its_name() {
         .unwrap();
     let report = String::from_utf8_lossy(&run.stderr);
     assert!(!run.status.success(), "{report}");
-    assert!(
-        report.lines().any(|line| line.contains("TIMEOUT") && line.ends_with(" waits_for_ever")),
-        "{report}"
-    );
+    assert!(report.lines().any(|line| line.contains("TIMEOUT") && line.ends_with(" hangs")), "{report}");
 }
 
 /// The shell's child keeps the pipe of the output open, so two of the three return only if it is ended too.

@@ -19,6 +19,7 @@
 //! it.
 
 mod background_jobs;
+mod close;
 mod commands;
 mod connection;
 mod delivery;
@@ -36,10 +37,10 @@ mod types;
 mod worker;
 
 pub use background_jobs::{BackgroundJobs, SettingsRevision};
+pub use close::{CloseCode, CloseReason};
 pub use resume::consistent_cut::{InconsistentSnapshot, find_consistent_cut};
 pub use types::{
-    ClientInfo, Close, ConnectionId, Counters, DeclaredModes, Framing, Now, Random, SessionConfig,
-    StrictTransport,
+    ClientInfo, ConnectionId, Counters, DeclaredModes, Framing, Now, Random, SessionConfig, StrictTransport,
 };
 pub use worker::{
     StopReason, Worker,

@@ -122,14 +122,6 @@ impl StrictTransport {
     }
 }
 
-/// Why a connection is closed: a WebSocket close code, and a text for both transports.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Close {
-    /// 1000: normal, 1012: restart, 1013: try again later; 40xx: reconnect, 45xx: do not reconnect.
-    pub web_socket_code: u16,
-    pub reason: String,
-}
-
 /// Counters since the worker started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {

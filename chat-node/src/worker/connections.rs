@@ -157,7 +157,7 @@ impl WorkerThread {
             if let Some(socket) = self.socket(id)
                 && socket.closing.is_none()
             {
-                socket.finish(close.web_socket_code, &close.reason, now);
+                socket.finish(close.code().into(), &close.text(), now);
                 self.closing.push(id);
                 self.ready_to_write.push(id);
             }

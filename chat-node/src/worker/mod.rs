@@ -31,7 +31,7 @@ use chat_log::{
     log::{AppendError, Delivery, Leadership, Log, Request},
     subscriber::Subscriber,
 };
-use chat_session::{ConnectionId, Newcomers, Now, StopReason, Worker};
+use chat_session::{CloseCode, ConnectionId, Newcomers, Now, StopReason, Worker};
 use chat_state::ids::{FeatureLevel, ShardId};
 use mio::{Events, Poll, Token};
 
@@ -462,7 +462,11 @@ impl WorkerThread {
             .collect();
         for id in open {
             if let Some(socket) = self.socket(id) {
-                socket.finish(1012, "This server is being stopped, please reconnect", now);
+                socket.finish(
+                    CloseCode::ServiceRestart.into(),
+                    "This server is being stopped, please reconnect",
+                    now,
+                );
                 self.write(id, now);
             }
             self.remove(id);

@@ -3,7 +3,7 @@
 use std::io;
 
 use chat_protocol::{Framed, LineFramer};
-use chat_session::{ConnectionId, Framing, Now, Worker};
+use chat_session::{CloseCode, ConnectionId, Framing, Now, Worker};
 use mio::net::TcpStream;
 
 use crate::{
@@ -255,7 +255,7 @@ impl Socket {
                 Ok(Some(Received::Ping(payload))) => pongs = websocket::pong(payload),
                 Ok(Some(Received::Pong)) => {}
                 Ok(Some(Received::Close(code))) => {
-                    break Some((code.unwrap_or(1000), "Connection closed".to_owned()));
+                    break Some((code.unwrap_or(CloseCode::Normal.into()), "Connection closed".to_owned()));
                 }
                 Err(violation) => break Some((violation.code(), violation.to_string())),
             }

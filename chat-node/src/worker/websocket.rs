@@ -5,6 +5,7 @@
 //! message that is too long.
 
 use chat_protocol::wire_sizes::CLIENT_LINE_BYTES;
+use chat_session::CloseCode;
 
 /// Maximum length of a message that is kept: a line, and the CR LF that some clients append.
 const MAX_LINE_BYTES: usize = CLIENT_LINE_BYTES + 2;
@@ -65,11 +66,11 @@ pub(crate) enum Violation {
 impl Violation {
     /// The close code for this violation (section 7.4.1).
     pub(crate) fn code(self) -> u16 {
-        match self {
-            Self::Utf8 => 1007,
-            Self::TooBig => 1009,
-            _ => 1002,
-        }
+        u16::from(match self {
+            Self::Utf8 => CloseCode::InvalidText,
+            Self::TooBig => CloseCode::MessageTooBig,
+            _ => CloseCode::ProtocolError,
+        })
     }
 }
 

@@ -457,7 +457,8 @@ impl World {
                 for (connection, close) in sim_worker.worker.take_closing() {
                     self.env.note(format_args!(
                         "worker {worker} closes connection {}: {}",
-                        connection.0, close.reason
+                        connection.0,
+                        close.text()
                     ));
                     let link = self.links.values_mut().find(|link| {
                         link.slot == slot && link.worker == worker && link.connection == connection

@@ -3,6 +3,7 @@
 use chat_protocol::{Capability, Line, LineError, numeric};
 
 use crate::{
+    close::CloseReason,
     commands::table,
     connection::{Phase, pending::Asker},
     service::Service,
@@ -48,7 +49,7 @@ impl Worker {
         }
         if connection.throttled {
             self.counters.closed_flood += 1;
-            self.close(id, 4000, "Excess Flood");
+            self.close(id, CloseReason::ExcessFlood);
         } else {
             connection.paused = true;
         }
@@ -99,7 +100,7 @@ impl Worker {
         let Some(connection) = self.connections.find_mut(id) else { return };
         let is_done = !connection.has_commands();
         match connection.left_because.take_if(|_| is_done) {
-            Some(reason) => self.close(id, 1000, &reason),
+            Some(reason) => self.close(id, CloseReason::Ended(reason)),
             None => self.resume_reading(id),
         }
     }

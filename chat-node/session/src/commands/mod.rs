@@ -31,6 +31,7 @@ use chat_state::{
 };
 
 use crate::{
+    close::CloseReason,
     commands::table::{CommandInfo, Handler},
     connection::{
         credential_check::CredentialCheck,
@@ -99,9 +100,7 @@ impl Worker {
             Some((command, _)) if command.lacks_parameters(line) => request.need_more_params(command.name),
             Some((_, run)) => run(&mut request, line),
             // A web browser that was pointed at the IRC port, possibly by a malicious page.
-            None if is_http_method(&line.verb_upper()) => {
-                self.close(id, 4500, "This is an IRC port, not a web server");
-            }
+            None if is_http_method(&line.verb_upper()) => self.close(id, CloseReason::HttpRequest),
             None => request.numeric(numeric::ERR_NOTREGISTERED, &[]),
         }
         self.try_to_register(id);

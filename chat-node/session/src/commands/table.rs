@@ -3,6 +3,7 @@
 use chat_protocol::Line;
 
 use crate::{
+    close::CloseReason,
     request::{Anybody, Request},
     types::Flow,
 };
@@ -93,7 +94,7 @@ pub(crate) const COMMANDS: &[CommandInfo] = &[
         .message()
         .may_wait(|request, line| request.message(line)),
     command("QUIT", "[<reason>]")
-        .early(|request, _| request.worker.close(request.id, 1000, "Quit"))
+        .early(|request, _| request.worker.close(request.id, CloseReason::Quit))
         .runs(|request, line| request.quit(line)),
     command("REGISTER", "<nick or *> <email or *> <password>")
         .early(|request, line| request.register_early(line))

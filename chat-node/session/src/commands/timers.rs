@@ -4,6 +4,7 @@ use chat_protocol::LineWriter;
 use contract::duration::Span;
 
 use crate::{
+    close::CloseReason,
     connection::Phase,
     types::{ConnectionId, Now},
     worker::Worker,
@@ -55,11 +56,13 @@ impl Worker {
             Phase::Registering(registration) => {
                 let asked = if registration.is_choosing_nick { CHOOSING_NICK } else { Span::from_secs(0) };
                 late(registration.since_ms, limits.registration.max(asked))
-                    .then_some("Registration timed out")
+                    .then_some(CloseReason::RegistrationTimeout)
             }
             Phase::Ready(_) => match connection.ping_sent_ms {
                 // Nobody reads the answer while the connection is paused.
-                Some(sent) if !connection.paused && late(sent, limits.pong_within) => Some("Ping timeout"),
+                Some(sent) if !connection.paused && late(sent, limits.pong_within) => {
+                    Some(CloseReason::PingTimeout)
+                }
                 _ if !connection.input.is_empty() && late(connection.last_told_ms, REASSURE_AFTER) => {
                     self.ping(id);
                     None
@@ -74,7 +77,7 @@ impl Worker {
         };
         if let Some(reason) = timeout {
             self.counters.closed_timeout += 1;
-            self.close(id, 4000, reason);
+            self.close(id, reason);
         }
     }
 

@@ -18,6 +18,7 @@ use chat_state::{
 };
 
 use crate::{
+    close::CloseReason,
     connection::{
         Connection,
         pending::{Asker, Pending, PendingKind, Requester},
@@ -398,7 +399,7 @@ impl Worker {
     fn session_ended(&mut self, session: SessionId, reason: &str) {
         let Some(id) = self.connections.of_session(session) else { return };
         self.unbind(id);
-        self.finish(id, 1000, reason);
+        self.finish(id, CloseReason::Ended(reason.to_owned()));
     }
 }
 

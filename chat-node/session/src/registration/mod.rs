@@ -13,6 +13,7 @@ use chat_state::command::SignedIn;
 use contract::config::MAX_SHARDS;
 
 use crate::{
+    close::CloseReason,
     connection::{
         Connection, Phase,
         credential_check::{Purpose, Via},
@@ -64,15 +65,8 @@ impl<Who> Request<'_, Who> {
         let client_info = &mut self.connection_mut().client_info;
         let address = line.params.filled(3).and_then(|text| text.parse::<IpAddr>().ok());
         let problem = match address {
-            _ if !client_info.is_gateway => {
-                format!(
-                    "{} is not a gateway that this server trusts (listeners.trustedProxies)",
-                    client_info.host
-                )
-            }
-            None => {
-                "WEBIRC needs a password, the gateway's name, and the client's host and address".to_owned()
-            }
+            _ if !client_info.is_gateway => CloseReason::UntrustedGateway(client_info.host.clone()),
+            None => CloseReason::InvalidWebIrc,
             Some(address) => {
                 client_info.is_gateway = false;
                 client_info.host = name::host_of(address);
@@ -84,7 +78,7 @@ impl<Who> Request<'_, Who> {
                 return;
             }
         };
-        self.worker.close(self.id, 4500, &problem);
+        self.worker.close(self.id, problem);
     }
 
     pub(crate) fn set_nick(&mut self, line: &Line<'_>) {

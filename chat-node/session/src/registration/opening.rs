@@ -9,6 +9,7 @@ use chat_state::{
 };
 
 use crate::{
+    close::CloseReason,
     connection::{
         Phase,
         rate_limit::Arrival,
@@ -39,7 +40,7 @@ impl Worker {
     fn refuse_while_read_only(&mut self, id: ConnectionId) -> bool {
         if let Some(reason) = self.read_only.clone() {
             self.to(id).fail("*", "READ_ONLY", &[], &reason);
-            self.close(id, 1013, "The server cannot accept new sessions now, please try again");
+            self.close(id, CloseReason::LogUnavailable);
             return true;
         }
         false
@@ -54,7 +55,7 @@ impl Worker {
         }
         if self.connections.get(id).client_info.must_resume {
             self.counters.closed_full += 1;
-            self.close(id, 1013, "This server is full, try again later");
+            self.close(id, CloseReason::NodeFull);
             return;
         }
         let registration = self.take_registration(id);
@@ -62,13 +63,13 @@ impl Worker {
         let signed_in = registration.signed_in.clone();
         if signed_in.is_none() && registration.let_in.is_none() && self.config.account_required {
             self.connections.get_mut(id).phase = Phase::Registering(registration);
-            let text = if self.config.guest_account.is_some() {
-                "This network has a password: send it with PASS, or sign in to your account"
+            let reason = if self.config.guest_account.is_some() {
+                CloseReason::PasswordRequired
             } else {
-                "You need an account on this network: sign in with SASL, or send PASS <account>:<password>"
+                CloseReason::AccountRequired
             };
-            self.to(id).fail("*", "ACCOUNT_REQUIRED", &[], text);
-            self.close(id, 4500, text);
+            self.to(id).fail("*", "ACCOUNT_REQUIRED", &[], &reason.text());
+            self.close(id, reason);
             return;
         }
         let request = self.new_open_request();
@@ -136,7 +137,7 @@ impl Worker {
 
     pub(crate) fn defer_resume(&mut self, id: ConnectionId, reason: &str) {
         self.to(id).fail("RESUME", "TRY_AGAIN", &[], reason);
-        self.close(id, 1013, "Please try again later");
+        self.close(id, CloseReason::ResumeDeferred);
     }
 
     /// Whether an Open or Attach with this number was requested by this worker.
@@ -249,16 +250,12 @@ impl Worker {
             Refusal::NickOwned => {
                 self.to(id).numeric_text(numeric::ERR_NICKNAMEINUSE, &[&nick], NICK_OWNED);
             }
-            Refusal::SignInOutdated | Refusal::AccountExists => {
-                self.close(id, 4500, "Your account has changed while you signed in, please reconnect");
-            }
+            Refusal::SignInOutdated | Refusal::AccountExists => self.close(id, CloseReason::AccountChanged),
             Refusal::BannedFromServer { reason } => {
                 self.to(id).numeric_text(numeric::ERR_YOUREBANNEDCREEP, &[], reason);
-                self.close(id, 4500, &format!("You are banned from this server: {reason}"));
+                self.close(id, CloseReason::Banned(reason.to_string()));
             }
-            Refusal::ListFull => {
-                self.close(id, 4500, "Your account has too many connections: close one of them");
-            }
+            Refusal::ListFull => self.close(id, CloseReason::TooManySessions),
             _ => self.to(id).numeric(numeric::ERR_ERRONEUSNICKNAME, &[&nick]),
         }
         self.runnable.push(id);

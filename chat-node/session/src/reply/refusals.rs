@@ -9,6 +9,7 @@ use chat_state::{
 };
 
 use crate::{
+    close::CloseReason,
     connection::pending::{Asker, PendingKind, Requester},
     lines::msgid,
     request::Request,
@@ -145,9 +146,7 @@ impl Worker {
             Refusal::Duplicate { .. } | Refusal::DuplicateWindow | Refusal::IdReused => {
                 request.reply_message_id_refusal(shard, kind, refusal);
             }
-            Refusal::StaleSession | Refusal::UnknownUser => {
-                self.close(id, 4000, "Your session no longer exists");
-            }
+            Refusal::StaleSession | Refusal::UnknownUser => self.close(id, CloseReason::SessionGone),
             _ if matches!(kind, PendingKind::RememberDevice(_) | PendingKind::OpenMailbox) => {}
             Refusal::Gap { .. } | Refusal::UnknownNode => request.unknown_result(kind),
             // The token was void already.
@@ -178,7 +177,7 @@ impl Worker {
             self.defer_resume(id, reason);
         } else {
             self.to(id).fail("*", "READ_ONLY", &[], reason);
-            self.close(id, 1013, "The server cannot accept new sessions now, please try again");
+            self.close(id, CloseReason::LogUnavailable);
         }
     }
 
@@ -189,9 +188,7 @@ impl Worker {
         let Some(pending) = at.and_then(|at| connection.pending.remove(at)) else { return };
         let asker = Asker { id, label: pending.label };
         match &pending.kind {
-            PendingKind::Quit => {
-                self.close(id, 1000, "Quit");
-            }
+            PendingKind::Quit => self.close(id, CloseReason::Quit),
             // The client did not request this; its next PONG confirms the token as well.
             PendingKind::ConfirmToken => self.connections.get_mut(id).token_unconfirmed = true,
             // It signs in with its password again next time.

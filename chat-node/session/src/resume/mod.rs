@@ -17,6 +17,7 @@ use chat_state::{
 };
 
 use crate::{
+    close::CloseReason,
     connection::Phase,
     lines::{Body, RecipientTags, historical_body, label::LabelTag, nick_of, status},
     resume::gaps::missed_own_rename,
@@ -55,7 +56,7 @@ impl Worker {
             self.connections.get(id).attached().is_none_or(|identity| identity.generation < generation);
         if older {
             self.unbind(id);
-            self.finish(id, 4501, "Resumed on another connection");
+            self.finish(id, CloseReason::ResumedElsewhere);
         }
     }
 
@@ -104,7 +105,7 @@ impl Worker {
             let (identity, since) = (*identity, *since);
             let present = self.replicas.directory().session(identity.session);
             if present.is_none_or(|session| session.generation != identity.generation) {
-                self.finish(id, 4501, "Resumed on another connection");
+                self.finish(id, CloseReason::ResumedElsewhere);
                 continue;
             }
             let behind = seen.iter().any(|seen| self.is_behind(seen, *attached_at));
@@ -118,7 +119,7 @@ impl Worker {
             } else if self.now.monotonic_ms >= since.monotonic_ms + CATCH_UP_MS {
                 self.detach(id, "Node is too far behind");
                 self.to(id).fail("RESUME", "TRY_AGAIN", &[], "This node is too far behind, please try again");
-                self.finish(id, 1013, "Please try again later");
+                self.finish(id, CloseReason::ResumeDeferred);
             } else {
                 self.catching_up.push_back(id);
             }

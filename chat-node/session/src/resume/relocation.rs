@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use chat_protocol::{Capability, LineWriter, Source};
 
 use crate::{
+    close::CloseReason,
     connection::Connection,
     types::{ConnectionId, Now},
     worker::{
@@ -20,9 +21,6 @@ const MAX_RECONNECT_JITTER_S: u32 = 5;
 /// Reconnects per second and worker that other nodes handle without a random delay. The maximum
 /// delay grows by one second for each such number of clients drained per second.
 const RECONNECTS_PER_SECOND: u32 = 200;
-
-/// WebSocket close code for a service that restarts: the client reconnects at once.
-const SERVICE_RESTART: u16 = 1012;
 
 impl Worker {
     /// Refuses new connections and closes the existing ones, at most `per_second` each second.
@@ -50,11 +48,7 @@ impl Worker {
             }
             let mut byte = [0];
             self.random.fill(&mut byte);
-            self.send_away(
-                id,
-                u32::from(byte[0]) % (jitter + 1),
-                "This node is being stopped, please reconnect",
-            );
+            self.send_away(id, u32::from(byte[0]) % (jitter + 1), CloseReason::NodeStopping);
         }
     }
 
@@ -80,7 +74,7 @@ impl Worker {
         while let Some((id, connected_ms)) = self.relocation.next_to_leave() {
             let connection = self.connections.find(id);
             if connection.is_some_and(|found| found.connected_ms == connected_ms && found.can_move()) {
-                self.send_away(id, 0, "Another node has more room, please reconnect");
+                self.send_away(id, 0, CloseReason::Rebalanced);
             }
         }
     }
@@ -103,7 +97,7 @@ impl Worker {
 
     /// Closes a client's connection. A client that can resume is first told when to reconnect. No
     /// client has to wait before it returns, except for these seconds.
-    fn send_away(&mut self, id: ConnectionId, seconds: u32, reason: &str) {
+    fn send_away(&mut self, id: ConnectionId, seconds: u32, reason: CloseReason) {
         self.connections.get_mut(id).is_drained = true;
         if self.connections.get(id).has(Capability::Resume) && self.connections.get(id).identity().is_some() {
             let host = self.config.reconnect_to.clone();
@@ -115,6 +109,6 @@ impl Worker {
                     .finish();
             });
         }
-        self.close(id, SERVICE_RESTART, reason);
+        self.close(id, reason);
     }
 }

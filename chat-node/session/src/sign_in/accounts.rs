@@ -10,6 +10,7 @@ use chat_state::{
 };
 
 use crate::{
+    close::CloseReason,
     connection::{
         Phase,
         credential_check::{CredentialCheck, Purpose, Via},
@@ -43,8 +44,7 @@ impl<Who> Request<'_, Who> {
     pub(crate) fn check_password(&mut self, account: &str, password: &str, purpose: Purpose) {
         let host = &self.connection().client_info.host;
         if !self.worker.sign_in_limits.allow(host, account, self.worker.now.monotonic_ms) {
-            let text = "Too many wrong passwords, try again in a few minutes";
-            return self.reply_not_signed_in(&purpose, text);
+            return self.refuse_password(&purpose, CloseReason::TooManyWrongPasswords);
         }
         let known =
             self.worker.replicas.directory().account(account).and_then(|account| account.password.as_ref());
@@ -142,14 +142,20 @@ impl<Who> Request<'_, Who> {
         }
     }
 
+    /// Replies that a password is not accepted. After a PASS the connection ends: the client cannot send another.
+    fn refuse_password(&mut self, purpose: &Purpose, reason: CloseReason) {
+        self.reply_not_signed_in(purpose, &reason.text());
+        if matches!(purpose, Purpose::SignIn(Via::Pass) | Purpose::Enter) {
+            self.worker.close(self.id, reason);
+        }
+    }
+
     fn reply_not_signed_in(&mut self, purpose: &Purpose, text: &str) {
         match purpose {
             Purpose::SignIn(Via::Sasl) => self.numeric_text(numeric::ERR_SASLFAIL, &[], text),
-            Purpose::SignIn(Via::Pass) | Purpose::Enter => {
+            Purpose::SignIn(Via::Pass) | Purpose::Enter | Purpose::ServerOperator => {
                 self.numeric_text(numeric::ERR_PASSWDMISMATCH, &[], text);
-                self.worker.close(self.id, 4500, text);
             }
-            Purpose::ServerOperator => self.numeric_text(numeric::ERR_PASSWDMISMATCH, &[], text),
             _ => self.notice_from_service(&format!("{text}.")),
         }
     }
@@ -230,7 +236,7 @@ impl<Who> Request<'_, Who> {
                     }
                     (None, purpose) => {
                         self.record_wrong_password(&check.account);
-                        self.reply_not_signed_in(&purpose, "Wrong account name or password");
+                        self.refuse_password(&purpose, CloseReason::WrongPassword);
                     }
                 }
             }

@@ -8,6 +8,7 @@ use chat_state::{
 };
 
 use crate::{
+    close::CloseReason,
     connection::{credential_check::Via, pending::PendingKind},
     request::Request,
     sign_in::accounts::signed_in_to,
@@ -130,7 +131,7 @@ impl Worker {
         for session in sessions {
             if let Some(id) = self.connections.of_session(*session) {
                 self.unbind(id);
-                self.finish(id, 4502, "You have signed out on all devices");
+                self.finish(id, CloseReason::SignedOut);
             }
         }
     }

@@ -29,9 +29,10 @@ use chat_state::{
 };
 
 use crate::{
+    close::CloseReason,
     connection::{Connection, Phase, rate_limit::TokenBucket, table::Connections},
     replicas::Replicas,
-    types::{ClientInfo, Close, ConnectionId, Counters, Now, Random, SessionConfig, StrictTransport},
+    types::{ClientInfo, ConnectionId, Counters, Now, Random, SessionConfig, StrictTransport},
     worker::{
         allowance::Allowance,
         leaving::Relocation,
@@ -183,7 +184,7 @@ impl Worker {
         let bucket = TokenBucket::full(&self.config.limits, now);
         let id = self.connections.insert(Connection::new(client_info, bucket, now));
         if self.relocation.is_draining() {
-            self.close(id, 1012, "This node is being stopped, please reconnect");
+            self.close(id, CloseReason::NodeStopping);
         }
         id
     }
@@ -320,7 +321,7 @@ impl Worker {
 
     /// Connections that are to end. The caller writes the remaining output within bounded time,
     /// closes the socket and calls [`Self::forget`].
-    pub fn take_closing(&mut self) -> Vec<(ConnectionId, Close)> {
+    pub fn take_closing(&mut self) -> Vec<(ConnectionId, CloseReason)> {
         mem::take(&mut self.outbox.closing)
     }
 
@@ -338,7 +339,7 @@ impl Worker {
     /// Refuses a client that is still registering.
     pub fn refuse(&mut self, id: ConnectionId, reason: &str, now: Now) {
         self.now = now;
-        self.close(id, 1013, reason);
+        self.close(id, CloseReason::NotAdmitted(reason.to_owned()));
     }
 
     /// The socket of a closing or disconnected connection is closed: its number may be used again.
@@ -422,7 +423,7 @@ impl Worker {
         }
         if full {
             self.counters.closed_send_queue += 1;
-            self.close(id, 4000, "SendQ exceeded");
+            self.close(id, CloseReason::SendQueueExceeded);
         }
     }
 
@@ -437,22 +438,22 @@ impl Worker {
     }
 
     /// Closes a connection from this side: detaches the session, sends ERROR, ends the connection.
-    pub(crate) fn close(&mut self, id: ConnectionId, web_socket_code: u16, reason: &str) {
+    pub(crate) fn close(&mut self, id: ConnectionId, reason: CloseReason) {
         if self.connections.get(id).is_closed() {
             return;
         }
-        self.detach(id, reason);
-        self.finish(id, web_socket_code, reason);
+        self.detach(id, &reason.text());
+        self.finish(id, reason);
     }
 
     /// Sends ERROR and hands the connection to the I/O layer. Its session must have been dealt
     /// with.
-    pub(crate) fn finish(&mut self, id: ConnectionId, web_socket_code: u16, reason: &str) {
+    pub(crate) fn finish(&mut self, id: ConnectionId, reason: CloseReason) {
         self.connections.get_mut(id).phase = Phase::Closed;
         self.to(id).reply(|_, out| {
-            out.extend_from_slice(format!("ERROR :Closing link: {reason}\r\n").as_bytes());
+            out.extend_from_slice(format!("ERROR :Closing link: {}\r\n", reason.text()).as_bytes());
         });
         self.connections.get_mut(id).has_ended = true;
-        self.outbox.closing.push((id, Close { web_socket_code, reason: reason.to_owned() }));
+        self.outbox.closing.push((id, reason));
     }
 }

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use chat_state::{entry::Request, ids::ShardId};
 
 use crate::{
-    types::{Close, ConnectionId},
+    close::CloseReason,
+    types::ConnectionId,
     worker::{passwords::PasswordJob, token_job::TokenJob},
 };
 
@@ -18,7 +19,7 @@ pub(crate) struct Outbox {
     /// Connections whose clients got a new session.
     pub(crate) opened: Vec<ConnectionId>,
     /// Connections that are to end.
-    pub(crate) closing: Vec<(ConnectionId, Close)>,
+    pub(crate) closing: Vec<(ConnectionId, CloseReason)>,
     /// Connections whose sockets may be read again.
     pub(crate) resumed: Vec<ConnectionId>,
     /// Connections whose clients were named by a gateway.

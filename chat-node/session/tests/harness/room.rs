@@ -6,7 +6,7 @@ use std::{
 };
 
 use chat_session::{
-    BackgroundJobs, ClientInfo, Close, ConnectionId, Framing, Now, Person, Random, SessionConfig,
+    BackgroundJobs, ClientInfo, CloseReason, ConnectionId, Framing, Now, Person, Random, SessionConfig,
     SettingsRevision, Worker, password_keys,
 };
 use chat_state::{
@@ -39,7 +39,7 @@ pub(crate) struct Room {
     /// Shards whose logs are paused.
     paused_logs: BTreeSet<ShardId>,
     /// Connections that the worker closed and that the script has not checked yet.
-    pub(crate) closed: BTreeMap<ConnectionId, Close>,
+    pub(crate) closed: BTreeMap<ConnectionId, CloseReason>,
     /// Connections whose clients have left, and lines behind.
     left: BTreeSet<ConnectionId>,
 }

@@ -176,7 +176,7 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
     fn closed(&mut self, client: usize) -> Option<u16> {
         let close = self.room.closed.remove(&id(client))?;
         self.room.worker.forget(id(client));
-        Some(close.web_socket_code)
+        Some(close.code().into())
     }
 
     fn control(&mut self, verb: &str, rest: &str, client: Option<usize>) -> Result<(), String> {

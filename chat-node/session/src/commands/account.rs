@@ -238,7 +238,7 @@ impl<Who> Request<'_, Who> {
 
     fn may_register_more(&mut self) -> bool {
         let host = &self.worker.connections.get(self.id).client_info.host;
-        self.worker.sign_in_limits.allow_registration(host, self.worker.now.monotonic_ms)
+        self.worker.sign_ins.allow_registration(host, self.worker.now.monotonic_ms)
     }
 }
 

@@ -39,10 +39,8 @@ impl Worker {
         for id in due {
             self.tick_connection(id, now);
         }
-        self.relocation.count(movable, part == 0);
         self.runnable.append(&mut self.throttled);
-        self.drain_clients(now);
-        self.move_surplus(now);
+        self.tick_relocation(movable, part == 0, now);
         self.run_waiting();
     }
 

@@ -27,7 +27,7 @@ use crate::{
     replicas::Replicas,
     service::Service,
     types::ConnectionId,
-    worker::{StopReason, Worker, parked::BeforeAttach},
+    worker::{StopReason, Worker},
 };
 
 /// Replies about accounts whose users stay without a client.
@@ -39,7 +39,7 @@ impl Worker {
     pub(crate) fn deliver(&mut self, shard: ShardId, entry: &Arc<Entry>) {
         self.replicas.begin(shard, entry);
         for proposal in &entry.proposals {
-            self.before_attach = self.replicas.before_attach(&proposal.command);
+            self.resumes.before_apply(&proposal.command, self.replicas.directory());
             let outcome = self.replicas.apply(shard, proposal);
             self.handle_outcome(shard, proposal, outcome);
         }
@@ -261,7 +261,7 @@ impl Worker {
                 }
             }
             EventKind::PasswordChanged { account } => {
-                self.sign_in_limits.forget(account);
+                self.sign_ins.forget_failures(account);
                 if let Some(requester @ Requester { id, pending: Some(pending) }) = requester {
                     if let PendingKind::SetPassword { of: Some(account) } = &pending.kind {
                         let operator = self.client_name(*id);
@@ -404,21 +404,6 @@ impl Worker {
 }
 
 impl Replicas {
-    /// The state of the session that the command attaches, if it attaches one.
-    fn before_attach(&self, command: &Command) -> BeforeAttach {
-        let Command::Directory(DirectoryCommand::Attach(attach)) = command else {
-            return BeforeAttach::default();
-        };
-        let session = self.directory().session_by_token(&attach.shown);
-        session.and_then(|session| self.directory().session(session)).map_or_else(
-            Default::default,
-            |session| BeforeAttach {
-                is_unconfirmed: session.previous_token.is_some(),
-                is_detached: session.is_detached(),
-            },
-        )
-    }
-
     /// Replaces nicks that have changed since the mode change was requested.
     fn with_current_nicks(&self, changes: &[ModeChange]) -> Vec<ModeChange> {
         let mut changes = changes.to_vec();

@@ -77,7 +77,9 @@ impl<Who> Request<'_, Who> {
         // `sts` cannot be requested, and means nothing without its value.
         let offers = subcommand == "LS" && version == CapVersion::V302;
         let sts = offers
-            .then(|| self.worker.strict_transport.capability_value(&self.connection().client_info))
+            .then(|| {
+                self.worker.registrations.strict_transport.capability_value(&self.connection().client_info)
+            })
             .flatten();
         let mechanisms = self.sasl_mechanisms();
         let is_early = self.worker.offers_early_registration();

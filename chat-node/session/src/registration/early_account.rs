@@ -41,7 +41,7 @@ impl<Who> Request<'_, Who> {
         let account = self.client_name();
         let check = self.begin_check(&account, Purpose::Register(Via::Command));
         let request = self.worker.new_open_request();
-        self.worker.early_registrations.insert(request, (self.id, check));
+        self.worker.registrations.early_accounts.insert(request, (self.id, check));
         let command = DirectoryCommand::RegisterBeforeOpen { request, account, password };
         self.worker.request(ShardId::DIRECTORY, None, Command::Directory(command));
     }
@@ -55,7 +55,7 @@ impl Worker {
 
     /// Answers the request. An error has the directory's refusal, if it came that far.
     pub(crate) fn early_account_done(&mut self, request: u64, outcome: Result<&str, Option<&Refusal>>) {
-        let Some((id, number)) = self.early_registrations.remove(&request) else { return };
+        let Some((id, number)) = self.registrations.early_accounts.remove(&request) else { return };
         let Some(check) = self.take_check(id, number) else { return };
         let nick = self.client_name(id);
         if let Some(account) = outcome.ok().and_then(|name| self.replicas.directory().account(name)) {

@@ -1,15 +1,19 @@
 //! Registration of a connection: CAP, then NICK, USER and PASS, or RESUME in place of these three.
 
 mod capabilities;
-pub(crate) mod early_account;
-pub(crate) mod nick_requests;
+mod early_account;
+mod nick_requests;
 mod opening;
 pub(crate) mod welcome;
 
-use std::{net::IpAddr, str::FromStr};
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::IpAddr,
+    str::FromStr,
+};
 
 use chat_protocol::{Capability, Line, MsgId, name, numeric};
-use chat_state::command::SignedIn;
+use chat_state::{command::SignedIn, ids::UserId};
 use contract::config::MAX_SHARDS;
 
 use crate::{
@@ -20,13 +24,34 @@ use crate::{
         registration::{Registration, Resume},
     },
     limits::{REAL_NAME_LENGTH, USERNAME_LENGTH},
+    registration::nick_requests::NickRequest,
     request::Request,
-    types::ConnectionId,
+    types::{ConnectionId, StrictTransport},
     worker::Worker,
 };
 
 /// Maximum number of streams that a RESUME may name: one per shard.
 const MAX_CURSORS: usize = 1 + MAX_SHARDS as usize;
+
+/// A worker's data about registrations: chiefly the requests that wait for the directory's answer.
+#[derive(Default)]
+pub(crate) struct Registrations {
+    strict_transport: StrictTransport,
+    last_request: u64,
+    /// Connections that wait to be opened or attached, by request number.
+    opening: HashMap<u64, ConnectionId>,
+    /// Connections that wait for their new account, with the number of their check, by request number.
+    early_accounts: HashMap<u64, (ConnectionId, u64)>,
+    /// Parked requests for the nick of each closing user.
+    nick_requests: BTreeMap<UserId, Vec<NickRequest>>,
+}
+
+impl Registrations {
+    /// Forgets an Open or Attach that will not reach the log.
+    pub(crate) fn withdraw(&mut self, request: u64) {
+        self.opening.remove(&request);
+    }
+}
 
 impl Connection {
     /// The nick that an unregistered client asked for.
@@ -181,6 +206,11 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
+    /// Sets the TLS policy that is announced to clients from now on.
+    pub fn set_strict_transport(&mut self, strict_transport: StrictTransport) {
+        self.registrations.strict_transport = strict_transport;
+    }
+
     pub(crate) fn try_to_register(&mut self, id: ConnectionId) {
         let Phase::Registering(registration) = &self.connections.get(id).phase else { return };
         if registration.negotiating || self.connections.get(id).credential_check.is_some() {

@@ -13,8 +13,14 @@ use chat_state::{
 use crate::{
     connection::pending::{Pending, Requester},
     replicas::Replicas,
-    worker::{Worker, parked::NickRequest},
+    worker::Worker,
 };
+
+/// A nick request parked until the nick is released.
+pub(super) struct NickRequest {
+    origin: Option<Origin>,
+    command: Command,
+}
 
 impl Worker {
     /// Parks an Open, a NICK or a mailbox that asks for the nick of a closing user, whether the user closes
@@ -37,17 +43,19 @@ impl Worker {
             _ => return false,
         }
         let nick_request = NickRequest { origin: proposal.origin, command: proposal.command.clone() };
-        self.nick_requests.entry(owner).or_default().push(nick_request);
+        self.registrations.nick_requests.entry(owner).or_default().push(nick_request);
         true
     }
 
     /// The owner's nick was released: sends the parked requests again, in the order they arrived.
     pub(crate) fn retry_nick_requests(&mut self, owner: UserId) {
-        for NickRequest { origin, command } in self.nick_requests.remove(&owner).unwrap_or_default() {
+        for NickRequest { origin, command } in
+            self.registrations.nick_requests.remove(&owner).unwrap_or_default()
+        {
             let waits = match (&origin, &command) {
                 (Some(origin), _) => self.is_still_pending(*origin),
                 (None, Command::Directory(command)) => {
-                    command.opens().is_some_and(|open| self.opening.contains_key(&open.request))
+                    command.opens().is_some_and(|open| self.registrations.opening.contains_key(&open.request))
                 }
                 (None, _) => false,
             };

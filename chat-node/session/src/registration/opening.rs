@@ -25,9 +25,9 @@ use crate::{
 
 impl Worker {
     /// A number for a request that has no session yet. Its upper 16 bits are the worker's number.
-    pub(crate) fn new_open_request(&mut self) -> u64 {
-        self.next_open_request += 1;
-        (u64::from(self.config.worker) << 48) | self.next_open_request
+    pub(super) fn new_open_request(&mut self) -> u64 {
+        self.registrations.last_request += 1;
+        (u64::from(self.config.worker) << 48) | self.registrations.last_request
     }
 
     fn take_registration(&mut self, id: ConnectionId) -> Registration {
@@ -86,7 +86,7 @@ impl Worker {
             token: token.as_ref().map(Token::hash),
             shards: self.config.shards,
         };
-        self.opening.insert(request, id);
+        self.registrations.opening.insert(request, id);
         self.connections.get_mut(id).phase = Phase::Opening { registration, request, token };
         let open = Box::new(open);
         let host_key = self.host_key();
@@ -126,7 +126,7 @@ impl Worker {
             token: token.hash(),
             secure: self.connections.get(id).client_info.secure,
         };
-        self.opening.insert(request, id);
+        self.registrations.opening.insert(request, id);
         self.connections.get_mut(id).phase = Phase::Attaching { registration, request, token, seen };
         self.request(
             ShardId::DIRECTORY,
@@ -147,7 +147,7 @@ impl Worker {
 
     /// The connection that waits for the outcome of an Open or Attach, if it still exists.
     pub(crate) fn take_opening(&mut self, request: u64) -> Option<ConnectionId> {
-        let id = self.opening.remove(&request)?;
+        let id = self.registrations.opening.remove(&request)?;
         match &self.connections.find(id)?.phase {
             Phase::Opening { request: own, .. } | Phase::Attaching { request: own, .. }
                 if *own == request =>

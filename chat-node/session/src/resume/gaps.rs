@@ -40,7 +40,7 @@ impl Worker {
             PositionStatus::Lost(_) | PositionStatus::Replaced(_) => false,
             PositionStatus::Future => true,
         };
-        missing && !self.has_local_log && !self.has_applied_since(seen.shard, attached_at)
+        missing && !self.resumes.has_local_log && !self.has_applied_since(seen.shard, attached_at)
     }
 
     /// Whether this worker has applied an entry of the shard that this node proposed after the

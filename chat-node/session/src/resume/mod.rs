@@ -3,13 +3,15 @@
 
 pub(crate) mod consistent_cut;
 pub(crate) mod gaps;
-pub(crate) mod relocation;
+mod leaving;
+mod relocation;
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 use chat_protocol::{Capability, LineWriter, Source};
 use chat_state::{
     command::{Command, DirectoryCommand, Target},
+    directory::Directory,
     event::{Event, EventKind},
     ids::{ChannelId, Generation, SessionId, ShardId, UserId},
     nick_history::NickHistory,
@@ -20,9 +22,9 @@ use crate::{
     close::CloseReason,
     connection::Phase,
     lines::{Body, RecipientTags, historical_body, label::LabelTag, nick_of, status},
-    resume::gaps::missed_own_rename,
+    resume::{gaps::missed_own_rename, leaving::Relocation},
     types::{ConnectionId, Identity, Now},
-    worker::{Worker, parked::BeforeAttach},
+    worker::Worker,
 };
 
 /// Maximum time for a node to apply what the client saw on other nodes.
@@ -34,7 +36,52 @@ const CLOCKS_DIFFER_MS: u64 = 30_000;
 /// Reference tag of the batch that contains the replayed events.
 const BATCH: &str = "resume";
 
+/// A worker's data about clients that arrive with a session, and about those that it sends to other nodes.
+#[derive(Default)]
+pub(crate) struct Resumes {
+    /// The log is local, so this worker has applied everything that any client saw before its
+    /// request.
+    has_local_log: bool,
+    /// State of the session that the latest Attach named.
+    before_attach: BeforeAttach,
+    /// Resumes that wait until this worker has applied what the client saw on other nodes.
+    catching_up: VecDeque<ConnectionId>,
+    relocation: Relocation,
+}
+
+/// State of a session until a client attaches it to its connection.
+#[derive(Clone, Copy, Debug, Default)]
+struct BeforeAttach {
+    /// The client may not have received all of the previous resume.
+    is_unconfirmed: bool,
+    /// The session had no connection.
+    is_detached: bool,
+}
+
+impl Resumes {
+    /// Notes the state of the session that the command is about to attach, if it attaches one.
+    pub(crate) fn before_apply(&mut self, command: &Command, directory: &Directory) {
+        let Command::Directory(DirectoryCommand::Attach(attach)) = command else { return };
+        let session = directory.session_by_token(&attach.shown).and_then(|id| directory.session(id));
+        self.before_attach = session.map_or_else(BeforeAttach::default, |session| BeforeAttach {
+            is_unconfirmed: session.previous_token.is_some(),
+            is_detached: session.is_detached(),
+        });
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.relocation.drain.is_some()
+    }
+}
+
 impl Worker {
+    /// Marks the log as this node's own. It delivers the entries of all shards to this worker in
+    /// one order, so everything that a client saw before it asked to resume has been applied here
+    /// before the reply. Anything else that the client names is not part of this log.
+    pub fn set_local_log(&mut self) {
+        self.resumes.has_local_log = true;
+    }
+
     /// No session has this token: the client may register as a new user on the same connection.
     pub(crate) fn attach_refused(&mut self, request: u64) {
         let Some(id) = self.take_opening(request) else { return };
@@ -73,7 +120,7 @@ impl Worker {
             self.detach_orphan(identity);
             return;
         };
-        let BeforeAttach { is_unconfirmed: unconfirmed, is_detached } = self.before_attach;
+        let BeforeAttach { is_unconfirmed: unconfirmed, is_detached } = self.resumes.before_attach;
         let (since, attached_at) = (self.now, self.replicas.directory().position());
         let connection = self.connections.get_mut(id);
         let Phase::Attaching { token, seen, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
@@ -84,7 +131,7 @@ impl Worker {
         let connection = self.connections.get_mut(id);
         connection.phase = Phase::CatchingUp { identity, token, seen, since, attached_at, unconfirmed };
         connection.is_returning = is_detached;
-        self.catching_up.push_back(id);
+        self.resumes.catching_up.push_back(id);
     }
 
     /// Replays to the clients that wait for it what they have missed, if this worker has applied enough.
@@ -93,11 +140,11 @@ impl Worker {
     pub fn replay_missed(&mut self, now: Now, mut has_time: impl FnMut() -> bool) -> bool {
         self.now = now;
         let mut may_continue = true;
-        for _ in 0..self.catching_up.len() {
+        for _ in 0..self.resumes.catching_up.len() {
             if !may_continue {
                 break;
             }
-            let Some(id) = self.catching_up.pop_front() else { break };
+            let Some(id) = self.resumes.catching_up.pop_front() else { break };
             let Some(connection) = self.connections.find(id) else { continue };
             let Phase::CatchingUp { identity, seen, since, attached_at, .. } = &connection.phase else {
                 continue;
@@ -121,11 +168,11 @@ impl Worker {
                 self.to(id).fail("RESUME", "TRY_AGAIN", &[], "This node is too far behind, please try again");
                 self.finish(id, CloseReason::ResumeDeferred);
             } else {
-                self.catching_up.push_back(id);
+                self.resumes.catching_up.push_back(id);
             }
         }
         self.run_waiting();
-        !may_continue && !self.catching_up.is_empty()
+        !may_continue && !self.resumes.catching_up.is_empty()
     }
 
     fn replay(&mut self, id: ConnectionId, identity: Identity) {
@@ -391,13 +438,13 @@ impl Worker {
     }
 
     /// Detaches a session whose connection ended before the directory attached it.
-    pub(crate) fn detach_orphan(&mut self, identity: Identity) {
+    fn detach_orphan(&mut self, identity: Identity) {
         let Identity { session, generation, .. } = identity;
         self.request_detach(
             session,
             generation,
             "Connection closed".to_owned(),
-            self.before_attach.is_detached,
+            self.resumes.before_attach.is_detached,
         );
     }
 

@@ -8,11 +8,9 @@ use chat_protocol::{Capability, LineWriter, Source};
 use crate::{
     close::CloseReason,
     connection::Connection,
+    resume::leaving::{Pace, Surplus},
     types::{ConnectionId, Now},
-    worker::{
-        Worker,
-        leaving::{Pace, Surplus},
-    },
+    worker::Worker,
 };
 
 /// Maximum random reconnect delay in seconds. It spreads the reconnects when many clients are
@@ -26,24 +24,32 @@ impl Worker {
     /// Refuses new connections and closes the existing ones, at most `per_second` each second.
     pub fn drain(&mut self, per_second: u32, now: Now) {
         self.now = now;
-        self.relocation.surplus = None;
-        self.relocation.drain = Some(Pace::new(per_second, now));
+        self.resumes.relocation.surplus = None;
+        self.resumes.relocation.drain = Some(Pace::new(per_second, now));
         self.drain_clients(now);
     }
 
     /// Ends what [`Self::move_clients`] began: whoever leaves now would join a crowd that connects.
     pub fn keep_clients(&mut self) {
-        self.relocation.surplus = None;
+        self.resumes.relocation.surplus = None;
     }
 
-    pub(crate) fn drain_clients(&mut self, now: Now) {
-        let Some(pace) = &self.relocation.drain else { return };
+    /// Sends away the clients that are due. `movable` counts those that can move among the connections of this
+    /// tick, and `round_ends` says that these were the last ones of a round.
+    pub(crate) fn tick_relocation(&mut self, movable: usize, round_ends: bool, now: Now) {
+        self.resumes.relocation.count(movable, round_ends);
+        self.drain_clients(now);
+        self.move_surplus(now);
+    }
+
+    fn drain_clients(&mut self, now: Now) {
+        let Some(pace) = &self.resumes.relocation.drain else { return };
         let budget = pace.due(now);
         let jitter = (pace.per_second / RECONNECTS_PER_SECOND).min(MAX_RECONNECT_JITTER_S);
         let leaving: Vec<ConnectionId> =
             self.connections_that(Connection::may_be_sent_away).map(|(id, _)| id).take(budget).collect();
         for id in leaving {
-            if let Some(pace) = &mut self.relocation.drain {
+            if let Some(pace) = &mut self.resumes.relocation.drain {
                 pace.done += 1;
             }
             let mut byte = [0];
@@ -58,20 +64,21 @@ impl Worker {
     /// Replaces the previous request.
     pub fn move_clients(&mut self, keep: usize, per_second: u32, now: Now) {
         self.now = now;
-        if self.relocation.is_draining() {
+        if self.resumes.is_draining() {
             return;
         }
         let mut left: Vec<_> = self.connections_that(Connection::can_move).collect();
         left.sort_by_key(|(_, connected_ms)| Reverse(*connected_ms));
         let left = left.split_off(keep.min(left.len()));
-        self.relocation.surplus = Some(Surplus { per_second, left: left.into_iter().rev().collect() });
+        self.resumes.relocation.surplus =
+            Some(Surplus { per_second, left: left.into_iter().rev().collect() });
         self.move_surplus(now);
     }
 
-    pub(crate) fn move_surplus(&mut self, now: Now) {
-        let Some(Surplus { per_second, .. }) = &self.relocation.surplus else { return };
-        self.relocation.allowance.refill(*per_second, now);
-        while let Some((id, connected_ms)) = self.relocation.next_to_leave() {
+    fn move_surplus(&mut self, now: Now) {
+        let Some(Surplus { per_second, .. }) = &self.resumes.relocation.surplus else { return };
+        self.resumes.relocation.allowance.refill(*per_second, now);
+        while let Some((id, connected_ms)) = self.resumes.relocation.next_to_leave() {
             let connection = self.connections.find(id);
             if connection.is_some_and(|found| found.connected_ms == connected_ms && found.can_move()) {
                 self.send_away(id, 0, CloseReason::Rebalanced);
@@ -82,7 +89,7 @@ impl Worker {
     /// The number of clients that can move to another node without losing anything, as of about a
     /// second ago.
     pub fn movable_clients(&self) -> usize {
-        self.relocation.movable
+        self.resumes.relocation.movable
     }
 
     /// Numbers and times of connection of all connections that fulfil a condition.

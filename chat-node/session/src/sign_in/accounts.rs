@@ -43,14 +43,14 @@ impl<Who> Request<'_, Who> {
     /// long, whether the account does not exist or the password is wrong.
     pub(crate) fn check_password(&mut self, account: &str, password: &str, purpose: Purpose) {
         let host = &self.connection().client_info.host;
-        if !self.worker.sign_in_limits.allow(host, account, self.worker.now.monotonic_ms) {
+        if !self.worker.sign_ins.limits.allow(host, account, self.worker.now.monotonic_ms) {
             return self.refuse_password(&purpose, CloseReason::TooManyWrongPasswords);
         }
         let known =
             self.worker.replicas.directory().account(account).and_then(|account| account.password.as_ref());
         let (salt, iterations) = match known {
             Some(password) => (password.salt, password.iterations),
-            None => (self.worker.made_up_salt(account), self.worker.config.password_iterations),
+            None => (self.worker.sign_ins.made_up_salt(account), self.worker.config.password_iterations),
         };
         self.hash_password(account, password, (salt, iterations), purpose);
     }
@@ -82,8 +82,8 @@ impl<Who> Request<'_, Who> {
 
     /// Makes the connection wait until [`Worker::take_check`]. Returns the number of the check.
     pub(crate) fn begin_check(&mut self, account: &str, purpose: Purpose) -> u64 {
-        self.worker.last_check += 1;
-        let (number, label, account) = (self.worker.last_check, self.label, account.to_owned());
+        self.worker.sign_ins.last_check += 1;
+        let (number, label, account) = (self.worker.sign_ins.last_check, self.label, account.to_owned());
         self.connection_mut().credential_check =
             Some(CredentialCheck { number, purpose, account, label, pending: 0 });
         number
@@ -92,7 +92,7 @@ impl<Who> Request<'_, Who> {
     pub(crate) fn record_wrong_password(&mut self, account: &str) {
         let host = self.connection().client_info.host.clone();
         let is_shared = self.worker.is_guest_account(account);
-        self.worker.sign_in_limits.record_failure(&host, account, is_shared, self.worker.now.monotonic_ms);
+        self.worker.sign_ins.limits.record_failure(&host, account, is_shared, self.worker.now.monotonic_ms);
     }
 
     /// The client has proved to know the password of an account. Before it is registered, this only

@@ -8,10 +8,7 @@ use crate::{
     connection::credential_check::{Exchange, Purpose, Scram, Step, Via},
     request::Request,
     sign_in::{accounts::signed_in_to, devices},
-    worker::{
-        Worker,
-        passwords::{derived_salt, verify_proof},
-    },
+    worker::passwords::verify_proof,
 };
 
 /// Maximum number of characters in one AUTHENTICATE. A message that fills it is continued.
@@ -159,7 +156,7 @@ impl<Who> Request<'_, Who> {
             return Some(());
         }
         let host = &self.connection().client_info.host;
-        if !self.worker.sign_in_limits.allow(host, &account, self.worker.now.monotonic_ms) {
+        if !self.worker.sign_ins.limits.allow(host, &account, self.worker.now.monotonic_ms) {
             return None;
         }
         let mut random = [0; 18];
@@ -169,7 +166,7 @@ impl<Who> Request<'_, Who> {
         let known = known.and_then(|account| Some((account.password.clone()?, signed_in_to(account))));
         let (salt, iterations) = match &known {
             Some((keys, _)) => (keys.salt, keys.iterations),
-            None => (self.worker.made_up_salt(&account), self.worker.config.password_iterations),
+            None => (self.worker.sign_ins.made_up_salt(&account), self.worker.config.password_iterations),
         };
         let answer = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
         let scram = Scram { account, binding, messages: format!("{bare},{answer}"), nonce, known };
@@ -190,12 +187,5 @@ impl<Who> Request<'_, Who> {
         };
         self.challenge(Step::ScramEnd(signed_in), &format!("v={}", STANDARD.encode(signature)));
         Some(())
-    }
-}
-
-impl Worker {
-    /// The salt of an account that does not exist: always the same, so that nobody can tell.
-    pub(crate) fn made_up_salt(&self, account: &str) -> [u8; 16] {
-        derived_salt(&[&self.salt_secret[..], account.to_ascii_lowercase().as_bytes()].concat())
     }
 }

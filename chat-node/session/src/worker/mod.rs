@@ -2,23 +2,15 @@
 //! serves.
 
 pub(crate) mod allowance;
-pub(crate) mod leaving;
 pub(crate) mod monitors;
 pub(crate) mod newcomers;
 pub(crate) mod outbox;
-pub(crate) mod parked;
 pub(crate) mod passwords;
 pub(crate) mod recent;
 pub(crate) mod reorder_buffer;
-pub(crate) mod sign_in_limits;
 pub(crate) mod token_job;
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
-    mem,
-    net::IpAddr,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, mem, net::IpAddr, sync::Arc};
 
 use chat_state::{
     channels::ChannelShard,
@@ -31,19 +23,14 @@ use chat_state::{
 use crate::{
     close::CloseReason,
     connection::{Connection, Phase, rate_limit::TokenBucket, table::Connections},
+    registration::Registrations,
     replicas::Replicas,
-    types::{ClientInfo, ConnectionId, Counters, Now, Random, SessionConfig, StrictTransport},
+    resume::Resumes,
+    sign_in::SignIns,
+    types::{ClientInfo, ConnectionId, Counters, Now, Random, SessionConfig},
     worker::{
-        allowance::Allowance,
-        leaving::Relocation,
-        monitors::Monitors,
-        outbox::Outbox,
-        parked::{BeforeAttach, NickRequest},
-        passwords::PasswordJob,
-        recent::Recent,
-        reorder_buffer::ReorderBuffer,
-        sign_in_limits::SignInLimits,
-        token_job::TokenJob,
+        allowance::Allowance, monitors::Monitors, outbox::Outbox, passwords::PasswordJob, recent::Recent,
+        reorder_buffer::ReorderBuffer, token_job::TokenJob,
     },
 };
 
@@ -64,12 +51,6 @@ pub struct Worker {
 
     pub(crate) replicas: Replicas,
     pub(crate) reorder_buffer: ReorderBuffer,
-    /// The log is local, so this worker has applied everything that any client saw before its
-    /// request.
-    pub(crate) has_local_log: bool,
-    pub(crate) strict_transport: StrictTransport,
-    /// State of the session that the present command attaches.
-    pub(crate) before_attach: BeforeAttach,
     /// This node's current incarnation, once the log has committed its registration.
     pub(crate) incarnation: Option<Incarnation>,
     nonce: u64,
@@ -77,15 +58,9 @@ pub struct Worker {
 
     pub(crate) connections: Connections,
     pub(crate) allowance: Allowance,
-    /// Parked requests for the nick of each closing user.
-    pub(crate) nick_requests: BTreeMap<UserId, Vec<NickRequest>>,
-    /// Connections that wait to be opened or attached, by request number.
-    pub(crate) opening: HashMap<u64, ConnectionId>,
-    /// Connections that wait for their new account, with the number of their check, by request number.
-    pub(crate) early_registrations: HashMap<u64, (ConnectionId, u64)>,
-    /// Resumes that wait until this worker has applied what the client saw on other nodes.
-    pub(crate) catching_up: VecDeque<ConnectionId>,
-    pub(crate) next_open_request: u64,
+    pub(crate) registrations: Registrations,
+    pub(crate) resumes: Resumes,
+    pub(crate) sign_ins: SignIns,
     /// Users with mode `i`, for LUSERS.
     pub(crate) invisible: BTreeSet<UserId>,
     /// Highest number of users since the node started, for LUSERS.
@@ -100,11 +75,6 @@ pub struct Worker {
     pub(crate) ticks: u64,
     pub(crate) read_only: Option<String>,
     pub(crate) monitors: Monitors,
-    pub(crate) sign_in_limits: SignInLimits,
-    /// From this, the worker makes up salts for accounts that do not exist.
-    pub(crate) salt_secret: [u8; 32],
-    pub(crate) last_check: u64,
-    pub(crate) relocation: Relocation,
     pub(crate) counters: Counters,
 }
 
@@ -118,8 +88,7 @@ impl Worker {
         directory: Directory,
         channels: Vec<ChannelShard>,
     ) -> Self {
-        let mut salt_secret = [0; 32];
-        random.fill(&mut salt_secret);
+        let sign_ins = SignIns::new(&mut *random);
         assert_eq!(channels.len(), usize::from(config.shards), "one replica per channel shard");
         let invisible =
             directory.users().filter(|(_, user)| user.modes.invisible).map(|(id, _)| id).collect();
@@ -130,19 +99,14 @@ impl Worker {
             recent: Recent::new(&directory),
             replicas: Replicas::new(directory, channels),
             reorder_buffer: ReorderBuffer::default(),
-            has_local_log: false,
-            strict_transport: StrictTransport::default(),
-            before_attach: BeforeAttach::default(),
             incarnation: None,
             nonce,
             stop_reason: None,
             connections: Connections::default(),
             allowance: Allowance::default(),
-            nick_requests: BTreeMap::new(),
-            opening: HashMap::new(),
-            early_registrations: HashMap::new(),
-            catching_up: VecDeque::new(),
-            next_open_request: 0,
+            registrations: Registrations::default(),
+            resumes: Resumes::default(),
+            sign_ins,
             invisible,
             max_users: 0,
             outbox: Outbox::default(),
@@ -151,24 +115,8 @@ impl Worker {
             ticks: 0,
             read_only: None,
             monitors: Monitors::default(),
-            sign_in_limits: SignInLimits::default(),
-            salt_secret,
-            last_check: 0,
-            relocation: Relocation::default(),
             counters: Counters::default(),
         }
-    }
-
-    /// Marks the log as this node's own. It delivers the entries of all shards to this worker in
-    /// one order, so everything that a client saw before it asked to resume has been applied here
-    /// before the reply. Anything else that the client names is not part of this log.
-    pub fn set_local_log(&mut self) {
-        self.has_local_log = true;
-    }
-
-    /// Sets the TLS policy that is announced to clients from now on.
-    pub fn set_strict_transport(&mut self, strict_transport: StrictTransport) {
-        self.strict_transport = strict_transport;
     }
 
     /// Continues with another configuration for the same shards. The worker's number, its time of creation and its
@@ -183,7 +131,7 @@ impl Worker {
         self.now = now;
         let bucket = TokenBucket::full(&self.config.limits, now);
         let id = self.connections.insert(Connection::new(client_info, bucket, now));
-        if self.relocation.is_draining() {
+        if self.resumes.is_draining() {
             self.close(id, CloseReason::NodeStopping);
         }
         id
@@ -233,7 +181,7 @@ impl Worker {
         };
         if let Some(at) = self.outbox.requests.iter().rposition(asks) {
             self.outbox.requests.remove(at);
-            self.opening.remove(&request);
+            self.registrations.withdraw(request);
             self.counters.left_early += 1;
         }
     }

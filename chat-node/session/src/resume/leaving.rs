@@ -6,19 +6,19 @@ use crate::types::{ConnectionId, Now};
 
 /// Clients of a drain leave at this rate, the first ones at once.
 #[derive(Debug)]
-pub(crate) struct Pace {
-    pub(crate) per_second: u32,
+pub(super) struct Pace {
+    pub(super) per_second: u32,
     since_ms: u64,
-    pub(crate) done: u64,
+    pub(super) done: u64,
 }
 
 impl Pace {
-    pub(crate) fn new(per_second: u32, now: Now) -> Self {
+    pub(super) fn new(per_second: u32, now: Now) -> Self {
         Self { per_second: per_second.max(1), since_ms: now.monotonic_ms, done: 0 }
     }
 
     /// How many clients may leave now.
-    pub(crate) fn due(&self, now: Now) -> usize {
+    pub(super) fn due(&self, now: Now) -> usize {
         let elapsed_ms = now.monotonic_ms.saturating_sub(self.since_ms);
         let due = u64::from(self.per_second) * (elapsed_ms + 1000) / 1000;
         usize::try_from(due.saturating_sub(self.done)).unwrap_or(usize::MAX)
@@ -27,35 +27,35 @@ impl Pace {
 
 /// Which clients are to leave this worker.
 #[derive(Debug, Default)]
-pub(crate) struct Relocation {
-    pub(crate) drain: Option<Pace>,
-    pub(crate) surplus: Option<Surplus>,
+pub(super) struct Relocation {
+    pub(super) drain: Option<Pace>,
+    pub(super) surplus: Option<Surplus>,
     /// Number of clients that may leave now. Shared by all requests, which come every few seconds.
-    pub(crate) allowance: Allowance,
+    pub(super) allowance: Allowance,
     /// Clients that can move, as counted in the last complete round of ticks and in this one.
-    pub(crate) movable: usize,
+    pub(super) movable: usize,
     counted: usize,
 }
 
 /// Clients that are to move to other nodes while this one continues.
 #[derive(Debug)]
-pub(crate) struct Surplus {
-    pub(crate) per_second: u32,
+pub(super) struct Surplus {
+    pub(super) per_second: u32,
     /// Each connection with the time at which it began: its number may belong to another one by
     /// now.
-    pub(crate) left: VecDeque<(ConnectionId, u64)>,
+    pub(super) left: VecDeque<(ConnectionId, u64)>,
 }
 
 /// Lets clients leave at a steady rate.
 #[derive(Debug, Default)]
-pub(crate) struct Allowance {
+pub(super) struct Allowance {
     thousandths: u64,
     at_ms: u64,
 }
 
 impl Allowance {
     /// Adds what the time since the last call allows, but not more than for a quarter of a second.
-    pub(crate) fn refill(&mut self, per_second: u32, now: Now) {
+    pub(super) fn refill(&mut self, per_second: u32, now: Now) {
         let elapsed_ms = now.monotonic_ms.saturating_sub(self.at_ms);
         let per_second = u64::from(per_second);
         let most = (per_second * 250).max(1000);
@@ -63,7 +63,7 @@ impl Allowance {
         self.at_ms = now.monotonic_ms;
     }
 
-    pub(crate) fn take(&mut self) -> bool {
+    pub(super) fn take(&mut self) -> bool {
         let is_left = self.thousandths >= 1000;
         if is_left {
             self.thousandths -= 1000;
@@ -73,12 +73,8 @@ impl Allowance {
 }
 
 impl Relocation {
-    pub(crate) fn is_draining(&self) -> bool {
-        self.drain.is_some()
-    }
-
     /// The next client of the surplus, if one may leave now.
-    pub(crate) fn next_to_leave(&mut self) -> Option<(ConnectionId, u64)> {
+    pub(super) fn next_to_leave(&mut self) -> Option<(ConnectionId, u64)> {
         let surplus = self.surplus.as_mut()?;
         if surplus.left.is_empty() {
             self.surplus = None;
@@ -88,7 +84,7 @@ impl Relocation {
     }
 
     /// Counts some of the connections; `round_ends` if these were the last ones of a round.
-    pub(crate) fn count(&mut self, movable: usize, round_ends: bool) {
+    pub(super) fn count(&mut self, movable: usize, round_ends: bool) {
         self.counted += movable;
         if round_ends {
             self.movable = mem::take(&mut self.counted);

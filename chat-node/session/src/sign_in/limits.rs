@@ -10,7 +10,7 @@ const MAX_COUNTERS: usize = 10_000;
 
 /// Failed attempts of this worker's clients.
 #[derive(Debug, Default)]
-pub(crate) struct SignInLimits {
+pub(super) struct SignInLimits {
     failures: HashMap<Counted, Failures>,
 }
 
@@ -49,7 +49,7 @@ impl Counted {
 }
 
 impl SignInLimits {
-    pub(crate) fn allow(&self, host: &str, account: &str, now_ms: u64) -> bool {
+    pub(super) fn allow(&self, host: &str, account: &str, now_ms: u64) -> bool {
         Counted::all(host, account).iter().all(|counted| self.is_allowed(counted, now_ms))
     }
 
@@ -59,7 +59,7 @@ impl SignInLimits {
     }
 
     /// `is_shared`: everybody uses the account, so wrong passwords of some must not keep others out.
-    pub(crate) fn record_failure(&mut self, host: &str, account: &str, is_shared: bool, now_ms: u64) {
+    pub(super) fn record_failure(&mut self, host: &str, account: &str, is_shared: bool, now_ms: u64) {
         if self.failures.len() >= MAX_COUNTERS {
             self.failures.retain(|_, failures| failures.is_current(now_ms));
         }
@@ -79,7 +79,7 @@ impl SignInLimits {
     }
 
     /// Counts a registration, unless there were too many already.
-    pub(crate) fn allow_registration(&mut self, host: &str, now_ms: u64) -> bool {
+    pub(super) fn allow_registration(&mut self, host: &str, now_ms: u64) -> bool {
         let counted = Counted::Registrations(host.to_owned());
         let is_allowed = self.is_allowed(&counted, now_ms);
         if is_allowed {
@@ -89,7 +89,7 @@ impl SignInLimits {
     }
 
     /// The account has a new password: those that were wrong say nothing about it.
-    pub(crate) fn forget(&mut self, account: &str) {
+    pub(super) fn forget(&mut self, account: &str) {
         let account = account.to_ascii_lowercase();
         self.failures.retain(|counted, _| match counted {
             Counted::Pair(_, name) | Counted::Account(name) => *name != account,

@@ -1,0 +1,121 @@
+//! Events of the directory about accounts and their credentials.
+
+use std::sync::Arc;
+
+use chat_protocol::numeric;
+use chat_state::{
+    command::{Command, DirectoryCommand},
+    entry::Proposal,
+    event::{Event, EventKind},
+    ids::ShardId,
+};
+
+use crate::{
+    connection::pending::{PendingKind, Requester},
+    lines::Body,
+    types::ConnectionId,
+    worker::Worker,
+};
+
+/// Replies about accounts whose users stay without a client.
+const ALWAYS_ON: &str = "From now on, you stay in your channels when you disconnect, for up to 30 days.";
+const NOT_ALWAYS_ON: &str = "From now on, you leave your channels when you disconnect.";
+
+impl Worker {
+    /// `ours`: this node proposed the command.
+    pub(super) fn handle_account_event(
+        &mut self,
+        shard: ShardId,
+        proposal: &Proposal,
+        event: &Arc<Event>,
+        requester: Option<&Requester>,
+        ours: bool,
+    ) {
+        let own = requester.map(Requester::asker);
+        match &event.kind {
+            EventKind::AccountChanged { user, prefix, account } => {
+                let receivers = self.told_of_details(*user);
+                let body = Body::Account { prefix, account: account.as_deref() };
+                self.broadcast(shard, event, &receivers, None, &body);
+                if let (Some(requester), Some(account)) = (requester, account) {
+                    self.account_changed(requester, account);
+                    match &proposal.command {
+                        Command::Directory(DirectoryCommand::SignIn(signed_in)) => {
+                            self.to(requester.id).remember_sign_in(signed_in);
+                        }
+                        _ => self.to(requester.id).remember_device(account),
+                    }
+                }
+            }
+            EventKind::AccountRegistered { account, request } if ours => {
+                self.early_account_done(*request, Ok(account));
+            }
+            EventKind::DevicesChanged => {
+                if let Some(requester @ Requester { pending: Some(pending), .. }) = requester {
+                    self.answer(requester.asker()).devices_changed(&pending.kind);
+                }
+            }
+            EventKind::SignedOut { sessions } => self.signed_out(sessions),
+            EventKind::AccountDeleted { account, users } => {
+                for user in users {
+                    let receivers = self.told_of_details(*user);
+                    let prefix = self.replicas.directory().prefix(*user).cloned().unwrap_or_default();
+                    let body = Body::Account { prefix: &prefix, account: None };
+                    self.broadcast(shard, event, &receivers, None, &body);
+                }
+                if let Some(requester) = requester {
+                    self.reply_account_deleted(requester, account);
+                }
+            }
+            EventKind::AlwaysOnChanged { is_on, .. } => {
+                if let Some(own) = own {
+                    self.answer(own).notice_from_service(if *is_on { ALWAYS_ON } else { NOT_ALWAYS_ON });
+                }
+            }
+            EventKind::CertificateChanged { account, signs_in } => {
+                if let Some(own) = own {
+                    let when = if *signs_in { "from now on" } else { "no longer" };
+                    let text = format!("This certificate signs you in as {account} {when}.");
+                    self.answer(own).notice_from_service(&text);
+                }
+            }
+            EventKind::PasswordChanged { account } => {
+                self.sign_ins.forget_failures(account);
+                if let Some(requester) = requester {
+                    self.reply_password_changed(requester, account);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn reply_account_deleted(&mut self, requester: &Requester, account: &str) {
+        let Some(pending) = &requester.pending else { return };
+        if let PendingKind::DeleteAccount { of: Some(_) } = pending.kind {
+            let operator = self.client_name(requester.id);
+            tracing::info!(operator, account, "a server operator deleted an account");
+        } else {
+            let prefix = self.own_prefix(requester.id);
+            self.answer(requester.asker()).numeric(numeric::RPL_LOGGEDOUT, &[&prefix]);
+        }
+        self.answer(requester.asker()).notice_from_service(&format!("The account {account} is deleted."));
+    }
+
+    fn reply_password_changed(&mut self, requester: &Requester, account: &str) {
+        let Some(pending) = &requester.pending else { return };
+        if let PendingKind::SetPassword { of: Some(account) } = &pending.kind {
+            let operator = self.client_name(requester.id);
+            tracing::info!(operator, account, "a server operator changed a password");
+            self.answer(requester.asker())
+                .notice_from_service(&format!("The password of {account} is changed."));
+        } else {
+            self.answer(requester.asker()).notice_from_service("Your password is changed.");
+            self.answer(requester.asker()).remember_device(account);
+        }
+    }
+
+    fn own_prefix(&self, id: ConnectionId) -> String {
+        let identity = self.connections.get(id).identity();
+        identity.and_then(|identity| self.replicas.prefix_of(identity)).unwrap_or_default().to_string()
+    }
+}

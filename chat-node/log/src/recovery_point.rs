@@ -31,8 +31,8 @@ enum History {
     Loaded(BTreeMap<ShardId, Vec<Vec<u8>>>),
 }
 
-/// A worker's own copy of the state.
-pub struct Replicas {
+/// The state of all shards as their snapshots have it. Each worker gets its own copy.
+pub struct RestoredState {
     pub directory: Directory,
     /// Shards 1..=S.
     pub channels: Vec<ChannelShard>,
@@ -95,15 +95,15 @@ impl RecoveryPoint {
         self.snapshots.values().flatten()
     }
 
-    /// Restores the replicas of all shards.
-    pub fn replicas(&self) -> Result<Replicas, RecoverError> {
+    /// Restores the state of all shards.
+    pub fn restore(&self) -> Result<RestoredState, RecoverError> {
         let directory = match self.snapshot(ShardId::DIRECTORY) {
             None => Directory::new(self.lineage),
             Some(snapshot) => Directory::restore(&snapshot.state)
                 .map_err(|source| RecoverError::Restore { shard: ShardId::DIRECTORY, source })?,
         };
         let channels = (1..=self.shards).map(|n| self.channel_shard(ShardId(n))).collect::<Result<_, _>>()?;
-        Ok(Replicas { directory, channels })
+        Ok(RestoredState { directory, channels })
     }
 
     fn channel_shard(&self, shard: ShardId) -> Result<ChannelShard, RecoverError> {

@@ -1,7 +1,7 @@
 //! The consistent cut of a room's logs after a loss.
 
 use chat_log::{
-    recovery_point::{RecoveryPoint, Replicas},
+    recovery_point::{RecoveryPoint, RestoredState},
     shared::store::{Snapshots, StoredEntry},
 };
 use chat_session::find_consistent_cut;
@@ -18,7 +18,7 @@ pub(crate) fn consistent_cut(
     entries: &[StoredEntry],
 ) -> Result<Vec<Index>, String> {
     let start = RecoveryPoint::from_store(snapshots, shards, Lineage::default());
-    let Replicas { directory, channels } = start.replicas().map_err(|error| error.to_string())?;
+    let RestoredState { directory, channels } = start.restore().map_err(|error| error.to_string())?;
     let decode = |StoredEntry { shard, index, time_ms, payload }: &StoredEntry| {
         let entry = Entry::decode_proposals(*index, *time_ms, payload);
         entry.map(|entry| (*shard, entry)).map_err(|error| format!("shard {shard}, entry {index}: {error}"))

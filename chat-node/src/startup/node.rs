@@ -9,7 +9,7 @@ use chat_log::{
     local::OpenError,
     log::{Log, SubscribeError},
     log_thread::OnFatal,
-    recovery_point::{RecoverError, Replicas},
+    recovery_point::{RecoverError, RestoredState},
 };
 use chat_raft::control::Control;
 use chat_session::{BackgroundJobs, Random, StrictTransport, Worker};
@@ -298,7 +298,8 @@ impl Node {
             };
             let (session, start) = (session_config(config, number, clock), Arc::clone(&start));
             let run = move || {
-                let Replicas { directory, channels } = start.replicas().map_err(|error| error.to_string())?;
+                let RestoredState { directory, channels } =
+                    start.restore().map_err(|error| error.to_string())?;
                 // The snapshots can be freed once every worker has its own copy.
                 drop(start);
                 let mut core = Worker::new(session, nonce, Box::new(SystemRandom), directory, channels);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use chat_log::{
     log::Request,
-    recovery_point::{RecoveryPoint, Replicas},
+    recovery_point::{RecoveryPoint, RestoredState},
 };
 use chat_session::{BackgroundJobs, Now, Random, SessionConfig, SettingsRevision, Worker};
 use chat_state::{
@@ -454,7 +454,7 @@ fn worker(
     latest: &RecoveryPoint,
     reference: &ReferenceReplica,
 ) -> Result<Worker, Violation> {
-    let Replicas { directory, channels } = latest.replicas().map_err(|error| {
+    let RestoredState { directory, channels } = latest.restore().map_err(|error| {
         Violation::new(Checker::Recovery, format!("a snapshot cannot be restored: {error}"))
     })?;
     for shard in reference.shards() {

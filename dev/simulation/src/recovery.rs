@@ -67,7 +67,7 @@ pub(crate) fn try_corruption(
         );
     }
     // Chunks of history are checked when they are read.
-    Ok(latest.replicas().is_err())
+    Ok(latest.restore().is_err())
 }
 
 /// Checks that the log kept every committed entry and returned no others.

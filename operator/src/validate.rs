@@ -1,19 +1,16 @@
 //! Second stage: turns spec and observed state into a typed [`Room`], or into the errors that its
 //! author has to fix. Pure.
 
+mod autoscaling;
 mod backup;
 mod chat;
 mod listeners;
+mod node_config;
 mod other_versions;
 mod pod_template;
 mod restarts;
 
-use contract::{
-    config::{self, JetStreamLog, LogConfig, NodeConfig, RaftLog, StoreLog},
-    duration::Span,
-    ports,
-    status::UnsafeRecoveryRequest,
-};
+use contract::{config::NodeConfig, duration::Span, ports, status::UnsafeRecoveryRequest};
 use jiff::SignedDuration;
 use k8s_openapi::{
     api::core::v1::{PodTemplateSpec, ResourceRequirements},
@@ -25,18 +22,15 @@ use k8s_openapi::{
 use kube::{Resource, ResourceExt};
 
 pub use backup::Backup;
-use chat::{accounts, settings};
-use listeners::node_listeners;
+use node_config::{log, node_config};
 use pod_template::pod_template;
 
 use crate::{
     api::{self, ChatRoom, DurationText},
-    build::{STORE_CA_FILE, STORE_CREDENTIALS_FILE, STORE_URL_FILE},
     names,
     node_tls::{Authority, MasterKey},
     observe::Observed,
-    quantity, restore,
-    schedule::Schedule,
+    restore,
 };
 
 /// Settings of the operator that apply to rooms.
@@ -129,6 +123,15 @@ pub struct ClientPorts {
 }
 
 impl ClientPorts {
+    fn of(listeners: &api::Listeners) -> Self {
+        Self {
+            irc: listeners.irc.enabled.then_some(listeners.irc.port),
+            ircs: listeners.ircs.as_ref().map(|listener| listener.port),
+            web: listeners.web.enabled.then_some(listeners.web.port),
+            webs: listeners.webs.as_ref().map(|listener| listener.port),
+        }
+    }
+
     /// Names and numbers of the enabled ports, in the order in which messages list them.
     pub fn named(&self) -> Vec<(&'static str, u16)> {
         let Self { irc, ircs, web, webs } = *self;
@@ -157,6 +160,15 @@ impl ClientPorts {
 pub struct ClientCertificates {
     pub ircs: Option<String>,
     pub webs: Option<String>,
+}
+
+impl ClientCertificates {
+    fn of(listeners: &api::Listeners) -> Self {
+        Self {
+            ircs: listeners.ircs.as_ref().map(|listener| listener.certificate_secret.clone()),
+            webs: listeners.webs.as_ref().map(|listener| listener.certificate_secret.clone()),
+        }
+    }
 }
 
 /// Where the log is stored.
@@ -295,10 +307,8 @@ pub fn validate(
     observed: &Observed,
     defaults: &Defaults,
 ) -> Result<Room, Vec<UserError>> {
-    let mut errors = Errors(Vec::new());
-    errors.0.extend(
-        observed.foreign_objects.iter().map(|object| UserError::NameTaken { object: object.clone() }),
-    );
+    let taken = observed.foreign_objects.iter().map(|object| UserError::NameTaken { object: object.clone() });
+    let mut errors = Errors(taken.collect());
 
     let api::ChatRoomSpec {
         replicas,
@@ -314,61 +324,15 @@ pub fn validate(
         restore,
         paused,
     } = &chat_room.spec;
-    let newer_image = other_versions::newer_image(chat_room, observed).filter(|_| node.image.is_none());
-    let keeps_newer_image = newer_image.is_some() && newer_image != defaults.node_image;
-    let default_image = || newer_image.or_else(|| defaults.node_image.clone());
-    let image = node.image.clone().or_else(default_image).unwrap_or_else(|| {
-        errors.spec(
-            "spec.node.image",
-            "set an image: this operator was started without --default-node-image".into(),
-        );
-        String::new()
-    });
+    let (image, keeps_newer_image) = image(chat_room, observed, defaults, &mut errors);
     let name = chat_room.metadata.name.clone().unwrap_or_default();
     let namespace = chat_room.metadata.namespace.clone().unwrap_or_default();
     let identity = observed.identity.as_deref().or(chat_room.metadata.uid.as_deref()).unwrap_or_default();
     let stateful = Stateful::of(chat_room, observed);
-    let config = NodeConfig {
-        network: name.clone(),
-        server_name: format!("{name}.{namespace}"),
-        revision: None,
-        data: "/data".into(),
-        workers: usize::from(node.workers),
-        log: log(mode, stateful.as_ref(), &name, &namespace, identity),
-        listeners: node_listeners(listeners, mode, &mut errors),
-        limits: config::ConnectionLimits {
-            max_connections: node.max_connections,
-            max_connections_per_address: node.max_connections_per_address,
-            command_burst: node.command_burst,
-            commands_per_second: node.commands_per_second,
-            ..config::ConnectionLimits::default()
-        },
-        accounts: accounts(chat, &mut errors),
-        contact: chat.contact.clone(),
-        hide_addresses: chat.hide_addresses,
-        chat: settings(chat, &mut errors),
-        feature_level: node.feature_level.or(defaults.feature_level),
-        resume_window: errors.span_up_to(
-            "spec.node.resumeWindow",
-            &node.resume_window,
-            config::MAX_RESUME_WINDOW,
-        ),
-        drain_deadline: errors.span_up_to("spec.node.drainDeadline", &node.drain_deadline, MAX_DRAIN),
-        telemetry: config::Telemetry { level: node.log_level, format: node.log_format },
-    };
+    let log = log(mode, stateful.as_ref(), &name, &namespace, identity);
+    let config = node_config(&chat_room.spec, &name, &namespace, log, defaults, &mut errors);
     if let Some(autoscaling) = autoscaling {
-        errors.scaling_delay("spec.autoscaling.scaleUpAfter", &autoscaling.scale_up_after);
-        errors.scaling_delay("spec.autoscaling.scaleDownAfter", &autoscaling.scale_down_after);
-        if let Some(look_ahead) = &autoscaling.look_ahead {
-            errors.scaling_delay("spec.autoscaling.lookAhead", look_ahead);
-        }
-        if let Err((at, problem)) = Schedule::of(&autoscaling.schedule) {
-            errors.spec("spec.autoscaling.schedule", format!("entry {}: {problem}", at + 1));
-        }
-        if autoscaling.cpu_per_node.as_ref().is_some_and(|cpu| quantity::millicores(cpu).is_none()) {
-            let problem = "this is no amount of CPU: write at least 1m, such as 500m";
-            errors.spec("spec.autoscaling.cpuPerNode", problem.to_owned());
-        }
+        autoscaling::check(autoscaling, &mut errors);
     }
     if let api::Mode::Stateful(stateful) = mode {
         errors.span("spec.mode.stateful.replaceAfter", &stateful.replace_after);
@@ -387,6 +351,7 @@ pub fn validate(
     }
     let shape = shape(mode, stateful, &name, identity, defaults);
     let authority = defaults.master_key.authority(&namespace, identity);
+    let (generation, status) = (chat_room.metadata.generation.unwrap_or_default(), chat_room.status.as_ref());
     Ok(Room {
         owner: OwnerReference {
             block_owner_deletion: None,
@@ -396,10 +361,8 @@ pub fn validate(
         name,
         namespace,
         created: chat_room.metadata.creation_timestamp.clone(),
-        generation: chat_room.metadata.generation.unwrap_or_default(),
-        is_spec_observed: chat_room.status.as_ref().is_some_and(|status| {
-            status.observed_generation >= chat_room.metadata.generation.unwrap_or_default()
-        }),
+        generation,
+        is_spec_observed: status.is_some_and(|status| status.observed_generation >= generation),
         spec_replicas: *replicas,
         paused: *paused,
         image,
@@ -414,23 +377,12 @@ pub fn validate(
         config,
         stop_delay_seconds,
         shape,
-        ports: ClientPorts {
-            irc: listeners.irc.enabled.then_some(listeners.irc.port),
-            ircs: listeners.ircs.as_ref().map(|listener| listener.port),
-            web: listeners.web.enabled.then_some(listeners.web.port),
-            webs: listeners.webs.as_ref().map(|listener| listener.port),
-        },
-        certificates: ClientCertificates {
-            ircs: listeners.ircs.as_ref().map(|listener| listener.certificate_secret.clone()),
-            webs: listeners.webs.as_ref().map(|listener| listener.certificate_secret.clone()),
-        },
+        ports: ClientPorts::of(listeners),
+        certificates: ClientCertificates::of(listeners),
         accounts_secret: chat.accounts.secret_name.clone(),
         identity_provider: chat.accounts.oidc.clone(),
         backup,
-        last_backup_job: chat_room
-            .status
-            .as_ref()
-            .and_then(|status| Some(status.last_backup.as_ref()?.job.clone())),
+        last_backup_job: status.and_then(|status| Some(status.last_backup.as_ref()?.job.clone())),
         pending_restore: restore.clone().filter(|_| restore::result(chat_room, observed).is_none()),
         is_restore_unrecorded: restore::is_unrecorded(chat_room),
         authority,
@@ -466,6 +418,24 @@ impl Room {
     }
 }
 
+/// Returns the image of the nodes, and whether the room keeps a newer one than the operator's own.
+fn image(
+    chat_room: &ChatRoom,
+    observed: &Observed,
+    defaults: &Defaults,
+    errors: &mut Errors,
+) -> (String, bool) {
+    let chosen = &chat_room.spec.node.image;
+    let newer = other_versions::newer_image(chat_room, observed).filter(|_| chosen.is_none());
+    let keeps_newer = newer.is_some() && newer != defaults.node_image;
+    let image = chosen.clone().or(newer).or_else(|| defaults.node_image.clone());
+    if image.is_none() {
+        let problem = "set an image: this operator was started without --default-node-image";
+        errors.spec("spec.node.image", problem.to_owned());
+    }
+    (image.unwrap_or_default(), keeps_newer)
+}
+
 fn shape(
     mode: &api::Mode,
     stateful: Option<Stateful>,
@@ -497,55 +467,6 @@ fn shape(
     })
 }
 
-/// Log configuration of the nodes. Several rooms may share a store, so the room's identity tells it
-/// apart there: a room that is recreated under the same name starts with an empty log.
-fn log(
-    mode: &api::Mode,
-    stateful: Option<&Stateful>,
-    room: &str,
-    namespace: &str,
-    identity: &str,
-) -> LogConfig {
-    match mode {
-        api::Mode::Stateful(api::Stateful { shards, tolerate, .. }) => LogConfig::Raft(RaftLog {
-            shards: *shards,
-            tolerate: stateful.map_or(tolerate.node_failures, |stateful| stateful.tolerate),
-            peers: vec![format!("{}.{namespace}.svc:{}", names::peer_service(room), ports::PEER)],
-            // These differ between the nodes; the environment of each pod sets them.
-            name: String::new(),
-            advertise: String::new(),
-            domains: config::FailureDomains::default(),
-        }),
-        api::Mode::Stateless(api::Stateless { shards, store }) => {
-            let log = |ca: Option<&api::CaSource>| StoreLog {
-                shards: *shards,
-                room: identity.to_owned(),
-                url_file: STORE_URL_FILE.into(),
-                ca_file: ca.map(|_| STORE_CA_FILE.into()),
-            };
-            match store {
-                api::Store::Managed(_) => LogConfig::Valkey(log(None)),
-                api::Store::Valkey(store) => LogConfig::Valkey(log(store.ca_from.as_ref())),
-                api::Store::Postgres(store) => LogConfig::Postgres(log(store.ca_from.as_ref())),
-                api::Store::JetStream(store) => {
-                    let StoreLog { shards, room, url_file, ca_file } = log(store.ca_from.as_ref());
-                    let credentials_file =
-                        store.credentials_from.as_ref().map(|_| STORE_CREDENTIALS_FILE.into());
-                    let replicas = store.replicas;
-                    LogConfig::JetStream(JetStreamLog {
-                        shards,
-                        room,
-                        url_file,
-                        ca_file,
-                        credentials_file,
-                        replicas,
-                    })
-                }
-            }
-        }
-    }
-}
-
 struct Errors(Vec<UserError>);
 
 impl Errors {
@@ -558,13 +479,6 @@ impl Errors {
             self.spec(field, problem);
             Span::from_secs(0)
         })
-    }
-
-    fn scaling_delay(&mut self, field: &'static str, text: &DurationText) {
-        let span = self.span(field, text);
-        if span > api::MAX_SCALING_DELAY {
-            self.spec(field, format!("{span} is too long: write at most {}", api::MAX_SCALING_DELAY));
-        }
     }
 
     /// Parses a duration that nodes accept only from one second to `longest`.

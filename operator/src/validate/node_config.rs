@@ -1,0 +1,105 @@
+//! The nodes' configuration file, from the spec.
+
+use contract::{
+    config::{self, JetStreamLog, LogConfig, NodeConfig, RaftLog, StoreLog},
+    ports,
+};
+
+use super::{
+    Defaults, Errors, MAX_DRAIN, Stateful,
+    chat::{accounts, settings},
+    listeners::node_listeners,
+};
+use crate::{
+    api,
+    build::{STORE_CA_FILE, STORE_CREDENTIALS_FILE, STORE_URL_FILE},
+    names,
+};
+
+pub(super) fn node_config(
+    spec: &api::ChatRoomSpec,
+    name: &str,
+    namespace: &str,
+    log: LogConfig,
+    defaults: &Defaults,
+    errors: &mut Errors,
+) -> NodeConfig {
+    let api::ChatRoomSpec { mode, node, chat, listeners, .. } = spec;
+    NodeConfig {
+        network: name.to_owned(),
+        server_name: format!("{name}.{namespace}"),
+        revision: None,
+        data: "/data".into(),
+        workers: usize::from(node.workers),
+        log,
+        listeners: node_listeners(listeners, mode, errors),
+        limits: config::ConnectionLimits {
+            max_connections: node.max_connections,
+            max_connections_per_address: node.max_connections_per_address,
+            command_burst: node.command_burst,
+            commands_per_second: node.commands_per_second,
+            ..config::ConnectionLimits::default()
+        },
+        accounts: accounts(chat, errors),
+        contact: chat.contact.clone(),
+        hide_addresses: chat.hide_addresses,
+        chat: settings(chat, errors),
+        feature_level: node.feature_level.or(defaults.feature_level),
+        resume_window: errors.span_up_to(
+            "spec.node.resumeWindow",
+            &node.resume_window,
+            config::MAX_RESUME_WINDOW,
+        ),
+        drain_deadline: errors.span_up_to("spec.node.drainDeadline", &node.drain_deadline, MAX_DRAIN),
+        telemetry: config::Telemetry { level: node.log_level, format: node.log_format },
+    }
+}
+
+/// Log configuration of the nodes. Several rooms may share a store, so the room's identity tells it
+/// apart there: a room that is recreated under the same name starts with an empty log.
+pub(super) fn log(
+    mode: &api::Mode,
+    stateful: Option<&Stateful>,
+    room: &str,
+    namespace: &str,
+    identity: &str,
+) -> LogConfig {
+    match mode {
+        api::Mode::Stateful(api::Stateful { shards, tolerate, .. }) => LogConfig::Raft(RaftLog {
+            shards: *shards,
+            tolerate: stateful.map_or(tolerate.node_failures, |stateful| stateful.tolerate),
+            peers: vec![format!("{}.{namespace}.svc:{}", names::peer_service(room), ports::PEER)],
+            // These differ between the nodes; the environment of each pod sets them.
+            name: String::new(),
+            advertise: String::new(),
+            domains: config::FailureDomains::default(),
+        }),
+        api::Mode::Stateless(api::Stateless { shards, store }) => {
+            let log = |ca: Option<&api::CaSource>| StoreLog {
+                shards: *shards,
+                room: identity.to_owned(),
+                url_file: STORE_URL_FILE.into(),
+                ca_file: ca.map(|_| STORE_CA_FILE.into()),
+            };
+            match store {
+                api::Store::Managed(_) => LogConfig::Valkey(log(None)),
+                api::Store::Valkey(store) => LogConfig::Valkey(log(store.ca_from.as_ref())),
+                api::Store::Postgres(store) => LogConfig::Postgres(log(store.ca_from.as_ref())),
+                api::Store::JetStream(store) => {
+                    let StoreLog { shards, room, url_file, ca_file } = log(store.ca_from.as_ref());
+                    let credentials_file =
+                        store.credentials_from.as_ref().map(|_| STORE_CREDENTIALS_FILE.into());
+                    let replicas = store.replicas;
+                    LogConfig::JetStream(JetStreamLog {
+                        shards,
+                        room,
+                        url_file,
+                        ca_file,
+                        credentials_file,
+                        replicas,
+                    })
+                }
+            }
+        }
+    }
+}

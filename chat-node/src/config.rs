@@ -10,12 +10,13 @@ use std::{
 use contract::{
     config::{Listeners, LogConfig, NodeConfig, TcpListener, WebListener},
     text,
+    yaml::Mistake,
 };
 
 pub(crate) use self::file_watch::FileWatch;
 use self::{
     rules::{AND, check},
-    yaml_error::{KeyError, explain},
+    yaml_error::explain,
 };
 
 #[cfg(test)]
@@ -134,15 +135,16 @@ fn parse(file: &str, text: &str) -> Result<NodeConfig, ConfigError> {
     if text.split(['\n', '\r']).all(|line| line.trim().is_empty() || line.trim_start().starts_with('#')) {
         return Ok(NodeConfig::default());
     }
-    let mut path = None;
+    let mut path = String::new();
     let parsed = serde_yaml::with_deserializer_from_str(text, |yaml| {
         serde_path_to_error::deserialize(yaml).map_err(|error| {
-            path = Some(error.path().to_string());
+            path = error.path().to_string();
             error.into_inner()
         })
     });
     parsed.map_err(|error| {
-        let KeyError { key, reason } = explain(path.as_deref().filter(|path| *path != "."), &error);
+        let Mistake { key, mut reason, line } = explain(text, &path, &error);
+        reason.extend(line.map(|line| format!(" (line {line})")));
         ConfigError::Invalid { file: file.to_owned(), key, reason }
     })
 }
@@ -335,6 +337,7 @@ mod tests {
                 "log: {paper: {}}",
                 "log: is `paper`, must be one of local, valkey, postgres, jetstream, raft (line 1)",
             ),
+            ("limits:\n\tmaxConnections: 1", "the file: is indented with a tab: write spaces (line 2)"),
             ("log: {}", "log: must have one key (line 1)"),
             ("log: {local: {shards: 1}, valkey: {}}", "log: must have one key: keep one of them (line 1)"),
             ("chat: {channels: '#a'}", "chat.channels: must be a list, such as `[first, second]` (line 1)"),

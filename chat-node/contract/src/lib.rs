@@ -1,7 +1,7 @@
 //! The interface between the operator and the chat node: the node's configuration file, environment
 //! and exit codes, the admin API and the metric names.
 //!
-//! Types and constants only. The operator writes [`config::NodeConfig`] into a ConfigMap and reads
+//! Types, constants and wording only. The operator writes [`config::NodeConfig`] into a ConfigMap and reads
 //! [`status::NodeStatus`]; the node does the opposite. Neither binary depends on anything else of the other.
 
 pub mod backup;
@@ -18,3 +18,5 @@ pub mod process;
 pub mod ranges;
 pub mod status;
 pub mod text;
+#[cfg(feature = "yaml")]
+pub mod yaml;

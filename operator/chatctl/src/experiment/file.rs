@@ -388,7 +388,7 @@ pub(crate) mod tests {
             (", target: 0}", "}", "spec.load.stages[2]: target is missing"),
             ("  arms", "  faults: {at: 2s}\n  arms", "spec.faults: is keys with values, and must be a list"),
             ("  arms", "  slo: 100\n  arms", "spec.slo: is 100, and must be keys with values"),
-            ("  arms", "\tarms", "line 7: a tab indents it"),
+            ("  arms", "\tarms", "line 7: the file is indented with a tab"),
             (
                 "replicas: 1",
                 "replicas: 1, autoscaling: {maxReplicas: 2, connectionsPerNode: 1}",

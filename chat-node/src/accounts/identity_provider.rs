@@ -19,6 +19,7 @@ use contract::config;
 use self::provider::Provider;
 use crate::worker::{password_hasher::ReplyTo, pool::WorkerCommand};
 
+mod client;
 #[cfg(debug_assertions)]
 pub(crate) mod fuzz_target;
 mod provider;

@@ -5,17 +5,17 @@ use std::{
     io::Read,
     net::{SocketAddr, ToSocketAddrs},
     path::Path,
-    sync::Arc,
     time::Duration,
 };
 
+use chat_trust::Trust;
 use contract::backup::BACKUP;
 use reqwest::{
     StatusCode,
     blocking::{Client, Response},
 };
 use rustls::{
-    ClientConfig, RootCertStore,
+    ClientConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
@@ -114,14 +114,10 @@ fn tls(folder: &Path) -> Result<ClientConfig, BackupError> {
             CertificateDer::pem_file_iter(folder.join(file)).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         read.map_err(|error| failed(file, &error))
     };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates("ca.crt")?);
+    let roots = Trust::Only(&certificates("ca.crt")?).roots();
     let key =
         PrivateKeyDer::from_pem_file(folder.join("tls.key")).map_err(|error| failed("tls.key", &error))?;
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("the provider has suites for both versions")
-        .with_root_certificates(roots)
+    chat_trust::client_config(roots)
         .with_client_auth_cert(certificates("tls.crt")?, key)
         .map_err(|error| failed("tls.key", &error))
 }

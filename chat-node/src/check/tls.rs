@@ -8,8 +8,8 @@ use std::{
 };
 
 use rustls::{
-    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error, RootCertStore,
-    SignatureScheme, StreamOwned,
+    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme,
+    StreamOwned,
     client::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -91,18 +91,16 @@ struct Verifier {
 
 impl Verifier {
     fn new(trust: Option<&Path>, provider: &Arc<CryptoProvider>) -> Result<Self, CheckError> {
-        let (given, of_system) = match trust {
-            Some(file) => (read(file)?, Vec::new()),
-            None => (Vec::new(), rustls_native_certs::load_native_certs().certs),
-        };
-        if given.is_empty() && of_system.is_empty() {
-            return Err(match trust {
-                Some(file) => CheckError::NoCertificates { file: file.to_owned() },
-                None => CheckError::NoSystemCertificates,
-            });
+        let given = trust.map(read).transpose()?.unwrap_or_default();
+        let roots =
+            if trust.is_some() { chat_trust::Trust::Only(&given) } else { chat_trust::Trust::System }.roots();
+        match trust {
+            Some(file) if given.is_empty() => {
+                return Err(CheckError::NoCertificates { file: file.to_owned() });
+            }
+            None if roots.is_empty() => return Err(CheckError::NoSystemCertificates),
+            _ => {}
         }
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(given.iter().chain(&of_system).cloned());
         let authorities =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build().ok();
         Ok(Self { given, authorities, provider: Arc::clone(provider) })

@@ -1,7 +1,8 @@
 //! The connection to S3, as the environment variables of AWS describe it, and the meaning of its errors.
 
-use std::{env, error::Error, sync::Arc, time::Duration};
+use std::{env, error::Error, time::Duration};
 
+use chat_trust::Trust;
 use contract::backup::{ACCESS_KEY_VARIABLE, CA_VARIABLE, ENDPOINT_VARIABLE, SECRET_KEY_VARIABLE};
 use object_store::{
     ClientOptions, RetryConfig,
@@ -9,7 +10,7 @@ use object_store::{
     client::{HttpClient, HttpConnector},
 };
 use rustls::{
-    ClientConfig, RootCertStore,
+    ClientConfig,
     pki_types::{CertificateDer, pem::PemObject},
 };
 
@@ -77,10 +78,8 @@ fn check_endpoint(builder: &AmazonS3Builder) -> Result<(), String> {
     }
 }
 
-/// Trusts the public authorities, of which the image has no file, those of the system, and the given ones.
 fn tls() -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let mut roots = Trust::SystemAndBundled.roots();
     if let Some(file) = env::var_os(CA_VARIABLE) {
         let failed = |reason: &dyn std::fmt::Display| format!("{CA_VARIABLE}: {}: {reason}", file.display());
         let certificates = CertificateDer::pem_file_iter(&file).map_err(|error| failed(&error))?;
@@ -88,11 +87,7 @@ fn tls() -> Result<ClientConfig, String> {
             return Err(failed(&"holds no certificate in PEM (-----BEGIN CERTIFICATE-----)"));
         }
     }
-    Ok(ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("the provider has suites for both versions")
-        .with_root_certificates(roots)
-        .with_no_client_auth())
+    Ok(chat_trust::client_config(roots).with_no_client_auth())
 }
 
 #[derive(Debug)]

@@ -1,20 +1,10 @@
 //! Keys and addresses of the identity provider (OpenID Connect Discovery 1.0).
 
-use std::{fs, sync::Arc, time::Duration};
-
 use contract::config;
 use jsonwebtoken::jwk::JwkSet;
-use rustls::pki_types::{CertificateDer, pem::PemObject};
-use serde::{Deserialize, de::DeserializeOwned};
-use ureq::{
-    Agent,
-    tls::{Certificate, RootCerts, TlsConfig},
-};
+use serde::Deserialize;
 
-/// Time for one request.
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of an answer.
-pub(super) const MAX_BYTES: u64 = 1024 * 1024;
+use super::client::Client;
 
 pub(super) struct Provider {
     pub(super) keys: JwkSet,
@@ -23,8 +13,7 @@ pub(super) struct Provider {
     pub(super) token_endpoint: Option<String>,
     /// How the token endpoint authenticates clients.
     authentication: Vec<String>,
-    /// For requests to the provider.
-    pub(super) agent: Agent,
+    pub(super) client: Client,
 }
 
 /// The members of the provider's configuration that are needed (OpenID Connect Discovery 1.0, section 3).
@@ -39,10 +28,9 @@ struct Configuration {
 }
 
 impl Provider {
-    /// Asks the provider, through the proxy that `HTTPS_PROXY` names, if any.
     pub(super) fn fetch(config: &config::IdentityProvider) -> Result<Self, String> {
-        let agent = agent(config)?;
-        let configuration: Configuration = get(&agent, &config.configuration_url())?;
+        let client = Client::new(config)?;
+        let configuration: Configuration = client.get(&config.configuration_url())?;
         if configuration.issuer != config.issuer {
             return Err(format!(
                 "its configuration has the issuer {}: write that in accounts.oidc.issuer",
@@ -50,11 +38,11 @@ impl Provider {
             ));
         }
         Ok(Self {
-            keys: get(&agent, &configuration.jwks_uri)?,
+            keys: client.get(&configuration.jwks_uri)?,
             authorization_endpoint: configuration.authorization_endpoint,
             token_endpoint: configuration.token_endpoint,
             authentication: configuration.token_endpoint_auth_methods_supported,
-            agent,
+            client,
         })
     }
 
@@ -63,43 +51,4 @@ impl Provider {
         let takes = |method: &str| self.authentication.iter().any(|supported| supported == method);
         takes("client_secret_basic") || !takes("client_secret_post")
     }
-}
-
-fn agent(config: &config::IdentityProvider) -> Result<Agent, String> {
-    let roots: Vec<CertificateDer<'static>> = match &config.ca_file {
-        Some(file) => {
-            let pem = fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
-            let found: Vec<_> = CertificateDer::pem_slice_iter(&pem).map_while(Result::ok).collect();
-            if found.is_empty() {
-                return Err(format!("{} has no certificate (PEM)", file.display()));
-            }
-            found
-        }
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    let tls = TlsConfig::builder()
-        .root_certs(if roots.is_empty() {
-            // An image without files of the system.
-            RootCerts::WebPki
-        } else {
-            RootCerts::from(roots.iter().map(|root| Certificate::from_der(root).to_owned()))
-        })
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .build();
-    Ok(Agent::config_builder()
-        .tls_config(tls)
-        .https_only(config.issuer.starts_with("https://"))
-        .timeout_global(Some(TIMEOUT))
-        // The answer says what is wrong.
-        .http_status_as_error(false)
-        .build()
-        .new_agent())
-}
-
-fn get<T: DeserializeOwned>(agent: &Agent, url: &str) -> Result<T, String> {
-    let mut response = agent.get(url).call().map_err(|error| format!("{url}: {error}"))?;
-    if !response.status().is_success() {
-        return Err(format!("{url}: {}", response.status()));
-    }
-    response.body_mut().with_config().limit(MAX_BYTES).read_json().map_err(|error| format!("{url}: {error}"))
 }

@@ -16,10 +16,7 @@ use hyper::{
 use serde::Deserialize;
 use tokio::{sync::Semaphore, time::timeout};
 
-use super::{
-    IdentityProvider, NO_ANSWER,
-    provider::{MAX_BYTES, Provider},
-};
+use super::{IdentityProvider, NO_ANSWER, provider::Provider};
 use crate::listeners::http::{self, Body};
 
 /// Path of the page's requests.
@@ -144,23 +141,19 @@ impl IdentityProvider {
         endpoint: &str,
         mut form: Serializer<'_, String>,
     ) -> Result<Answer, String> {
-        let mut request = provider.agent.post(endpoint);
+        let mut authorization = None;
         if let Some(file) = &self.config.client_secret_file {
             let secret = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
             let secret = secret.trim_end_matches(['\r', '\n']);
             if provider.takes_secret_in_header() {
                 let [id, secret] = [&*self.config.client_id, secret]
                     .map(|text| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>());
-                request = request
-                    .header("authorization", format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))));
+                authorization = Some(format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))));
             } else {
                 form.append_pair("client_secret", secret);
             }
         }
-        let request = request.content_type("application/x-www-form-urlencoded");
-        let mut response = request.send(form.finish()).map_err(|error| format!("{endpoint}: {error}"))?;
-        let answer = response.body_mut().with_config().limit(MAX_BYTES).read_json();
-        answer.map_err(|error| format!("{endpoint}: {}: {error}", response.status()))
+        provider.client.post_form(endpoint, form.finish(), authorization)
     }
 }
 

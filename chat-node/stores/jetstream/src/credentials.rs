@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use async_nats::ServerAddr;
 use chat_log::shared::opening::{CredentialFiles, Credentials, OpenError};
+use chat_trust::Trust;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
 /// End of the URL if its servers flush every message before they acknowledge it. Only an administrator
@@ -93,11 +94,9 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
         endpoint.servers.push(server);
     }
     if let Some(ca) = &credentials.ca {
-        let mut certificates = CertificateDer::pem_slice_iter(ca);
-        let mut roots = rustls::RootCertStore::empty();
-        if !certificates.all(|certificate| certificate.is_ok_and(|one| roots.add(one).is_ok()))
-            || roots.is_empty()
-        {
+        // The library refuses a file in which any certificate is invalid.
+        let given = CertificateDer::pem_slice_iter(ca).collect::<Result<Vec<_>, _>>().unwrap_or_default();
+        if given.is_empty() || Trust::Only(&given).roots().len() < given.len() {
             return Err(OpenError::Unusable(format!(
                 "{} does not hold a certificate (PEM) to verify the NATS servers with. Put the certificate of the CA \
                  there that signed the servers' certificates",

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use chat_trust::Trust;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
     client::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_name,
     },
     crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature},
-    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -30,22 +31,9 @@ pub(crate) enum Verification {
 pub(crate) fn connector(verification: Verification, ca: Option<&[u8]>) -> Option<MakeRustlsConnect> {
     let provider = Arc::new(ring::default_provider());
     // Some may be the server's own, instead of a CA's.
-    let known: Vec<CertificateDer<'static>> =
-        CertificateDer::pem_slice_iter(ca.unwrap_or_default()).map_while(Result::ok).collect();
-    let roots = match (verification, ca) {
-        (Verification::None, _) => None,
-        (_, Some(_)) => {
-            let mut roots = RootCertStore::empty();
-            // Invalid certificates are not added, so the store stays empty if there are no valid ones.
-            roots.add_parsable_certificates(known.iter().cloned());
-            Some(roots)
-        }
-        (_, None) => {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            Some(roots)
-        }
-    };
+    let known = chat_trust::certificates_in(ca.unwrap_or_default());
+    let trust = if ca.is_some() { Trust::Only(&known) } else { Trust::System };
+    let roots = (verification != Verification::None).then(|| trust.roots());
     // Without any trusted CA, every server is refused with a message about its certificate.
     let chain = match roots {
         Some(roots) if roots.is_empty() && ca.is_some() => return None,

@@ -3,11 +3,8 @@
 use std::path::Path;
 
 use chat_log::shared::opening::{CredentialFiles, Credentials, OpenError};
+use chat_trust::Trust;
 use redis::{Client, ConnectionAddr, ConnectionInfo, RedisConnectionInfo, RedisError, TlsCertificates};
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
 
 use crate::{
     replication::Copies,
@@ -113,9 +110,7 @@ pub fn address_and_password(
 }
 
 fn client_with_ca(info: ConnectionInfo, ca: &[u8], files: &CredentialFiles) -> Result<Client, OpenError> {
-    let mut roots = RootCertStore::empty();
-    // Invalid certificates are not added, so the store stays empty if there are no valid ones.
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca).map_while(Result::ok));
+    let roots = Trust::Only(&chat_trust::certificates_in(ca)).roots();
     let certificates = TlsCertificates { client_tls: None, root_cert: Some(ca.to_vec()) };
     let client = if roots.is_empty() { None } else { Client::build_with_tls(info, certificates).ok() };
     client.ok_or_else(|| {

@@ -260,9 +260,7 @@ impl ClientTask {
                 requested = self.requested.changed() => {
                     if requested.is_ok() && *self.requested.borrow() == ClientRequest::Quit {
                         connection.send("QUIT :Goodbye").await?;
-                        // The server answers with ERROR.
-                        while connection.next().await?.verb != "ERROR" {}
-                        return Ok(());
+                        return connection.reply(&["ERROR"], SILENCE).await.map(drop);
                     }
                     self.record(|record| {
                         record.connection_records.iter_mut().rev().take(1).for_each(|connection_record| connection_record.on_request = true);

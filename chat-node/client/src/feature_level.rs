@@ -12,11 +12,10 @@ const WAIT: Duration = Duration::from_secs(10);
 /// the test get it.
 pub async fn accepts_mode(address: SocketAddr, name: &str, letter: char) -> Result<bool> {
     let mut connection = Connection::registered(address, name, "message-tags", WAIT).await?;
-    connection.send(&format!("JOIN #{name}")).await?;
-    connection.wait_for(WAIT, |line| line.verb == "366").await?;
+    connection.join(&format!("#{name}"), WAIT).await?;
     connection.send(&format!("MODE #{name} +{letter}")).await?;
     // 472 is ERR_UNKNOWNMODE.
-    let answer = connection.wait_for(WAIT, |line| matches!(line.verb.as_str(), "MODE" | "472")).await?;
+    let answer = connection.reply(&["MODE", "472"], WAIT).await?;
     connection.send("QUIT").await?;
     Ok(answer.verb == "MODE")
 }

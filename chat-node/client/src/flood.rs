@@ -11,14 +11,9 @@ const WITHIN: Duration = Duration::from_secs(90);
 
 /// Connects and registers a client that does not resume.
 pub async fn guest(address: SocketAddr, nick: &str) -> Result<Connection> {
-    let mut connection = Connection::open(address, WITHIN).await?;
-    connection.send("CAP REQ :message-tags echo-message batch standard-replies draft/chathistory").await?;
-    connection.send(&format!("NICK {nick}")).await?;
-    connection.send(&format!("USER {nick} 0 * :{nick}")).await?;
-    connection.send("CAP END").await?;
-    let greeted = connection.wait_for(WITHIN, |line| matches!(line.verb.as_str(), "376" | "422")).await;
-    greeted.with_context(|| format!("cannot register {nick}"))?;
-    Ok(connection)
+    let capabilities = "message-tags echo-message batch standard-replies draft/chathistory";
+    let connection = Connection::registered(address, nick, capabilities, WITHIN).await;
+    connection.with_context(|| format!("cannot register {nick}"))
 }
 
 /// Sends large messages to a channel of its own, as fast as the rate limit allows, until one is
@@ -31,11 +26,7 @@ pub async fn flood(address: SocketAddr, number: usize) -> Result<String> {
     let refused = async {
         loop {
             connection.send(&format!("@+filler={filler} PRIVMSG {channel} :more")).await?;
-            let answer = connection
-                .wait_for(WITHIN, |line| {
-                    matches!((line.verb.as_str(), line.param(0)), ("PRIVMSG", _) | ("FAIL", _))
-                })
-                .await?;
+            let answer = connection.reply(&["PRIVMSG", "FAIL"], WITHIN).await?;
             // A message that was in flight when the disk became full is stored once there is space.
             if answer.verb == "FAIL" && answer.param(1) != "UNKNOWN_RESULT" {
                 return anyhow::Ok(answer);

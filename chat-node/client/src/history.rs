@@ -2,10 +2,13 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use tokio::time::sleep;
 
-use crate::{irc::Connection, record::SeenMessage};
+use crate::{
+    irc::{Connection, Received},
+    record::SeenMessage,
+};
 
 /// Messages per request.
 const PAGE: usize = 500;
@@ -26,8 +29,7 @@ pub async fn end(address: SocketAddr, channel: &str, name: &str) -> Result<Vec<S
 async fn read(address: SocketAddr, channel: &str, name: &str, most_pages: usize) -> Result<Vec<SeenMessage>> {
     let capabilities = "message-tags server-time batch draft/chathistory";
     let mut connection = Connection::registered(address, name, capabilities, WAIT).await?;
-    connection.send(&format!("JOIN {channel}")).await?;
-    connection.wait_for(WAIT, |line| line.verb == "366").await?;
+    connection.join(channel, WAIT).await?;
     let mut pages: Vec<Vec<SeenMessage>> = Vec::new();
     let mut before = "*".to_owned();
     while pages.len() < most_pages {
@@ -39,30 +41,57 @@ async fn read(address: SocketAddr, channel: &str, name: &str, most_pages: usize)
             sleep(Duration::from_millis(250)).await;
         }
         connection.send(&request).await?;
-        let page = page(&mut connection).await?;
-        match page.first() {
-            None => break,
-            Some(oldest) => before.clone_from(&oldest.msgid),
-        }
+        let page = page(&mut connection, WAIT).await?;
+        let Some(oldest) = page.first() else { break };
+        ensure!(oldest.msgid != before, "the history before {before} begins with that message");
+        before.clone_from(&oldest.msgid);
         pages.push(page);
     }
     connection.send("QUIT").await?;
     Ok(pages.into_iter().rev().flatten().collect())
 }
 
-async fn page(connection: &mut Connection) -> Result<Vec<SeenMessage>> {
+async fn page(connection: &mut Connection, within: Duration) -> Result<Vec<SeenMessage>> {
     let mut page = Vec::new();
-    loop {
-        let line = connection.wait_for(WAIT, |_| true).await?;
-        match line.verb.as_str() {
-            "PRIVMSG" if line.tags.contains_key("batch") => page.push(SeenMessage {
+    let is_last = |line: &Received| {
+        if line.verb == "PRIVMSG" && line.tags.contains_key("batch") {
+            page.push(SeenMessage {
                 msgid: line.tags.get("msgid").cloned().unwrap_or_default(),
                 sender: line.nick().to_owned(),
                 text: line.param(1).to_owned(),
-            }),
-            "BATCH" if line.param(0).starts_with('-') => return Ok(page),
-            "FAIL" => bail!("the server refused CHATHISTORY: {}", line.params.join(" ")),
-            _ => {}
+            });
+        }
+        line.verb == "FAIL" || (line.verb == "BATCH" && line.param(0).starts_with('-'))
+    };
+    let last = connection.wait_for("the end of a page of history", within, is_last).await?;
+    ensure!(last.verb != "FAIL", "the server refused CHATHISTORY: {}", last.params.join(" "));
+    Ok(page)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{io::AsyncWriteExt, net::TcpListener};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn pings_do_not_prolong_the_wait_for_a_page() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut connection = Connection::open(listener.local_addr().unwrap(), WAIT).await.unwrap();
+        let (mut socket, _) = listener.accept().await.unwrap();
+        let pinging = async {
+            for _ in 0..100 {
+                socket.write_all(b"PING :there\r\n").await.unwrap();
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            page = page(&mut connection, Duration::from_millis(200)) => {
+                let error = page.unwrap_err().to_string();
+                assert!(error.starts_with("the end of a page of history did not arrive"), "{error}");
+            }
+            () = pinging => panic!("the wait outlasted the PINGs"),
         }
     }
 }

@@ -13,6 +13,9 @@ use tokio::{
     time::timeout,
 };
 
+/// Longest time for which a write may block.
+const SENT_WITHIN: Duration = Duration::from_secs(60);
+
 /// A parsed line from the server.
 #[derive(Clone, Debug, Default)]
 pub struct Received {
@@ -96,16 +99,30 @@ impl Connection {
         connection.send(&format!("NICK {nick}")).await?;
         connection.send(&format!("USER {nick} 0 * :{nick}")).await?;
         connection.send("CAP END").await?;
-        connection.wait_for(within, |line| matches!(line.verb.as_str(), "376" | "422")).await?;
+        connection.reply(&["376", "422"], within).await?;
         Ok(connection)
     }
 
-    pub async fn send(&mut self, line: &str) -> Result<()> {
-        self.writer.write_all(format!("{line}\r\n").as_bytes()).await.context("the connection broke")
+    /// Joins a channel; returns after the list of its members.
+    pub async fn join(&mut self, channel: &str, within: Duration) -> Result<()> {
+        self.send(&format!("JOIN {channel}")).await?;
+        self.reply(&["366"], within).await.map(drop)
     }
 
-    /// The next line. Cancel safe: a partly read line is kept for the next call.
-    pub async fn next(&mut self) -> Result<Received> {
+    pub async fn send(&mut self, line: &str) -> Result<()> {
+        self.write(&format!("{line}\r\n")).await
+    }
+
+    /// Sends lines that have their line ends already.
+    pub(crate) async fn write(&mut self, lines: &str) -> Result<()> {
+        timeout(SENT_WITHIN, self.writer.write_all(lines.as_bytes()))
+            .await
+            .with_context(|| format!("the server did not read a line within {SENT_WITHIN:?}"))?
+            .context("the connection broke")
+    }
+
+    /// The next line, without a deadline. Cancel safe: a partly read line is kept for the next call.
+    pub(crate) async fn next(&mut self) -> Result<Received> {
         loop {
             let read = self.reader.read_line(&mut self.line).await.context("the connection broke")?;
             if read == 0 {
@@ -122,8 +139,24 @@ impl Connection {
         }
     }
 
-    /// Reads lines until one matches, and answers PINGs.
-    pub async fn wait_for(&mut self, within: Duration, fits: impl Fn(&Received) -> bool) -> Result<Received> {
+    /// Waits for a line with one of these commands or numerics.
+    pub async fn reply(&mut self, verbs: &[&str], within: Duration) -> Result<Received> {
+        self.wait_for(&verbs.join(" or "), within, |line| verbs.contains(&line.verb.as_str())).await
+    }
+
+    /// Waits for a message with this text.
+    pub async fn message(&mut self, text: &str, within: Duration) -> Result<Received> {
+        let fits = |line: &Received| line.verb == "PRIVMSG" && line.param(1) == text;
+        self.wait_for(&format!("the message {text:?}"), within, fits).await
+    }
+
+    /// Reads lines until one fits, and answers PINGs. `within` limits the whole wait; `what` names the line in errors.
+    pub async fn wait_for(
+        &mut self,
+        what: &str,
+        within: Duration,
+        mut fits: impl FnMut(&Received) -> bool,
+    ) -> Result<Received> {
         let mut last = String::from("nothing");
         let found = timeout(within, async {
             loop {
@@ -132,14 +165,14 @@ impl Connection {
                     self.send(&format!("PONG :{}", line.param(0))).await?;
                 }
                 if fits(&line) {
-                    return Ok(line);
+                    return anyhow::Ok(line);
                 }
                 last = format!("{} {}", line.verb, line.params.join(" "));
             }
         });
         match found.await {
-            Ok(result) => result,
-            Err(_) => bail!("the expected line did not arrive within {within:?}; the last line was: {last}"),
+            Ok(result) => result.with_context(|| format!("while waiting for {what}")),
+            Err(_) => bail!("{what} did not arrive within {within:?}; the last line was: {last}"),
         }
     }
 }

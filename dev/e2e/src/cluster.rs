@@ -18,7 +18,7 @@ use serde_json::Value;
 use tokio::{
     io::AsyncWriteExt,
     process::{Child, Command},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
@@ -207,7 +207,9 @@ impl Cluster {
     {
         let deadline = Instant::now() + within;
         loop {
-            match ask().await {
+            // A question that begins just before the deadline still gets time for its answer.
+            let answer = timeout_at(deadline + ANSWERS_WITHIN, ask()).await;
+            match answer.unwrap_or_else(|_| Ok(Err("no answer".to_owned()))) {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(now)) if Instant::now() > deadline => {
                     bail!("timed out after {within:?} waiting until {what}; now: {now}")
@@ -264,17 +266,17 @@ impl Cluster {
     async fn command(&self, program: &str, args: &[&str], input: &str, within: Duration) -> Result<String> {
         let text = || format!("{program} {}", args.join(" "));
         let mut child = self.spawn(program, args)?;
-        if let Some(mut stdin) = child.stdin.take() {
-            let input = if self.has_early_policies { early_policies(input) } else { input.to_owned() };
-            stdin
-                .write_all(input.as_bytes())
-                .await
-                .with_context(|| format!("cannot write to `{}`", text()))?;
-        }
-        let output = timeout(within, child.wait_with_output())
+        let input = if self.has_early_policies { early_policies(input) } else { input.to_owned() };
+        let ended = async {
+            if let Some(mut stdin) = child.stdin.take() {
+                let written = stdin.write_all(input.as_bytes()).await;
+                written.with_context(|| format!("cannot write to `{}`", text()))?;
+            }
+            child.wait_with_output().await.with_context(|| format!("cannot wait for `{}`", text()))
+        };
+        let output = timeout(within, ended)
             .await
-            .with_context(|| format!("`{}` took longer than {within:?}", text()))?
-            .with_context(|| format!("cannot wait for `{}`", text()))?;
+            .with_context(|| format!("`{}` took longer than {within:?}", text()))??;
         if !output.status.success() {
             bail!("`{}` failed: {}", text(), String::from_utf8_lossy(&output.stderr).trim());
         }

@@ -8,7 +8,7 @@ use tokio::{
     io::{AsyncBufReadExt, BufReader},
     sync::mpsc,
     task::JoinHandle,
-    time::{Instant, timeout},
+    time::{Instant, timeout_at},
 };
 
 use crate::cluster::Cluster;
@@ -74,8 +74,9 @@ impl Timeline {
     /// Waits until the room is Ready; returns the duration of each stage.
     pub(super) async fn of(&mut self, room: &str, start: Instant) -> Result<[Duration; STAGES.len()]> {
         let last = (room.to_owned(), STAGES.len() - 1);
+        let deadline = Instant::now() + Duration::from_secs(120);
         while !self.reached.contains_key(&last) {
-            let line = timeout(Duration::from_secs(120), self.lines.recv()).await;
+            let line = timeout_at(deadline, self.lines.recv()).await;
             let (at, line) = line
                 .with_context(|| format!("{room} did not become Ready within 120 s"))?
                 .context("the watches ended")?;

@@ -32,8 +32,7 @@ async fn sign_in(address: SocketAddr, nick: &str, password: &str) -> Result<Opti
     for line in [format!("PASS {password}"), format!("NICK {nick}"), format!("USER {nick} 0 * :{nick}")] {
         connection.send(&line).await?;
     }
-    let is_answer = |verb: &str| matches!(verb, "001" | "433" | "464" | "900");
-    let answer = connection.wait_for(ANSWER, |line| is_answer(&line.verb)).await?;
+    let answer = connection.reply(&["001", "433", "464", "900"], ANSWER).await?;
     Ok((answer.verb == "900").then_some(connection))
 }
 
@@ -60,19 +59,23 @@ pub(super) async fn administrators_manage_accounts(world: &mut World) -> Result<
     cluster.until("ben can sign in", WITHIN, || can_sign_in("ben", "correct-horse")).await?;
     let mut ben = sign_in(address, "ben", "correct-horse").await?.context("ben could sign in before")?;
     ben.send("JOIN #lounge").await?;
-    ben.wait_for(ANSWER, |line| line.verb == "MODE" && line.param(1) == "+o" && line.param(2) == "ben")
-        .await?;
+    ben.wait_for("+o for ben", ANSWER, |line| {
+        line.verb == "MODE" && line.param(1) == "+o" && line.param(2) == "ben"
+    })
+    .await?;
 
     let mut guest = Connection::registered(address, "guest", "server-time", ANSWER).await?;
     guest.send("JOIN #lounge").await?;
-    guest.wait_for(ANSWER, |line| line.verb == "366").await?;
+    guest.reply(&["366"], ANSWER).await?;
     guest.send("PRIVMSG #lounge :may I?").await?;
-    guest.wait_for(ANSWER, |line| line.verb == "404").await?;
+    guest.reply(&["404"], ANSWER).await?;
     let mut ann = sign_in(address, "ann", "correct-horse").await?.context("ann cannot sign in")?;
     ann.send("OPER ann correct-horse").await?;
-    ann.wait_for(ANSWER, |line| line.verb == "381").await?;
+    ann.reply(&["381"], ANSWER).await?;
     ann.send("KICK #lounge guest :members only").await?;
-    guest.wait_for(ANSWER, |line| line.verb == "KICK" && line.param(1) == "guest").await?;
+    guest
+        .wait_for("the guest's KICK", ANSWER, |line| line.verb == "KICK" && line.param(1) == "guest")
+        .await?;
 
     cluster.apply(&secret(namespace, "battery-staple")).await?;
     let is_changed = async || {

@@ -57,7 +57,7 @@ async fn say(client: &mut Connection, what: &str) -> Result<()> {
     for number in 0..MESSAGES {
         let text = format!("{what} {number}");
         client.send(&format!("PRIVMSG {CHANNEL} :{text}")).await?;
-        client.wait_for(WITHIN, |line| line.verb == "PRIVMSG" && line.param(1) == text).await?;
+        client.message(&text, WITHIN).await?;
     }
     Ok(())
 }

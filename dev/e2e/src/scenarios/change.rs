@@ -32,9 +32,9 @@ pub(super) async fn settings_change(world: &mut World) -> Result<String> {
     let mut connection = Connection::open(address, WITHIN).await?;
     connection.send("NICK curious").await?;
     connection.send("USER curious 0 * :Curious").await?;
-    connection.wait_for(WITHIN, |line| line.verb == "376").await?;
+    connection.reply(&["376"], WITHIN).await?;
     connection.send("TOPIC #lounge").await?;
-    let topic = connection.wait_for(WITHIN, |line| matches!(line.verb.as_str(), "332" | "331")).await?;
+    let topic = connection.reply(&["332", "331"], WITHIN).await?;
     ensure!(topic.param(2) == "Changed", "the channel does not have the new topic: {topic:?}");
     Ok(found)
 }

@@ -88,7 +88,7 @@ async fn talk(room: Room<'_>) -> Result<()> {
         let mut client = guest(address, "guest").await?;
         client.send("JOIN #lounge").await?;
         client.send("PRIVMSG #lounge :hello").await?;
-        client.wait_for(ANSWERED_WITHIN, |line| line.verb == "PRIVMSG" && line.param(1) == "hello").await?;
+        client.message("hello", ANSWERED_WITHIN).await?;
         Ok(Ok(()))
     };
     room.cluster.until("a client gets its own message", ANSWERED_WITHIN, attempt).await

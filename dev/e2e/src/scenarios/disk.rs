@@ -189,8 +189,7 @@ async fn fill_and_free(world: &World) -> Result<String> {
     let address = addresses[0];
     let mut group = ClientGroup::start(Endpoints::fixed(addresses), 3, 2).await?;
     let mut reader = guest(address, "reader").await?;
-    reader.send(&format!("JOIN {CHANNEL}")).await?;
-    reader.wait_for(WITHIN, |line| line.verb == "366").await?;
+    reader.join(CHANNEL, WITHIN).await?;
 
     // `dd` takes all free space, and fails when there is none left.
     run_on_kubernetes_node(
@@ -217,12 +216,9 @@ async fn fill_and_free(world: &World) -> Result<String> {
         status["status"]["summary"]
     );
     reader.send(&format!("CHATHISTORY LATEST {CHANNEL} * 10")).await?;
-    reader
-        .wait_for(WITHIN, |line| line.verb == "PRIVMSG")
-        .await
-        .context("no history while the disk is full")?;
+    reader.reply(&["PRIVMSG"], WITHIN).await.context("no history while the disk is full")?;
     reader.send(&format!("NAMES {CHANNEL}")).await?;
-    reader.wait_for(WITHIN, |line| line.verb == "366").await.context("no NAMES while the disk is full")?;
+    reader.reply(&["366"], WITHIN).await.context("no NAMES while the disk is full")?;
 
     run_on_kubernetes_node(world, NODE, &format!("rm {VOLUME_PATH}/filler")).await?;
     room.wait_ready(WITHIN).await?;

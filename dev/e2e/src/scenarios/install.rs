@@ -85,11 +85,16 @@ async fn operator_readiness(cluster: &Cluster) -> Result<String> {
         .await?;
     let address =
         pods["items"][0]["status"]["podIP"].as_str().context("the operator's pod has no address yet")?;
-    let mut stream = TcpStream::connect((address, 8080)).await?;
-    stream.write_all(b"GET /readyz HTTP/1.0\r\nHost: operator\r\n\r\n").await?;
-    let mut answer = String::new();
-    timeout(Duration::from_secs(5), stream.read_to_string(&mut answer)).await??;
-    Ok(answer)
+    let request = async {
+        let mut stream = TcpStream::connect((address, 8080)).await?;
+        stream.write_all(b"GET /readyz HTTP/1.0\r\nHost: operator\r\n\r\n").await?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await?;
+        Ok(answer)
+    };
+    timeout(Duration::from_secs(5), request)
+        .await
+        .context("the operator's /readyz did not answer within 5 s")?
 }
 
 pub(super) async fn operator_is_installed_by_helm(world: &mut World) -> Result<String> {

@@ -102,7 +102,7 @@ pub(super) async fn everyday_edit_restarts_no_pod(world: &mut World) -> Result<S
     room.wait_rolled_out().await?;
     let took = start.elapsed();
     client.send("TOPIC ##news").await?;
-    let topic = client.wait_for(ANSWERED_WITHIN, |line| matches!(line.verb.as_str(), "332" | "403")).await?;
+    let topic = client.reply(&["332", "403"], ANSWERED_WITHIN).await?;
     ensure!(topic.param(2) == "Fresh", "the room is rolled out without the channel: {topic:?}");
     ensure!(uids(room).await? == before, "pods were replaced");
     Ok(format!("in effect after {:.1} s", took.as_secs_f64()))

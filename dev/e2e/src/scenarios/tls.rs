@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::timeout,
+    time::{Instant, timeout, timeout_at},
 };
 use tokio_rustls::{
     TlsConnector,
@@ -99,8 +99,9 @@ async fn connect(address: SocketAddr, authority: &CertificateDer<'static>) -> Re
 async fn until(stream: &mut TlsStream<TcpStream>, end: &str) -> Result<String> {
     let mut received = String::new();
     let mut buffer = [0; 4096];
+    let deadline = Instant::now() + ANSWER;
     while !received.contains(end) {
-        let read = timeout(ANSWER, stream.read(&mut buffer))
+        let read = timeout_at(deadline, stream.read(&mut buffer))
             .await
             .with_context(|| format!("did not receive {end:?} within {ANSWER:?}, only {received}"))??;
         ensure!(read > 0, "the connection was closed before {end:?}: {received}");

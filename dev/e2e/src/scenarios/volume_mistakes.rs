@@ -53,7 +53,7 @@ pub(super) async fn deleted_claim_is_saved(world: &mut World) -> Result<String> 
     let mut client = guest(room.irc_addresses(&[]).await?[0], "writer").await?;
     client.send("JOIN #lounge").await?;
     client.send("PRIVMSG #lounge :keep this").await?;
-    client.wait_for(WITHIN, |line| line.verb == "PRIVMSG").await?;
+    client.reply(&["PRIVMSG"], WITHIN).await?;
     drop(client);
 
     room.kubectl(&["delete", "pvc", CLAIM, "--wait=false"]).await?;
@@ -80,7 +80,7 @@ pub(super) async fn deleted_claim_is_saved(world: &mut World) -> Result<String> 
     let mut client = guest(room.irc_addresses(&[]).await?[0], "reader").await?;
     client.send("JOIN #lounge").await?;
     client.send("CHATHISTORY LATEST #lounge * 10").await?;
-    client.wait_for(WITHIN, |line| line.verb == "PRIVMSG" && line.param(1) == "keep this").await?;
+    client.message("keep this", WITHIN).await?;
     patch_volume(json!({"spec": {"persistentVolumeReclaimPolicy": "Delete"}})).await?;
     room.kubectl(&["delete", "chatroom", NAME]).await?;
     Ok(String::new())

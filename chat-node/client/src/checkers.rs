@@ -1,17 +1,21 @@
 //! The invariants C1 to C5, which must hold after any fault. They are checked over the clients'
 //! records and the history that a new client reads afterwards.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::record::{Record, SeenMessage};
+use crate::{
+    record::{Record, SeenMessage},
+    sequence::Sequence,
+};
 
 /// Checks all invariants; returns a description of each violation.
 pub fn check(records: &[Record], history: &[SeenMessage]) -> Vec<String> {
     let mut violations = Vec::new();
     check_positions(history, &mut violations);
+    let numbered = (0..).zip(history).map(|(number, seen)| (seen, number)).collect();
     for record in records {
         check_acknowledged(record, history, &mut violations);
-        check_contiguous(record, history, &mut violations);
+        violations.extend(check_contiguous(record, &numbered).err());
         check_sessions(record, &mut violations);
     }
     check_real_time_order(records, &mut violations);
@@ -102,41 +106,31 @@ fn check_acknowledged(record: &Record, history: &[SeenMessage], violations: &mut
 
 /// C3: the messages that a client received in one session are a contiguous part of the history, in
 /// its order. Later sessions continue after earlier ones, and the last one reaches the end.
-fn check_contiguous(record: &Record, history: &[SeenMessage], violations: &mut Vec<String>) {
+/// `history` maps its messages to their numbers.
+fn check_contiguous(record: &Record, history: &HashMap<&SeenMessage, u64>) -> Result<(), String> {
     let name = &record.name;
-    let mut from = 0;
-    for (at, session) in record.sessions.iter().enumerate() {
-        let Some(first) = session.first() else { continue };
-        let Some(start) = history[from..].iter().position(|seen| seen.msgid == first.msgid) else {
-            violations
-                .push(format!("C3: {name} saw {} first, but history does not have it there", first.msgid));
-            return;
-        };
-        let expected = &history[from + start..];
-        for (at, seen) in session.iter().enumerate() {
-            let stored = expected.get(at);
-            if stored != Some(seen) {
-                violations.push(format!(
-                    "C3: message {} that {name} saw is {seen:?}, but history has {stored:?} there; {} reconnects",
-                    at + 1,
-                    record.reconnects()
-                ));
-                return;
-            }
+    let mut sequence = Sequence::default();
+    let mut first_wrong = None;
+    for (at, seen) in record.sessions.iter().flat_map(|session| session.iter().enumerate()) {
+        let number =
+            history.get(seen).ok_or_else(|| format!("C3: {name} saw {seen:?}, which history lacks"))?;
+        if at == 0 {
+            sequence.skip_to(*number);
         }
-        if at + 1 == record.sessions.len() && session.len() != expected.len() {
-            violations.push(format!(
-                "C3: {name} saw {} messages since it joined, but history has {}; the first missing one is {:?}",
-                session.len(),
-                expected.len(),
-                expected.get(session.len())
-            ));
+        if *number != sequence.due() {
+            first_wrong.get_or_insert(seen);
         }
-        from += start + session.len();
+        sequence.receive(*number);
     }
-    if from == 0 && !history.is_empty() {
-        violations.push(format!("C3: {name} saw no message at all"));
+    if sequence.due() == 0 && !history.is_empty() {
+        return Err(format!("C3: {name} saw no message at all"));
     }
+    // A client whose last session has no message may have come back after the end.
+    let reaches_end = record.sessions.last().is_some_and(|session| !session.is_empty());
+    sequence.faults(if reaches_end { history.len() as u64 } else { 0 }).check().map_err(|faults| {
+        let place = first_wrong.map_or("at the end".to_owned(), |seen| format!("first at {seen:?}"));
+        format!("C3: {name}, after {} reconnects, has wrong {faults}, {place}", record.reconnects())
+    })
 }
 
 /// C4: a page of history that was read while history grew is still there, with nothing inserted.

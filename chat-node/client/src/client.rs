@@ -3,7 +3,6 @@
 //! its nick.
 
 use std::{
-    collections::BTreeMap,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -18,8 +17,9 @@ use tokio::{
 
 use crate::{
     endpoints::{Endpoint, Endpoints},
-    irc::{Connection, Received, resume_lines},
+    irc::{Connection, Received},
     record::{ConnectionRecord, Record, SeenMessage},
+    session::{Progress, Session, line},
 };
 
 const CAPABILITIES: &str = "message-tags server-time batch echo-message labeled-response standard-replies \
@@ -67,16 +67,12 @@ impl Client {
         let (paused, is_paused) = watch::channel(false);
         let (requests, requested) = watch::channel(ClientRequest::Reconnect);
         let client_task = ClientTask {
-            name: name.to_owned(),
-            channel: channel.to_owned(),
+            session: Session::new(name.to_owned(), channel.to_owned()),
             endpoints,
             behavior,
             record: Arc::clone(&record),
             is_paused,
             requested,
-            tokens: Vec::new(),
-            streams: BTreeMap::new(),
-            joined: false,
             next_id: 1,
             reconnect_delay: RECONNECT_DELAY,
         };
@@ -137,19 +133,12 @@ enum ClientRequest {
 
 /// State of a client's background task across its connections.
 struct ClientTask {
-    name: String,
-    channel: String,
+    session: Session,
     endpoints: Endpoints,
     behavior: ClientBehavior,
     record: Arc<Mutex<Record>>,
     is_paused: watch::Receiver<bool>,
     requested: watch::Receiver<ClientRequest>,
-    /// Resume tokens, newest last. The previous one is kept until the server knows that the newest
-    /// one arrived.
-    tokens: Vec<String>,
-    /// Last position seen in each stream.
-    streams: BTreeMap<String, u64>,
-    joined: bool,
     next_id: u64,
     /// Time to wait before the next connection; a `RECONNECT` line can raise it.
     reconnect_delay: Duration,
@@ -159,9 +148,10 @@ struct ClientTask {
 #[derive(Default)]
 struct ConnectionState {
     pod: Option<String>,
+    /// Lines that are still to be sent.
+    out: String,
     /// Reference of the open `chathistory` batch; messages in it do not count as seen.
     history: Option<String>,
-    resuming: bool,
     /// The server has replayed everything that the resume asked for.
     resumed: bool,
     ready: bool,
@@ -188,7 +178,7 @@ impl ClientTask {
     /// Ticks at a moment of its own, so that clients that connected together do not act together.
     fn interval(&self, period: Duration) -> Interval {
         let mut hasher = DefaultHasher::new();
-        self.name.hash(&mut hasher);
+        self.session.name.hash(&mut hasher);
         let part = (hasher.finish() % 1_000) as f64 / 1_000.0;
         interval_at(Instant::now() + period.mul_f64(part), period)
     }
@@ -222,17 +212,12 @@ impl ClientTask {
             pod: endpoint.pod,
             ..ConnectionState::default()
         };
-        connection.send("CAP LS 302").await?;
         let capabilities = if self.behavior.resumes { CAPABILITIES } else { STOCK_CAPABILITIES };
-        connection.send(&format!("CAP REQ :{capabilities}")).await?;
-        match self.tokens.last() {
-            Some(token) => {
-                state.resuming = true;
-                self.resume(token, &mut connection).await?;
-            }
-            None => self.register(&mut connection).await?,
+        line(&mut state.out, format_args!("CAP LS 302\r\nCAP REQ :{capabilities}"));
+        self.session.begin(&mut state.out);
+        if !self.session.is_resuming {
+            self.record(Record::begin_session);
         }
-        connection.send("CAP END").await?;
         // The new connection is what an earlier request wanted, unless that was to leave.
         if *self.requested.borrow_and_update() == ClientRequest::Quit {
             self.requested.mark_changed();
@@ -240,10 +225,11 @@ impl ClientTask {
         let pace = self.behavior.send_interval.unwrap_or(Duration::from_secs(3600));
         let (mut sends, mut pings) = (self.interval(pace), self.interval(PING_EVERY));
         loop {
+            connection.write(&std::mem::take(&mut state.out)).await?;
             tokio::select! {
-                line = connection.next() => {
+                received = connection.next() => {
                     state.last_received = Some(Instant::now());
-                    self.handle_line(&line?, &mut connection, &mut state).await?;
+                    self.receive(&received?, &mut state)?;
                 }
                 _ = pings.tick() => {
                     let silence = state.last_received.map_or(Duration::ZERO, |last_received| last_received.elapsed());
@@ -251,12 +237,10 @@ impl ClientTask {
                         bail!("nothing received for {SILENCE:?}");
                     }
                     if state.ready && silence >= PING_EVERY / 2 {
-                        connection.send("PING :still there").await?;
+                        line(&mut state.out, format_args!("PING :still there"));
                     }
                 }
-                _ = sends.tick(), if state.ready && self.behavior.send_interval.is_some() => {
-                    self.send_next(&mut connection, &mut state).await?;
-                }
+                _ = sends.tick(), if state.ready && self.behavior.send_interval.is_some() => self.send_next(&mut state),
                 requested = self.requested.changed() => {
                     if requested.is_ok() && *self.requested.borrow() == ClientRequest::Quit {
                         connection.send("QUIT :Goodbye").await?;
@@ -271,238 +255,151 @@ impl ClientTask {
         }
     }
 
-    async fn resume(&self, token: &str, connection: &mut Connection) -> Result<()> {
-        for line in resume_lines(token, &self.streams) {
-            connection.send(&line).await?;
-        }
-        Ok(())
-    }
-
-    /// Starts a new session.
-    async fn register(&self, connection: &mut Connection) -> Result<()> {
-        self.record(|record| {
-            if record.sessions.last().is_none_or(|session| !session.is_empty()) {
-                record.sessions.push(Vec::new());
-            }
-        });
-        connection.send(&format!("NICK {}", self.name)).await?;
-        connection.send(&format!("USER {} 0 * :{}", self.name, self.name)).await
-    }
-
-    async fn send_next(&mut self, connection: &mut Connection, state: &mut ConnectionState) -> Result<()> {
+    fn send_next(&mut self, state: &mut ConnectionState) {
         if let Some(at) = state.retry_at {
             let pending = self.record(|record| record.pending().into_iter().next());
             match pending {
                 Some((id, text)) if Instant::now() >= at => {
                     state.retry_at = Some(Instant::now() + RETRY_INTERVAL);
-                    return self.send(connection, id, &text).await;
+                    return self.send(id, &text, state);
                 }
-                Some(_) => return Ok(()),
+                Some(_) => return,
                 None => state.retry_at = None,
             }
         }
         if *self.is_paused.borrow() || self.record(|record| record.pending().len()) >= WINDOW {
-            return Ok(());
+            return;
         }
         let id = self.next_id;
         self.next_id += 1;
-        let text = format!("{} says {id}", self.name);
+        let text = format!("{} says {id}", self.session.name);
         self.record(|record| record.send(id, text.clone()));
-        self.send(connection, id, &text).await
+        self.send(id, &text, state);
     }
 
-    async fn send(&self, connection: &mut Connection, id: u64, text: &str) -> Result<()> {
+    fn send(&self, id: u64, text: &str, state: &mut ConnectionState) {
         let tags = if self.behavior.resumes { format!("@chatroom.dev/id={id} ") } else { String::new() };
-        connection.send(&format!("{tags}PRIVMSG {} :{text}", self.channel)).await
+        line(&mut state.out, format_args!("{tags}PRIVMSG {} :{text}", self.session.channel));
     }
 
-    async fn handle_line(
-        &mut self,
-        line: &Received,
-        connection: &mut Connection,
-        state: &mut ConnectionState,
-    ) -> Result<()> {
-        match line.verb.as_str() {
-            "PING" => {
-                connection.send(&format!("PONG :{}", line.param(0))).await?;
-                if state.resumed && self.tokens.len() > 1 {
-                    connection.send(&format!("PING :{CONFIRM}")).await?;
-                }
+    fn receive(&mut self, received: &Received, state: &mut ConnectionState) -> Result<()> {
+        let words = [&received.verb, received.param(0), received.param(1)];
+        state.resumed |= self.session.is_resuming && matches!(words, ["BATCH", "-resume", _]);
+        match self.session.receive(received.nick(), words, &mut state.out) {
+            Progress::Unaffected => self.receive_other(received, words, state)?,
+            Progress::Arrived => self.ready(state),
+            Progress::TokenRefused => {
+                bail!("the server does not know the newest resume token; trying the previous one")
             }
-            "PONG" if line.param(1) == CONFIRM => {
-                self.tokens.drain(..self.tokens.len().saturating_sub(1));
-            }
-            "RESUME" => self.resumed(line),
-            "BATCH" => self.batch(line, connection, state).await?,
-            "FAIL" => self.failed(line, connection, state).await?,
-            "NOTE" if line.param(1) == "DUPLICATE" => {
-                if let Ok(id) = line.param(2).parse() {
-                    self.acknowledged(id, line.param(3), connection, state).await?;
-                }
-            }
-            "RECONNECT" => {
-                let seconds = line.param(1).parse().unwrap_or_default();
-                self.reconnect_delay = self.reconnect_delay.max(Duration::from_secs(seconds));
-            }
-            "376" | "422" if !state.resuming => {
-                connection.send(&format!("JOIN {}", self.channel)).await?;
-            }
-            // The connection may end before the list of members does, and a second JOIN has no answer.
-            "JOIN" if line.nick() == self.name && line.param(0) == self.channel => self.joined = true,
-            "366" if line.param(1) == self.channel => {
-                self.joined = true;
-                self.ready(connection, state).await?;
-            }
-            "433" => bail!("the nick is already in use"),
-            "ERROR" => bail!("{}", line.param(0)),
-            _ => {}
+            Progress::Lost => self.record(|record| {
+                record.sessions_lost.push(received.params.join(" "));
+                record.begin_session();
+            }),
         }
-        if state.history.as_ref().is_none_or(|batch| line.tags.get("batch") != Some(batch)) {
-            self.record_seen(line, connection, state).await?;
+        if state.history.as_ref().is_none_or(|batch| received.tags.get("batch") != Some(batch)) {
+            self.record_seen(received, state);
         }
         Ok(())
     }
 
-    fn resumed(&mut self, line: &Received) {
-        match line.param(0) {
-            "TOKEN" => self.tokens.push(line.param(1).to_owned()),
-            "GAP" => self.record(|record| record.gaps.push(format!("{} {}", line.param(1), line.param(2)))),
-            _ => {}
-        }
-    }
-
-    async fn batch(
+    fn receive_other(
         &mut self,
-        line: &Received,
-        connection: &mut Connection,
+        received: &Received,
+        words: [&str; 3],
         state: &mut ConnectionState,
     ) -> Result<()> {
-        let reference = line.param(0);
-        match (reference.strip_prefix('+'), line.param(1)) {
-            (Some(reference), "chathistory") => state.history = Some(reference.to_owned()),
-            (None, _) if state.resuming && reference == "-resume" => {
-                state.resuming = false;
-                state.resumed = true;
-                if self.joined {
-                    self.ready(connection, state).await?;
-                } else {
-                    connection.send(&format!("JOIN {}", self.channel)).await?;
+        match words {
+            ["PING", ..] if state.resumed && self.session.tokens.len() > 1 => {
+                line(&mut state.out, format_args!("PING :{CONFIRM}"));
+            }
+            ["PONG", _, CONFIRM] => self.session.keep_tokens(1),
+            ["RESUME", "GAP", stream] => {
+                self.record(|record| record.gaps.push(format!("{stream} {}", received.param(2))));
+            }
+            ["BATCH", reference, "chathistory"] => {
+                state.history = reference.strip_prefix('+').map(str::to_owned);
+            }
+            ["NOTE", _, "DUPLICATE"] => {
+                if let Ok(id) = received.param(2).parse() {
+                    self.acknowledged(id, received.param(3), state);
                 }
             }
+            ["RECONNECT", _, seconds] => {
+                let delay = Duration::from_secs(seconds.parse().unwrap_or_default());
+                self.reconnect_delay = self.reconnect_delay.max(delay);
+            }
+            ["FAIL", "PRIVMSG", "READ_ONLY" | "UNKNOWN_RESULT"] if state.ready => {
+                self.refused(received, state);
+            }
+            // Temporary refusals: try again on another connection.
+            ["FAIL", "RESUME", "TRY_AGAIN"] | ["FAIL", _, "READ_ONLY" | "UNKNOWN_RESULT"] => {
+                bail!("{}", received.params.join(" "))
+            }
+            ["FAIL", ..] => {
+                self.record(|record| record.unexpected_errors.insert(received.params.join(" ")));
+            }
+            ["433", ..] => bail!("the nick is already in use"),
+            ["ERROR", reason, _] => bail!("{reason}"),
             _ => {}
         }
         Ok(())
     }
 
-    async fn ready(&mut self, connection: &mut Connection, state: &mut ConnectionState) -> Result<()> {
+    fn ready(&self, state: &mut ConnectionState) {
         if !state.ready {
             state.ready = true;
             let connection_record =
                 ConnectionRecord { pod: state.pod.clone(), ended: None, on_request: false };
             self.record(|record| record.connection_records.push(connection_record));
-            self.resend_pending(connection).await?;
+            self.resend_pending(state);
         }
-        Ok(())
     }
 
-    async fn resend_pending(&self, connection: &mut Connection) -> Result<()> {
+    fn resend_pending(&self, state: &mut ConnectionState) {
         for (id, text) in self.record(|record| record.pending()) {
-            self.send(connection, id, &text).await?;
+            self.send(id, &text, state);
         }
-        Ok(())
     }
 
-    async fn acknowledged(
-        &self,
-        id: u64,
-        msgid: &str,
-        connection: &mut Connection,
-        state: &mut ConnectionState,
-    ) -> Result<()> {
+    fn acknowledged(&self, id: u64, msgid: &str, state: &mut ConnectionState) {
         self.record(|record| record.acknowledge(id, msgid));
-        match state.retry_at.take() {
-            Some(_) => self.resend_pending(connection).await,
-            None => Ok(()),
+        if state.retry_at.take().is_some() {
+            self.resend_pending(state);
         }
     }
 
-    async fn failed(
-        &mut self,
-        line: &Received,
-        connection: &mut Connection,
-        state: &mut ConnectionState,
-    ) -> Result<()> {
-        match (line.param(0), line.param(1)) {
-            ("RESUME", "INVALID_TOKEN") => {
-                self.tokens.pop();
-                if !self.tokens.is_empty() {
-                    bail!("the server does not know the newest resume token; trying the previous one");
-                }
-                self.record(|record| record.sessions_lost.push(line.params.join(" ")));
-                self.joined = false;
-                self.streams.clear();
-                state.resuming = false;
-                self.register(connection).await?;
-                connection.send("CAP END").await
+    fn refused(&self, refusal: &Received, state: &mut ConnectionState) {
+        self.record(|record| {
+            record.refused += 1;
+            if refusal.param(1) == "UNKNOWN_RESULT" {
+                record.in_doubt.extend(refusal.param(2).parse::<u64>());
             }
-            ("PRIVMSG", "READ_ONLY" | "UNKNOWN_RESULT") if state.ready => {
-                self.record(|record| {
-                    record.refused += 1;
-                    if line.param(1) == "UNKNOWN_RESULT" {
-                        record.in_doubt.extend(line.param(2).parse::<u64>());
-                    }
-                    if !self.behavior.resumes {
-                        record.abandon_pending();
-                    }
-                });
-                if self.behavior.resumes {
-                    state.retry_at.get_or_insert(Instant::now() + RETRY_INTERVAL);
-                }
-                Ok(())
+            if !self.behavior.resumes {
+                record.abandon_pending();
             }
-            // Temporary refusals: try again on another connection.
-            ("RESUME", "TRY_AGAIN") | (_, "READ_ONLY" | "UNKNOWN_RESULT") => {
-                bail!("{}", line.params.join(" "))
-            }
-            _ => {
-                self.record(|record| record.unexpected_errors.insert(line.params.join(" ")));
-                Ok(())
-            }
+        });
+        if self.behavior.resumes {
+            state.retry_at.get_or_insert(Instant::now() + RETRY_INTERVAL);
         }
     }
 
-    async fn record_seen(
-        &mut self,
-        line: &Received,
-        connection: &mut Connection,
-        state: &mut ConnectionState,
-    ) -> Result<()> {
-        let Some(msgid) = line.tags.get("msgid") else { return Ok(()) };
-        for seen in [Some(msgid), line.tags.get("chatroom.dev/seen")].into_iter().flatten() {
-            if let Some((stream, at)) = seen.rsplit_once('-')
-                && let Ok(at) = at.parse::<u64>()
-            {
-                let last = self.streams.entry(stream.to_owned()).or_default();
-                *last = at.max(*last);
-            }
+    fn record_seen(&mut self, received: &Received, state: &mut ConnectionState) {
+        let Some(msgid) = received.tags.get("msgid") else { return };
+        received.tags.iter().for_each(|(key, value)| self.session.see_tag(key, value));
+        if received.verb != "PRIVMSG" || received.param(0) != self.session.channel {
+            return;
         }
-        if line.verb != "PRIVMSG" || line.param(0) != self.channel {
-            return Ok(());
-        }
-        let sender = line.nick().to_owned();
+        let (sender, text) = (received.nick().to_owned(), received.param(1).to_owned());
         let own = if self.behavior.resumes {
-            line.tags.get("chatroom.dev/id").and_then(|id| id.parse().ok())
-        } else if sender == self.name {
-            line.param(1).rsplit(' ').next().and_then(|number| number.parse().ok())
+            received.tags.get("chatroom.dev/id").and_then(|id| id.parse().ok())
+        } else if sender == self.session.name {
+            text.rsplit(' ').next().and_then(|number| number.parse().ok())
         } else {
             None
         };
-        self.record(|record| {
-            record.record_seen(SeenMessage { msgid: msgid.clone(), sender, text: line.param(1).to_owned() });
-        });
-        match own {
-            Some(id) => self.acknowledged(id, msgid, connection, state).await,
-            None => Ok(()),
+        self.record(|record| record.record_seen(SeenMessage { msgid: msgid.clone(), sender, text }));
+        if let Some(id) = own {
+            self.acknowledged(id, msgid, state);
         }
     }
 }

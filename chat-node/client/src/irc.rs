@@ -57,18 +57,6 @@ impl Received {
     }
 }
 
-/// Streams in one `RESUME` line.
-const STREAMS_A_LINE: usize = 6;
-
-/// The `RESUME` lines with this token, for a client that has seen each stream up to a position.
-pub(crate) fn resume_lines(token: &str, streams: &BTreeMap<String, u64>) -> Vec<String> {
-    let seen: Vec<String> = streams.iter().map(|(stream, at)| format!("{stream}-{at}")).collect();
-    let mut parts = seen.chunks(STREAMS_A_LINE).map(|seen| seen.join(","));
-    let first = parts.next().unwrap_or_else(|| "*".to_owned());
-    let more = parts.map(|more| format!("RESUME + {more}"));
-    std::iter::once(format!("RESUME {token} {first}")).chain(more).collect()
-}
-
 /// A TCP connection to a chat node.
 pub struct Connection {
     reader: BufReader<OwnedReadHalf>,

@@ -1,6 +1,7 @@
 //! IRC clients that record and check every message: a [`group::ClientGroup`] talks in a channel while nodes come, go
 //! and fail; each client writes a [`record::Record`] of what it sent and saw; [`checkers`] compare the records with the
-//! channel's [`history`].
+//! channel's [`history`]. A [`member::Member`] is a client for crowds, which keeps no record. [`sequence`] finds lost,
+//! duplicated and reordered messages for both, and for the benchmarks.
 
 pub mod checkers;
 pub mod client;
@@ -13,4 +14,6 @@ pub mod irc;
 pub mod member;
 pub mod random;
 pub mod record;
+pub mod sequence;
 pub mod server_time;
+mod session;

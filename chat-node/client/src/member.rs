@@ -3,9 +3,12 @@
 //!
 //! Times count from any moment that all members have in common.
 
-use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
+use std::time::Duration;
 
-use crate::irc::resume_lines;
+use crate::{
+    sequence::{Faults, Sequence},
+    session::{Progress, Session, line},
+};
 
 const CAPABILITIES: &str =
     "message-tags server-time batch echo-message labeled-response standard-replies chatroom.dev/id";
@@ -26,16 +29,9 @@ pub struct Behavior {
 }
 
 pub struct Member {
-    name: String,
-    channel: String,
+    session: Session,
     behavior: Behavior,
     writes: bool,
-    /// Resume tokens, newest last.
-    tokens: Vec<String>,
-    /// Last position seen in each stream.
-    streams: BTreeMap<String, u64>,
-    has_joined: bool,
-    is_resuming: bool,
     pub is_here: bool,
     connected_at: Duration,
     /// Number of the last message that was sent, and when, until it is acknowledged.
@@ -44,10 +40,10 @@ pub struct Member {
     next_write: Duration,
     /// Set while the room refuses to write: when to try again.
     retry_at: Option<Duration>,
-    /// Number of the last message of the channel's writer.
-    seen: u64,
-    pub lost: u64,
-    pub repeated: u64,
+    /// Messages of the channel's writer in this session; `None` before the first one.
+    seen: Option<Sequence>,
+    /// Faults of earlier sessions.
+    earlier: Faults,
     pub lost_sessions: u64,
 }
 
@@ -67,14 +63,9 @@ impl Member {
         let place = number % behavior.channel_size;
         let part = number as f64 * 0.618;
         Self {
-            name: format!("m{number}"),
-            channel: format!("#crowd{}", number / behavior.channel_size),
+            session: Session::new(format!("m{number}"), format!("#crowd{}", number / behavior.channel_size)),
             behavior,
             writes: place == 0,
-            tokens: Vec::new(),
-            streams: BTreeMap::new(),
-            has_joined: false,
-            is_resuming: false,
             is_here: false,
             connected_at: now,
             sent: 0,
@@ -82,9 +73,8 @@ impl Member {
             // Each writes at a moment of its own.
             next_write: now + behavior.write_every.mul_f64(part.fract()),
             retry_at: None,
-            seen: 0,
-            lost: 0,
-            repeated: 0,
+            seen: None,
+            earlier: Faults::default(),
             lost_sessions: 0,
         }
     }
@@ -98,9 +88,15 @@ impl Member {
         self.sent_at.is_some()
     }
 
-    /// Number of messages of the channel's writer, as this member knows it.
-    pub fn messages(&self) -> u64 {
-        if self.writes { self.sent } else { self.seen }
+    /// Number of messages that this member has written.
+    pub fn written(&self) -> u64 {
+        self.sent
+    }
+
+    /// The faults that this member has seen, if its channel's writer has written at least so many messages. A member
+    /// without any message may have joined after the last one.
+    pub fn faults(&self, written: u64) -> Faults {
+        self.seen.iter().map(|seen| seen.faults(written)).chain([self.earlier]).sum()
     }
 
     /// Whether the member has waited for too long, and closes its connection.
@@ -117,14 +113,7 @@ impl Member {
         if self.behavior.resumes {
             line(out, format_args!("CAP REQ :{RESUME}"));
         }
-        match self.tokens.last() {
-            Some(token) => {
-                self.is_resuming = true;
-                resume_lines(token, &self.streams).iter().for_each(|text| line(out, format_args!("{text}")));
-            }
-            None => self.register(out),
-        }
-        line(out, format_args!("CAP END"));
+        self.session.begin(out);
     }
 
     pub fn disconnected(&mut self) {
@@ -135,15 +124,9 @@ impl Member {
     }
 
     fn forget(&mut self) {
-        self.tokens.clear();
-        self.streams.clear();
-        (self.has_joined, self.seen) = (false, 0);
+        (self.earlier, self.seen) = (self.faults(0), None);
         // Nobody knows whether the message was stored, so its number is used again.
         self.sent -= u64::from(self.sent_at.take().is_some());
-    }
-
-    fn register(&self, out: &mut String) {
-        line(out, format_args!("NICK {}\r\nUSER crowd 0 * :{}", self.name, self.name));
     }
 
     /// Sends a refused message again, or the next one if there is to be one, when it is time.
@@ -160,7 +143,7 @@ impl Member {
     }
 
     fn send(&self, out: &mut String) {
-        let (id, channel) = (self.sent, &self.channel);
+        let (id, channel) = (self.sent, &self.session.channel);
         line(out, format_args!("@chatroom.dev/id={id} PRIVMSG {channel} :{id}"));
     }
 
@@ -169,76 +152,43 @@ impl Member {
             Some(tagged) => tagged.split_once(' ').unwrap_or((tagged, "")),
             None => ("", text),
         };
-        for tag in tags.split(';') {
-            let Some((key, value)) = tag.split_once('=') else { continue };
-            if matches!(key, "msgid" | "chatroom.dev/seen")
-                && let Some((stream, at)) = value.rsplit_once('-')
-                && let Ok(at) = at.parse::<u64>()
-            {
-                match self.streams.get_mut(stream) {
-                    Some(last) => *last = at.max(*last),
-                    None => drop(self.streams.insert(stream.to_owned(), at)),
-                }
-            }
+        for (key, value) in tags.split(';').filter_map(|tag| tag.split_once('=')) {
+            self.session.see_tag(key, value);
         }
         let (source, text) = match text.strip_prefix(':') {
             Some(text) => text.split_once(' ').unwrap_or((text, "")),
             None => ("", text),
         };
         let mut words = text.split(' ');
-        let (verb, first, second) =
-            (words.next().unwrap_or(""), words.next().unwrap_or(""), words.next().unwrap_or(""));
-        match verb {
-            "PING" => line(out, format_args!("PONG {first}")),
-            "RESUME" if first == "TOKEN" => {
-                // The one before stays valid until the server knows that this one has arrived.
-                self.tokens.drain(..self.tokens.len().saturating_sub(1));
-                self.tokens.push(second.to_owned());
-            }
-            "BATCH" if first == "-resume" => {
-                self.is_resuming = false;
-                if self.has_joined {
-                    self.arrived(out);
-                } else {
-                    line(out, format_args!("JOIN {}", self.channel));
-                }
-            }
-            "376" | "422" if !self.is_resuming => line(out, format_args!("JOIN {}", self.channel)),
-            // The connection may end before the list of members does, and a second JOIN has no answer.
-            "JOIN" if first == self.channel && source.split('!').next() == Some(&self.name) => {
-                self.has_joined = true;
-            }
-            "366" if second == self.channel => {
-                self.has_joined = true;
-                self.arrived(out);
-            }
-            "FAIL" if (first, second) == ("RESUME", "INVALID_TOKEN") => {
-                self.tokens.pop();
-                if !self.tokens.is_empty() {
-                    return Answer::Leave;
-                }
+        let words = [(); 3].map(|()| words.next().unwrap_or(""));
+        match self.session.receive(source.split('!').next().unwrap_or(""), words, out) {
+            Progress::Unaffected => return self.receive_other(words, now),
+            Progress::Arrived => self.arrived(out),
+            Progress::TokenRefused => return Answer::Leave,
+            Progress::Lost => {
                 self.lost_sessions += 1;
-                self.is_resuming = false;
                 self.forget();
-                self.register(out);
-                line(out, format_args!("CAP END"));
             }
-            "NOTE" if second == "DUPLICATE" => return self.acknowledge(now),
-            "PRIVMSG" if first == self.channel => {
-                let number = second.strip_prefix(':').unwrap_or(second).parse().unwrap_or(0);
+        }
+        Answer::Nothing
+    }
+
+    fn receive_other(&mut self, words: [&str; 3], now: Duration) -> Answer {
+        match words {
+            ["RESUME", "TOKEN", _] => self.session.keep_tokens(2),
+            ["NOTE", _, "DUPLICATE"] => return self.acknowledge(now),
+            ["PRIVMSG", channel, text] if channel == self.session.channel => {
+                // Members count their messages from 1.
+                let count: u64 = text.strip_prefix(':').unwrap_or(text).parse().unwrap_or(0);
                 if self.writes {
-                    return if number == self.sent { self.acknowledge(now) } else { Answer::Nothing };
+                    return if count == self.sent { self.acknowledge(now) } else { Answer::Nothing };
                 }
-                if self.seen > 0 && number <= self.seen {
-                    self.repeated += 1;
-                } else if self.seen > 0 {
-                    self.lost += number - self.seen - 1;
-                }
-                self.seen = self.seen.max(number);
+                let number = count.saturating_sub(1);
+                self.seen.get_or_insert_with(|| Sequence::beginning_at(number)).receive(number);
             }
-            "FAIL" if first == "PRIVMSG" => self.retry_at = Some(now + RETRY_AFTER),
+            ["FAIL", "PRIVMSG", _] => self.retry_at = Some(now + RETRY_AFTER),
             // The nick of a session that still exists: its connection has not ended for the server yet.
-            "433" | "ERROR" | "FAIL" => return Answer::Leave,
+            ["433" | "ERROR" | "FAIL", ..] => return Answer::Leave,
             _ => {}
         }
         Answer::Nothing
@@ -256,8 +206,4 @@ impl Member {
             }
         }
     }
-}
-
-fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
-    write!(out, "{text}\r\n").expect("writing to a String does not fail");
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 /// A message as a client received it, live or from the channel's history.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SeenMessage {
     pub msgid: String,
     pub sender: String,
@@ -150,6 +150,12 @@ impl Record {
             .iter()
             .filter(|connection_record| connection_record.ended.is_some() && !connection_record.on_request)
             .count()
+    }
+
+    pub(crate) fn begin_session(&mut self) {
+        if self.sessions.last().is_none_or(|session| !session.is_empty()) {
+            self.sessions.push(Vec::new());
+        }
     }
 
     pub(crate) fn record_seen(&mut self, seen: SeenMessage) {

@@ -2,8 +2,8 @@
 
 use std::{
     fs,
-    io::{BufRead, BufReader, Write},
-    net::{SocketAddr, TcpStream},
+    io::Write,
+    net::SocketAddr,
     path::PathBuf,
     process::{Command, Stdio},
     thread::sleep,
@@ -14,15 +14,21 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::{
+    load::{
+        ANSWERED_WITHIN,
+        connection::Connection,
+        irc::{self, Echo},
+    },
     process::{Process, memory},
     room::Room,
 };
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program, built for release.
-    #[arg(long)]
+    /// The `chat-node` program.
+    #[arg(long, default_value_os_t = crate::chat_node())]
     chat_node: PathBuf,
+    /// Number of backups and restores.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Messages in the room's history.
@@ -37,6 +43,8 @@ const AT_ONCE: usize = 200;
 const WORDS_PER_MESSAGE: usize = 18;
 /// Different words, which decides how well the messages can be compressed.
 const VOCABULARY: u64 = 5_000;
+/// Longest time for a backup or a restore.
+const ENDS_WITHIN: Duration = Duration::from_mins(10);
 const SAMPLE_EVERY: Duration = Duration::from_millis(10);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -86,6 +94,7 @@ fn measure(command: &mut Command, node: u32, writer: &mut Writer) -> Result<Stri
         if let Some(status) = process.exit_status() {
             break status;
         }
+        ensure!(began.elapsed() < ENDS_WITHIN, "{command:?} did not end within {ENDS_WITHIN:?}");
         // It may just have ended.
         own = own.max(memory(process.id()).unwrap_or_default());
         of_node = of_node.max(memory(node)?);
@@ -106,25 +115,21 @@ fn measure(command: &mut Command, node: u32, writer: &mut Writer) -> Result<Stri
 
 /// A client in all channels.
 struct Writer {
-    socket: BufReader<TcpStream>,
+    connection: Connection,
     random: u64,
 }
 
 impl Writer {
     fn join(server: SocketAddr) -> Result<Self> {
-        let mut socket = TcpStream::connect(server)?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(Duration::from_secs(20)))?;
-        socket.write_all(b"CAP REQ :echo-message\r\nNICK writer\r\nUSER bench 0 * :bench\r\nCAP END\r\n")?;
-        (0..CHANNELS).try_for_each(|channel| write!(socket, "JOIN #room{channel}\r\n"))?;
-        let mut writer = Self { socket: BufReader::new(socket), random: 1 };
-        writer.wait(" 366 ", CHANNELS)?;
+        let mut writer = Self { connection: irc::join(server, "writer", "#room0", Echo::On)?, random: 1 };
+        (1..CHANNELS).for_each(|channel| writer.connection.queue(&format!("JOIN #room{channel}\r\n")));
+        writer.wait(" 366 ", CHANNELS - 1)?;
         Ok(writer)
     }
 
     /// Sends a message for each number, and waits for the acknowledgements.
     fn say(&mut self, numbers: std::ops::Range<usize>) -> Result<()> {
-        let mut lines = Vec::new();
+        let lines = &mut self.connection.unsent;
         for number in numbers.clone() {
             write!(lines, "PRIVMSG #room{} :", number % CHANNELS)?;
             for _ in 0..WORDS_PER_MESSAGE {
@@ -134,17 +139,16 @@ impl Writer {
             }
             lines.extend(b"\r\n");
         }
-        self.socket.get_mut().write_all(&lines)?;
         self.wait(" PRIVMSG #", numbers.len())
     }
 
     fn wait(&mut self, part: &str, mut count: usize) -> Result<()> {
-        while count > 0 {
-            let mut line = String::new();
-            ensure!(self.socket.read_line(&mut line)? > 0, "the node closed the connection");
-            ensure!(!line.contains("FAIL "), "{line}");
+        let what = format!("{count} lines with {part:?}");
+        let is_last = |line: &str| {
+            ensure!(!line.contains("FAIL "), "the node refused a command");
             count -= usize::from(line.contains(part));
-        }
-        Ok(())
+            Ok(count == 0)
+        };
+        self.connection.wait_for(&what, ANSWERED_WITHIN, is_last).map(drop)
     }
 }

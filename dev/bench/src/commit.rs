@@ -2,7 +2,6 @@
 //! those of a majority.
 
 use std::{
-    fmt::Write,
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -10,33 +9,39 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use chat_state::ids::{ShardId, channel_shard};
 use chat_valkey::test_server::TestServer;
 use clap::Args;
-use fixtures::StoreServer;
+use fixtures::{StoreServer, find_program};
 use loopback::reserve;
 use tempfile::TempDir;
 
 use crate::{
-    closed_loop::{self, Measurement},
     etcd::{self, Puts},
+    load::{
+        closed_loop::{self, IN_FLIGHT, MAX_CLIENTS, Measurement},
+        connection::Connection,
+        irc,
+        stores::{JetStream, Redis},
+    },
     nats,
     process::{Process, wait_for},
-    protocol::{Irc, JetStream, Redis, connect},
     room::Room,
+    table,
 };
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program, built for release.
-    #[arg(long)]
+    /// The `chat-node` program.
+    #[arg(long, default_value_os_t = crate::chat_node())]
     chat_node: PathBuf,
-    /// The `nats-server` program, 2.12 or newer. Without it, JetStream is not measured.
+    /// The `nats-server` program, 2.12 or newer. The default is the one in PATH; without any, JetStream is not
+    /// measured.
     #[arg(long)]
     nats_server: Option<PathBuf>,
-    /// The `etcd` program, 3.4 or newer. Without it, etcd is not measured.
+    /// The `etcd` program, 3.4 or newer. The default is the one in PATH; without any, etcd is not measured.
     #[arg(long)]
     etcd: Option<PathBuf>,
+    /// Number of rounds. They are interleaved.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// Measure only rows whose name contains this. Can be given several times.
@@ -44,9 +49,6 @@ pub(crate) struct Options {
     only: Vec<String>,
 }
 
-const IN_FLIGHT: [usize; 3] = [1, 64, 512];
-/// Maximum number of clients. They share the messages in flight.
-const MAX_CLIENTS: usize = 16;
 /// Nodes and shards of the rooms whose log is Raft.
 const ROOMS: [(usize, u16); 6] = [(1, 4), (3, 1), (3, 4), (3, 16), (5, 4), (7, 4)];
 const STREAMS: [u16; 2] = [1, 4];
@@ -115,14 +117,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let name = format!("a room of {}, `raft`, {}", plural(nodes, "node"), plural(shards.into(), "shard"));
         Row::new(name, Subject::Room { nodes, shards })
     }));
-    if let Some(program) = &options.nats_server {
+    if let Some(program) = options.nats_server.clone().or_else(|| find_program("nats-server")) {
         rows.extend(STREAMS.map(|streams| {
             let name = format!("JetStream R3, sync always, {}", plural(streams.into(), "stream"));
             Row::new(name, Subject::JetStream { program: program.clone(), streams })
         }));
     }
-    if let Some(program) = &options.etcd {
-        rows.push(Row::new("etcd, three servers".to_owned(), Subject::Etcd { program: program.clone() }));
+    if let Some(program) = options.etcd.clone().or_else(|| find_program("etcd")) {
+        rows.push(Row::new("etcd, three servers".to_owned(), Subject::Etcd { program }));
     }
     for words in &options.only {
         ensure!(rows.iter().any(|row| row.name.contains(words)), "no row has {words:?} in its name");
@@ -136,7 +138,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             let running =
                 Running::start(&row.subject, &options.chat_node).with_context(|| row.name.clone())?;
             for (at, in_flight) in IN_FLIGHT.into_iter().enumerate() {
-                let measurement = running.measure(in_flight, &format!("f{in_flight}"));
+                let measurement = running.measure(in_flight);
                 row.measurements[at].push(measurement.with_context(|| row.name.clone())?);
             }
         }
@@ -163,9 +165,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 fn compare(ours: &Row, peer: &Row) -> String {
     let middle = |at: usize, of: fn(&Measurement) -> f64| {
         let pairs = ours.measurements[at].iter().zip(&peer.measurements[at]);
-        let mut all: Vec<f64> = pairs.map(|(ours, peer)| of(ours) / of(peer)).collect();
-        all.sort_by(f64::total_cmp);
-        all[all.len() / 2]
+        table::median(pairs.map(|(ours, peer)| of(ours) / of(peer)))
     };
     let most = middle(IN_FLIGHT.len() - 1, |measurement| measurement.per_second);
     let one = middle(0, |measurement| measurement.p50.as_secs_f64());
@@ -203,74 +203,32 @@ impl Running {
         })
     }
 
-    fn measure(&self, in_flight: usize, tag: &str) -> Result<Measurement> {
-        let clients = in_flight.min(MAX_CLIENTS);
+    fn measure(&self, in_flight: usize) -> Result<Measurement> {
+        let clients = closed_loop::clients(in_flight);
+        let open = |one: &dyn Fn(usize) -> Result<Connection>| (0..clients).map(one).collect::<Result<_>>();
         match self {
             Self::SingleNode(SingleNode { address, .. }) => {
-                chat(&[*address], SingleNode::SHARDS, in_flight, tag)
+                irc::measure(&[*address], SingleNode::SHARDS, in_flight)
             }
             Self::Room(room, shards) => {
                 let addresses: Vec<_> = (0..room.nodes()).map(|n| room.irc(n)).collect();
-                chat(&addresses, *shards, in_flight, tag)
+                irc::measure(&addresses, *shards, in_flight)
             }
             Self::Redis(store) => {
-                let sockets = (0..clients).map(|_| connect(store.address())).collect::<Result<_>>()?;
-                let mut redis = Redis::for_clients(clients);
-                let before = length(store)?;
-                let (measurement, sent) = closed_loop::run(sockets, &mut redis, in_flight)?;
-                all_stored(redis.longest - before, sent)?;
-                Ok(measurement)
+                let connections = open(&|_| Connection::open(store.address()))?;
+                closed_loop::run(connections, &mut Redis::new(store.address(), clients)?, in_flight)
             }
             Self::JetStream(cluster, streams) => {
-                let open_connection =
-                    |client| JetStream::open_connection(client, cluster.servers[client % nats::SERVERS]);
-                let mut protocol = JetStream::new((*streams).into());
-                let (measurement, sent) = closed_loop::run(
-                    (0..clients).map(open_connection).collect::<Result<_>>()?,
-                    &mut protocol,
-                    in_flight,
-                )?;
-                all_stored(protocol.stored(), sent)?;
-                Ok(measurement)
+                let connections =
+                    open(&|n| JetStream::open_connection(n, cluster.servers[n % nats::SERVERS]))?;
+                closed_loop::run(connections, &mut JetStream::new((*streams).into()), in_flight)
             }
             Self::Etcd(cluster) => {
-                let open_connection = |client| Puts::open_connection(cluster.servers[client % etcd::SERVERS]);
-                let mut protocol = Puts::for_clients(clients);
-                let (measurement, sent) = closed_loop::run(
-                    (0..clients).map(open_connection).collect::<Result<_>>()?,
-                    &mut protocol,
-                    in_flight,
-                )?;
-                all_stored(protocol.stored(), sent)?;
-                Ok(measurement)
+                let connections = open(&|n| Puts::open_connection(cluster.servers[n % etcd::SERVERS]))?;
+                closed_loop::run(connections, &mut Puts::for_clients(clients), in_flight)
             }
         }
     }
-}
-
-fn chat(addresses: &[SocketAddr], shards: u16, in_flight: usize, tag: &str) -> Result<Measurement> {
-    let clients = in_flight.min(MAX_CLIENTS);
-    let mut irc = Irc { channels: (0..clients).map(|client| channel(client, shards, tag)).collect() };
-    let join = |client| irc.join(client, addresses[client % addresses.len()], &format!("{tag}c{client}"));
-    let sockets = (0..clients).map(join).collect::<Result<_>>()?;
-    Ok(closed_loop::run(sockets, &mut irc, in_flight)?.0)
-}
-
-fn all_stored(stored: u64, sent: u32) -> Result<()> {
-    ensure!(stored == u64::from(sent), "the store has {stored} new messages, but {sent} were sent");
-    Ok(())
-}
-
-fn length(store: &TestServer) -> Result<u64> {
-    let client = redis::Client::open(format!("redis://{}", store.address()))?;
-    Ok(redis::cmd("LLEN").arg("bench").query(&mut client.get_connection()?)?)
-}
-
-/// A channel of the client's own. The channels of several clients are spread over the shards.
-fn channel(client: usize, shards: u16, tag: &str) -> String {
-    let shard = ShardId(1 + u16::try_from(client).expect("few clients") % shards);
-    let mut names = (0_u32..).map(|n| format!("#{tag}c{client}n{n}"));
-    names.find(|name| channel_shard(name, shards) == shard).expect("names fall into every shard")
 }
 
 /// A node that keeps the log alone, on its disk.
@@ -304,22 +262,6 @@ impl SingleNode {
 
 /// A Markdown table of the rows with this kind of acknowledgement.
 fn render(rows: &[Row], class: Class) -> String {
-    let mut out =
-        String::from("| | in flight | acknowledged a second | p50 ms | p99 ms |\n|---|---|---|---|---|\n");
-    for row in rows.iter().filter(|row| row.class() == class) {
-        for (in_flight, measurements) in IN_FLIGHT.iter().zip(&row.measurements) {
-            let of = |pick: fn(&Measurement) -> f64, digits: usize| {
-                let mut all: Vec<f64> = measurements.iter().map(pick).collect();
-                all.sort_by(f64::total_cmp);
-                let (median, most) = (all[all.len() / 2], all[all.len() - 1]);
-                format!("{median:.digits$} ({:.digits$}–{most:.digits$})", all[0])
-            };
-            let per_second = of(|measurement| measurement.per_second, 0);
-            let p50 = of(|measurement| measurement.p50.as_secs_f64() * 1e3, 2);
-            let p99 = of(|measurement| measurement.p99.as_secs_f64() * 1e3, 2);
-            writeln!(out, "| {} | {in_flight} | {per_second} | {p50} | {p99} |", row.name)
-                .expect("writing to a String does not fail");
-        }
-    }
-    out
+    let rows = rows.iter().filter(|row| row.class() == class);
+    table::render_closed_loops(rows.map(|row| (row.name.as_str(), &row.measurements)))
 }

@@ -6,7 +6,7 @@ mod members;
 use std::{
     collections::BTreeMap,
     io::{BufRead, BufReader, Write as _},
-    net::{SocketAddr, TcpStream},
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::{Child, ChildStdin, Command, Stdio},
     sync::{Arc, Mutex, PoisonError},
@@ -21,6 +21,7 @@ use fixtures::StoreServer;
 use self::members::Report;
 pub(crate) use self::members::{Options as MembersOptions, run as run_members};
 use crate::{
+    load::irc::{self, Echo},
     process::{Process, Signal, cpu, memory},
     room::Room,
     store::StoreKind,
@@ -44,16 +45,19 @@ const EARLIER_MESSAGES: usize = 300_000;
 
 #[derive(Args)]
 pub(crate) struct Options {
-    #[arg(long)]
+    /// The `chat-node` program.
+    #[arg(long, default_value_os_t = crate::chat_node())]
     chat_node: PathBuf,
     /// Number of clients. Can be given several times.
     #[arg(long, default_values_t = [10_000])]
     clients: Vec<usize>,
+    /// Only this event. Can be given several times.
     #[arg(long, default_values = ["lost-node", "frozen-node", "rollout", "store-restart"])]
     event: Vec<Event>,
     /// Where the room keeps its log.
     #[arg(long, default_values = ["store", "nodes"])]
     log: Vec<LogPlace>,
+    /// Nodes of the room.
     #[arg(long, default_value_t = 3)]
     nodes: usize,
     /// Members of each channel; the first one writes.
@@ -68,6 +72,7 @@ pub(crate) struct Options {
     /// Begin with empty replay buffers.
     #[arg(long)]
     empty_buffers: bool,
+    /// Number of rounds. They are interleaved.
     #[arg(long, default_value_t = 1)]
     rounds: u32,
 }
@@ -194,7 +199,7 @@ fn measure_in(
             || format!("never: {} of them after {} s", after.here, GIVE_UP.as_secs()),
             |back| format!("{:.1} s", back.as_secs_f64())
         ),
-        end.lost + end.lost_sessions,
+        end.faults.lost + end.lost_sessions,
     );
     for (id, (cpu, memory)) in used_later {
         let Some((before, _)) = used.get(&id) else { continue };
@@ -203,7 +208,9 @@ fn measure_in(
     }
     std::io::stdout().flush()?;
     room.check_no_panic()?;
-    Ok(back.is_some() && (options.ordinary || end.lost + end.repeated + end.lost_sessions == 0))
+    let is_whole =
+        end.faults.check().inspect_err(|faults| eprintln!("{faults}")).is_ok() && end.lost_sessions == 0;
+    Ok(back.is_some() && (options.ordinary || is_whole))
 }
 
 /// CPU time and memory of each node, by its process.
@@ -280,23 +287,11 @@ fn fill_buffers(room: &Room) -> Result<()> {
 /// Writes messages to a channel of its own.
 fn talk(node: SocketAddr, number: usize, messages: usize) -> Result<()> {
     const AT_ONCE: usize = 500;
-    let mut socket = TcpStream::connect(node)?;
-    socket.set_read_timeout(Some(Duration::from_secs(60)))?;
-    write!(socket, "NICK early{number}\r\nUSER early 0 * :early\r\nJOIN #early{number}\r\n")?;
-    let mut lines = BufReader::new(socket.try_clone()?).lines();
-    let mut wait_for = |word: &str| -> Result<()> {
-        loop {
-            let line = lines.next().context("the node closed the connection")??;
-            if line.contains(word) {
-                return Ok(());
-            }
-        }
-    };
-    wait_for(" 366 ")?;
+    let mut connection = irc::join(node, &format!("early{number}"), &format!("#early{number}"), Echo::Off)?;
     let said = format!("PRIVMSG #early{number} :earlier\r\n").repeat(AT_ONCE);
     for part in 0..messages / AT_ONCE {
-        write!(socket, "{said}PING part{part}\r\n")?;
-        wait_for(&format!("part{part}"))?;
+        connection.queue(&format!("{said}PING part{part}\r\n"));
+        connection.wait_for_line(&format!("part{part}"), Duration::from_secs(60))?;
     }
     Ok(())
 }
@@ -351,8 +346,7 @@ impl Crowd {
                 here: sum.here + report.here,
                 connections: sum.connections + report.connections,
                 slowest_ms: 0,
-                lost: sum.lost + report.lost,
-                repeated: sum.repeated + report.repeated,
+                faults: [sum.faults, report.faults].into_iter().sum(),
                 lost_sessions: sum.lost_sessions + report.lost_sessions,
                 ended: ended.map(|(n, count)| count + sum.ended.get(n).unwrap_or(&0)).collect(),
             }

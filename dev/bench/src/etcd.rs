@@ -1,22 +1,15 @@
 //! A cluster of three etcd servers, and as much of gRPC as putting values needs. The same generator
 //! writes to all systems, so that none of them pays for a heavier client on the same cores.
 
-use std::{
-    collections::BTreeSet,
-    io::Write,
-    net::{SocketAddr, TcpStream},
-    path::Path,
-    process::Command,
-};
+use std::{collections::BTreeSet, net::SocketAddr, path::Path, process::Command};
 
 use anyhow::{Context, Result, bail, ensure};
 use loopback::reserve;
 use tempfile::TempDir;
 
 use crate::{
-    closed_loop::Protocol,
+    load::{TEXT_BYTES, closed_loop::Protocol, connection::Connection, write_text},
     process::Process,
-    protocol::{connect, text},
     room::{http_request, wait_until},
 };
 
@@ -116,18 +109,12 @@ impl Puts {
         Self { headers, in_flight: vec![BTreeSet::new(); clients], revisions: None }
     }
 
-    pub(crate) fn open_connection(server: SocketAddr) -> Result<TcpStream> {
-        let mut socket = connect(server)?;
-        let mut out = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-        frame(Frame::Settings, 0, 0, &[], &mut out);
-        frame(Frame::WindowUpdate, 0, 0, &WINDOW.to_be_bytes(), &mut out);
-        socket.write_all(&out)?;
-        Ok(socket)
-    }
-
-    /// Number of puts that the servers have stored.
-    pub(crate) fn stored(&self) -> u64 {
-        self.revisions.map_or(0, |(first, last)| last - first + 1)
+    pub(crate) fn open_connection(server: SocketAddr) -> Result<Connection> {
+        let mut connection = Connection::open(server)?;
+        connection.queue("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+        frame(Frame::Settings, 0, 0, &[], &mut connection.unsent);
+        frame(Frame::WindowUpdate, 0, 0, &WINDOW.to_be_bytes(), &mut connection.unsent);
+        Ok(connection)
     }
 }
 
@@ -147,7 +134,9 @@ impl Protocol for Puts {
     fn write(&mut self, client: usize, number: u32, out: &mut Vec<u8>) {
         let mut put = Vec::new();
         field(1, format!("{client}/{number}").as_bytes(), &mut put);
-        field(2, text(number).as_bytes(), &mut put);
+        let mut text = Vec::with_capacity(TEXT_BYTES);
+        write_text(number, &mut text);
+        field(2, &text, &mut put);
         let mut message = vec![0];
         message.extend_from_slice(&u32::try_from(put.len()).expect("a short message").to_be_bytes());
         message.extend_from_slice(&put);
@@ -157,8 +146,8 @@ impl Protocol for Puts {
         self.in_flight[client].insert(number);
     }
 
-    fn read(&mut self, client: usize, received: &mut Vec<u8>, out: &mut Vec<u8>) -> Result<Vec<u32>> {
-        let mut numbers = Vec::new();
+    fn read(&mut self, client: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()> {
+        let Connection { received, unsent: out, .. } = connection;
         let mut taken = 0;
         while let Some(head) = received.get(taken..taken + FRAME_HEAD) {
             let length = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
@@ -184,7 +173,11 @@ impl Protocol for Puts {
             taken += FRAME_HEAD + length;
         }
         received.drain(..taken);
-        Ok(numbers)
+        Ok(())
+    }
+
+    fn stored(&self) -> Option<u64> {
+        Some(self.revisions.map_or(0, |(first, last)| last - first + 1))
     }
 
     /// Each put is a request of its own.
@@ -227,11 +220,13 @@ mod tests {
         // cluster_id 1, member_id 300, revision 400.
         let answer = [0, 0, 0, 0, 10, 0x0a, 8, 0x08, 1, 0x10, 0xac, 2, 0x18, 0x90, 3];
         frame(Frame::Data, 0, 3, &answer, &mut whole);
-        let (mut received, mut out) = (whole[..30].to_vec(), Vec::new());
-        assert!(protocol.read(0, &mut received, &mut out).unwrap().is_empty());
-        assert_eq!(out.len(), FRAME_HEAD + 8);
-        received.extend_from_slice(&whole[30..]);
-        assert_eq!(protocol.read(0, &mut received, &mut out).unwrap(), [1]);
-        assert_eq!((received.len(), protocol.stored(), protocol.revisions), (0, 1, Some((400, 400))));
+        let mut connection = Connection::idle();
+        assert!(connection.feed(&mut protocol, &whole[..30]).is_empty());
+        assert_eq!(connection.unsent.len(), FRAME_HEAD + 8);
+        assert_eq!(connection.feed(&mut protocol, &whole[30..]), [1]);
+        assert_eq!(
+            (connection.received.len(), protocol.stored(), protocol.revisions),
+            (0, Some(1), Some((400, 400)))
+        );
     }
 }

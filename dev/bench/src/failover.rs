@@ -4,30 +4,32 @@
 use std::{
     fmt::Write,
     path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
-use chat_state::ids::{ShardId, channel_shard};
+use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::{
+    load::{
+        channel_in_each_shard,
+        irc::{self, Echo},
+        open_loop::{self, Client, Outcome, Role},
+    },
     process::Signal,
     room::Room,
-    writers::{DeliveryStats, WriterTarget, Writers},
 };
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program, built for release.
-    #[arg(long)]
+    /// The `chat-node` program.
+    #[arg(long, default_value_os_t = crate::chat_node())]
     chat_node: PathBuf,
+    /// Nodes of the room: 3, 5 or 7.
     #[arg(long, default_value_t = 3, value_parser = nodes)]
     nodes: usize,
+    /// Number of rounds. They are interleaved.
     #[arg(long, default_value_t = 10)]
     rounds: usize,
     /// Channel shards. Each has a writer on each of the other nodes.
@@ -90,7 +92,7 @@ struct Row {
     fault: Fault,
     runs: Vec<Pauses>,
     sent: u32,
-    refused: u32,
+    refused: u64,
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -102,7 +104,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         for turn in 0..FAULTS.len() {
             let row = &mut rows[(round + turn) % FAULTS.len()];
             let tag = format!("r{round}t{turn}");
-            let (pauses, delivery_stats) = inject_fault(&mut room, &leaders, row.fault, options, &tag)?;
+            let (pauses, outcome) = inject_fault(&mut room, &leaders, row.fault, options, &tag)?;
             eprintln!(
                 "round {} of {}: {}: longest pause {:.0} ms; before the fault {:.0} ms, after the return {:.0} ms",
                 round + 1,
@@ -113,8 +115,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
                 ms(pauses.at_return)
             );
             row.runs.push(pauses);
-            row.sent += delivery_stats.iter().map(|stats| stats.sent).sum::<u32>();
-            row.refused += delivery_stats.iter().map(|stats| stats.refused).sum::<u32>();
+            row.sent += outcome.sent;
+            row.refused += outcome.refused;
         }
     }
     println!(
@@ -135,21 +137,23 @@ fn inject_fault(
     fault: Fault,
     options: &Options,
     tag: &str,
-) -> Result<(Pauses, Vec<DeliveryStats>)> {
+) -> Result<(Pauses, Outcome)> {
     let victim = busiest_leader(leaders, room.nodes());
-    let writers = Writers::join(&writer_targets(room, victim, options.shards, tag), tag)?;
-    let every = Duration::from_millis(options.every);
-    let stop = Arc::new(AtomicBool::new(false));
-    let stop_writers = Arc::clone(&stop);
-    let writing = std::thread::spawn(move || writers.run(every, &stop_writers));
-    let times = fault_and_recover(room, leaders, victim, fault);
-    stop.store(true, Ordering::Relaxed);
-    let delivery_stats = writing.join().map_err(|_| anyhow::anyhow!("the writers panicked"))??;
+    let writers = join_writers(room, victim, options.shards, tag)?;
+    let apart = Duration::from_millis(options.every) / u32::try_from(writers.len())?;
+    let stop = AtomicBool::new(false);
+    let (outcome, times) = std::thread::scope(|scope| {
+        let writing = scope.spawn(|| open_loop::run(&writers, apart, |_| !stop.load(Ordering::Relaxed)));
+        let times = fault_and_recover(room, leaders, victim, fault);
+        stop.store(true, Ordering::Relaxed);
+        (writing.join().expect("the writers do not panic"), times)
+    });
+    drop(writers);
     let [began, faulted, back, ended] = times?;
-    check(&delivery_stats).with_context(|| fault.name())?;
+    let outcome = outcome.with_context(|| fault.name())?;
     room.wait_replicas_equal()?;
     let worst = |of: &dyn Fn(&[Instant]) -> Option<Duration>| -> Result<Duration> {
-        let pauses: Option<Vec<_>> = delivery_stats.iter().map(|stats| of(&stats.acknowledged)).collect();
+        let pauses: Option<Vec<_>> = outcome.acknowledged.iter().map(|times| of(times)).collect();
         pauses.and_then(|pauses| pauses.into_iter().max()).context("a writer had no acknowledgement in time")
     };
     let alone = |acknowledged: &[Instant]| {
@@ -161,7 +165,7 @@ fn inject_fault(
         at_fault: worst(&|acknowledged| longest(acknowledged, faulted, back))?,
         at_return: worst(&|acknowledged| longest(acknowledged, back, ended))?,
     };
-    Ok((pauses, delivery_stats))
+    Ok((pauses, outcome))
 }
 
 /// Returns the times at which the writers began, the fault began, the node came back, and
@@ -205,15 +209,16 @@ pub(crate) fn busiest_leader(leaders: &[usize], nodes: usize) -> usize {
 }
 
 /// A channel in each shard, and a writer for it on each node but the victim.
-fn writer_targets(room: &Room, victim: usize, shards: u16, tag: &str) -> Vec<WriterTarget> {
-    let channel = |shard: u16| {
-        let mut names = (0_u32..).map(|n| format!("#{tag}s{shard}n{n}"));
-        names.find(|name| channel_shard(name, shards) == ShardId(shard)).expect("names fall into every shard")
-    };
-    let channels: Vec<String> = (1..=shards).map(channel).collect();
-    let others = (0..room.nodes()).filter(|node| *node != victim);
-    let of_node = |node| channels.iter().map(move |channel| (room.irc(node), channel.clone()));
-    others.flat_map(of_node).map(|(server, channel)| WriterTarget { server, channel }).collect()
+fn join_writers(room: &Room, victim: usize, shards: u16, tag: &str) -> Result<Vec<Client>> {
+    let mut writers = Vec::new();
+    for node in (0..room.nodes()).filter(|node| *node != victim) {
+        for channel in channel_in_each_shard(&format!("#{tag}n"), shards) {
+            let connection =
+                irc::join(room.irc(node), &format!("{tag}w{}", writers.len()), &channel, Echo::On)?;
+            writers.push(Client::new(connection, &channel, Role::Both));
+        }
+    }
+    Ok(writers)
 }
 
 /// The longest time between two acknowledgements that lies at least in part between `from` and
@@ -221,17 +226,6 @@ fn writer_targets(room: &Room, victim: usize, shards: u16, tag: &str) -> Vec<Wri
 fn longest(acknowledged: &[Instant], from: Instant, to: Instant) -> Option<Duration> {
     let pairs = acknowledged.windows(2).filter(|pair| pair[1] > from && pair[0] < to);
     pairs.map(|pair| pair[1] - pair[0]).max()
-}
-
-/// Fails if a message was lost, duplicated or reordered.
-fn check(delivery_stats: &[DeliveryStats]) -> Result<()> {
-    let sum = |of: fn(&DeliveryStats) -> u32| delivery_stats.iter().map(of).sum::<u32>();
-    let (lost, duplicated) = (sum(|stats| stats.lost), sum(|stats| stats.duplicated));
-    let reordered = sum(|stats| stats.reordered);
-    if lost + duplicated + reordered > 0 {
-        bail!("{lost} deliveries were lost, {duplicated} duplicated, {reordered} reordered");
-    }
-    Ok(())
 }
 
 fn render(rows: &[Row]) -> String {

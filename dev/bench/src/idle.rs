@@ -18,8 +18,8 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program, built for release.
-    #[arg(long)]
+    /// The `chat-node` program.
+    #[arg(long, default_value_os_t = crate::chat_node())]
     chat_node: PathBuf,
     /// How often a leader is killed, and how often frozen.
     #[arg(long, default_value_t = 5)]

@@ -4,7 +4,6 @@
 
 mod backup;
 mod bare;
-mod closed_loop;
 mod commit;
 mod crowd;
 mod etcd;
@@ -14,19 +13,18 @@ mod idle;
 mod load;
 mod nats;
 mod process;
-mod protocol;
 mod room;
 mod stateless;
 mod store;
 mod table;
-mod writers;
 
-use std::process::ExitCode;
+use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Parser, Subcommand};
 
+/// Run a benchmark, compared with similar systems, and print a table.
 #[derive(Parser)]
-#[command(name = "bench")]
+#[command(name = "bench", bin_name = "cargo xtask bench")]
 struct Arguments {
     #[command(subcommand)]
     command: BenchCommand,
@@ -41,9 +39,11 @@ enum BenchCommand {
     /// how long writers on the other nodes wait.
     Failover(failover::Options),
     /// Inject faults of processes, networks and disks into a stateful room, and check that it keeps
-    /// its guarantees.
+    /// its guarantees. With `--store valkey`, `postgres` or `jetstream`, the faults hit the store of a stateless room.
+    #[command(hide = true, override_usage = "cargo xtask faults [OPTIONS]")]
     Faults(faults::stateful::Options),
     /// Inject faults into the store of a stateless room, and check that the room keeps its guarantees.
+    #[command(hide = true, override_usage = "cargo xtask faults --store <STORE> [OPTIONS]")]
     StoreFaults(faults::store::Options),
     /// Measure acknowledged messages per second of rooms that keep their own log, compared with
     /// stores that flush as they do.
@@ -60,6 +60,11 @@ enum BenchCommand {
     /// The relay that `stateless` compares with. `stateless` starts it itself.
     #[command(hide = true)]
     BareRelay(bare::Options),
+}
+
+/// The `chat-node` beside this program, where Cargo puts it.
+fn chat_node() -> PathBuf {
+    std::env::current_exe().unwrap_or_default().with_file_name("chat-node")
 }
 
 fn main() -> ExitCode {

@@ -13,8 +13,8 @@ use loopback::reserve;
 use tempfile::TempDir;
 
 use crate::{
+    load::stores::JetStream,
     process::{Process, wait_for},
-    protocol::JetStream,
 };
 
 pub(crate) const SERVERS: usize = 3;

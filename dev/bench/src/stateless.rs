@@ -1,19 +1,21 @@
 //! Chat nodes over a store, compared with a minimal relay over the same store.
 
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    process::Command,
-    time::Duration,
-};
+mod durability;
 
-use anyhow::Result;
+use std::{net::SocketAddr, path::PathBuf, process::Command, time::Duration};
+
+use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use fixtures::StoreServer;
 use loopback::reserve;
 
 use crate::{
-    load::{self, Bare, Dialect, Irc, Shape},
+    load::{
+        connection::Connection,
+        irc::{self, Echo},
+        open_loop::{self, Client, Role},
+        percentiles,
+    },
     process::{Process, cpu, wait_for},
     room::Room,
     store::{StoreKind, process_ids},
@@ -22,24 +24,30 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program, built for release.
-    #[arg(long)]
+    /// The `chat-node` program.
+    #[arg(long, default_value_os_t = crate::chat_node())]
     chat_node: PathBuf,
     /// Measure only this store. Can be given several times.
     #[arg(long)]
     store: Vec<StoreKind>,
+    /// Compare the durability settings of the stores instead: one node over each, in a closed loop.
+    #[arg(long, conflicts_with_all = ["subscribers", "rate", "messages"])]
+    durability: bool,
+    /// Number of rounds. They are interleaved.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
+    /// Clients that get every message.
     #[arg(long, default_value_t = 100)]
     subscribers: usize,
     /// Messages per second.
-    #[arg(long, default_value_t = 200)]
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
     /// Messages in each run.
     #[arg(long, default_value_t = 1000)]
     messages: u32,
 }
 
+const CHANNEL: &str = "#bench";
 /// Numbers of nodes that are measured.
 const NODES: [usize; 2] = [2, 4];
 
@@ -51,9 +59,10 @@ struct Subject {
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let shape =
-        Shape { subscribers: options.subscribers, per_second: options.rate, messages: options.messages };
     let stores: &[_] = if options.store.is_empty() { StoreKind::value_variants() } else { &options.store };
+    if options.durability {
+        return durability::run(&options.chat_node, stores, options.rounds);
+    }
     let subjects: Vec<_> =
         stores.iter().flat_map(|store| NODES.map(|nodes| Subject { store: *store, nodes })).collect();
     let mut rows: Vec<Row> = Vec::new();
@@ -72,11 +81,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             );
             // The order changes with each round, so that it does not matter.
             if round % 2 == 1 {
-                pair[0].rounds.push(bare(*subject, shape)?);
-                pair[1].rounds.push(ours(&options.chat_node, *subject, shape)?);
+                pair[0].rounds.push(bare(*subject, options)?);
+                pair[1].rounds.push(ours(*subject, options)?);
             } else {
-                pair[1].rounds.push(ours(&options.chat_node, *subject, shape)?);
-                pair[0].rounds.push(bare(*subject, shape)?);
+                pair[1].rounds.push(ours(*subject, options)?);
+                pair[0].rounds.push(bare(*subject, options)?);
             }
         }
     }
@@ -99,17 +108,17 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn ours(program: &Path, Subject { store, nodes }: Subject, shape: Shape) -> Result<RoundStats> {
+fn ours(Subject { store, nodes }: Subject, options: &Options) -> Result<RoundStats> {
     let server = store.start_flushing();
-    let mut room = Room::over_store(program, store, nodes, 1)?;
+    let mut room = Room::over_store(&options.chat_node, store, nodes, 1)?;
     (0..nodes).try_for_each(|n| room.write_url(n, &server.url()))?;
     room.start_nodes()?;
     let processes = (0..nodes).map(|n| Ok(room.process(n)?.id())).collect::<Result<Vec<_>>>()?;
     let addresses: Vec<_> = (0..nodes).map(|n| room.irc(n)).collect();
-    measure(&*server, &processes, &addresses, &Irc, shape)
+    measure(&*server, &processes, &addresses, |node, nick| irc::join(node, nick, CHANNEL, Echo::Off), options)
 }
 
-fn bare(Subject { store, nodes }: Subject, shape: Shape) -> Result<RoundStats> {
+fn bare(Subject { store, nodes }: Subject, options: &Options) -> Result<RoundStats> {
     let server = store.start_flushing();
     let mut processes = Vec::new();
     let addresses: Vec<_> = (0..nodes).map(|_| reserve()).collect();
@@ -120,28 +129,33 @@ fn bare(Subject { store, nodes }: Subject, shape: Shape) -> Result<RoundStats> {
     }
     addresses.iter().try_for_each(|address| wait_for(*address))?;
     let ids: Vec<_> = processes.iter().map(Process::id).collect();
-    measure(&*server, &ids, &addresses, &Bare, shape)
+    measure(&*server, &ids, &addresses, |relay, _| Connection::open(relay), options)
 }
 
+/// Subscribers are spread evenly over the servers, and the publisher is on the first.
 fn measure(
     store: &dyn StoreServer,
     processes: &[u32],
     addresses: &[SocketAddr],
-    dialect: &dyn Dialect,
-    shape: Shape,
+    join: fn(SocketAddr, &str) -> Result<Connection>,
+    options: &Options,
 ) -> Result<RoundStats> {
     let used = |ids: &[u32]| ids.iter().map(|id| cpu(*id)).sum::<Result<Duration>>();
-    let clients = load::join(addresses, dialect, shape)?;
+    let client = |server, nick: &str, role| Ok(Client::new(join(server, nick)?, CHANNEL, role));
+    let subscriber = |n: usize| client(addresses[n % addresses.len()], &format!("s{n}"), Role::Subscriber);
+    let mut clients = (0..options.subscribers).map(subscriber).collect::<Result<Vec<_>>>()?;
+    clients.push(client(addresses[0], "publisher", Role::Publisher)?);
+    // The servers still send lines about others who have joined.
+    std::thread::sleep(Duration::from_millis(500));
     let store_processes = process_ids(store)?;
     let (before, store_before) = (used(processes)?, used(&store_processes)?);
-    let seen = load::run(clients, dialect, shape)?;
+    let outcome =
+        open_loop::run(&clients, Duration::from_secs(1) / options.rate, |sent| sent < options.messages)?;
     let spent = used(processes)? - before;
-    let store_cpu = (used(&store_processes)? - store_before) / shape.messages;
-    let deliveries = f64::from(shape.messages) * shape.subscribers as f64;
-    Ok(RoundStats {
-        p50: seen.quantile(0.5),
-        p99: seen.quantile(0.99),
-        cpu: Duration::from_secs_f64(spent.as_secs_f64() / deliveries),
-        store_cpu,
-    })
+    let store_spent = used(&store_processes)? - store_before;
+    ensure!(outcome.refused == 0, "the room refused {} messages", outcome.refused);
+    let deliveries = outcome.latencies.len() as f64;
+    let [p50, p99] =
+        percentiles(outcome.latencies).context("--messages and --subscribers must be at least 1")?;
+    Ok(RoundStats { p50, p99, cpu: spent.div_f64(deliveries), store_cpu: store_spent / options.messages })
 }

@@ -2,6 +2,8 @@
 
 use std::{fmt::Write, time::Duration};
 
+use crate::load::closed_loop::{IN_FLIGHT, Measurement};
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RoundStats {
     pub(crate) p50: Duration,
@@ -23,10 +25,7 @@ pub(crate) fn render(rows: &[Row]) -> String {
     out.push_str("| | p50 ms | p99 ms | servers' CPU µs per delivery | store's CPU µs per message |\n|---|---|---|---|---|\n");
     for row in rows {
         let of = |pick: fn(&RoundStats) -> Duration, unit: f64| {
-            let mut all: Vec<f64> = row.rounds.iter().map(|stats| pick(stats).as_secs_f64() * unit).collect();
-            all.sort_by(f64::total_cmp);
-            let median = all[all.len() / 2];
-            format!("{median:.2} ({:.2}–{:.2})", all[0], all[all.len() - 1])
+            cell(row.rounds.iter().map(|stats| pick(stats).as_secs_f64() * unit), 2)
         };
         let (p50, p99) = (of(|f| f.p50, 1e3), of(|f| f.p99, 1e3));
         let (cpu, store) = (of(|f| f.cpu, 1e6), of(|f| f.store_cpu, 1e6));
@@ -38,7 +37,41 @@ pub(crate) fn render(rows: &[Row]) -> String {
 
 /// Median of the differences or ratios between two rows, which are taken round by round.
 pub(crate) fn paired(rows: (&Row, &Row), of: impl Fn(&RoundStats, &RoundStats) -> f64) -> f64 {
-    let mut all: Vec<f64> = rows.0.rounds.iter().zip(&rows.1.rounds).map(|(a, b)| of(a, b)).collect();
+    median(rows.0.rounds.iter().zip(&rows.1.rounds).map(|(a, b)| of(a, b)))
+}
+
+/// A Markdown table of closed loops. Each row has a name, and its measurements by number of messages in flight, then by
+/// round.
+pub(crate) fn render_closed_loops<'a>(
+    rows: impl Iterator<Item = (&'a str, &'a [Vec<Measurement>; IN_FLIGHT.len()])>,
+) -> String {
+    let mut out =
+        String::from("| | in flight | acknowledged a second | p50 ms | p99 ms |\n|---|---|---|---|---|\n");
+    for (name, measurements) in rows {
+        for (in_flight, rounds) in IN_FLIGHT.iter().zip(measurements) {
+            let per_second = cell(rounds.iter().map(|round| round.per_second), 0);
+            let p50 = cell(rounds.iter().map(|round| round.p50.as_secs_f64() * 1e3), 2);
+            let p99 = cell(rounds.iter().map(|round| round.p99.as_secs_f64() * 1e3), 2);
+            writeln!(out, "| {name} | {in_flight} | {per_second} | {p50} | {p99} |")
+                .expect("writing to a String does not fail");
+        }
+    }
+    out
+}
+
+pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
+    spread(values)[1]
+}
+
+/// The median of the values, and their range.
+fn cell(values: impl Iterator<Item = f64>, digits: usize) -> String {
+    let [lowest, median, highest] = spread(values);
+    format!("{median:.digits$} ({lowest:.digits$}–{highest:.digits$})")
+}
+
+/// The lowest value, the median and the highest value.
+fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
+    let mut all: Vec<f64> = values.collect();
     all.sort_by(f64::total_cmp);
-    all[all.len() / 2]
+    [all[0], all[all.len() / 2], all[all.len() - 1]]
 }

@@ -172,8 +172,8 @@ fn run(stalled_ms: u64, newcomer_cost: u64) -> Outcome {
         }
     }
     outcome.connections = room.connections - connections;
-    outcome.lost_messages =
-        room.visitors.iter().map(|visitor| visitor.member.lost + visitor.member.lost_sessions).sum();
+    let lost = |member: &Member| member.faults(0).lost + member.faults(0).reordered + member.lost_sessions;
+    outcome.lost_messages = room.visitors.iter().map(|visitor| lost(&visitor.member)).sum();
     outcome
 }
 

@@ -85,6 +85,12 @@ impl TestServer {
         self.report("replication", "role").as_deref() == Some("slave")
     }
 
+    /// Whether the server is new enough for `?flushedReplicas`.
+    pub fn reports_flushes(&self) -> bool {
+        let version = self.report("server", "redis_version").expect("its version");
+        ["7.2", "7.4", "8."].iter().any(|new| version.starts_with(new))
+    }
+
     /// Writes all data to the file `dump.rdb` in [`Self::directory`].
     pub fn save(&self) {
         let mut connection = self.client().expect("the server answers");

@@ -1,7 +1,7 @@
 //! A process with many clients. It reports ten times a second what they experience, until its input ends.
 
 use std::{
-    io::{ErrorKind, Read, Write},
+    io::Read,
     net::{Ipv4Addr, SocketAddr},
     sync::{
         Arc,
@@ -12,17 +12,20 @@ use std::{
 
 use anyhow::{Context, Result};
 use clap::Args;
-use clients::member::{Answer, Behavior, Member};
-use mio::{Events, Interest, Poll, Token, net::TcpStream};
+use clients::{
+    member::{Answer, Behavior, Member},
+    sequence::Faults,
+};
+use mio::{Events, Poll};
 use socket2::{Domain, Socket, Type};
+
+use crate::load::{ANSWERED_WITHIN, connection::Connection};
 
 /// Time between a lost connection and the next attempt. Most clients wait for longer.
 const PAUSE: Duration = Duration::from_millis(200);
 const REPORT_EVERY: Duration = Duration::from_millis(100);
 /// The more connections one address has to the same node, the longer Linux searches for a free port.
 const CLIENTS_PER_ADDRESS: usize = 100;
-/// Time for the last messages to arrive.
-const LAST_MESSAGES_WITHIN: Duration = Duration::from_secs(20);
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -53,8 +56,7 @@ pub(super) struct Report {
     pub(super) connections: u64,
     /// Slowest acknowledgement since the last report, of a client that has never lost its connection.
     pub(super) slowest_ms: u64,
-    pub(super) lost: u64,
-    pub(super) repeated: u64,
+    pub(super) faults: Faults,
     pub(super) lost_sessions: u64,
     /// Connections to each node that were lost after they had led into the room.
     pub(super) ended: Vec<u64>,
@@ -62,40 +64,34 @@ pub(super) struct Report {
 
 impl Report {
     fn line(&self) -> String {
-        let Self { here, connections, slowest_ms, lost, repeated, lost_sessions, ended } = self;
+        let Self { here, connections, slowest_ms, faults, lost_sessions, ended } = self;
+        let Faults { lost, duplicated, reordered } = faults;
         let ended: Vec<_> = ended.iter().map(u64::to_string).collect();
-        format!("{here} {connections} {slowest_ms} {lost} {repeated} {lost_sessions} {}", ended.join(" "))
+        let ended = ended.join(" ");
+        format!("{here} {connections} {slowest_ms} {lost} {duplicated} {reordered} {lost_sessions} {ended}")
     }
 
     pub(super) fn parse(line: &str) -> Result<Self> {
         let numbers = line.split(' ').map(str::parse).collect::<Result<Vec<u64>, _>>();
         let numbers = numbers.with_context(|| format!("a client process printed {line:?}"))?;
-        let [here, connections, slowest_ms, lost, repeated, lost_sessions, ended @ ..] = &numbers[..] else {
+        let [here, connections, slowest_ms, lost, duplicated, reordered, lost_sessions, ref ended @ ..] =
+            numbers[..]
+        else {
             anyhow::bail!("a client process printed {line:?}");
         };
-        Ok(Self {
-            here: *here,
-            connections: *connections,
-            slowest_ms: *slowest_ms,
-            lost: *lost,
-            repeated: *repeated,
-            lost_sessions: *lost_sessions,
-            ended: ended.to_vec(),
-        })
+        let faults = Faults { lost, duplicated, reordered };
+        Ok(Self { here, connections, slowest_ms, faults, lost_sessions, ended: ended.to_vec() })
     }
 }
 
 struct Slot {
     member: Member,
     address: Ipv4Addr,
-    socket: Option<TcpStream>,
+    connection: Option<Connection>,
     /// The node of the current or last connection.
     node: usize,
     /// When the next connection may begin.
     at: Duration,
-    /// The beginning of a line whose end has not arrived.
-    rest: Vec<u8>,
-    unsent: String,
     has_lost_connection: bool,
 }
 
@@ -105,6 +101,8 @@ struct Crowd {
     slots: Vec<Slot>,
     report: Report,
     buffer: Vec<u8>,
+    /// Lines that a member has just written.
+    said: String,
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -126,11 +124,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let slot = |n: usize| Slot {
         member: Member::new(options.first + n, behavior, Duration::ZERO),
         address: address(options.first + n),
-        socket: None,
+        connection: None,
         node: n % options.nodes.len(),
         at: Duration::from_secs_f64(n as f64 / options.per_second),
-        rest: Vec::new(),
-        unsent: String::new(),
         has_lost_connection: false,
     };
     let mut crowd = Crowd {
@@ -139,6 +135,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         slots: (0..options.clients).map(slot).collect(),
         report: Report { ended: vec![0; options.nodes.len()], ..Report::default() },
         buffer: vec![0; 64 << 10],
+        said: String::new(),
     };
     let mut events = Events::with_capacity(1024);
     let (mut next_report, mut last_messages_until) = (Duration::ZERO, None);
@@ -155,10 +152,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             println!("{}", crowd.take_report().line());
         }
         if !writes {
-            let until = *last_messages_until.get_or_insert(now + LAST_MESSAGES_WITHIN);
+            let until = *last_messages_until.get_or_insert(now + ANSWERED_WITHIN);
             if crowd.is_complete() || now > until {
-                crowd.count_missing();
-                println!("{}", crowd.take_report().line());
+                println!("{}", Report { faults: crowd.final_faults(), ..crowd.take_report() }.line());
                 return Ok(());
             }
         }
@@ -172,7 +168,7 @@ fn address(number: usize) -> Ipv4Addr {
 }
 
 /// Begins a connection.
-fn open(from: Ipv4Addr, to: SocketAddr) -> std::io::Result<TcpStream> {
+fn open(from: Ipv4Addr, to: SocketAddr) -> std::io::Result<Connection> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     socket.bind(&SocketAddr::from((from, 0)).into())?;
@@ -180,7 +176,7 @@ fn open(from: Ipv4Addr, to: SocketAddr) -> std::io::Result<TcpStream> {
         Err(error) if error.raw_os_error() != Some(rustix::io::Errno::INPROGRESS.raw_os_error()) => {
             Err(error)
         }
-        _ => Ok(TcpStream::from_std(socket.into())),
+        _ => Ok(Connection::over(socket.into())),
     }
 }
 
@@ -189,12 +185,12 @@ impl Crowd {
     fn advance(&mut self, now: Duration, writes: bool) {
         for n in 0..self.slots.len() {
             let slot = &mut self.slots[n];
-            match &slot.socket {
+            match &slot.connection {
                 None if now >= slot.at => self.connect(n, now),
                 None => {}
                 Some(_) if slot.member.gives_up(now) => self.leave(n, now),
                 Some(_) => {
-                    slot.member.write(now, writes, &mut slot.unsent);
+                    slot.member.write(now, writes, &mut self.said);
                     self.send(n, now);
                 }
             }
@@ -204,20 +200,14 @@ impl Crowd {
     fn connect(&mut self, n: usize, now: Duration) {
         let slot = &mut self.slots[n];
         self.report.connections += 1;
-        let opened = open(slot.address, self.nodes[slot.node]).and_then(|mut stream| {
-            let interest = Interest::READABLE | Interest::WRITABLE;
-            self.poll.registry().register(&mut stream, Token(n), interest)?;
-            Ok(stream)
-        });
-        slot.rest.clear();
-        slot.unsent.clear();
-        match opened {
-            Ok(stream) => {
-                slot.socket = Some(stream);
-                slot.member.connected(now, &mut slot.unsent);
-            }
-            Err(_) => self.leave(n, now),
+        let Ok(connection) = open(slot.address, self.nodes[slot.node]) else { return self.leave(n, now) };
+        let connection = slot.connection.insert(connection);
+        if connection.register(&self.poll, n).is_err() {
+            return self.leave(n, now);
         }
+        slot.member.connected(now, &mut self.said);
+        connection.queue(&self.said);
+        self.said.clear();
     }
 
     /// Ends a connection; the next one leads to another node. Clients of one node spread over all others, as behind
@@ -229,85 +219,74 @@ impl Crowd {
             slot.has_lost_connection = true;
         }
         slot.member.disconnected();
-        (slot.socket, slot.at) = (None, now + PAUSE);
+        (slot.connection, slot.at) = (None, now + PAUSE);
+        self.said.clear();
         let others = self.nodes.len() - 1;
         slot.node = (slot.node + 1 + (n / self.nodes.len()) % others.max(1)) % self.nodes.len();
     }
 
     fn transfer(&mut self, n: usize, now: Duration) {
-        self.send(n, now);
-        loop {
-            let slot = &mut self.slots[n];
-            let Some(socket) = &mut slot.socket else { return };
-            let read = match socket.read(&mut self.buffer) {
-                Ok(0) => return self.leave(n, now),
-                Ok(read) => read,
-                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::NotConnected) => {
-                    break;
-                }
-                Err(_) => return self.leave(n, now),
-            };
-            slot.rest.extend_from_slice(&self.buffer[..read]);
-            let Some(end) = slot.rest.iter().rposition(|byte| *byte == b'\n') else { continue };
-            let whole: Vec<u8> = slot.rest.drain(..=end).collect();
-            for line in whole.split(|byte| *byte == b'\n') {
-                let text = String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(line));
-                match slot.member.receive(&text, now, &mut slot.unsent) {
-                    Answer::Nothing => {}
-                    Answer::Acknowledged(after) if !slot.has_lost_connection => {
-                        let after_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
-                        self.report.slowest_ms = self.report.slowest_ms.max(after_ms);
-                    }
-                    Answer::Acknowledged(_) => {}
-                    Answer::Leave => return self.leave(n, now),
-                }
-            }
+        match self.receive(n, now) {
+            Some(()) => self.send(n, now),
+            None => self.leave(n, now),
         }
-        self.send(n, now);
+    }
+
+    /// Gives a member the lines that have arrived. Returns `None` if its connection ends.
+    fn receive(&mut self, n: usize, now: Duration) -> Option<()> {
+        let Slot { member, connection, has_lost_connection, .. } = &mut self.slots[n];
+        let Some(connection) = connection else { return Some(()) };
+        while connection.read(&mut self.buffer).ok()? {
+            let mut leaves = false;
+            let taken = connection.take_lines(|line| {
+                match if leaves { Answer::Leave } else { member.receive(line, now, &mut self.said) } {
+                    Answer::Acknowledged(after) if !*has_lost_connection => {
+                        self.report.slowest_ms = self.report.slowest_ms.max(after.as_millis().try_into()?);
+                    }
+                    Answer::Nothing | Answer::Acknowledged(_) => {}
+                    Answer::Leave => leaves = true,
+                }
+                Ok(())
+            });
+            taken.ok().filter(|()| !leaves)?;
+        }
+        Some(())
     }
 
     fn send(&mut self, n: usize, now: Duration) {
-        let slot = &mut self.slots[n];
-        let Some(socket) = &mut slot.socket else { return };
-        while !slot.unsent.is_empty() {
-            match socket.write(slot.unsent.as_bytes()) {
-                Ok(written) => drop(slot.unsent.drain(..written)),
-                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::NotConnected) => {
-                    return;
-                }
-                Err(_) => return self.leave(n, now),
-            }
+        let Some(connection) = &mut self.slots[n].connection else { return };
+        connection.queue(&self.said);
+        self.said.clear();
+        if connection.flush().is_err() {
+            self.leave(n, now);
         }
     }
 
-    /// Whether everybody is there, and has every message of the channel's writer.
+    /// Whether everybody is there, and has the last message of the channel's writer.
     fn is_complete(&self) -> bool {
-        self.slots.iter().all(|slot| slot.member.is_here && !slot.member.waits()) && self.missing() == 0
+        self.slots.iter().all(|slot| slot.member.is_here && !slot.member.waits())
+            && self.final_faults() == self.faults()
     }
 
-    /// Messages that have not reached a member of their channel.
-    fn missing(&self) -> u64 {
+    /// The faults that the members have noticed.
+    fn faults(&self) -> Faults {
+        self.slots.iter().map(|slot| slot.member.faults(0)).sum()
+    }
+
+    /// The faults if nothing more arrives.
+    fn final_faults(&self) -> Faults {
         let size = self.slots.first().map_or(1, |slot| slot.member.channel_size());
-        let channels = self.slots.chunks(size);
-        let missing = |channel: &[Slot]| {
-            let written = channel[0].member.messages();
-            // A member without any may have joined after the last one.
-            let seen = channel.iter().map(|slot| slot.member.messages()).filter(|seen| *seen > 0);
-            seen.map(|seen| written.saturating_sub(seen)).sum::<u64>()
+        let of_channel = |channel: &[Slot]| {
+            channel.iter().map(|slot| slot.member.faults(channel[0].member.written())).sum::<Faults>()
         };
-        channels.map(missing).sum()
-    }
-
-    fn count_missing(&mut self) {
-        self.report.lost += self.missing();
+        self.slots.chunks(size).map(of_channel).sum()
     }
 
     fn take_report(&mut self) -> Report {
         let of = |count: fn(&Member) -> u64| self.slots.iter().map(|slot| count(&slot.member)).sum::<u64>();
         let report = Report {
             here: of(|member| u64::from(member.is_here)),
-            lost: self.report.lost + of(|member| member.lost),
-            repeated: of(|member| member.repeated),
+            faults: self.faults(),
             lost_sessions: of(|member| member.lost_sessions),
             ..self.report.clone()
         };

@@ -12,11 +12,8 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use clients::server_time;
 
-use super::{
-    env::{FaultEnv, Proof},
-    load::channel_in_each_shard,
-};
-use crate::room::wait_until;
+use super::env::{FaultEnv, Proof};
+use crate::{load::channel_in_each_shard, room::wait_until};
 
 /// The dynamic linker fills in `$LIB`. The program `faketime` would run the node as its child, out of the reach of
 /// signals.

@@ -12,7 +12,6 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use chat_state::ids::{ShardId, channel_shard};
 use clients::{
     checkers,
     client::ClientBehavior,
@@ -26,6 +25,8 @@ use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
+
+use crate::load::channel_in_each_shard;
 
 /// Readers in each channel.
 const READERS: usize = 2;
@@ -183,15 +184,6 @@ impl Load {
             affected,
         })
     }
-}
-
-/// For each shard, the first of the channel names with this prefix that falls into it.
-pub(super) fn channel_in_each_shard(prefix: &str, shards: u16) -> Vec<String> {
-    let channel = |shard| {
-        let mut names = (0_u32..).map(|n| format!("{prefix}{n}"));
-        names.find(|name| channel_shard(name, shards) == ShardId(shard)).expect("names fall into every shard")
-    };
-    (1..=shards).map(channel).collect()
 }
 
 fn fork_random(random: &mut Random) -> Random {

@@ -38,12 +38,12 @@ const STOPS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(2)
 #[derive(Args)]
 struct RunOptions {
     /// The `chat-node` program.
-    #[arg(long)]
+    #[arg(long, default_value_os_t = crate::chat_node())]
     chat_node: PathBuf,
     /// Seconds for which a fault lasts or is repeated.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Seed for the choice of nodes and times. Random if left out.
+    /// Seed for the choice of nodes and times, as an earlier run printed it. Random if left out.
     #[arg(long)]
     seed: Option<u64>,
     /// Channel shards. Clients talk in one channel of each.

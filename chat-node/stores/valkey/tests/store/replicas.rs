@@ -131,16 +131,10 @@ fn a_failover_that_loses_unconfirmed_entries_is_survived() {
     assert!(deliveries(&mut node, number) >= 1, "the node did not send the request again");
 }
 
-/// Whether the server is new enough for `?flushedReplicas`.
-fn reports_flushes(server: &TestServer) -> bool {
-    let version = server.report("server", "redis_version").expect("its version");
-    ["7.2", "7.4", "8."].iter().any(|new| version.starts_with(new))
-}
-
 #[test]
 fn a_primary_that_never_flushes_is_told_from_missing_replicas() {
     let store = Replicated::with(1);
-    if !reports_flushes(&store.primary) {
+    if !store.primary.reports_flushes() {
         return;
     }
     store.primary.write_url(&format!("{}&flushedReplicas=1", url(&store.primary)));
@@ -161,7 +155,7 @@ fn flushed_replicas_are_a_quorum_where_the_server_supports_it() {
     let store = Replicated::with(1);
     let wanted = format!("{}&flushedReplicas=1", url(&store.primary));
     store.primary.write_url(&wanted);
-    if reports_flushes(&store.primary) {
+    if store.primary.reports_flushes() {
         let mut node = Node::start(&store, 1);
         node.store_one();
         drop(node);

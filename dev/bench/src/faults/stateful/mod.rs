@@ -31,6 +31,7 @@ type FaultEnv<'a> = env::FaultEnv<'a, Switch>;
 pub(crate) struct Options {
     #[command(flatten)]
     run: RunOptions,
+    /// Nodes of the room: 3, 5 or 7.
     #[arg(long, default_value_t = 3, value_parser = nodes)]
     nodes: usize,
     /// Run only this scenario. Can be given several times.

@@ -1,0 +1,88 @@
+//! As much of IRC as the load generators need.
+
+use std::net::SocketAddr;
+
+use anyhow::{Result, bail};
+
+use super::{ANSWERED_WITHIN, channel_in_shard, closed_loop, connection::Connection, write_text};
+
+/// Whether a client gets its own messages back, once they are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Echo {
+    On,
+    Off,
+}
+
+/// Connects, registers and joins a channel.
+pub(crate) fn join(server: SocketAddr, nick: &str, channel: &str, echo: Echo) -> Result<Connection> {
+    let mut connection = Connection::open(server)?;
+    if echo == Echo::On {
+        connection.queue("CAP REQ :echo-message\r\nCAP END\r\n");
+    }
+    connection.queue(&format!("NICK {nick}\r\nUSER bench 0 * :bench\r\nJOIN {channel}\r\n"));
+    connection.wait_for_line(" 366 ", ANSWERED_WITHIN)?;
+    Ok(connection)
+}
+
+pub(super) fn write_message(channel: &str, number: u32, out: &mut Vec<u8>) {
+    for part in ["PRIVMSG ", channel, " :"] {
+        out.extend_from_slice(part.as_bytes());
+    }
+    write_text(number, out);
+    out.extend_from_slice(b"\r\n");
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Line {
+    Message(u32),
+    /// The server refused a message of this client.
+    Refusal,
+    Other,
+}
+
+/// Fails if the line ends the connection.
+pub(super) fn parse(line: &str) -> Result<Line> {
+    let text = line.rsplit_once('@').filter(|(head, _)| head.ends_with(" :"));
+    Ok(match text.and_then(|(_, text)| text.split_once(' ')?.0.parse().ok()) {
+        Some(number) => Line::Message(number),
+        None if line.starts_with("ERROR ") => bail!("the server disconnected a client: {line}"),
+        None if line.contains("FAIL ") => Line::Refusal,
+        None => Line::Other,
+    })
+}
+
+/// Runs a closed loop with clients that are spread over the nodes. Each has a channel of its own, and the channels are
+/// spread over the shards.
+pub(crate) fn measure(
+    nodes: &[SocketAddr],
+    shards: u16,
+    in_flight: usize,
+) -> Result<closed_loop::Measurement> {
+    let name = |client| format!("f{in_flight}c{client}");
+    let channel = |(client, shard)| channel_in_shard(&format!("#{}n", name(client)), shard, shards);
+    let channels = (0..closed_loop::clients(in_flight)).zip((1..=shards).cycle()).map(channel);
+    let mut protocol = Channels(channels.collect());
+    let joined = |(n, channel): (usize, &String)| join(nodes[n % nodes.len()], &name(n), channel, Echo::On);
+    let connections = protocol.0.iter().enumerate().map(joined).collect::<Result<_>>()?;
+    closed_loop::run(connections, &mut protocol, in_flight)
+}
+
+/// The channel of each client. The echo of a message is its acknowledgement.
+struct Channels(Vec<String>);
+
+impl closed_loop::Protocol for Channels {
+    fn write(&mut self, client: usize, number: u32, out: &mut Vec<u8>) {
+        write_message(&self.0[client], number, out);
+    }
+
+    fn read(&mut self, _: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()> {
+        connection.take_lines(|line| {
+            match parse(line)? {
+                Line::Message(number) => numbers.push(number),
+                Line::Refusal => bail!("the server refused a message: {line}"),
+                Line::Other => {}
+            }
+            Ok(())
+        })
+    }
+}

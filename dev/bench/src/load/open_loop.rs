@@ -1,0 +1,199 @@
+//! Load in an open loop: the writers send in turn at fixed times, whatever comes back. Latencies count from the time at
+//! which a message was meant to be sent, so a delay of its writer is included (no coordinated omission).
+
+use std::{
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicU32, Ordering},
+    },
+    thread::{self, sleep},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, ensure};
+use clients::sequence::{Faults, Sequence};
+use mio::{Events, Poll};
+
+use super::{
+    ANSWERED_WITHIN,
+    connection::Connection,
+    irc::{self, Line},
+};
+
+/// Time until the first message, in which lines from before the run are read.
+const LEAD: Duration = Duration::from_millis(50);
+/// Longest time between two checks whether the loop must end.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// Writes, and ignores the messages that it gets.
+    Publisher,
+    /// Must get every message of its channel.
+    Subscriber,
+    /// Writes, and must get every message of its channel. The echo of its own is their acknowledgement.
+    Both,
+}
+
+/// A client that has joined its channel.
+pub(crate) struct Client {
+    /// The thread that sends shares it with the one that receives.
+    connection: Mutex<Connection>,
+    channel: String,
+    role: Role,
+}
+
+impl Client {
+    pub(crate) fn new(connection: Connection, channel: &str, role: Role) -> Self {
+        Self { connection: Mutex::new(connection), channel: channel.to_owned(), role }
+    }
+
+    fn connection(&self) -> MutexGuard<'_, Connection> {
+        self.connection.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    pub(crate) sent: u32,
+    /// Messages that the server refused and did not store.
+    pub(crate) refused: u64,
+    /// Latency of every delivery.
+    pub(crate) latencies: Vec<Duration>,
+    /// Times of the acknowledgements of each writer.
+    pub(crate) acknowledged: Vec<Vec<Instant>>,
+}
+
+/// Sends a message every `apart`, as long as `more` holds for the number of those sent. Then it waits for the messages
+/// in flight. Fails unless every message that was not refused reaches its whole channel, once and in order.
+pub(crate) fn run(clients: &[Client], apart: Duration, more: impl Fn(u32) -> bool + Sync) -> Result<Outcome> {
+    let writers = (0..clients.len()).filter(|n| clients[*n].role != Role::Subscriber).collect();
+    let run = Run { clients, writers, began: Instant::now() + LEAD, apart, sent: AtomicU32::new(0) };
+    let has_ended = AtomicBool::new(false);
+    thread::scope(|scope| {
+        // The sender has a thread of its own: a sleep ends within microseconds, and a poll only within a millisecond.
+        let sender = scope.spawn(|| run.send(|sent| more(sent) && !has_ended.load(Ordering::Relaxed)));
+        let outcome = run.receive(|| sender.is_finished());
+        has_ended.store(true, Ordering::Relaxed);
+        sender.join().expect("the sender does not panic").and(outcome)
+    })
+}
+
+/// Message `n` of a run is message `n / writers` of writer `n % writers`.
+struct Run<'a> {
+    clients: &'a [Client],
+    /// Indexes of the clients that write.
+    writers: Vec<usize>,
+    began: Instant,
+    apart: Duration,
+    sent: AtomicU32,
+}
+
+/// What a client has received.
+#[derive(Clone)]
+struct Received {
+    /// By writer.
+    sequences: Vec<Sequence>,
+    acknowledged: Vec<Instant>,
+    refused: u64,
+}
+
+impl Run<'_> {
+    fn due(&self, number: u32) -> Instant {
+        self.began + self.apart * number
+    }
+
+    fn send(&self, more: impl Fn(u32) -> bool) -> Result<()> {
+        for (number, writer) in (0..).take_while(|sent| more(*sent)).zip(self.writers.iter().cycle()) {
+            sleep(self.due(number).saturating_duration_since(Instant::now()));
+            self.sent.store(number + 1, Ordering::Release);
+            let client = &self.clients[*writer];
+            let mut connection = client.connection();
+            irc::write_message(&client.channel, number, &mut connection.unsent);
+            connection.flush()?;
+        }
+        Ok(())
+    }
+
+    fn receive(&self, is_all_sent: impl Fn() -> bool) -> Result<Outcome> {
+        let mut poll = Poll::new()?;
+        let mut events = Events::with_capacity(1024);
+        for (n, client) in self.clients.iter().enumerate() {
+            client.connection().register(&poll, n)?;
+        }
+        let sequences = vec![Sequence::default(); self.writers.len()];
+        let mut all = vec![Received { sequences, acknowledged: Vec::new(), refused: 0 }; self.clients.len()];
+        // Growing it would pause the receiver.
+        let mut latencies = Vec::with_capacity(1 << 20);
+        let mut buffer = vec![0; 64 << 10];
+        let mut deadline = None;
+        let faults = loop {
+            poll.poll(&mut events, Some(POLL_INTERVAL))?;
+            for n in events.iter().map(|event| event.token().0) {
+                self.read(n, &mut buffer, &mut all[n], &mut latencies)?;
+            }
+            if is_all_sent() {
+                let (now, faults) = (Instant::now(), self.faults(&all));
+                if faults.lost == 0 || now > *deadline.get_or_insert(now + ANSWERED_WITHIN) {
+                    break faults;
+                }
+            }
+        };
+        faults.check()?;
+        Ok(Outcome {
+            sent: self.sent.load(Ordering::Acquire),
+            refused: all.iter().map(|received| received.refused).sum(),
+            latencies,
+            acknowledged: self.writers.iter().map(|n| std::mem::take(&mut all[*n].acknowledged)).collect(),
+        })
+    }
+
+    /// Handles everything that has arrived for client `n`.
+    fn read(
+        &self,
+        n: usize,
+        buffer: &mut [u8],
+        received: &mut Received,
+        latencies: &mut Vec<Duration>,
+    ) -> Result<()> {
+        let (client, writers) = (&self.clients[n], self.writers.len());
+        let mut connection = client.connection();
+        while connection.read(buffer)? {
+            let now = Instant::now();
+            connection.take_lines(|line| {
+                match irc::parse(line)? {
+                    Line::Message(number) if client.role != Role::Publisher => {
+                        ensure!(
+                            number < self.sent.load(Ordering::Acquire),
+                            "message {number} was never sent"
+                        );
+                        let (count, writer) = (number as usize / writers, number as usize % writers);
+                        if received.sequences[writer].receive(count as u64) {
+                            latencies.push(now.saturating_duration_since(self.due(number)));
+                            received.acknowledged.extend((self.writers[writer] == n).then_some(now));
+                        }
+                    }
+                    Line::Refusal => received.refused += 1,
+                    Line::Message(_) | Line::Other => {}
+                }
+                Ok(())
+            })?;
+        }
+        Ok(connection.flush()?)
+    }
+
+    /// The faults of all clients, in the messages of each writer in their channel.
+    fn faults(&self, all: &[Received]) -> Faults {
+        let sent = self.sent.load(Ordering::Acquire) as usize;
+        let of_writer = |(writer, n): (usize, &usize)| {
+            let written = sent.saturating_sub(writer).div_ceil(self.writers.len()) as u64;
+            let reads = |client: &Client| {
+                client.role != Role::Publisher && client.channel == self.clients[*n].channel
+            };
+            let readers = self.clients.iter().zip(all).filter(|(client, _)| reads(client));
+            let faults = readers.map(|(_, reader)| reader.sequences[writer].faults(written));
+            faults.map(|faults| faults.with_refused(all[*n].refused)).sum::<Faults>()
+        };
+        self.writers.iter().enumerate().map(of_writer).sum()
+    }
+}

@@ -1,0 +1,164 @@
+//! Protocols of the stores that `commit` compares with rooms.
+
+use std::{collections::BTreeMap, io::Write, net::SocketAddr};
+
+use anyhow::{Context, Result, bail};
+
+use super::{ANSWERED_WITHIN, TEXT_BYTES, closed_loop::Protocol, connection::Connection, write_text};
+
+/// Pushes onto a list. The server replies with the list's length.
+pub(crate) struct Redis {
+    /// Number of replies, by client.
+    answered: Vec<u32>,
+    /// Length of the list before the run, and the greatest one since.
+    lengths: (u64, u64),
+}
+
+impl Redis {
+    pub(crate) fn new(server: SocketAddr, clients: usize) -> Result<Self> {
+        let mut connection = Connection::open(server)?;
+        connection.queue("LLEN bench\r\n");
+        let length = length(&connection.wait_for("the length of the list", ANSWERED_WITHIN, |_| Ok(true))?)?;
+        Ok(Self { answered: vec![0; clients], lengths: (length, length) })
+    }
+}
+
+fn length(reply: &str) -> Result<u64> {
+    Ok(reply.strip_prefix(':').with_context(|| format!("unexpected reply of the store: {reply}"))?.parse()?)
+}
+
+impl Protocol for Redis {
+    fn write(&mut self, _: usize, number: u32, out: &mut Vec<u8>) {
+        write!(out, "*3\r\n$5\r\nRPUSH\r\n$5\r\nbench\r\n${TEXT_BYTES}\r\n").expect("a Vec grows");
+        write_text(number, out);
+        out.extend_from_slice(b"\r\n");
+    }
+
+    /// The server replies to the commands in their order.
+    fn read(&mut self, client: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()> {
+        connection.take_lines(|line| {
+            self.lengths.1 = self.lengths.1.max(length(line)?);
+            numbers.push(self.answered[client]);
+            self.answered[client] += 1;
+            Ok(())
+        })
+    }
+
+    fn stored(&self) -> Option<u64> {
+        Some(self.lengths.1 - self.lengths.0)
+    }
+}
+
+/// Publishes to streams, over which the clients are spread. The server replies with the message's
+/// number in its stream.
+pub(crate) struct JetStream {
+    streams: usize,
+    /// By stream, the first and the last number that was stored by this client.
+    numbers: BTreeMap<String, (u64, u64)>,
+}
+
+impl JetStream {
+    pub(crate) fn new(streams: usize) -> Self {
+        Self { streams, numbers: BTreeMap::new() }
+    }
+
+    pub(crate) fn open_connection(client: usize, server: SocketAddr) -> Result<Connection> {
+        let mut connection = Connection::open(server)?;
+        connection.queue("CONNECT {\"verbose\":false,\"pedantic\":false}\r\n");
+        connection.queue(&format!("SUB _a.{client}.* 1\r\nPING\r\n"));
+        connection.wait_for_line("PONG", ANSWERED_WITHIN)?;
+        Ok(connection)
+    }
+
+    /// Tries once to create a stream. The servers may not have found each other yet.
+    pub(crate) fn create(server: SocketAddr, stream: usize, replicas: usize) -> Result<String> {
+        let mut connection = Self::open_connection(0, server)?;
+        let wanted = format!(
+            "{{\"name\":\"S{stream}\",\"subjects\":[\"s{stream}\"],\"storage\":\"file\",\"retention\":\"limits\",\
+             \"discard\":\"old\",\"num_replicas\":{replicas}}}"
+        );
+        let length = wanted.len();
+        connection.queue(&format!("PUB $JS.API.STREAM.CREATE.S{stream} _a.0.0 {length}\r\n{wanted}\r\n"));
+        let answer =
+            connection.wait_for("the new stream", ANSWERED_WITHIN, |line| Ok(line.starts_with('{')))?;
+        if answer.contains("\"error\"") || !answer.contains("\"config\"") {
+            bail!("cannot create a stream: {answer}");
+        }
+        Ok(answer)
+    }
+
+    fn acknowledged(&mut self, subject: &str, body: &str) -> Result<u32> {
+        let answer: serde_json::Value = serde_json::from_str(body).with_context(|| body.to_owned())?;
+        let stream =
+            answer["stream"].as_str().with_context(|| format!("the server refused a message: {body}"))?;
+        let number =
+            answer["seq"].as_u64().with_context(|| format!("the server refused a message: {body}"))?;
+        let (first, last) = self.numbers.entry(stream.to_owned()).or_insert((number, number));
+        (*first, *last) = (number.min(*first), number.max(*last));
+        subject
+            .rsplit('.')
+            .next()
+            .and_then(|number| number.parse().ok())
+            .context("unexpected subject of a reply")
+    }
+}
+
+impl Protocol for JetStream {
+    fn write(&mut self, client: usize, number: u32, out: &mut Vec<u8>) {
+        write!(out, "PUB s{} _a.{client}.{number} {TEXT_BYTES}\r\n", client % self.streams)
+            .expect("a Vec grows");
+        write_text(number, out);
+        out.extend_from_slice(b"\r\n");
+    }
+
+    fn read(&mut self, _: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()> {
+        let Connection { received, unsent: out, .. } = connection;
+        let mut taken = 0;
+        while let Some(end) = received[taken..].iter().position(|byte| *byte == b'\n') {
+            let line = String::from_utf8_lossy(&received[taken..taken + end]).trim_end().to_owned();
+            let mut after = taken + end + 1;
+            if line == "PING" {
+                out.extend_from_slice(b"PONG\r\n");
+            } else if line.starts_with("-ERR") {
+                bail!("the server refused a message: {line}");
+            } else if let Some(head) = line.strip_prefix("MSG ") {
+                let words: Vec<&str> = head.split(' ').collect();
+                let length: usize = words.last().context("a reply without a length")?.parse()?;
+                let Some(body) = received.get(after..after + length + 2) else { break };
+                let body = String::from_utf8_lossy(body).into_owned();
+                after += length + 2;
+                numbers.push(self.acknowledged(words[0], body.trim_end())?);
+            }
+            taken = after;
+        }
+        received.drain(..taken);
+        Ok(())
+    }
+
+    fn stored(&self) -> Option<u64> {
+        Some(self.numbers.values().map(|(first, last)| last - first + 1).sum())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_split_acknowledgement_counts_once() {
+        let mut protocol = JetStream::new(1);
+        let whole = b"MSG _a.3.7 1 25\r\n{\"stream\":\"S0\",\"seq\":912}\r\n";
+        let mut connection = Connection::idle();
+        assert!(connection.feed(&mut protocol, &whole[..30]).is_empty());
+        assert_eq!(connection.feed(&mut protocol, &whole[30..]), [7]);
+        assert_eq!((connection.received.len(), protocol.stored()), (0, Some(1)));
+    }
+
+    #[test]
+    fn only_whole_lines_are_read() {
+        let mut redis = Redis { answered: vec![0], lengths: (0, 0) };
+        let mut connection = Connection::idle();
+        assert_eq!(connection.feed(&mut redis, b":1\r\n:2\r\n:"), [0, 1]);
+        assert_eq!((connection.received, redis.stored()), (b":".to_vec(), Some(2)));
+    }
+}

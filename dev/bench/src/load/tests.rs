@@ -1,0 +1,103 @@
+//! Both loops against a server that makes mistakes.
+
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::{SocketAddr, TcpListener},
+    thread,
+    time::Duration,
+};
+
+use super::{
+    ANSWERED_WITHIN,
+    closed_loop::Protocol,
+    connection::Connection,
+    irc::{self, Echo},
+    open_loop::{self, Client, Role},
+};
+
+const MISTAKES: &str = "deliveries: 1 lost, 1 duplicated, 1 reordered";
+
+impl Connection {
+    /// A connection on which nothing happens, for the tests of protocols.
+    pub(crate) fn idle() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        Self::open(listener.local_addr().unwrap()).unwrap()
+    }
+
+    /// Lets a protocol read these bytes; returns the numbers that they acknowledge.
+    pub(crate) fn feed(&mut self, protocol: &mut dyn Protocol, bytes: &[u8]) -> Vec<u32> {
+        let mut numbers = Vec::new();
+        self.received.extend_from_slice(bytes);
+        protocol.read(0, self, &mut numbers).unwrap();
+        numbers
+    }
+}
+
+/// A server that echoes messages. For its first client, it loses message 1, repeats 2, and sends 3 after 4.
+fn faulty_server() -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    thread::spawn(move || {
+        for (client, socket) in listener.incoming().enumerate() {
+            let mut socket = socket.unwrap();
+            thread::spawn(move || {
+                let mut held = String::new();
+                for line in BufReader::new(socket.try_clone()?).lines() {
+                    let line = line?;
+                    let echo = format!(":ann!bench@host {line}\r\n");
+                    let answer = match (client, irc::parse(&line)?) {
+                        (_, irc::Line::Other) if line.starts_with("JOIN") => {
+                            ":server 366 ann #a\r\n".to_owned()
+                        }
+                        (_, irc::Line::Other) | (0, irc::Line::Message(1)) => continue,
+                        (0, irc::Line::Message(2)) => echo.repeat(2),
+                        (0, irc::Line::Message(3)) => {
+                            held = echo;
+                            continue;
+                        }
+                        _ => echo + &std::mem::take(&mut held),
+                    };
+                    socket.write_all(answer.as_bytes())?;
+                }
+                anyhow::Ok(())
+            });
+        }
+    });
+    address
+}
+
+#[test]
+fn the_open_loop_reports_a_lost_a_duplicated_and_a_reordered_message() {
+    let server = faulty_server();
+    let run = |channels: &[&str]| {
+        let join = |channel: &&str| irc::join(server, "ann", channel, Echo::On).unwrap();
+        let clients: Vec<_> = channels.iter().map(|name| Client::new(join(name), name, Role::Both)).collect();
+        open_loop::run(&clients, Duration::from_millis(1), |sent| sent < 7)
+    };
+    assert_eq!(run(&["#a"]).unwrap_err().to_string(), MISTAKES);
+    let correct = run(&["#a", "#b"]).unwrap();
+    assert_eq!(correct.acknowledged.iter().map(Vec::len).collect::<Vec<_>>(), [4, 3]);
+    assert_eq!((correct.sent, correct.latencies.len()), (7, 7));
+}
+
+#[test]
+fn the_closed_loop_reports_a_lost_a_duplicated_and_a_reordered_message() {
+    assert_eq!(irc::measure(&[faulty_server()], 1, 128).unwrap_err().to_string(), MISTAKES);
+}
+
+#[test]
+fn pings_do_not_prolong_a_wait() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut connection = Connection::open(listener.local_addr().unwrap()).unwrap();
+    let (mut socket, _) = listener.accept().unwrap();
+    thread::spawn(move || {
+        let pings = (0..ANSWERED_WITHIN.as_millis() / 10).map(|_| "PING :there\r\n");
+        for line in pings.chain(["too late\r\n"]) {
+            socket.write_all(line.as_bytes())?;
+            thread::sleep(Duration::from_millis(10));
+        }
+        anyhow::Ok(())
+    });
+    let error = connection.wait_for_line("late", Duration::from_millis(100)).unwrap_err();
+    assert!(format!("{error:#}").contains(r#"waiting for a line with "late""#), "{error:#}");
+}

@@ -1,0 +1,77 @@
+//! Cost of a store's durability settings: one chat node over each, in a closed loop.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use chat_jetstream::test_server::TestServer as JetStreamServers;
+use chat_valkey::test_server::TestServer as ValkeyServer;
+use fixtures::StoreServer;
+
+use crate::{
+    load::{
+        closed_loop::{IN_FLIGHT, MAX_CLIENTS, Measurement},
+        irc,
+    },
+    room::Room,
+    store::StoreKind,
+    table::render_closed_loops,
+};
+
+/// The URL of a store, and its servers, which end when they are dropped.
+type Store = (String, Vec<Box<dyn StoreServer>>);
+
+/// The kind of a store, its row in the table, and how it starts.
+type Setting = (StoreKind, &'static str, fn() -> Store);
+
+const SETTINGS: [Setting; 8] = [
+    (StoreKind::Valkey, "valkey, 1 server, `appendfsync always`", || alone(StoreKind::Valkey.start())),
+    (StoreKind::Valkey, "valkey, `?replicas=1`", || valkey_with_replica("replicas=1")),
+    (StoreKind::Valkey, "valkey, `?flushedReplicas=1`", || valkey_with_replica("flushedReplicas=1")),
+    (StoreKind::Postgres, "postgres, 1 server", || alone(StoreKind::Postgres.start())),
+    (StoreKind::JetStream, "jetstream, 1 server", || jetstream(1, false)),
+    (StoreKind::JetStream, "jetstream, 1 server, `sync_interval: always`", || jetstream(1, true)),
+    (StoreKind::JetStream, "jetstream, 3 servers", || jetstream(3, false)),
+    (StoreKind::JetStream, "jetstream, 3 servers, `sync_interval: always`", || jetstream(3, true)),
+];
+
+pub(super) fn run(program: &Path, stores: &[StoreKind], rounds: usize) -> Result<()> {
+    let mut settings: Vec<_> = SETTINGS.into_iter().filter(|(kind, ..)| stores.contains(kind)).collect();
+    if stores.contains(&StoreKind::Valkey) && !ValkeyServer::start().reports_flushes() {
+        eprintln!("`?flushedReplicas` is left out: it needs Valkey or Redis 7.2 in PATH");
+        settings.retain(|(_, name, _)| !name.contains("flushedReplicas"));
+    }
+    let mut rows = vec![<[Vec<Measurement>; IN_FLIGHT.len()]>::default(); settings.len()];
+    for round in 1..=rounds {
+        for ((kind, name, start), row) in settings.iter().zip(&mut rows) {
+            eprintln!("round {round} of {rounds}, {name}");
+            let (url, _servers) = start();
+            let mut room = Room::over_store(program, *kind, 1, 1)?;
+            room.write_url(0, &url)?;
+            room.start_nodes().context(*name)?;
+            for (in_flight, measurements) in IN_FLIGHT.into_iter().zip(row) {
+                measurements.push(irc::measure(&[room.irc(0)], 1, in_flight).context(*name)?);
+            }
+        }
+    }
+    println!(
+        "One chat node with one channel shard. Messages of 128 bytes in a closed loop, {rounds} interleaved rounds of \
+         2 s. One client with 1 message in flight, else {MAX_CLIENTS} clients. Median (lowest–highest).\n"
+    );
+    print!("{}", render_closed_loops(settings.iter().map(|(_, name, _)| *name).zip(&rows)));
+    Ok(())
+}
+
+fn alone(server: Box<dyn StoreServer>) -> Store {
+    (server.url(), vec![server])
+}
+
+fn valkey_with_replica(option: &str) -> Store {
+    let (primary, replica) = (ValkeyServer::start(), ValkeyServer::start());
+    replica.follow(&primary);
+    replica.wait_for_data(&primary);
+    (format!("redis://{}?{option}", primary.address()), vec![Box::new(primary), Box::new(replica)])
+}
+
+fn jetstream(servers: usize, flushes_always: bool) -> Store {
+    alone(Box::new(JetStreamServers::start_flushing(servers, flushes_always)))
+}

@@ -46,7 +46,7 @@ enum Verb {
     Test(check::Options),
     /// Kill, freeze, cut off and starve the nodes of a stateful room while clients talk in it, and
     /// check that no message is lost, duplicated or reordered.
-    Faults(faults::Options),
+    Faults(bench::Arguments),
     /// Search for input that makes a parser panic, hang or take too much memory.
     Fuzz(fuzz::Options),
     /// Write CRDs, RBAC, the plain install and the examples into `manifests/` and the charts, and the node's
@@ -57,10 +57,7 @@ enum Verb {
         check: bool,
     },
     /// Run a benchmark, compared with similar systems, and print a table.
-    Bench {
-        #[command(subcommand)]
-        what: bench::Bench,
-    },
+    Bench(bench::Arguments),
     /// Measure rooms and the operator in a cluster, and write `cluster.md` among the build results.
     Numbers,
     /// Run `up`, `down` and `test` on a new machine: in a minimal Debian on this host, without its
@@ -85,9 +82,9 @@ fn run(verb: Verb) -> Result<()> {
         Verb::Down => up::down(),
         Verb::Images(options) => images::run(&options),
         Verb::Test(options) => check::test(&options),
-        Verb::Faults(options) => faults::run(&options),
+        Verb::Faults(arguments) => faults::run(&arguments),
         Verb::Fuzz(options) => fuzz::run(&options),
-        Verb::Bench { what } => bench::run(&what),
+        Verb::Bench(arguments) => bench::run(&arguments),
         Verb::Generate { check } => check::generate(check),
         Verb::Numbers => check::numbers(),
         Verb::NewMachine(options) => new_machine::run(&options),

@@ -108,7 +108,8 @@ impl Subscriber {
     }
 
     /// The next delivery, for threads without a runtime.
-    pub fn blocking_next(&mut self) -> Option<Delivery> {
+    #[cfg(test)]
+    pub(crate) fn blocking_next(&mut self) -> Option<Delivery> {
         let queued = self.deliveries.blocking_recv();
         self.record_dequeued(queued)
     }

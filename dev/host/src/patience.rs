@@ -1,0 +1,91 @@
+//! The rule by which a wait ends: after a time without progress, or at its deadline.
+
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, ensure};
+
+/// Decides how long one wait goes on. A fixed time limit would be too short for a slow host, or too long
+/// for a fault.
+#[derive(Debug)]
+pub struct Patience {
+    started: Instant,
+    observed: Instant,
+    /// Time without work since the last new state.
+    stalled: Duration,
+    max_stalled: Duration,
+    states: BTreeSet<String>,
+}
+
+impl Patience {
+    /// Time limit of a whole wait, whatever its progress.
+    pub const DEADLINE: Duration = Duration::from_secs(20 * 60);
+
+    /// Begins a wait that ends after `max_stalled` without progress.
+    #[must_use]
+    pub fn new(max_stalled: Duration, now: Instant) -> Self {
+        Self { started: now, observed: now, stalled: Duration::ZERO, max_stalled, states: BTreeSet::new() }
+    }
+
+    /// Notes the state of what is awaited. A state is progress if it is new in more than its digits, which
+    /// are often times and ports.
+    ///
+    /// # Errors
+    /// If the wait must end.
+    pub fn observe(&mut self, state: &str, now: Instant) -> Result<()> {
+        self.stalled += now - self.observed;
+        self.observed = now;
+        if self.states.insert(state.replace(|letter: char| letter.is_ascii_digit(), "")) {
+            self.stalled = Duration::ZERO;
+        }
+        ensure!(self.stalled <= self.max_stalled, "no progress for {} s", self.max_stalled.as_secs());
+        let minutes = Self::DEADLINE.as_secs() / 60;
+        ensure!(now - self.started <= Self::DEADLINE, "not finished after {minutes} minutes");
+        Ok(())
+    }
+
+    /// Notes that the awaited processes were working since the last observation, so that this time does
+    /// not count as a stall.
+    pub fn excuse(&mut self, now: Instant) {
+        self.observed = now;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Observes once a second. Returns the second and the reason at which the wait ends.
+    fn end(state: impl Fn(u64) -> String, is_working: impl Fn(u64) -> bool) -> (u64, String) {
+        let start = Instant::now();
+        let mut patience = Patience::new(Duration::from_secs(120), start);
+        let ends = |second| {
+            let now = start + Duration::from_secs(second);
+            if is_working(second) {
+                patience.excuse(now);
+            }
+            patience.observe(&state(second), now).err().map(|error| (second, error.to_string()))
+        };
+        (0..10_000).find_map(ends).expect("every wait ends")
+    }
+
+    #[test]
+    fn a_wait_without_progress_ends() {
+        let refused = |second| format!("12:00:{second} connection refused");
+        assert_eq!(end(refused, |_| false), (121, "no progress for 120 s".to_owned()));
+    }
+
+    #[test]
+    fn each_new_state_extends_the_wait_but_a_repeated_one_does_not() {
+        let states = |second| ["refused", "starting", "etcd is ready"][second as usize / 100 % 3].to_owned();
+        assert_eq!(end(states, |_| false).0, 321);
+    }
+
+    #[test]
+    fn work_extends_the_wait_until_its_deadline() {
+        assert_eq!(end(|_| String::new(), |second| second <= 400).0, 521);
+        assert_eq!(end(|_| String::new(), |_| true), (1201, "not finished after 20 minutes".to_owned()));
+    }
+}

@@ -1,0 +1,191 @@
+//! Root privileges for single commands.
+//!
+//! The tools run as the user who started them, so that builds and caches belong to that user. A command
+//! that needs root goes through sudo, and writes nothing into the checkout or the home directory.
+
+use std::{
+    env,
+    ffi::OsString,
+    path::PathBuf,
+    process::{Command, Stdio},
+    sync::OnceLock,
+    thread,
+    time::Duration,
+};
+
+use anyhow::{Result, anyhow};
+
+/// Tells a tool that its caller has asked for root: [`GRANTED`], or the reason why there is none.
+const ANSWER_VARIABLE: &str = "CHATROOM_ROOT";
+const GRANTED: &str = "granted";
+
+/// Interval at which sudo's timestamp is renewed. It expires after 5 or 15 minutes by default.
+const RENEW_EVERY: Duration = Duration::from_secs(30);
+
+/// Variables that commands keep as root, in upper or lower case: the way to package mirrors, and logging.
+const KEPT_VARIABLES: [&str; 8] = [
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+    "NO_PROXY",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+    "RUST_BACKTRACE",
+    "RUST_LOG",
+];
+
+/// Directories that are in root's PATH, but often not in that of other users.
+const SYSTEM_PATH: [&str; 3] = ["/usr/local/sbin", "/usr/sbin", "/sbin"];
+
+static ANSWER: OnceLock<String> = OnceLock::new();
+
+/// Whether this process runs as root.
+pub fn is_root() -> bool {
+    static IS_ROOT: OnceLock<bool> = OnceLock::new();
+    *IS_ROOT.get_or_init(|| Command::new("id").arg("-u").output().is_ok_and(|id| id.stdout == b"0\n"))
+}
+
+/// User and group id of the user for whom sudo has started this process as root.
+pub fn sudo_user() -> Option<(u32, u32)> {
+    let id = |name| env::var(name).ok()?.parse().ok();
+    id("SUDO_UID").zip(id("SUDO_GID")).filter(|&(user, _)| user != 0 && is_root())
+}
+
+/// Makes sure that [`elevated`] commands run without a question until this process ends. The first call
+/// prints the purpose, which continues "Root is needed", and lets sudo ask for the password. Later calls,
+/// also those of tools that were started with [`pass_on_answer`], get the same answer.
+///
+/// # Errors
+/// If sudo is missing or refuses.
+pub fn obtain(purpose: &str) -> Result<()> {
+    if is_root() {
+        return Ok(());
+    }
+    match ANSWER.get_or_init(|| env::var(ANSWER_VARIABLE).unwrap_or_else(|_| ask(purpose))).as_str() {
+        GRANTED => Ok(()),
+        refusal => Err(anyhow!("root is needed {purpose}, but {refusal}")),
+    }
+}
+
+/// Whether this process is root or has obtained it. Never asks.
+pub fn is_granted() -> bool {
+    is_root() || ANSWER.get().is_some_and(|answer| answer == GRANTED)
+}
+
+/// Whether a tool of this project has started this process after [`obtain`].
+pub fn was_asked_by_caller() -> bool {
+    env::var_os(ANSWER_VARIABLE).is_some()
+}
+
+/// Keeps a tool of this project from asking for root again.
+pub fn pass_on_answer(command: &mut Command) {
+    command.envs(ANSWER.get().map(|answer| (ANSWER_VARIABLE, answer)));
+}
+
+/// The same program with its arguments, variables and directory, run as root. Standard streams must be set
+/// afterwards. Of the inherited variables, sudo keeps only PATH and those for proxies, CAs and logging.
+pub fn elevated(command: Command) -> Command {
+    if is_root() { command } else { through_sudo(&command, env::vars_os().map(|(name, _)| name)) }
+}
+
+/// Path of a program that an [`elevated`] command can run, or the path itself if it is absolute and exists.
+pub fn find(program: &str) -> Option<PathBuf> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let path = if is_root() { path } else { with_system_path(path) };
+    env::split_paths(&path).map(|directory| directory.join(program)).find(|file| file.is_file())
+}
+
+fn ask(purpose: &str) -> String {
+    if find("sudo").is_none() {
+        return "sudo is not installed".to_owned();
+    }
+    eprintln!("Root is needed {purpose}. Only that runs through sudo.");
+    // `sudo --validate` would ask for a password even where a NOPASSWD rule allows every command.
+    if !Command::new("sudo").arg("true").stdin(Stdio::null()).status().is_ok_and(|status| status.success()) {
+        return "sudo has refused it".to_owned();
+    }
+    thread::spawn(|| {
+        loop {
+            thread::sleep(RENEW_EVERY);
+            let mut renew = Command::new("sudo");
+            renew.args(["--non-interactive", "true"]);
+            // After a failure, such as a suspended laptop, the next command asks again.
+            drop(renew.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status());
+        }
+    });
+    GRANTED.to_owned()
+}
+
+fn through_sudo(command: &Command, inherited: impl Iterator<Item = OsString>) -> Command {
+    let mut sudo = Command::new("sudo");
+    // Programs such as kubectl write caches into the home directory.
+    sudo.arg("--set-home");
+    // By name, since a proxy's address can contain a password, and every user can read arguments.
+    let kept: Vec<_> = inherited
+        .filter_map(|name| name.into_string().ok())
+        .filter(|name| KEPT_VARIABLES.contains(&name.to_uppercase().as_str()))
+        .collect();
+    if !kept.is_empty() {
+        sudo.arg(format!("--preserve-env={}", kept.join(",")));
+    }
+    sudo.args(["--", "env", &format!("{ANSWER_VARIABLE}={GRANTED}")]);
+    let mut path = env::var_os("PATH").unwrap_or_default();
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) if name == "PATH" => value.clone_into(&mut path),
+            Some(value) if kept.iter().any(|kept| name == kept.as_str()) => drop(sudo.env(name, value)),
+            Some(value) => drop(sudo.arg([name, value].join("=".as_ref()))),
+            None => {}
+        }
+    }
+    sudo.arg(["PATH".into(), with_system_path(path)].join("=".as_ref()));
+    sudo.arg(command.get_program()).args(command.get_args());
+    if let Some(directory) = command.get_current_dir() {
+        sudo.current_dir(directory);
+    }
+    sudo
+}
+
+fn with_system_path(mut path: OsString) -> OsString {
+    for directory in SYSTEM_PATH {
+        // An empty entry would stand for the current directory.
+        path.push(if path.is_empty() { "" } else { ":" });
+        path.push(directory);
+    }
+    path
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sudo_gets_the_variables_of_the_command_and_of_proxies_only() {
+        let mut command = Command::new("nft");
+        command.args(["list", "two words"]).env("PATH", "/tools").env("SEED", "7").current_dir("/tmp");
+        let inherited = ["HOME", "https_proxy", "XDG_CACHE_HOME", "SSL_CERT_FILE"].map(OsString::from);
+        let sudo = through_sudo(&command, inherited.into_iter());
+        assert_eq!(
+            sudo.get_args().collect::<Vec<_>>(),
+            [
+                "--set-home",
+                "--preserve-env=https_proxy,SSL_CERT_FILE",
+                "--",
+                "env",
+                "CHATROOM_ROOT=granted",
+                "SEED=7",
+                "PATH=/tools:/usr/local/sbin:/usr/sbin:/sbin",
+                "nft",
+                "list",
+                "two words",
+            ]
+        );
+        assert_eq!(sudo.get_current_dir(), Some("/tmp".as_ref()));
+    }
+
+    #[test]
+    fn programs_are_looked_up_in_path() {
+        assert!(find("sh").is_some());
+        assert_eq!(find("no-such-program-anywhere"), None);
+    }
+}

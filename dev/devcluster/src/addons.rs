@@ -14,7 +14,6 @@ use crate::ip_family::IpFamily;
 use crate::layout::cache;
 use crate::programs::{METRICS_SERVER, Programs};
 use crate::prune;
-use crate::requirements::find_program;
 
 const MANIFESTS: [&str; 2] =
     [include_str!("../addons/node-agent.yaml"), include_str!("../addons/coredns.yaml")];
@@ -55,9 +54,14 @@ pub(crate) fn ensure_images(programs: &Programs) -> Result<Images> {
     Ok(images)
 }
 
+/// Name of the image that [`ensure_images`] builds of `pause`.
+pub(crate) fn pause_image(programs: &Programs) -> Result<String> {
+    Ok(format!("{PREFIX}pause:{}", programs.key("pause")?))
+}
+
 /// Builds an image with busybox, whose shell the tests use.
-pub(crate) fn busybox_image() -> Result<Image> {
-    let binary = find_program("busybox").context("busybox is not in PATH")?;
+fn busybox_image() -> Result<Image> {
+    let binary = host::root::find("busybox").context("busybox is not in PATH")?;
     let links = APPLETS.iter().map(|applet| (format!("bin/{applet}"), "/busybox".to_owned()));
     let spec = ImageSpec {
         name: "busybox".to_owned(),

@@ -8,12 +8,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use host::Patience;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::layout::CGROUP;
 
-/// How long the kernel may take to freeze or kill a machine's processes.
-const KILL_DEADLINE: Duration = Duration::from_secs(20);
+/// How long the kernel may take to freeze or kill a machine's processes without any of them changing.
+const MAX_STALLED: Duration = Duration::from_secs(60);
 
 /// The mounted cgroup hierarchies: several with version 1, one with version 2.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +26,12 @@ pub(crate) struct Cgroups {
 impl Cgroups {
     pub(crate) fn detect() -> Result<Self> {
         Self::parse(&fs::read_to_string("/proc/self/mountinfo").context("cannot read /proc/self/mountinfo")?)
+    }
+
+    /// Cgroups without any process.
+    #[cfg(test)]
+    pub(crate) fn for_tests() -> Self {
+        Self { hierarchies: Vec::new(), unified: true }
     }
 
     fn parse(mountinfo: &str) -> Result<Self> {
@@ -109,15 +116,15 @@ impl Cgroups {
         let Some(path) = self.control_file(machine, file) else {
             bail!("the machine {machine} has no cgroup to freeze; is it powered on?");
         };
-        let end = Instant::now() + KILL_DEADLINE;
+        let mut patience = Patience::new(MAX_STALLED, Instant::now());
         loop {
             fs::write(&path, word).with_context(|| format!("cannot write {}", path.display()))?;
             if fs::read_to_string(&path)?.trim() == wanted {
                 return Ok(());
             }
-            if Instant::now() > end {
-                bail!("timed out waiting for {} to become {word}", path.display());
-            }
+            patience
+                .observe("", Instant::now())
+                .with_context(|| format!("gave up waiting for {} to become {word}", path.display()))?;
             thread::sleep(Duration::from_millis(10));
         }
     }
@@ -130,7 +137,7 @@ impl Cgroups {
 
     /// Kills all processes of a machine at once, as a power failure does, and removes its cgroups.
     pub(crate) fn destroy(&self, machine: &str) -> Result<()> {
-        let end = Instant::now() + KILL_DEADLINE;
+        let mut patience = Patience::new(MAX_STALLED, Instant::now());
         loop {
             let alive = self.processes(machine);
             for &id in &alive {
@@ -150,9 +157,10 @@ impl Cgroups {
                     return Ok(());
                 }
             }
-            if Instant::now() > end {
-                bail!("cannot stop {machine}: remaining processes {alive:?}, remaining cgroups {left:?}");
-            }
+            let state = format!("remaining processes {alive:?}, remaining cgroups {left:?}");
+            patience
+                .observe(&state, Instant::now())
+                .with_context(|| format!("cannot stop {machine}: {state}"))?;
             thread::sleep(Duration::from_millis(10));
         }
     }

@@ -1,7 +1,7 @@
 //! Starts and stops the cluster, and injects faults into it.
 //!
 //! All calls block; asynchronous code must use a blocking task. A lock makes sure that only one
-//! call at a time changes the cluster, across processes too.
+//! call at a time changes the cluster, across processes too. Changes need root.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,13 +16,15 @@ use crate::addons::{self, Images};
 use crate::cgroup::Cgroups;
 use crate::ip_family::IpFamily;
 use crate::layout::{
-    CONTROL_PLANE, CONTROL_PLANE_ADDRESS, CONTROL_PLANE_NUMBER, LAN, LOCK, MAX_NODES, STATE, kubeconfig,
-    machine_dir, node_name, node_number, own_program, state,
+    CONTROL_PLANE, CONTROL_PLANE_NUMBER, LAN, LOCK, MAX_NODES, STATE, kubeconfig, node_name, node_number,
+    own_program, state,
 };
 use crate::lock::Lock;
 use crate::machine::{self, MachineSpec};
-use crate::process::{run, run_with_input, wait_until};
+use crate::process::{run, run_with_input};
 use crate::programs::{Programs, Release};
+use crate::readiness::api_port_answers;
+use crate::supplies::Supplies;
 use crate::{control_plane, network, node, nodes, requirements};
 
 /// The size and timings of a cluster.
@@ -55,79 +57,63 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Gets what [`Self::start`] needs. This is the part of a start that needs no root.
+    ///
+    /// # Errors
+    /// If the options do not fit the existing cluster, this host lacks a requirement, or a build fails.
+    pub fn supplies(options: Options) -> Result<Supplies> {
+        check_options(options)?;
+        match Programs::saved() {
+            // A running cluster keeps its programs, also after the user has installed others.
+            Ok(programs) if saved_options().is_some() && programs.exist() => {
+                requirements::ensure()?;
+                Supplies::of(programs)
+            }
+            _ => Supplies::gather(options.release),
+        }
+    }
+
     /// Starts a cluster, or repairs and completes the existing one; returns once everything in it
     /// works.
     ///
     /// # Errors
-    /// If this host lacks a requirement, a build fails, or the cluster does not become ready in
-    /// time. Started processes keep running, so that their logs can be read; another start or stop
-    /// continues from there.
-    pub fn start(options: Options) -> Result<Self> {
-        ensure!(
-            (1..=MAX_NODES).contains(&options.nodes),
-            "a cluster has 1 to {MAX_NODES} nodes, not {}",
-            options.nodes
-        );
-        requirements::ensure()?;
+    /// If the cluster does not become ready. Started processes keep running, so that their logs can be
+    /// read; another start or stop continues from there.
+    pub fn start(options: Options, supplies: &Supplies) -> Result<Self> {
         let _lock = Lock::acquire()?;
-        if let Some(old) = saved_options() {
-            ensure!(
-                old.release == options.release && old.ip_family == options.ip_family,
-                "the cluster runs another release of Kubernetes or other address families; stop it first: devcluster \
-                 down"
-            );
-            ensure!(
-                old.nodes <= options.nodes,
-                "cannot reduce the cluster from {} to {} nodes; stop it first: devcluster down",
-                old.nodes,
-                options.nodes
-            );
-        }
-        // A running cluster keeps its programs, also after the user has installed others.
-        let programs = match Programs::saved() {
-            Ok(programs) if saved_options().is_some() && programs.exist() => programs,
-            _ => Programs::ensure(options.release)?,
-        };
-        let images = addons::ensure_images(&programs)?;
-        let cluster = Self { options, cgroups: Cgroups::detect()?, programs };
+        check_options(options)?;
+        let cluster = Self { options, cgroups: Cgroups::detect()?, programs: supplies.programs.clone() };
         cluster.install()?;
-        cluster.start_machines(&images)?;
+        cluster.start_machines(&supplies.images)?;
         info!("waiting for the API server");
-        cluster.wait_for_api(Duration::from_secs(120))?;
-        cluster.apply_addons(&images)?;
+        cluster.wait_for_api()?;
+        cluster.apply_addons(&supplies.images)?;
         cluster.wait_ready()?;
         Ok(cluster)
     }
 
-    /// Adds metrics-server, for `kubectl top` and autoscaling on CPU. It is compiled if necessary. Does not
-    /// wait for the first metrics.
+    /// Adds the add-ons of these supplies, such as metrics-server. Does not wait until they work.
     ///
     /// # Errors
-    /// If it cannot be compiled or started.
-    pub fn add_metrics_server(&mut self) -> Result<()> {
-        // Others may change the cluster while it is compiled.
-        self.programs.add_metrics_server()?;
+    /// If their images cannot be loaded, or the API server rejects them.
+    pub fn add(&mut self, supplies: &Supplies) -> Result<()> {
         let _lock = Lock::acquire()?;
+        self.programs = supplies.programs.clone();
         self.programs.save()?;
-        let images = addons::ensure_images(&self.programs)?;
-        for image in images.values() {
+        for image in supplies.images.values() {
             nodes::keep_image(&image.archive)?;
         }
         self.import_images()?;
-        self.apply_addons(&images)
-    }
-
-    /// Whether the cluster runs metrics-server.
-    #[must_use]
-    pub fn has_metrics_server(&self) -> bool {
-        self.programs.has_metrics_server()
+        self.apply_addons(&supplies.images)
     }
 
     /// Loads the kept images into every running node.
     fn import_images(&self) -> Result<()> {
-        self.on_every_node(|index| {
-            if self.is_powered(index) { nodes::import_images(&self.programs, index) } else { Ok(()) }
-        })
+        self.on_every_node(
+            |index| {
+                if self.is_powered(index) { nodes::import_images(self, index) } else { Ok(()) }
+            },
+        )
     }
 
     fn apply_addons(&self, images: &Images) -> Result<()> {
@@ -146,14 +132,16 @@ impl Cluster {
         Ok(Self { options, cgroups: Cgroups::detect()?, programs: Programs::saved()? })
     }
 
+    /// Whether this host has a cluster, or what a crash has left of one.
+    pub(crate) fn exists() -> Result<bool> {
+        Ok(state().exists() || Path::new(LOCK).exists() || !Cgroups::detect()?.leftovers().is_empty())
+    }
+
     /// Stops the cluster and removes everything that belongs to it, also after a crash.
     ///
     /// # Errors
     /// If a part of it cannot be removed.
     pub fn stop() -> Result<()> {
-        if !rustix::process::geteuid().is_root() {
-            bail!("only root can stop a cluster");
-        }
         let lock = Lock::acquire()?;
         let cgroups = Cgroups::detect()?;
         destroy_machines(&cgroups)?;
@@ -248,7 +236,7 @@ impl Cluster {
     /// If there is no such node, or its processes do not end.
     pub fn power_off(&self, node: usize) -> Result<()> {
         let _lock = Lock::acquire()?;
-        self.cgroups.destroy(&self.known_node(node)?)
+        machine::power_off(&self.cgroups, &self.known_node(node)?)
     }
 
     /// Boots a node that is powered off; returns once its daemons are started. Use
@@ -259,10 +247,9 @@ impl Cluster {
     pub fn power_on(&self, node: usize) -> Result<()> {
         let _lock = Lock::acquire()?;
         self.known_node(node)?;
-        let images = addons::ensure_images(&self.programs)?;
         let lan = machine::running(&self.cgroups, LAN)
             .context("the cluster's network is down; run: devcluster up")?;
-        self.ensure_node(lan, node, &images)
+        self.ensure_node(lan, node)
     }
 
     /// An `nsenter` command to which the caller adds a program and its arguments. The program sees
@@ -298,8 +285,7 @@ impl Cluster {
             .context("the control plane is not running; start it with: devcluster up")?;
         machine::hold(CONTROL_PLANE, control_plane::CONTROLLER_MANAGER)?;
         machine::hold(CONTROL_PLANE, control_plane::API_SERVER)?;
-        let pause = Duration::from_millis(20);
-        wait_until("the end of the API server", Duration::from_secs(10), pause, || {
+        self.wait(&[]).until("the end of the API server", || {
             ensure!(!api_port_answers(), "its port still answers");
             Ok(())
         })
@@ -313,7 +299,7 @@ impl Cluster {
     pub fn start_api_server(&self) -> Result<()> {
         let _lock = Lock::acquire()?;
         machine::unhold(CONTROL_PLANE, control_plane::API_SERVER)?;
-        self.wait_for_api(Duration::from_secs(60))?;
+        self.wait_for_api()?;
         self.wait_nodes_ready_since(SystemTime::now())?;
         machine::unhold(CONTROL_PLANE, control_plane::CONTROLLER_MANAGER)
     }
@@ -327,51 +313,6 @@ impl Cluster {
         let _lock = Lock::acquire()?;
         nodes::keep_image(archive)?;
         self.import_images()
-    }
-
-    /// Waits until every running node is Ready, with a status that its kubelet renewed since it
-    /// booted, and DNS and NetworkPolicies work. Metrics follow some seconds later: only
-    /// autoscaling needs them.
-    ///
-    /// # Errors
-    /// If that takes too long; the error names what is not ready.
-    pub fn wait_ready(&self) -> Result<()> {
-        info!("waiting for {} nodes", self.options.nodes);
-        self.wait_nodes_ready()?;
-        let pause = Duration::from_millis(300);
-        info!("waiting for DNS and network policies");
-        let rollout = ["-n", "kube-system", "rollout", "status", "deployment/coredns", "--timeout=120s"];
-        self.kubectl(&rollout).context("the add-on coredns did not become ready")?;
-        wait_until("NetworkPolicies", Duration::from_secs(60), pause, || nodes::check_policies(self))?;
-        wait_until("DNS", Duration::from_secs(30), pause, || addons::check_dns(self.options.ip_family))
-    }
-
-    /// Waits until every running node is Ready, with a status that its kubelet renewed since it
-    /// booted.
-    ///
-    /// # Errors
-    /// If that takes too long; the error names the nodes that are not Ready.
-    pub fn wait_nodes_ready(&self) -> Result<()> {
-        self.wait_nodes_ready_since(SystemTime::UNIX_EPOCH)
-    }
-
-    fn wait_nodes_ready_since(&self, since: SystemTime) -> Result<()> {
-        let pause = Duration::from_millis(300);
-        wait_until("all nodes to be Ready", Duration::from_secs(120), pause, || {
-            nodes::check_ready(self, since)
-        })
-    }
-
-    fn wait_for_api(&self, deadline: Duration) -> Result<()> {
-        let pause = Duration::from_millis(100);
-        wait_until("the API server", deadline, pause, || {
-            ensure!(
-                api_port_answers(),
-                "its port does not answer; its logs are in {}",
-                machine_dir(CONTROL_PLANE).join("log").display()
-            );
-            self.kubectl(&["get", "--raw", "/readyz", "--request-timeout=5s"]).map(drop)
-        })
     }
 
     /// Writes the cluster's options, programs and credentials before any machine starts, so that
@@ -428,14 +369,13 @@ impl Cluster {
         for image in images.values() {
             nodes::keep_image(&image.archive)?;
         }
-        self.on_every_node(|index| self.ensure_node(lan, index, images))
+        self.on_every_node(|index| self.ensure_node(lan, index))
     }
 
-    fn ensure_node(&self, lan: i32, index: usize, images: &Images) -> Result<()> {
-        let pause = &images.get("pause").context("the pause image is missing")?.reference;
-        let spec = node::spec(&self.programs, index, self.options, pause);
+    fn ensure_node(&self, lan: i32, index: usize) -> Result<()> {
+        let spec = node::spec(&self.programs, index, self.options, &addons::pause_image(&self.programs)?);
         self.ensure_machine(lan, &spec, node_number(index))?;
-        nodes::import_images(&self.programs, index)
+        nodes::import_images(self, index)
     }
 
     /// Boots a machine, or undoes all injected faults on a running one.
@@ -501,13 +441,28 @@ fn destroy_machines(cgroups: &Cgroups) -> Result<()> {
     })
 }
 
-fn saved_options() -> Option<Options> {
-    serde_json::from_str(&fs::read_to_string(state().join("cluster.json")).ok()?).ok()
+fn check_options(options: Options) -> Result<()> {
+    ensure!(
+        (1..=MAX_NODES).contains(&options.nodes),
+        "a cluster has 1 to {MAX_NODES} nodes, not {}",
+        options.nodes
+    );
+    let Some(old) = saved_options() else { return Ok(()) };
+    ensure!(
+        old.release == options.release && old.ip_family == options.ip_family,
+        "the cluster runs another release of Kubernetes or other address families; stop it first: devcluster down"
+    );
+    ensure!(
+        old.nodes <= options.nodes,
+        "cannot reduce the cluster from {} to {} nodes; stop it first: devcluster down",
+        old.nodes,
+        options.nodes
+    );
+    Ok(())
 }
 
-fn api_port_answers() -> bool {
-    let address = std::net::SocketAddr::from((CONTROL_PLANE_ADDRESS, crate::layout::API_PORT));
-    std::net::TcpStream::connect_timeout(&address, Duration::from_millis(300)).is_ok()
+fn saved_options() -> Option<Options> {
+    serde_json::from_str(&fs::read_to_string(state().join("cluster.json")).ok()?).ok()
 }
 
 /// Finds the `devcluster` program, which the machines run. This process may be a test or another

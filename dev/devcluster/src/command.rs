@@ -1,11 +1,18 @@
-//! The command line of `devcluster`.
+//! The command line of `devcluster`. A command that needs root starts itself again through sudo.
 
+use std::env;
+use std::ffi::OsString;
+use std::fs::File;
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
-use clap::{Parser, Subcommand};
+use anyhow::{Context, Result, bail, ensure};
+use clap::{Args, Parser, Subcommand};
+use host::root;
+use rustix::fs::Mode;
+use rustix::process::umask;
 use tracing::info;
 use tracing_subscriber::EnvFilter;
 
@@ -14,12 +21,14 @@ use crate::images::{ImageSpec, build};
 use crate::ip_family::IpFamily;
 use crate::layout::{cache, kubeconfig};
 use crate::machine::init;
-use crate::programs::{self, Programs, Release};
-use crate::requirements;
-use crate::{addons, agent, self_test, status};
+use crate::programs::{self, Release};
+use crate::supplies::Supplies;
+use crate::{agent, self_test, status};
 
 /// Enough to isolate one Kubernetes node while the others keep a majority.
 const DEFAULT_NODES: usize = 3;
+
+const TO_REACH_MACHINES: &str = "to reach the cluster's machines";
 
 /// Run a real Kubernetes cluster on this Linux host.
 #[derive(Debug, Parser)]
@@ -27,26 +36,15 @@ const DEFAULT_NODES: usize = 3;
 struct Arguments {
     #[command(subcommand)]
     verb: Verb,
+    /// The supplies as JSON, which the user's process hands to the one that it starts as root.
+    #[arg(long, hide = true)]
+    supplies: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// Start a cluster, or repair the existing one; download or compile missing programs first.
-    Up {
-        /// Number of Kubernetes nodes; by default as many as the running cluster has, or 3.
-        #[arg(long)]
-        nodes: Option<usize>,
-        /// Use Kubernetes' own, slower timeouts for detecting and repairing failures.
-        #[arg(long)]
-        default_timings: bool,
-        /// Release of Kubernetes; by default that of the running cluster, or one whose programs exist.
-        #[arg(long)]
-        kubernetes: Option<Release>,
-        /// Address families of pods, Services and Kubernetes nodes; by default those of the running
-        /// cluster, or IPv4.
-        #[arg(long)]
-        ip_family: Option<IpFamily>,
-    },
+    Up(Start),
     /// Stop the cluster and remove it; built programs and images stay in the cache.
     Down,
     /// Show the machines with their memory, and the Kubernetes nodes.
@@ -100,11 +98,7 @@ enum Verb {
         action: ApiServerAction,
     },
     /// Add metrics-server, for `kubectl top` and autoscaling on CPU. It is compiled with Go.
-    Metrics {
-        /// Do nothing if Go is missing, but say how to add metrics-server later.
-        #[arg(long)]
-        if_possible: bool,
-    },
+    Metrics,
     /// Get all programs and images of a cluster without starting it.
     Build {
         /// Release of Kubernetes.
@@ -148,6 +142,35 @@ enum Verb {
     },
 }
 
+#[derive(Debug, Args)]
+struct Start {
+    /// Number of Kubernetes nodes; by default as many as the running cluster has, or 3.
+    #[arg(long)]
+    nodes: Option<usize>,
+    /// Use Kubernetes' own, slower timeouts for detecting and repairing failures.
+    #[arg(long)]
+    default_timings: bool,
+    /// Release of Kubernetes; by default that of the running cluster, or one whose programs exist.
+    #[arg(long)]
+    kubernetes: Option<Release>,
+    /// Address families of pods, Services and Kubernetes nodes; by default those of the running
+    /// cluster, or IPv4.
+    #[arg(long)]
+    ip_family: Option<IpFamily>,
+}
+
+impl Start {
+    fn options(&self) -> Options {
+        let running = Cluster::running().ok().map(|cluster| cluster.options());
+        Options {
+            nodes: self.nodes.or(running.map(|running| running.nodes)).unwrap_or(DEFAULT_NODES),
+            timings: if self.default_timings { Timings::Defaults } else { Timings::Tuned },
+            release: self.kubernetes.or(running.map(|running| running.release)).unwrap_or_default(),
+            ip_family: self.ip_family.or(running.map(|running| running.ip_family)).unwrap_or_default(),
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, Subcommand)]
 enum ApiServerAction {
     Stop,
@@ -173,7 +196,7 @@ pub fn main() -> ExitCode {
         .with_ansi(false)
         .with_writer(std::io::stderr)
         .init();
-    match run(arguments.verb) {
+    match run(arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -182,18 +205,81 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(verb: Verb) -> Result<()> {
-    match verb {
-        Verb::Up { nodes, default_timings, kubernetes, ip_family } => {
-            let timings = if default_timings { Timings::Defaults } else { Timings::Tuned };
-            let running = Cluster::running().ok().map(|cluster| cluster.options());
-            up(Options {
-                nodes: nodes.or(running.map(|running| running.nodes)).unwrap_or(DEFAULT_NODES),
-                timings,
-                release: kubernetes.or(running.map(|running| running.release)).unwrap_or_default(),
-                ip_family: ip_family.or(running.map(|running| running.ip_family)).unwrap_or_default(),
-            })
+fn run(Arguments { verb, supplies }: Arguments) -> Result<()> {
+    let purpose = verb.purpose_of_root()?;
+    purpose.map_or(Ok(()), root::obtain)?;
+    let supplies = match supplies {
+        Some(text) => Some(serde_json::from_str(&text).context("--supplies is damaged")?),
+        None => verb.supplies()?,
+    };
+    if purpose.is_some() {
+        if !root::is_root() {
+            let supplies = supplies.as_ref().map(serde_json::to_string).transpose()?;
+            let arguments = supplies.map(|text| OsString::from(format!("--supplies={text}")));
+            let error = as_root(arguments.into_iter().chain(env::args_os().skip(1)))?.exec();
+            return Err(error).context("cannot start sudo");
         }
+        // sudo keeps a stricter mask of the user, who then could not read the cluster's options.
+        umask(Mode::WGRP | Mode::WOTH);
+    }
+    carry_out(verb, || supplies.expect("`Verb::supplies` has gathered them"))
+}
+
+/// This program with these arguments, as root.
+fn as_root(arguments: impl IntoIterator<Item = OsString>) -> Result<Command> {
+    let mut command = Command::new(env::current_exe().context("cannot find this program's own file")?);
+    command.args(arguments);
+    Ok(root::elevated(command))
+}
+
+impl Verb {
+    /// Why the command runs as root; `None` if it runs as the user.
+    fn purpose_of_root(&self) -> Result<Option<&'static str>> {
+        Ok(match self {
+            Self::Up(_) | Self::SelfTest { .. } => {
+                Some("to create the cluster's namespaces, cgroups, mounts and routes")
+            }
+            Self::Down => {
+                Cluster::exists()?.then_some("to stop the cluster's processes and remove its files")
+            }
+            Self::Status
+            | Self::Cut { .. }
+            | Self::Heal { .. }
+            | Self::Freeze { .. }
+            | Self::Thaw { .. }
+            | Self::PowerOff { .. }
+            | Self::PowerOn { .. }
+            | Self::Exec { .. }
+            | Self::LoadImage { .. }
+            | Self::ApiServer { .. }
+            | Self::Metrics => Cluster::running().map(|_| Some(TO_REACH_MACHINES))?,
+            Self::Image { .. }
+            | Self::Build { .. }
+            | Self::Go
+            | Self::Conda { .. }
+            | Self::Debian { .. }
+            | Self::Env
+            | Self::NodeAgent { .. }
+            | Self::Machine { .. } => None,
+        })
+    }
+
+    /// Downloads and compiles what the command needs, before it becomes root.
+    fn supplies(&self) -> Result<Option<Supplies>> {
+        match self {
+            Self::Up(start) => Cluster::supplies(start.options()),
+            Self::Metrics => Supplies::of(Cluster::running()?.programs)?.with_metrics_server(),
+            Self::SelfTest { .. } => Supplies::gather(Release::default())?.with_metrics_server(),
+            _ => return Ok(None),
+        }
+        .map(Some)
+    }
+}
+
+fn carry_out(verb: Verb, supplies: impl FnOnce() -> Supplies) -> Result<()> {
+    match verb {
+        Verb::Up(start) => up(start.options(), &supplies()),
+        Verb::Down if !root::is_root() => Ok(()),
         Verb::Down => Cluster::stop(),
         Verb::Status => {
             print!("{}", status::report(&Cluster::running()?)?);
@@ -217,23 +303,17 @@ fn run(verb: Verb) -> Result<()> {
         }
         Verb::ApiServer { action: ApiServerAction::Stop } => Cluster::running()?.kill_api_server(),
         Verb::ApiServer { action: ApiServerAction::Start } => Cluster::running()?.start_api_server(),
-        Verb::Build { kubernetes, metrics_server } => {
-            requirements::ensure()?;
-            let mut programs = Programs::ensure(kubernetes)?;
-            if metrics_server {
-                programs.add_metrics_server()?;
-            }
-            addons::ensure_images(&programs).map(drop)
-        }
-        Verb::Metrics { if_possible } => metrics(if_possible),
+        Verb::Build { kubernetes, metrics_server: false } => Supplies::gather(kubernetes).map(drop),
+        Verb::Build { kubernetes, .. } => Supplies::gather(kubernetes)?.with_metrics_server().map(drop),
+        Verb::Metrics => Cluster::running()?.add(&supplies()),
         Verb::Go => {
             println!("{}", programs::ensure_go()?.display());
             Ok(())
         }
         Verb::Conda { program, package } => programs::from_conda_forge(&program, &package).map(print_path),
         Verb::Debian { program, packages } => programs::from_debian(&program, &packages).map(print_path),
-        Verb::Env => env(),
-        Verb::SelfTest { nodes } => self_test::run(nodes),
+        Verb::Env => print_environment(),
+        Verb::SelfTest { nodes } => self_test::run(nodes, supplies()),
         Verb::NodeAgent { node, kubeconfig } => {
             // There is one agent per node, and a second thread would only cost memory.
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -250,9 +330,9 @@ fn print_path(path: Option<PathBuf>) {
     }
 }
 
-fn up(options: Options) -> Result<()> {
+fn up(options: Options, supplies: &Supplies) -> Result<()> {
     let started = Instant::now();
-    let cluster = Cluster::start(options)?;
+    let cluster = Cluster::start(options, supplies)?;
     info!("the cluster became ready after {:.1} s", started.elapsed().as_secs_f32());
     println!(
         "Kubernetes is running with {} node(s); kubeconfig: {}\n\
@@ -265,18 +345,6 @@ fn up(options: Options) -> Result<()> {
     Ok(())
 }
 
-fn metrics(if_possible: bool) -> Result<()> {
-    let mut cluster = Cluster::running()?;
-    if if_possible && !cluster.has_metrics_server() && programs::find_go().is_none() {
-        println!(
-            "metrics-server is missing, so `kubectl top` and autoscaling on CPU do not work. To add it, install Go \
-             (https://go.dev/dl) and run: devcluster metrics"
-        );
-        return Ok(());
-    }
-    cluster.add_metrics_server()
-}
-
 fn exec(node: usize, command: &[String]) -> Result<()> {
     let status =
         Cluster::running()?.command_on(node)?.args(command).status().context("cannot start nsenter")?;
@@ -286,8 +354,14 @@ fn exec(node: usize, command: &[String]) -> Result<()> {
     Ok(())
 }
 
-fn env() -> Result<()> {
+fn print_environment() -> Result<()> {
     let cluster = Cluster::running()?;
+    File::open(kubeconfig()).with_context(|| {
+        format!(
+            "cannot read {}, which belongs to the user who started the cluster. To take it over: devcluster up",
+            kubeconfig().display()
+        )
+    })?;
     println!("export KUBECONFIG='{}'", kubeconfig().display());
     println!("export PATH='{}':\"$PATH\"", cluster.path().display());
     Ok(())
@@ -307,8 +381,10 @@ fn image(mut spec: ImageSpec, links: &[String], files: &[String]) -> Result<()> 
         spec.links.insert(path.to_owned(), target.to_owned());
     }
     let image = build(&spec, &cache()?.join("images"))?;
-    if let Ok(cluster) = Cluster::running() {
-        cluster.load_image(&image.archive).context("the image was built, but cannot be loaded")?;
+    if Cluster::running().is_ok() {
+        root::obtain(TO_REACH_MACHINES)?;
+        let loaded = as_root(["load-image".into(), image.archive.clone().into()])?.status()?;
+        ensure!(loaded.success(), "the image was built, but cannot be loaded ({loaded})");
         info!("loaded the image into every node");
     }
     info!("archive {} ({} KiB)", image.archive.display(), image.bytes >> 10);

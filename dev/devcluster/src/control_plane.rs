@@ -1,15 +1,19 @@
 //! The machine of the control plane: etcd, API server, controller-manager and scheduler, with their
 //! certificates.
 
+use std::fs::{self, DirBuilder};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::cluster::{Options, Timings};
 use crate::ip_family::{IpFamily, join};
-use crate::layout::{API_PORT, CONTROL_PLANE, CONTROL_PLANE_NUMBER, kubeconfig, machine_dir, pki_dir};
-use crate::machine::{Daemon, Endpoint, MachineSpec};
+use crate::layout::{
+    API_PORT, CONTROL_PLANE, CONTROL_PLANE_NUMBER, admin_dir, kubeconfig, machine_dir, pki_dir,
+};
+use crate::machine::{Daemon, Endpoint, MachineSpec, remove_if_there};
 use crate::pki::{Authority, Subject, crt, ensure_token_keys, key, write_kubeconfig};
 use crate::programs::{Programs, Version};
 
@@ -19,7 +23,7 @@ const ETCD: &str = "http://127.0.0.1:2379";
 
 /// Creates the missing certificates and kubeconfigs of the control plane.
 pub(crate) fn ensure_credentials() -> Result<()> {
-    std::fs::create_dir_all(pki_dir())?;
+    fs::create_dir_all(pki_dir())?;
     let ca = Authority::ensure("ca")?;
     let service = "kubernetes.default.svc.cluster.local";
     let services = IpFamily::kubernetes_services();
@@ -51,7 +55,22 @@ pub(crate) fn ensure_credentials() -> Result<()> {
     Authority::ensure("front-proxy-ca")?
         .issue("front-proxy", &Subject { common_name: "front-proxy-client", ..Subject::default() })?;
     ensure_token_keys()?;
-    write_kubeconfig(&kubeconfig(), "admin")
+    write_admin_kubeconfig()
+}
+
+/// The administrator of the cluster can become root on this host. Thus only root and the user who started the
+/// cluster through sudo can read the key.
+fn write_admin_kubeconfig() -> Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(admin_dir())?;
+    remove_if_there(&kubeconfig())?;
+    write_kubeconfig(&kubeconfig(), "admin")?;
+    let directory = fs::metadata(admin_dir())?;
+    let (user, group) = host::root::sudo_user().unwrap_or((directory.uid(), directory.gid()));
+    for path in [kubeconfig(), admin_dir()] {
+        lchown(&path, Some(user), Some(group))
+            .with_context(|| format!("cannot give {} to user {user}", path.display()))?;
+    }
+    Ok(())
 }
 
 pub(crate) fn spec(programs: &Programs, options: Options) -> MachineSpec {

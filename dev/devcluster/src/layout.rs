@@ -55,10 +55,15 @@ pub(crate) fn pki_dir() -> PathBuf {
     state().join("pki")
 }
 
+/// Directory of the user who started the cluster. kubectl creates a lock file beside a kubeconfig that it changes.
+pub(crate) fn admin_dir() -> PathBuf {
+    state().join("admin")
+}
+
 /// The administrator's kubeconfig, with the certificates embedded.
 #[must_use]
 pub fn kubeconfig() -> PathBuf {
-    state().join("kubeconfig")
+    admin_dir().join("kubeconfig")
 }
 
 /// Cache directory for built programs and images.

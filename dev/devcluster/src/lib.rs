@@ -7,7 +7,7 @@
 //! # fn main() -> anyhow::Result<()> {
 //! let options =
 //!     Options { nodes: 3, timings: Timings::Tuned, release: Release::Prebuilt, ip_family: IpFamily::Ipv4 };
-//! let cluster = Cluster::start(options)?;
+//! let cluster = Cluster::start(options, &Cluster::supplies(options)?)?;
 //! cluster.cut(1)?;
 //! cluster.heal(1)?;
 //! Cluster::stop()
@@ -33,13 +33,17 @@ pub mod policy;
 mod process;
 mod programs;
 mod prune;
-pub mod requirements;
+mod readiness;
+mod requirements;
 mod self_test;
 mod status;
+mod supplies;
 mod volumes;
+mod wait;
 mod watch;
 
 pub use cluster::{Cluster, Options, Timings, leftovers};
 pub use ip_family::IpFamily;
 pub use layout::{MAX_NODES, STATE, cache, kubeconfig};
 pub use programs::Release;
+pub use supplies::Supplies;

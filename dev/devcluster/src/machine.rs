@@ -6,17 +6,18 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Cgroups;
 use crate::layout::machine_dir;
-use crate::process::{SHORT, run, wait_until};
+use crate::process::{SHORT, run};
+use crate::wait::Wait;
 
 pub(crate) mod init;
 
@@ -113,6 +114,16 @@ impl MachineFiles {
     pub(crate) fn log(&self, daemon: &str) -> PathBuf {
         self.dir.join("log").join(format!("{daemon}.log"))
     }
+
+    /// Has a line for each time that the daemon ended by itself, or could not be started.
+    pub(crate) fn exits(&self, daemon: &str) -> PathBuf {
+        self.log(daemon).with_extension("exits")
+    }
+
+    pub(crate) fn note_exit(&self, daemon: &str, reason: &str) -> std::io::Result<()> {
+        let mut file = File::options().create(true).append(true).open(self.exits(daemon))?;
+        file.write_all(format!("{reason}\n").as_bytes())
+    }
 }
 
 /// Process id of the process that holds the machine's namespaces; `None` if the machine is not
@@ -134,7 +145,7 @@ pub(crate) fn runs_spec(spec: &MachineSpec) -> bool {
 pub(crate) fn boot(program: &Path, cgroups: &Cgroups, spec: &MachineSpec) -> Result<i32> {
     let files = MachineFiles::of(&spec.name);
     // Remove what a crash may have left of this machine.
-    cgroups.destroy(&spec.name)?;
+    power_off(cgroups, &spec.name)?;
     cgroups.create(&spec.name)?;
     for dir in ["log", "hold"] {
         fs::create_dir_all(files.dir.join(dir))
@@ -146,7 +157,7 @@ pub(crate) fn boot(program: &Path, cgroups: &Cgroups, spec: &MachineSpec) -> Res
     for (name, text) in &spec.files {
         write_file(&files.dir.join(name), text)?;
     }
-    for marker in [files.pid(), files.mounted(), files.connected()] {
+    for marker in [files.mounted(), files.connected()] {
         remove_if_there(&marker)?;
     }
     fs::write(files.spec(), serde_json::to_string_pretty(spec)?)?;
@@ -165,7 +176,7 @@ pub(crate) fn boot(program: &Path, cgroups: &Cgroups, spec: &MachineSpec) -> Res
     if !status.success() {
         bail!("cannot start the machine {}: setsid ended with {status}", spec.name);
     }
-    wait_until(&format!("the machine {}", spec.name), SHORT, Duration::from_millis(5), || {
+    Wait::on(cgroups, vec![spec.name.clone()], &[]).until(&format!("the machine {}", spec.name), || {
         if files.mounted().exists() {
             return Ok(());
         }
@@ -178,6 +189,13 @@ pub(crate) fn boot(program: &Path, cgroups: &Cgroups, spec: &MachineSpec) -> Res
             files.log("machine").display()
         )
     })
+}
+
+/// Kills all processes of a machine at once.
+pub(crate) fn power_off(cgroups: &Cgroups, machine: &str) -> Result<()> {
+    // Without this file, waits do not take the end for a crash.
+    remove_if_there(&MachineFiles::of(machine).pid())?;
+    cgroups.destroy(machine)
 }
 
 /// Allows the machine's daemons to start.

@@ -2,14 +2,15 @@
 //! host.
 
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
+use crate::cgroup::Cgroups;
 use crate::ip_family::{IpFamily, default_routes};
-use crate::layout::{HOST_LINK, HOST_NUMBER, MAX_NODES, node_number};
+use crate::layout::{HOST_LINK, HOST_NUMBER, LAN, MAX_NODES, node_number};
 use crate::machine::in_network;
-use crate::process::{SHORT, run, run_with_input, wait_until};
+use crate::process::{SHORT, run, run_with_input};
+use crate::wait::Wait;
 
 /// Name of the host's link on the side of the bridge.
 const HOST_PORT: &str = "host";
@@ -108,7 +109,7 @@ fn foreign_route(routes: &str) -> Option<&str> {
 }
 
 fn retry(what: &str, make: impl FnMut() -> Result<()>) -> Result<()> {
-    wait_until(what, Duration::from_secs(10), Duration::from_millis(50), make)
+    Wait::on(&Cgroups::detect()?, vec![LAN.to_owned()], &[]).until(what, make)
 }
 
 fn ip(batch: &str) -> Result<()> {

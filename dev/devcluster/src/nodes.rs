@@ -5,9 +5,10 @@ use std::fs;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
+use host::Patience;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
@@ -19,8 +20,8 @@ use crate::layout::{machine_dir, node_name, state};
 use crate::machine::{MachineFiles, in_network, running};
 use crate::node::{AGENT, socket};
 use crate::policy::TABLE;
-use crate::process::{SHORT, run, wait_until};
-use crate::programs::Programs;
+use crate::process::{SHORT, run};
+use crate::wait::Wait;
 
 /// Keeps an image archive for nodes that are powered off or added later.
 pub(crate) fn keep_image(archive: &Path) -> Result<()> {
@@ -41,10 +42,9 @@ pub(crate) fn keep_image(archive: &Path) -> Result<()> {
 }
 
 /// Loads all kept images that a node does not have.
-pub(crate) fn import_images(programs: &Programs, index: usize) -> Result<()> {
+pub(crate) fn import_images(cluster: &Cluster, index: usize) -> Result<()> {
     let node = node_name(index);
-    let pause = Duration::from_millis(20);
-    wait_until("containerd", Duration::from_secs(30), pause, || {
+    Wait::on(&cluster.cgroups, vec![node.clone()], &["containerd"]).until("containerd", || {
         UnixStream::connect(socket(&node)).map(drop).with_context(|| {
             format!(
                 "containerd on {node} does not answer; see its log {}",
@@ -63,9 +63,10 @@ pub(crate) fn import_images(programs: &Programs, index: usize) -> Result<()> {
         if fs::read_to_string(&marker).is_ok_and(|known| known == fingerprint) {
             continue;
         }
-        let mut ctr = Command::new(programs.path("ctr"));
+        let mut ctr = Command::new(cluster.programs.path("ctr"));
         ctr.arg("--address").arg(socket(&node)).args(["--namespace", "k8s.io", "images", "import"]);
-        run(ctr.arg(&archive), Duration::from_secs(120))
+        // The work is containerd's, and `ctr` fails as soon as that ends.
+        run(ctr.arg(&archive), Patience::DEADLINE)
             .with_context(|| format!("cannot load the image {}", archive.display()))?;
         fs::write(&marker, fingerprint)?;
     }

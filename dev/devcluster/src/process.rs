@@ -2,25 +2,32 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
+use host::Patience;
+
+use crate::wait::is_working;
 
 /// Time limit for programs that do not wait for the cluster.
 pub(crate) const SHORT: Duration = Duration::from_secs(30);
+/// Interval at which a running program is checked.
+const PAUSE: Duration = Duration::from_millis(5);
 
-/// Runs `command` with `input` as standard input; returns its output.
-pub(crate) fn run_with_input(command: &mut Command, input: &str, deadline: Duration) -> Result<String> {
-    run_with_stderr_lines(command, input, deadline, |_| {})
+/// Runs `command` with `input` as standard input; returns its output. Time in which the program itself
+/// works does not count towards the limit, up to [`Patience::DEADLINE`].
+pub(crate) fn run_with_input(command: &mut Command, input: &str, limit: Duration) -> Result<String> {
+    run_with_stderr_lines(command, input, limit, |_| {})
 }
 
 /// Like [`run_with_input`]; also calls `on_line` with each line of standard error as it arrives.
 pub(crate) fn run_with_stderr_lines(
     command: &mut Command,
     input: &str,
-    deadline: Duration,
-    on_line: impl FnMut(&str) + Send,
+    limit: Duration,
+    mut on_line: impl FnMut(&str),
 ) -> Result<String> {
     let line = describe(command);
     let mut child = command
@@ -29,44 +36,50 @@ pub(crate) fn run_with_stderr_lines(
         .stderr(Stdio::piped())
         .spawn()
         .with_context(|| format!("cannot start `{line}`"))?;
-    let mut stdin = child.stdin.take().expect("stdin is piped");
-    let mut stdout = child.stdout.take().expect("stdout is piped");
-    let mut stderr = child.stderr.take().expect("stderr is piped");
-    thread::scope(|scope| {
-        // A write error means that the program ended early; then stderr says why.
-        scope.spawn(move || drop(stdin.write_all(input.as_bytes())));
-        let out = scope.spawn(move || read_all(&mut stdout));
-        let err = scope.spawn(move || read_lines(&mut stderr, on_line));
-        let end = Instant::now() + deadline;
-        let status = loop {
-            if let Some(status) = child.try_wait()? {
-                break Some(status);
+    // Nobody joins these threads: a child of the program can keep the pipes open for ever.
+    let (mut stdin, input) = (child.stdin.take().expect("stdin is piped"), input.to_owned());
+    // A write error means that the program ended early; then stderr says why.
+    thread::spawn(move || drop(stdin.write_all(input.as_bytes())));
+    let (sender, lines) = mpsc::sync_channel(1024);
+    forward(child.stdout.take().expect("stdout is piped"), Line::Output, sender.clone());
+    forward(child.stderr.take().expect("stderr is piped"), Line::Error, sender);
+    let (mut out, mut err) = (String::new(), String::new());
+    let (started, process) = (Instant::now(), i32::try_from(child.id())?);
+    let (mut checked, mut idle) = (started, Duration::ZERO);
+    let failure = loop {
+        match lines.recv_timeout(PAUSE) {
+            Ok(Line::Output(text)) => out += &text,
+            Ok(Line::Error(text)) => {
+                on_line(text.trim_end_matches('\n'));
+                err += &text;
             }
-            if Instant::now() > end {
-                child.kill()?;
-                child.wait()?;
-                break None;
-            }
-            thread::sleep(Duration::from_millis(5));
-        };
-        let out = out.join().map_err(|_| anyhow!("cannot read the output of `{line}`"))?;
-        let err = err.join().map_err(|_| anyhow!("cannot read the error output of `{line}`"))?;
-        match status {
-            Some(status) if status.success() => Ok(out),
-            Some(status) => bail!("`{line}` failed ({status}): {}", tail(&err, &out)),
-            None => bail!("`{line}` did not end within {} s: {}", deadline.as_secs(), tail(&err, &out)),
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => match child.try_wait()? {
+                Some(status) if status.success() => return Ok(out),
+                Some(status) => break format!("failed ({status})"),
+                None => thread::sleep(PAUSE),
+            },
         }
-    })
+        if checked.elapsed() >= 20 * PAUSE {
+            idle += if is_working(process) { Duration::ZERO } else { checked.elapsed() };
+            checked = Instant::now();
+        }
+        if idle > limit || started.elapsed() > limit.max(Patience::DEADLINE) {
+            child.kill().and_then(|()| child.wait())?;
+            break format!("did not end within {} s", started.elapsed().as_secs());
+        }
+    };
+    bail!("`{line}` {failure}: {}", tail(if err.trim().is_empty() { &out } else { &err }))
 }
 
-pub(crate) fn run(command: &mut Command, deadline: Duration) -> Result<String> {
-    run_with_input(command, "", deadline)
+pub(crate) fn run(command: &mut Command, limit: Duration) -> Result<String> {
+    run_with_input(command, "", limit)
 }
 
 /// Everything that a program prints, whether it succeeds or not.
-pub(crate) fn run_for_text(command: &mut Command, deadline: Duration) -> Result<String> {
+pub(crate) fn run_for_text(command: &mut Command, limit: Duration) -> Result<String> {
     let mut errors = String::new();
-    let output = run_with_stderr_lines(command, "", deadline, |line| errors.extend([line, "\n"]));
+    let output = run_with_stderr_lines(command, "", limit, |line| errors.extend([line, "\n"]));
     match output {
         Ok(output) => Ok(errors + &output),
         Err(_) if !errors.is_empty() => Ok(errors),
@@ -74,39 +87,21 @@ pub(crate) fn run_for_text(command: &mut Command, deadline: Duration) -> Result<
     }
 }
 
-/// Calls `probe` repeatedly until it succeeds. After the deadline, returns its last error; `what`
-/// names what was awaited.
-pub(crate) fn wait_until(
-    what: &str,
-    deadline: Duration,
-    pause: Duration,
-    mut probe: impl FnMut() -> Result<()>,
-) -> Result<()> {
-    let end = Instant::now() + deadline;
-    loop {
-        let Err(error) = probe() else { return Ok(()) };
-        if Instant::now() > end {
-            return Err(error.context(format!("timed out after {} s waiting for {what}", deadline.as_secs())));
+/// A line that a program printed, with its line feed.
+enum Line {
+    Output(String),
+    Error(String),
+}
+
+fn forward(from: impl Read + Send + 'static, line: fn(String) -> Line, to: SyncSender<Line>) {
+    thread::spawn(move || {
+        let (mut from, mut bytes) = (BufReader::new(from), Vec::new());
+        while from.read_until(b'\n', &mut bytes).is_ok_and(|length| length > 0)
+            && to.send(line(String::from_utf8_lossy(&bytes).into_owned())).is_ok()
+        {
+            bytes.clear();
         }
-        thread::sleep(pause);
-    }
-}
-
-fn read_all(from: &mut impl Read) -> String {
-    let mut bytes = Vec::new();
-    drop(from.read_to_end(&mut bytes));
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
-fn read_lines(from: &mut impl Read, mut on_line: impl FnMut(&str)) -> String {
-    let mut text = String::new();
-    for line in BufReader::new(from).split(b'\n').map_while(Result::ok) {
-        let line = String::from_utf8_lossy(&line);
-        on_line(&line);
-        text.push_str(&line);
-        text.push('\n');
-    }
-    text
+    });
 }
 
 fn describe(command: &Command) -> String {
@@ -114,9 +109,8 @@ fn describe(command: &Command) -> String {
     words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ")
 }
 
-/// The last lines of a program's error output, or of its output if that is empty.
-fn tail(err: &str, out: &str) -> String {
-    let text = if err.trim().is_empty() { out } else { err };
+/// The last lines of what a program printed.
+pub(crate) fn tail(text: &str) -> String {
     let lines: Vec<_> = text.trim().lines().collect();
     let last = &lines[lines.len().saturating_sub(20)..];
     if last.is_empty() { "it printed nothing".to_owned() } else { last.join("\n") }
@@ -146,6 +140,21 @@ mod tests {
     fn a_program_that_hangs_is_killed() {
         let error = run(Command::new("sleep").arg("1000"), Duration::from_millis(20)).unwrap_err();
         assert!(error.to_string().contains("did not end"), "{error}");
+    }
+
+    #[test]
+    fn a_child_that_keeps_the_pipes_open_does_not_extend_the_limit() {
+        let directory = tempfile::tempdir().unwrap();
+        // The child lives as long as the directory.
+        let script = ["-c", r#"while [ -d "$0" ]; do sleep 0.1; done & exec sleep 1000"#];
+        let error = run(Command::new("sh").args(script).arg(directory.path()), PAUSE).unwrap_err();
+        assert!(error.to_string().contains("did not end"), "{error}");
+    }
+
+    #[test]
+    fn a_program_that_works_may_exceed_the_limit() {
+        let script = ["-c", "i=0; while [ $i -lt 300000 ]; do i=$((i + 1)); done; echo done"];
+        assert_eq!(run(Command::new("sh").args(script), 20 * PAUSE).unwrap(), "done\n");
     }
 
     #[test]

@@ -11,7 +11,7 @@ mod parts;
 mod version;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -22,12 +22,13 @@ use sha2::{Digest, Sha256};
 use tracing::info;
 
 use crate::layout::{cache, state};
+use crate::lock::Lock;
 use crate::machine::TOOLS_MOUNT;
 use crate::prune;
 use parts::{PARTS, Part};
 pub(crate) use version::Version;
 
-pub(crate) use go::{ensure as ensure_go, find as find_go};
+pub(crate) use go::ensure as ensure_go;
 
 /// Kubernetes' server, which decides what the others can do.
 const API_SERVER: &str = "kube-apiserver";
@@ -59,7 +60,7 @@ pub(crate) fn from_debian(program: &str, packages: &[String]) -> Result<Option<P
 }
 
 fn from_cache(program: &str, install: impl FnOnce(&Path) -> Result<Vec<PathBuf>>) -> Result<Option<PathBuf>> {
-    if let Some(found) = crate::requirements::find_program(program) {
+    if let Some(found) = host::root::find(program) {
         return Ok(Some(found));
     }
     let cache = cache()?.join("programs");
@@ -206,11 +207,9 @@ const SOURCES: [(&str, Find); 3] = [
     ("Debian's packages", packages::find),
 ];
 
-/// Waits for other processes that change the cache. The lock is free when the file is dropped.
-fn lock(cache: &Path) -> Result<File> {
-    let lock = File::create(cache.with_extension("lock"))?;
-    lock.lock().context("cannot lock the cache")?;
-    Ok(lock)
+/// Waits for other processes that change the cache.
+fn lock(cache: &Path) -> Result<Lock> {
+    Lock::at(&cache.with_extension("lock"))
 }
 
 fn saved_file() -> PathBuf {

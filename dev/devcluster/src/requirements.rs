@@ -1,18 +1,12 @@
 //! Checks what the host must have before anything is started, and installs missing Debian packages.
 
-use std::env;
-use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
+use host::{packages, root};
 use tracing::info;
 
 use crate::cgroup::Cgroups;
-use crate::process::run;
-
-/// Includes the downloads.
-const INSTALL_DEADLINE: Duration = Duration::from_secs(600);
 
 /// A program or library that a Debian package provides.
 struct Requirement {
@@ -47,7 +41,7 @@ const FOR_CGO: [Requirement; 3] = [
 impl Requirement {
     fn is_met(&self) -> bool {
         match self.kind {
-            Kind::Program(name) => find_program(name).is_some(),
+            Kind::Program(name) => root::find(name).is_some(),
             Kind::Library(name) => Command::new("pkg-config")
                 .args(["--exists", name])
                 .status()
@@ -57,18 +51,7 @@ impl Requirement {
 }
 
 /// Checks everything that a cluster needs, and installs missing packages with apt-get.
-///
-/// # Errors
-/// If something is missing and cannot be installed; one error names all missing packages and the
-/// command that installs them.
-pub fn ensure() -> Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        bail!(
-            "devcluster must run as root, since it creates namespaces, cgroups and mounts: \
-             sudo --preserve-env=PATH,HOME {}",
-            env::args().collect::<Vec<_>>().join(" ")
-        );
-    }
+pub(crate) fn ensure() -> Result<()> {
     Cgroups::detect()?;
     ensure_all(&FOR_A_CLUSTER)
 }
@@ -83,7 +66,8 @@ fn ensure_all(requirements: &[Requirement]) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
-    install(&missing)?;
+    info!("installing {}", missing.join(" "));
+    packages::install(&missing)?;
     let still = missing_packages(requirements);
     if !still.is_empty() {
         bail!(
@@ -94,48 +78,9 @@ fn ensure_all(requirements: &[Requirement]) -> Result<()> {
     Ok(())
 }
 
-/// Installs Debian packages, none of which starts a service.
-pub(crate) fn install(packages: &[&str]) -> Result<()> {
-    if find_program("apt-get").is_none() {
-        bail!(
-            "these Debian packages (or their equivalents in your distribution) are missing: {}",
-            packages.join(" ")
-        );
-    }
-    info!("installing {}", packages.join(" "));
-    let arguments = [&["install", "--yes", "--no-install-recommends"], packages].concat();
-    let here = Path::new("/");
-    apt_get(&["update"], here).and_then(|()| apt_get(&arguments, here)).with_context(|| {
-        format!("cannot install missing packages; try: apt-get update && apt-get {}", arguments.join(" "))
-    })
-}
-
-pub(crate) fn apt_get(arguments: &[&str], directory: &Path) -> Result<()> {
-    let mut command = Command::new("apt-get");
-    command.args(arguments).current_dir(directory).env("DEBIAN_FRONTEND", "noninteractive");
-    run(&mut command, INSTALL_DEADLINE).map(drop)
-}
-
 fn missing_packages(requirements: &[Requirement]) -> Vec<&'static str> {
     let mut missing: Vec<_> =
         requirements.iter().filter(|need| !need.is_met()).map(|need| need.package).collect();
     missing.dedup();
     missing
-}
-
-/// Looks up a program in `PATH`.
-pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    env::split_paths(&path).map(|dir| dir.join(name)).find(|path| Path::is_file(path))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn programs_are_looked_up_in_path() {
-        assert!(find_program("sh").is_some());
-        assert_eq!(find_program("no-such-program-anywhere"), None);
-    }
 }

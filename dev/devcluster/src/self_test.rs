@@ -1,6 +1,7 @@
 //! `devcluster self-test`: starts a cluster, injects every kind of fault, and checks that the
 //! cluster recovers each time and is removed completely at the end.
 
+use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -8,30 +9,30 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tracing::info;
 
-use crate::addons;
 use crate::cluster::{Cluster, Options, Timings, leftovers};
 use crate::ip_family::IpFamily;
 use crate::layout::node_name;
 use crate::machine::memory;
-use crate::process::wait_until;
+use crate::pki;
 use crate::programs::Release;
+use crate::supplies::Supplies;
+use crate::wait::Wait;
 
 const WORKLOADS: &str = include_str!("self_test/workloads.yaml");
 const INGRESS_POLICY: &str = include_str!("self_test/ingress-policy.yaml");
 const EGRESS_POLICY: &str = include_str!("self_test/egress-policy.yaml");
 /// NodePort of the test's Service.
 const NODE_PORT: u16 = 30080;
-/// Time limit for anything that Kubernetes has to detect or repair.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The cluster under test, and the durations measured so far.
 struct SelfTest {
     cluster: Cluster,
+    supplies: Supplies,
     times: Vec<(&'static str, Duration)>,
 }
 
 /// Runs the test, which takes minutes. There must be no cluster on this host.
-pub(crate) fn run(nodes: usize) -> Result<()> {
+pub(crate) fn run(nodes: usize, supplies: Supplies) -> Result<()> {
     ensure!(nodes >= 2, "the test needs at least two nodes, to isolate one");
     let before = leftovers()?;
     ensure!(
@@ -45,10 +46,8 @@ pub(crate) fn run(nodes: usize) -> Result<()> {
         ip_family: IpFamily::default(),
     };
     let started = Instant::now();
-    let mut cluster = Cluster::start(options)?;
-    let up = started.elapsed();
-    cluster.add_metrics_server()?;
-    let mut test = SelfTest { cluster, times: vec![("up", up)] };
+    let cluster = Cluster::start(options, &supplies)?;
+    let mut test = SelfTest { cluster, supplies, times: vec![("up", started.elapsed())] };
     test.workloads()?;
     test.idempotence(options)?;
     test.policies()?;
@@ -56,6 +55,7 @@ pub(crate) fn run(nodes: usize) -> Result<()> {
     test.frozen()?;
     test.power()?;
     test.api_server()?;
+    test.dead_daemon()?;
     test.crash(options)?;
     let at_rest = test.memory_bytes();
     test.down()?;
@@ -71,11 +71,11 @@ impl SelfTest {
     /// A pod starts on every node; DNS, Services, logs, storage and metrics work.
     fn workloads(&mut self) -> Result<()> {
         self.timed("pods on every node and a volume are ready", |test| {
-            let image = addons::busybox_image()?.reference;
-            test.cluster.kubectl_with_input(&["apply", "-f", "-"], &WORKLOADS.replace("${IMAGE}", &image))?;
+            let image = &test.supplies.images["busybox"].reference;
+            test.cluster.kubectl_with_input(&["apply", "-f", "-"], &WORKLOADS.replace("${IMAGE}", image))?;
             for workload in ["daemonset/web", "statefulset/store", "deployment/friend", "deployment/stranger"]
             {
-                test.kubectl(&["rollout", "status", workload, "--timeout=120s"])?;
+                test.cluster.wait_for_rollout("self-test", workload)?;
             }
             Ok(())
         })?;
@@ -93,14 +93,13 @@ impl SelfTest {
             fetch(&url).context("the host cannot reach a NodePort")?;
         }
         self.exec("store-0", "echo kept > /data/file")?;
-        let pause = Duration::from_secs(1);
-        wait_until("metrics of pods", TIMEOUT, pause, || self.kubectl(&["top", "pods"]).map(drop))
+        self.until("metrics of pods", || self.kubectl(&["top", "pods"]).map(drop))
     }
 
     /// Starting a running cluster again changes nothing.
     fn idempotence(&mut self, options: Options) -> Result<()> {
         let before = self.kubectl(&["get", "pods", "-o", "jsonpath={.items[*].metadata.uid}"])?;
-        self.timed("up of a running cluster", |_| Cluster::start(options).map(drop))?;
+        self.timed("up of a running cluster", |test| Cluster::start(options, &test.supplies).map(drop))?;
         let after = self.kubectl(&["get", "pods", "-o", "jsonpath={.items[*].metadata.uid}"])?;
         ensure!(before == after, "a second start replaced pods");
         Ok(())
@@ -144,8 +143,7 @@ impl SelfTest {
         ensure!(ready == "true", "kubelet's probes of the isolated pod fail: it is not ready");
         self.kubectl(&["delete", "networkpolicy", "--all"])?;
         for pod in self.pods("app in (friend, stranger)")? {
-            let pause = Duration::from_millis(200);
-            wait_until("the end of the policies", TIMEOUT, pause, || self.exec(&pod, ask).map(drop))?;
+            self.until("the end of the policies", || self.exec(&pod, ask).map(drop))?;
         }
         Ok(())
     }
@@ -197,10 +195,28 @@ impl SelfTest {
         Ok(())
     }
 
+    /// A wait for a daemon that ends after each start fails with the daemon's own error.
+    fn dead_daemon(&mut self) -> Result<()> {
+        let key = pki::key("apiserver");
+        let hidden = key.with_extension("hidden");
+        self.cluster.kill_api_server()?;
+        fs::rename(&key, &hidden)?;
+        self.timed("a dead API server is reported", |test| {
+            let error = test.cluster.start_api_server().err().context("it started without its key")?;
+            let error = format!("{error:#}");
+            ensure!(error.contains("ends after each start") && error.contains("apiserver.key"), "{error}");
+            Ok(())
+        })?;
+        fs::rename(&hidden, &key)?;
+        self.cluster.start_api_server()
+    }
+
     /// All processes are killed at once; a new start brings the cluster back with its data.
     fn crash(&mut self, options: Options) -> Result<()> {
         self.kill_everything();
-        self.timed("up after all processes were killed", |_| Cluster::start(options).map(drop))?;
+        self.timed("up after all processes were killed", |test| {
+            Cluster::start(options, &test.supplies).map(drop)
+        })?;
         self.wait_store()
     }
 
@@ -208,8 +224,7 @@ impl SelfTest {
         self.kill_everything();
         self.timed("down", |_| Cluster::stop())?;
         // The kernel removes the namespaces a little later.
-        let pause = Duration::from_millis(100);
-        wait_until("the removal of the whole cluster", Duration::from_secs(10), pause, || {
+        Wait::on(&self.cluster.cgroups, Vec::new(), &[]).until("the removal of the whole cluster", || {
             let left = leftovers()?;
             ensure!(left.is_empty(), "there are leftovers: {left:#?}");
             Ok(())
@@ -226,7 +241,7 @@ impl SelfTest {
     }
 
     fn wait_store(&mut self) -> Result<()> {
-        wait_until("the pod with the volume", TIMEOUT, Duration::from_millis(300), || {
+        self.until("the pod with the volume", || {
             let text = self.exec("store-0", "cat /data/file")?;
             ensure!(text.trim() == "kept", "its file contains {text:?}");
             Ok(())
@@ -237,7 +252,7 @@ impl SelfTest {
     fn wait_node(&self, node: usize, wanted: &str) -> Result<()> {
         let name = node_name(node);
         let path = r#"jsonpath={.status.conditions[?(@.type=="Ready")].status}"#;
-        wait_until(&format!("{name} to be Ready={wanted}"), TIMEOUT, Duration::from_millis(200), || {
+        self.until(&format!("{name} to be Ready={wanted}"), || {
             let status = self.kubectl(&["get", "node", &name, "-o", path])?;
             ensure!(status == wanted, "it is Ready={status}");
             Ok(())
@@ -245,12 +260,14 @@ impl SelfTest {
     }
 
     fn wait_denied(&self, pod: &str, command: &str) -> Result<()> {
-        wait_until(&format!("a policy to block {pod}"), TIMEOUT, Duration::from_millis(100), || {
-            match self.exec(pod, command) {
-                Ok(answer) => bail!("it still gets the answer {answer:?}"),
-                Err(_) => Ok(()),
-            }
+        self.until(&format!("a policy to block {pod}"), || match self.exec(pod, command) {
+            Ok(answer) => bail!("it still gets the answer {answer:?}"),
+            Err(_) => Ok(()),
         })
+    }
+
+    fn until(&self, what: &str, probe: impl FnMut() -> Result<()>) -> Result<()> {
+        self.cluster.wait(&[]).until(what, probe)
     }
 
     fn pods(&self, selector: &str) -> Result<Vec<String>> {

@@ -6,13 +6,14 @@ use std::convert::Infallible;
 use std::fs::{self, File};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt as _};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use host::Patience;
 use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind_recursive, mount_change};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
@@ -31,7 +32,9 @@ const MAX_LOG_BYTES: u64 = 64 << 20;
 pub(crate) fn enter(machine: &str) -> Result<Infallible> {
     let files = MachineFiles::of(machine);
     Cgroups::detect()?.join(machine)?;
-    fs::write(files.pid(), std::process::id().to_string())?;
+    // The rename keeps a wait from reading an empty file, which it would take for a crash.
+    let part = files.pid().with_extension("new");
+    fs::write(&part, std::process::id().to_string()).and_then(|()| fs::rename(&part, files.pid()))?;
     let program = std::env::current_exe().context("cannot find this program's own file")?;
     let error = Command::new("unshare")
         .args(["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"])
@@ -53,15 +56,19 @@ pub(crate) fn init(machine: &str) -> Result<Infallible> {
         fs::write(sysctl_path(name), value).with_context(|| format!("cannot set {name}"))?;
     }
     fs::write(files.mounted(), "")?;
+    let mounted = Instant::now();
     while !files.connected().exists() {
+        ensure!(
+            mounted.elapsed() < Patience::DEADLINE,
+            "the command that started this machine has not connected it"
+        );
         thread::sleep(Duration::from_millis(10));
     }
     let mut supervised: Vec<_> = spec.daemons.iter().map(Supervised::new).collect();
     loop {
-        while let Ok(Some((pid, _))) = wait(WaitOptions::NOHANG) {
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             for daemon in supervised.iter_mut().filter(|daemon| daemon.pid == Some(pid)) {
-                daemon.pid = None;
-                daemon.not_before = Instant::now() + RESTART_PAUSE;
+                daemon.ended(&files, &ExitStatus::from_raw(status.as_raw()).to_string());
             }
         }
         for daemon in &mut supervised {
@@ -92,11 +99,18 @@ impl<'a> Supervised<'a> {
             None if Instant::now() < self.not_before || !is_reachable(self.daemon.after.as_ref()) => {}
             None => match start(self.daemon, files) {
                 Ok(pid) => self.pid = Some(pid),
-                Err(error) => {
-                    eprintln!("{error:#}");
-                    self.not_before = Instant::now() + RESTART_PAUSE;
-                }
+                Err(error) => self.ended(files, &format!("{error:#}")),
             },
+        }
+    }
+
+    fn ended(&mut self, files: &MachineFiles, reason: &str) {
+        let name = &self.daemon.name;
+        self.pid = None;
+        self.not_before = Instant::now() + RESTART_PAUSE;
+        if !files.hold(name).exists() {
+            // On a full disk, waits end for lack of progress instead.
+            drop(files.note_exit(name, reason));
         }
     }
 }

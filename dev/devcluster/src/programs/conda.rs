@@ -16,7 +16,6 @@ use super::parts::{Part, find as find_in};
 use crate::images::hex;
 use crate::process::run;
 use crate::prune;
-use crate::requirements::find_program;
 
 /// Includes the downloads, some 200 MB.
 const DEADLINE: Duration = Duration::from_secs(15 * 60);
@@ -76,7 +75,7 @@ fn tool() -> Option<PathBuf> {
     TOOLS.iter().find_map(|(name, variable)| {
         let named =
             || env::var_os(variable).map(PathBuf::from).filter(|path| path.ends_with(name) && path.is_file());
-        find_program(name).or_else(named)
+        host::root::find(name).or_else(named)
     })
 }
 

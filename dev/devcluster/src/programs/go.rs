@@ -7,12 +7,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use host::{packages, root};
 use serde::Deserialize;
 use tracing::info;
 
 use super::Version;
 use crate::process::run;
-use crate::requirements::{find_program, install};
 
 /// From this version on, Go downloads the newer version that a module asks for by itself.
 const DOWNLOADS_OTHERS: Version = Version(1, 21, 0);
@@ -24,8 +24,8 @@ const DEADLINE: Duration = Duration::from_secs(600);
 const INSTALLED: &str = "/usr/local/go/bin/go";
 
 /// Path of the `go` command, if there is one.
-pub(crate) fn find() -> Option<PathBuf> {
-    find_program("go").or_else(|| Some(PathBuf::from(INSTALLED)).filter(|path| path.is_file()))
+fn find() -> Option<PathBuf> {
+    root::find("go").or_else(|| Some(PathBuf::from(INSTALLED)).filter(|path| path.is_file()))
 }
 
 /// Path of a `go` command that can compile every module of the project. Installs Debian's package if there
@@ -37,7 +37,7 @@ pub(crate) fn ensure() -> Result<PathBuf> {
     let go = match find() {
         Some(go) => go,
         None => {
-            install(&["golang-go"]).context("Go is missing. Install it: https://go.dev/dl")?;
+            packages::install(&["golang-go"]).context("Go is missing. Install it: https://go.dev/dl")?;
             find().context("Debian's package golang-go was installed, but `go` is not in PATH")?
         }
     };

@@ -13,10 +13,9 @@ use super::Found;
 use super::parts::{Part, find as find_in};
 use crate::process::run;
 use crate::prune;
-use crate::requirements::{apt_get, find_program};
 
 /// Includes the download.
-const DEADLINE: Duration = Duration::from_secs(300);
+const DEADLINE: Duration = Duration::from_secs(600);
 
 /// Unpacks the packages of these parts, unless the cache has them. Packages that do not exist, or have
 /// other versions, are left out.
@@ -32,7 +31,7 @@ pub(super) fn find(cache: &Path, missing: &[&'static Part]) -> Result<Vec<Found>
 
 /// The folders with the programs of this package, which is unpacked unless the cache has it. If that fails, there are none.
 pub(super) fn folders(cache: &Path, package: &str) -> Result<Vec<PathBuf>> {
-    if ["apt-get", "dpkg-deb"].iter().any(|program| find_program(program).is_none()) {
+    if ["apt-get", "dpkg-deb"].iter().any(|program| host::root::find(program).is_none()) {
         return Ok(Vec::new());
     }
     let folder = cache.join(format!("debian-{package}"));
@@ -53,9 +52,10 @@ fn unpack(package: &str, folder: &Path) -> Result<()> {
     }
     let (download, unpacked) = (work.join("download"), work.join("unpacked"));
     fs::create_dir_all(&download)?;
-    let download_it = || apt_get(&["download", package], &download);
+    let download_it =
+        || run(Command::new("apt-get").args(["download", package]).current_dir(&download), DEADLINE);
     // A new system has no list of packages yet.
-    download_it().or_else(|_| apt_get(&["update"], &download).and_then(|()| download_it()))?;
+    download_it().or_else(|_| host::packages::update_lists().and_then(|()| download_it()))?;
     let archive = fs::read_dir(&download)?.next().context("apt-get downloaded nothing")??.path();
     run(Command::new("dpkg-deb").arg("--extract").arg(archive).arg(&unpacked), DEADLINE)?;
     // It has the date of the package, and would soon be taken for one that nobody uses.

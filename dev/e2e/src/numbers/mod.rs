@@ -191,7 +191,10 @@ fn pss_of(name: &str) -> Result<u64> {
         if read("comm").trim() != name {
             continue;
         }
-        let rollup = read("smaps_rollup");
+        // Only root may see the memory of another user's process.
+        let mut cat = Command::new("cat");
+        cat.arg(entry.path().join("smaps_rollup"));
+        let rollup = String::from_utf8(host::root::elevated(cat).output()?.stdout)?;
         let pss = rollup
             .lines()
             .find_map(|line| line.strip_prefix("Pss:")?.trim().strip_suffix(" kB")?.trim().parse().ok());

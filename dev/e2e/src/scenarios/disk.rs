@@ -1,6 +1,6 @@
 //! Disk faults: a corrupted log file and a full volume.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{fs, os::unix::fs::MetadataExt, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use clients::{
@@ -46,7 +46,10 @@ impl Segment {
         let list = format!("ls {directory}/wal-* {directory}/*/wal-* 2>/dev/null | sort --reverse");
         let copy = std::env::temp_dir().join(format!("chatroom-e2e-{}-segment", std::process::id()));
         for path in run_on_kubernetes_node(world, node, &list).await?.lines().map(str::trim) {
-            run_on_kubernetes_node(world, node, &format!("cp '{path}' '{}'", copy.display())).await?;
+            // Root makes the copy, and this user reads and removes it.
+            let user = fs::metadata("/proc/self")?.uid();
+            let fetch = format!("install --owner={user} --mode=600 '{path}' '{}'", copy.display());
+            run_on_kubernetes_node(world, node, &fetch).await?;
             if used_bytes(&fs::read(&copy)?) > ENOUGH_BYTES {
                 return Ok(Self { node, path: path.to_owned(), copy });
             }

@@ -60,7 +60,9 @@ pub(super) fn kill(pod_uid: &str, program: &str) -> Result<()> {
 /// uid.
 pub(super) fn signal(pod_uid: &str, program: &str, signal: &str) -> Result<()> {
     let process = process_of(pod_uid, program)?;
-    let sent = std::process::Command::new("kill").args(["-s", signal, &process.to_string()]).status()?;
+    let mut kill = std::process::Command::new("kill");
+    kill.args(["-s", signal, &process.to_string()]);
+    let sent = host::root::elevated(kill).status()?;
     ensure!(sent.success(), "cannot send SIG{signal} to process {process}");
     Ok(())
 }

@@ -1,0 +1,91 @@
+//! Waits until the parts of a running cluster work.
+
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Result, ensure};
+use tracing::info;
+
+use crate::cluster::Cluster;
+use crate::control_plane::{API_SERVER, CONTROLLER_MANAGER};
+use crate::layout::{API_PORT, CONTROL_PLANE, CONTROL_PLANE_ADDRESS, LAN, machine_dir, node_name};
+use crate::wait::Wait;
+use crate::{addons, node, nodes};
+
+/// The daemons of all machines, in the order in which they depend on each other.
+const DAEMONS: [&str; 8] = [
+    "etcd",
+    API_SERVER,
+    "containerd",
+    "kubelet",
+    CONTROLLER_MANAGER,
+    "kube-scheduler",
+    "kube-proxy",
+    node::AGENT,
+];
+const FOR_THE_API: &[&str] = DAEMONS.split_at(2).0;
+const FOR_NODES: &[&str] = DAEMONS.split_at(4).0;
+
+impl Cluster {
+    /// Waits until every running node is Ready, with a status that its kubelet renewed since it
+    /// booted, and DNS and NetworkPolicies work. Metrics follow some seconds later: only
+    /// autoscaling needs them.
+    ///
+    /// # Errors
+    /// If a daemon dies or progress stops; the error names what is not ready.
+    pub fn wait_ready(&self) -> Result<()> {
+        info!("waiting for {} nodes", self.options.nodes);
+        self.wait_nodes_ready()?;
+        info!("waiting for DNS and network policies");
+        self.wait_for_rollout("kube-system", "deployment/coredns")?;
+        self.wait(&DAEMONS).until("DNS and NetworkPolicies", || {
+            nodes::check_policies(self)?;
+            addons::check_dns(self.options.ip_family)
+        })
+    }
+
+    /// Waits until every running node is Ready, with a status that its kubelet renewed since it
+    /// booted.
+    ///
+    /// # Errors
+    /// If a daemon dies or progress stops; the error names the nodes that are not Ready.
+    pub fn wait_nodes_ready(&self) -> Result<()> {
+        self.wait_nodes_ready_since(SystemTime::UNIX_EPOCH)
+    }
+
+    pub(crate) fn wait_nodes_ready_since(&self, since: SystemTime) -> Result<()> {
+        self.wait(FOR_NODES).until("all nodes to be Ready", || nodes::check_ready(self, since))
+    }
+
+    pub(crate) fn wait_for_rollout(&self, namespace: &str, workload: &str) -> Result<()> {
+        self.wait(&DAEMONS).until(workload, || {
+            let status = self.kubectl(&["-n", namespace, "rollout", "status", workload, "--watch=false"])?;
+            // Unless it watches, kubectl succeeds in every state.
+            ensure!(!status.starts_with("Waiting"), "{}", status.trim());
+            Ok(())
+        })
+    }
+
+    pub(crate) fn wait_for_api(&self) -> Result<()> {
+        self.wait(FOR_THE_API).until("the API server", || {
+            ensure!(
+                api_port_answers(),
+                "its port does not answer; its logs are in {}",
+                machine_dir(CONTROL_PLANE).join("log").display()
+            );
+            self.kubectl(&["get", "--raw", "/readyz", "--request-timeout=30s"]).map(drop)
+        })
+    }
+
+    /// A wait that depends on these daemons, and on all machines that are powered.
+    pub(crate) fn wait<'a>(&'a self, daemons: &[&'a str]) -> Wait<'a> {
+        let nodes = (0..self.nodes()).filter(|&node| self.is_powered(node)).map(node_name);
+        let machines = [LAN, CONTROL_PLANE].map(str::to_owned).into_iter().chain(nodes);
+        Wait::on(&self.cgroups, machines.collect(), daemons)
+    }
+}
+
+pub(crate) fn api_port_answers() -> bool {
+    let address = SocketAddr::from((CONTROL_PLANE_ADDRESS, API_PORT));
+    TcpStream::connect_timeout(&address, Duration::from_millis(300)).is_ok()
+}

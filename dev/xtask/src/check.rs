@@ -6,11 +6,13 @@
 //! | [`full`] | the parts of `--full` |
 //! | [`sources`] | checks that read sources and run nothing of the product |
 //! | [`as_root`] | everything that needs root |
+//! | [`packages`] | system packages, and the tests that need each |
 //! | [`tools`] | programs that the tests run, and where they come from |
 
 mod as_root;
 mod everyday;
 mod full;
+mod packages;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -20,13 +22,15 @@ use std::{env, time::Instant};
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
+use host::root;
 
 use crate::{
     build::{self, Compiler, Programs},
     parts::Parts,
     step::{Step, results},
+    up::FOR_A_CLUSTER,
 };
-use tools::Tools;
+pub(crate) use tools::Tools;
 
 /// The program that pushes images, a workspace of its own.
 const PUSH: &str = "dev/xtask/push/Cargo.toml";
@@ -45,6 +49,15 @@ pub(crate) struct Options {
 pub(crate) fn test(options: &Options) -> Result<()> {
     let start = Instant::now();
     let parts = Parts::default();
+    let needs_root = match options.full.as_deref() {
+        None => !options.fast,
+        Some(chosen) => chosen.is_empty() || chosen.iter().any(full::Part::needs_root),
+    };
+    if needs_root {
+        // Each part that is left out reports a refusal.
+        drop(root::obtain(FOR_A_CLUSTER));
+    }
+    packages::ask_for_root(options.full.is_some());
     let tested = match options.full.as_deref() {
         None if options.fast => everyday::without_cluster(&parts),
         None => everyday::run(&parts),
@@ -73,6 +86,7 @@ fn run_generate(check: bool) -> Result<()> {
 }
 
 pub(crate) fn numbers() -> Result<()> {
+    root::obtain(FOR_A_CLUSTER)?;
     let page = results()?.join("cluster.md");
     Compiler::Rustc.build(&["devcluster", "e2e"])?;
     let arguments = ["--numbers".as_ref(), page.as_os_str()];

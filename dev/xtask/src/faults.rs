@@ -2,15 +2,21 @@
 //! that end with it. The program `bench` declares the arguments.
 
 use anyhow::Result;
+use host::root;
 
 use crate::{
     bench::{self, Arguments},
-    build, requirements,
+    build,
+    check::Tools,
+    requirements,
     step::{Step, heading},
 };
 
 /// Where the log of a stateless room can be.
 pub(crate) const STORES: [&str; 3] = ["valkey", "postgres", "jetstream"];
+
+/// The purpose of root.
+const FOR_FAULTS: &str = "to inject faults into networks, disks and processes, in namespaces of their own";
 
 /// Mounts and processes of its own, so that nothing is left on the host, whatever happens.
 const NAMESPACE_FLAGS: [&str; 5] = ["--mount", "--pid", "--fork", "--mount-proc", "--kill-child"];
@@ -21,6 +27,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if arguments.asks_for_help() {
         return bench::help(&[command, "--help"]);
     }
+    root::obtain(FOR_FAULTS)?;
     requirements::for_faults()?;
     if has_store {
         // The servers of the stores are among the requirements of the tests.
@@ -37,7 +44,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         // The nodes also get networks of their own.
         in_namespaces(&["--net"])
     };
-    bench.args([command]).args(&arguments.words).run()
+    // Otherwise the fault injector would compile nats-server, as root.
+    let needs_nats = arguments.words.iter().any(|word| word.ends_with("jetstream"));
+    let tools = if needs_nats {
+        build::devcluster().and_then(|_| Tools::default().with_go())?
+    } else {
+        Tools::default()
+    };
+    tools.add_to(bench.args([command]).args(&arguments.words))?.elevated().run()
 }
 
 /// A round of the tests for one kind of store, with programs that are built already. The short one needs
@@ -56,5 +70,7 @@ fn store_faults(bench: Step, store: &str) -> Step {
 }
 
 fn in_namespaces(more: &[&str]) -> Step {
-    Step::new("unshare").args(more).args(NAMESPACE_FLAGS).args([build::program("bench")])
+    // `unshare` and the first process in its namespace ignore Ctrl+C. `timeout` follows it with SIGKILL.
+    let ends_on_signal = Step::new("timeout").args(["--foreground", "--kill-after=1", "0"]);
+    ends_on_signal.args(["unshare"]).args(more).args(NAMESPACE_FLAGS).args([build::program("bench")])
 }

@@ -1,5 +1,7 @@
 //! Installs the product with helm, as a user would.
 
+mod progress;
+
 use std::{ffi::OsString, fs};
 
 use anyhow::{Context, Result};
@@ -22,7 +24,7 @@ pub(crate) struct Target {
 
 impl Target {
     pub(crate) fn kubectl(&self) -> Step {
-        self.step("kubectl", "--context")
+        self.step("kubectl", "--context").args(["--request-timeout=60s"])
     }
 
     pub(crate) fn helm(&self) -> Step {
@@ -52,27 +54,25 @@ impl Target {
 /// Installs the CRDs and the operator.
 pub(crate) fn operator(target: &Target, images: &Images) -> Result<()> {
     heading("operator");
-    let upgrade = |release: &str| {
-        target.helm().args(["upgrade", "--install", release]).args([format!("charts/{release}")]).args([
-            "--namespace",
-            OPERATOR_NAMESPACE,
-            "--create-namespace",
-            "--wait",
-            "--timeout",
-            "120s",
-        ])
+    let upgrade = |release: &str, values: &[String]| {
+        let helm = target.helm().args(["upgrade", "--install", release, &format!("charts/{release}")]);
+        let helm =
+            helm.args(["--namespace", OPERATOR_NAMESPACE, "--create-namespace", "--wait"]).args(values);
+        progress::run(helm, target, OPERATOR_NAMESPACE, &format!("app.kubernetes.io/instance={release}"))
     };
-    upgrade("chatroom-operator-crds").run()?;
-    upgrade("chatroom-operator")
-        .args(image_values("image", &images.operator))
-        .args(image_values("nodeImage", &images.chat_node))
-        .args(images.store.as_deref().map_or_else(Vec::new, |store| image_values("storeImage", store)))
-        .args(pull_secret(images))
-        .run()
+    upgrade("chatroom-operator-crds", &[])?;
+    let mut values =
+        [image_values("image", &images.operator), image_values("nodeImage", &images.chat_node)].concat();
+    values.extend(images.store.iter().flat_map(|store| image_values("storeImage", store)));
+    values.extend(pull_secret(images));
+    upgrade("chatroom-operator", &values)
 }
 
 /// The room that everybody begins with: people apply it with kubectl.
 const LOUNGE: &str = "manifests/examples/lounge.yaml";
+
+/// Time limit for the pod of `helm test`, its start on a slow host included. It ends as soon as a client fails.
+const TALK_WITHIN_SECONDS: u32 = 300;
 
 /// Installs the same room as the example `lounge`, and lets two clients talk in it.
 pub(crate) fn room(target: &Target, images: &Images) -> Result<()> {
@@ -82,16 +82,19 @@ pub(crate) fn room(target: &Target, images: &Images) -> Result<()> {
     fs::create_dir_all(target_dir())
         .and_then(|()| fs::write(&values, chart_values(&example)))
         .with_context(|| format!("cannot write {}", values.display()))?;
-    target
+    let upgrade = target
         .helm()
         .args(["upgrade", "--install", "lounge", "charts/chatroom", "--namespace", "default"])
         .args(["--values".as_ref(), values.as_os_str()])
         .args(image_values("test.image", &images.chat_node))
         .args(pull_secret(images))
-        .args(["--wait", "--timeout", "180s"])
-        .run()?;
+        .args([format!("--set=test.timeoutSeconds={TALK_WITHIN_SECONDS}")])
+        .args(["--wait"]);
+    progress::run(upgrade, target, "default", "chatroom.dev/room=lounge")?;
     heading("two clients talk in it");
-    target.helm().args(["test", "lounge", "--namespace", "default", "--logs", "--timeout", "120s"]).run()?;
+    // Later than the pod's own time limit, whose failure says more.
+    let timeout = format!("--timeout={}s", TALK_WITHIN_SECONDS + 60);
+    target.helm().args(["test", "lounge", "--namespace", "default", "--logs", &timeout]).run()?;
     target.kubectl().args(["get", "chatrooms", "--namespace", "default", "--output", "wide"]).run()
 }
 

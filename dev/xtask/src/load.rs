@@ -1,6 +1,7 @@
 //! Images for clusters that take archives, and so need no registry.
 
 use anyhow::{Context, Result};
+use host::root;
 
 use crate::{
     build,
@@ -60,33 +61,37 @@ impl KubernetesNodes {
                 Some(vec![build::program("devcluster").display().to_string(), "load-image".into()])
             }
             "docker-desktop" | "orbstack" => Some(words("docker load --input")),
-            // Only root may use its containerd.
             _ if self.k3s && self.count == 1 && requirements::find("k3s").is_some() => {
-                let sudo = if requirements::is_root() { "" } else { "sudo " };
-                Some(words(&format!("{sudo}k3s ctr images import")))
+                Some(words("k3s ctr images import"))
             }
             _ => None,
         }
     }
 
     pub(crate) fn check_loadable(&self, context: &str) -> Result<()> {
-        self.command(context).map(drop).with_context(|| {
+        let command = self.command(context).with_context(|| {
             format!(
                 "images cannot be loaded into the cluster of context {context}: it is none of kind, minikube, k3d, \
                  Docker Desktop, or k3s on this machine. Name a registry that it can pull from, after `docker login`: \
                  --registry REGISTRY"
             )
-        })
+        })?;
+        if needs_root(&command) { root::obtain("to load images into the containerd of k3s") } else { Ok(()) }
     }
 
     pub(crate) fn load(&self, context: &str, archives: &[Archive]) -> Result<()> {
         heading(&format!("images for the cluster of context {context}"));
         for archive in archives {
             let command = self.command(context).context("the cluster takes no archives")?;
-            Step::new(&command[0]).args(&command[1..]).args([&archive.file]).run()?;
+            let load = Step::new(&command[0]).args(&command[1..]).args([&archive.file]);
+            if needs_root(&command) { load.elevated() } else { load }.run()?;
         }
         Ok(())
     }
+}
+
+fn needs_root(command: &[String]) -> bool {
+    command[0] == "k3s"
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ mod install;
 mod load;
 mod new_machine;
 mod parts;
+mod privileges;
 mod push;
 mod requirements;
 mod step;
@@ -60,8 +61,8 @@ enum Verb {
     Bench(bench::Arguments),
     /// Measure rooms and the operator in a cluster, and write `cluster.md` among the build results.
     Numbers,
-    /// Run `up`, `down` and `test` on a new machine: in a minimal Debian on this host, without its
-    /// programs and caches. Takes about an hour.
+    /// Type the README's commands as an ordinary user, with and without sudo, on a new machine: a minimal
+    /// Debian on this host, without its programs and caches. Takes more than an hour.
     NewMachine(new_machine::Options),
 }
 
@@ -77,6 +78,7 @@ fn main() -> ExitCode {
 
 fn run(verb: Verb) -> Result<()> {
     step::enter_workspace()?;
+    privileges::refuse_sudo()?;
     match verb {
         Verb::Up(options) => up::up(&options),
         Verb::Down => up::down(),

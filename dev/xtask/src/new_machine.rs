@@ -1,36 +1,41 @@
-//! `new-machine`: runs the README's commands on a machine that has only what the README asks for: a
-//! minimal Debian in namespaces of its own. This finds install steps that are missing, which a host
+//! `new-machine`: types the README's commands, as an ordinary user, on a machine that has only what the README
+//! asks for: a minimal Debian in namespaces of its own. This finds install steps that are missing, which a host
 //! that is kept hides.
 
 mod debian;
 mod namespaces;
+mod stages;
 mod steps;
 
 use std::{
-    ffi::OsString,
+    env,
     fs::{self, File},
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
+    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, ValueEnum};
+use host::root;
 
 use self::{
     debian::Tool,
     namespaces::{Afterwards, Files, NO_LIMIT, Namespaces},
+    stages::{Stage, Typed},
     steps::Ran,
 };
 use crate::{
-    requirements,
+    privileges, requirements,
     step::{Step, heading, target_dir},
 };
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Run only one of the README's commands. After `up`, the cluster is removed with `down`.
-    #[arg(long)]
-    only: Option<Readme>,
+    /// Run only this stage. Can be given several times.
+    #[arg(long, value_name = "STAGE")]
+    only: Vec<Stage>,
     /// Install only these tools besides Rust, Git and a C compiler. Can be given several times.
     /// [default: micromamba, if this host has it]
     #[arg(long, value_name = "TOOL")]
@@ -43,23 +48,20 @@ pub(crate) struct Options {
     #[arg(long)]
     directory: Option<PathBuf>,
     /// Minutes after which the machine ends, finished or not.
-    #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..))]
     minutes: u32,
-    /// Keep the machine's files for `--shell`, until the next run.
+    /// Keep the machine's files for `--shell` and `--kept`.
     #[arg(long)]
     keep: bool,
+    /// Use the machine that `--keep` has kept, and keep it again.
+    #[arg(long, conflicts_with_all = ["with", "bare"])]
+    kept: bool,
     /// Open a shell on the machine that `--keep` has kept, instead of a new one.
-    #[arg(long, conflicts_with_all = ["only", "with", "bare", "minutes", "keep", "command"])]
+    #[arg(long, conflicts_with_all = ["only", "with", "bare", "minutes", "keep", "kept", "command"])]
     shell: bool,
     /// Run this command, in the clone of the project, instead of the README's.
     #[arg(last = true, conflicts_with = "only")]
-    command: Vec<OsString>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Readme {
-    Up,
-    Test,
+    command: Vec<String>,
 }
 
 /// Network interface of a development cluster, of which a host can have only one.
@@ -69,19 +71,23 @@ const CLUSTER: &str = "/sys/class/net/chat-devcluster";
 /// nobody else uses.
 const FILES: &str = "chatroom-new-machine";
 
+/// Names of the results.
+const LOG: &str = "output.log";
+const PAGE: &str = "results.md";
+
 pub(crate) fn run(options: &Options) -> Result<()> {
-    if !requirements::is_root() {
-        bail!(
-            "this command creates namespaces and mounts, and must run as root: \
-             sudo --preserve-env=PATH,HOME cargo xtask new-machine"
-        );
-    }
     let results = target_dir().join("new-machine");
     let directory = options.directory.as_ref().unwrap_or(&results);
     for directory in [&results, directory] {
         fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))?;
     }
+    if !root::is_root() {
+        return run_as_root();
+    }
     let directory = fs::canonicalize(directory)?;
+    if (options.shell || options.kept) && !directory.join(FILES).exists() {
+        bail!("there is no machine in {}. Make one with --keep", directory.display());
+    }
     if options.shell {
         return open_shell(&directory);
     }
@@ -92,16 +98,32 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     requirements::ensure_program((&["debootstrap"], "debootstrap"))?;
 
     let start = Instant::now();
-    let afterwards = if options.keep { Afterwards::Keep } else { Afterwards::Remove };
-    let namespaces = Namespaces::start(&directory.join(FILES), options.minutes, Files::New, afterwards)?;
+    let afterwards = if options.keep || options.kept { Afterwards::Keep } else { Afterwards::Remove };
+    let files = if options.kept { Files::Kept } else { Files::New };
+    let namespaces = Namespaces::start(&directory.join(FILES), options.minutes, files, afterwards)?;
     let outcome = use_machine(&namespaces, &directory.join(FILES), &results, options);
     // The machine ends here. That takes a while, so the outcome is printed after it.
     drop(namespaces);
+    if root::was_asked_by_caller() {
+        privileges::give_back(
+            [LOG, PAGE].map(|name| results.join(name)).into_iter().filter(|file| file.exists()),
+        )?;
+    }
     outcome.map_err(|error| {
         let late = start.elapsed() >= Duration::from_secs(60 * u64::from(options.minutes));
         let reason = if late { "The time was up (--minutes). " } else { "" };
         anyhow!("{error:#}. {reason}{}", how_to_look(options))
     })
+}
+
+/// Starts this command again through sudo, with the settings of the user that the machine copies.
+fn run_as_root() -> Result<()> {
+    root::obtain("to install a Debian system, and to run it in namespaces of its own")?;
+    let own = ["HOME", "CARGO_HOME", "CARGO_TARGET_DIR", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN"];
+    let own = own.into_iter().filter_map(|name| Some((name, env::var_os(name)?)));
+    let mut again = Command::new(env::current_exe()?);
+    again.args(env::args_os().skip(1)).envs(own).envs(debian::variables());
+    Err(root::elevated(again).exec()).context("cannot start sudo")
 }
 
 fn check_file_system(directory: &Path) -> Result<()> {
@@ -117,8 +139,33 @@ fn check_file_system(directory: &Path) -> Result<()> {
 }
 
 fn use_machine(namespaces: &Namespaces, root: &Path, results: &Path, options: &Options) -> Result<()> {
+    if options.kept {
+        namespaces.change_root(root)?;
+    } else {
+        set_up(namespaces, root, options)?;
+    }
+    let log = results.join(LOG);
+    let mut output = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
+    let mut all = Vec::new();
+    let outcome = lines(options).iter().try_for_each(|typed| {
+        let title = title(typed);
+        heading(&format!("on the new machine: {title}"));
+        debian::allow_sudo(namespaces, typed.may_use_sudo)?;
+        let ran = steps::run(title.clone(), debian::in_terminal(namespaces, &typed.line), &mut output)?;
+        let checked = typed.check(&ran).and_then(|()| debian::check_owners(namespaces));
+        all.push(ran);
+        checked.with_context(|| {
+            format!("`{title}` on the new machine, whose output is above and in {}", log.display())
+        })
+    });
+    write_results(&all, namespaces, &results.join(PAGE))?;
+    outcome
+}
+
+fn set_up(namespaces: &Namespaces, root: &Path, options: &Options) -> Result<()> {
     heading("a new machine");
-    if !Step::new("git").args(["status", "--porcelain"]).output()?.is_empty() {
+    // Git would write its index as root.
+    if !Step::new("git").args(["--no-optional-locks", "status", "--porcelain"]).output()?.is_empty() {
         eprintln!("    without the changes that are not committed");
     }
     let start = Instant::now();
@@ -126,30 +173,7 @@ fn use_machine(namespaces: &Namespaces, root: &Path, results: &Path, options: &O
     namespaces.change_root(root)?;
     debian::configure(namespaces)?;
     eprintln!("    took {} s", start.elapsed().as_secs());
-
-    let log = results.join("output.log");
-    let mut output = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
-    let mut all = Vec::new();
-    for words in commands(options) {
-        let title = title(&words);
-        heading(&format!("on the new machine: {title}"));
-        let mut command = debian::inside(namespaces, &words[0]);
-        command.args(&words[1..]);
-        all.push(steps::run(title, command, &mut output)?);
-        if all.last().is_some_and(|ran| !ran.status.success()) {
-            break;
-        }
-    }
-    write_results(&all, namespaces, &results.join("results.md"))?;
-    match all.last() {
-        Some(last) if !last.status.success() => bail!(
-            "`{}` failed on the new machine ({}). Its output is above and in {}",
-            last.title,
-            last.status,
-            log.display()
-        ),
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 fn tools(options: &Options) -> Vec<Tool> {
@@ -157,25 +181,27 @@ fn tools(options: &Options) -> Vec<Tool> {
     if options.with.is_empty() && !options.bare { installed() } else { options.with.clone() }
 }
 
-fn commands(options: &Options) -> Vec<Vec<OsString>> {
+fn lines(options: &Options) -> Vec<Typed> {
     if !options.command.is_empty() {
-        return vec![options.command.clone()];
+        return vec![Typed::new(
+            &options.command.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
+        )];
     }
-    let verbs: &[&str] = match options.only {
-        None => &["up", "down", "test"],
-        Some(Readme::Up) => &["up", "down"],
-        Some(Readme::Test) => &["test"],
-    };
-    verbs.iter().map(|verb| ["cargo", "xtask", verb].map(OsString::from).to_vec()).collect()
+    let is_chosen = |stage: &&Stage| options.only.is_empty() || options.only.contains(stage);
+    Stage::value_variants().iter().filter(is_chosen).flat_map(|stage| stage.lines()).collect()
+}
+
+/// The word as a shell reads it.
+fn quoted(word: &str) -> String {
+    let is_plain =
+        !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || "-_./=".contains(letter));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// The command's first line.
-fn title(words: &[OsString]) -> String {
-    let text = words.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
-    match text.split_once('\n') {
-        Some((first, _)) => format!("{first} …"),
-        None => text,
-    }
+fn title(typed: &Typed) -> String {
+    let line = typed.line.split_once('\n').map_or(typed.line.clone(), |(first, _)| format!("{first} …"));
+    if typed.may_use_sudo { line } else { format!("{line} # without sudo") }
 }
 
 fn write_results(all: &[Ran], namespaces: &Namespaces, page: &Path) -> Result<()> {
@@ -198,7 +224,7 @@ fn how_to_look(options: &Options) -> String {
     let directory = options.directory.as_ref();
     let directory = directory.map_or(String::new(), |path| format!(" --directory {}", path.display()));
     let shell = format!("`cargo xtask new-machine --shell{directory}`");
-    if options.keep {
+    if options.keep || options.kept {
         format!("{shell} opens a shell on it")
     } else {
         format!("To look around on it, run this again with --keep, then {shell}")
@@ -207,13 +233,12 @@ fn how_to_look(options: &Options) -> String {
 
 fn open_shell(directory: &Path) -> Result<()> {
     let root = directory.join(FILES);
-    if !root.exists() {
-        bail!("there is no machine in {}. Make one with --keep", directory.display());
-    }
     let namespaces = Namespaces::start(&root, NO_LIMIT, Files::Kept, Afterwards::Keep)?;
     namespaces.change_root(&root)?;
+    debian::allow_sudo(&namespaces, true)?;
+    eprintln!("The password for sudo is `{}`.", debian::PASSWORD);
     // The status is that of the last command that was typed.
-    debian::inside(&namespaces, "bash").status().context("cannot start a shell on the machine")?;
-    eprintln!("The machine's files stay. Remove them: rm -r {}", root.display());
+    debian::in_terminal(&namespaces, "bash").status().context("cannot start a shell on the machine")?;
+    eprintln!("The machine's files stay. Remove them as root: rm -r {}", root.display());
     Ok(())
 }

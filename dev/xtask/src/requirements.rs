@@ -1,21 +1,17 @@
 //! System programs that the tests, and the stores in the cluster, need. `devcluster` takes care of
 //! what a cluster itself needs.
 
-use std::{
-    env,
-    fs::{self, Permissions},
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
+pub(crate) use host::root::find;
 
-use crate::step::{Step, heading};
+use crate::step::heading;
 
 /// A program, by its possible names, and the Debian package that contains it.
 pub(crate) type Program = (&'static [&'static str], &'static str);
 
-const NEEDED: [Program; 13] = [
+pub(crate) const NEEDED: [Program; 13] = [
     // Tests send signals with it.
     (&["kill"], "procps"),
     // A static program, from which the tests of the development cluster make an image.
@@ -35,6 +31,9 @@ const NEEDED: [Program; 13] = [
     (&["/usr/lib/python3/dist-packages/irc/bot.py"], "python3-irc"),
 ];
 
+/// `devcluster` installs it when it is needed, and a newer version with it.
+pub(crate) const GO: Program = (&["go", "/usr/local/go/bin/go"], "golang-go");
+
 /// The plugin through which the tests type into WeeChat.
 const WEECHAT_FIFO: &[&str] = &[
     "/usr/lib/x86_64-linux-gnu/weechat/plugins/fifo.so",
@@ -46,7 +45,7 @@ const WEECHAT_FIFO: &[&str] = &[
 const FAKETIME: Program = (&["faketime"], "faketime");
 
 /// Programs for the slow tests, which push to a registry and inject all faults of stores.
-const FOR_FULL: [Program; 2] = [(&["docker-registry"], "docker-registry"), FAKETIME];
+pub(crate) const FOR_FULL: [Program; 2] = [(&["docker-registry"], "docker-registry"), FAKETIME];
 
 /// Programs for injecting faults.
 const FOR_FAULTS: [Program; 5] = [
@@ -70,10 +69,6 @@ const POSTGRES: &[&str] = &[
     "/usr/lib/postgresql/18/bin/postgres",
 ];
 
-/// Debian's packages start their services unless this program forbids it.
-const SERVICE_POLICY: &str = "/usr/sbin/policy-rc.d";
-const START_NOTHING: &str = "#!/bin/sh\nexit 101\n";
-
 /// Installs missing programs where that is possible. Otherwise fails with the command to type.
 pub(crate) fn ensure(full: bool) -> Result<()> {
     install_missing(&NEEDED)?;
@@ -85,50 +80,22 @@ fn install_missing(needed: &[Program]) -> Result<()> {
     if packages.is_empty() {
         return Ok(());
     }
-    let install = format!("apt-get install --yes --no-install-recommends {}", packages.join(" "));
-    if !is_root() || find("apt-get").is_none() {
-        bail!("missing packages: {}. Install them: apt-get update && {install}", packages.join(" and "));
-    }
     heading(&format!("installing {}", packages.join(" ")));
-    let apt = |words: &str| {
-        Step::new("apt-get").args(words.split(' ').skip(1)).env("DEBIAN_FRONTEND", "noninteractive").run()
-    };
-    // The tests start servers of their own.
-    let has_policy = Path::new(SERVICE_POLICY).exists();
-    if !has_policy {
-        fs::write(SERVICE_POLICY, START_NOTHING)?;
-        fs::set_permissions(SERVICE_POLICY, Permissions::from_mode(0o755))?;
-    }
-    let installed = apt("apt-get --quiet update").and_then(|()| apt(&install));
-    if !has_policy {
-        fs::remove_file(SERVICE_POLICY)?;
-    }
-    installed
-        .with_context(|| format!("cannot install the missing packages. Try: apt-get update && {install}"))?;
+    host::packages::install(&packages)?;
     match missing(needed)[..] {
         [] => Ok(()),
         ref still => bail!("{} was installed, but its programs are not in PATH", still.join(" ")),
     }
 }
 
-/// Does the same for the programs that `faults` needs. It also needs to run as root.
+/// Does the same for the programs that `faults` needs.
 pub(crate) fn for_faults() -> Result<()> {
-    if !is_root() {
-        bail!(
-            "this command creates networks and mounts, and must run as root: \
-             sudo --preserve-env=PATH,HOME cargo xtask faults"
-        );
-    }
     install_missing(&FOR_FAULTS)
 }
 
 /// Installs a program that only one command needs, if it is missing.
 pub(crate) fn ensure_program(program: Program) -> Result<()> {
     install_missing(&[program])
-}
-
-pub(crate) fn is_root() -> bool {
-    Step::new("id").args(["-u"]).output().is_ok_and(|id| id.trim() == "0")
 }
 
 /// Path of the server of Valkey or Redis, which is installed if necessary. Stores in the
@@ -141,13 +108,8 @@ pub(crate) fn store() -> Result<PathBuf> {
         .context("cannot find valkey-server or redis-server, although it is installed")
 }
 
-fn missing(needed: &[Program]) -> Vec<&'static str> {
+/// The packages of those programs that are missing.
+pub(crate) fn missing(needed: &[Program]) -> Vec<&'static str> {
     let found = |names: &[&str]| names.iter().any(|name| find(name).is_some());
     needed.iter().filter(|(names, _)| !found(names)).map(|(_, package)| *package).collect()
-}
-
-/// Path of a program, if it is in PATH, or the path itself if it is absolute.
-pub(crate) fn find(program: &str) -> Option<PathBuf> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    env::split_paths(&path).map(|folder| folder.join(program)).find(|file| file.is_file())
 }

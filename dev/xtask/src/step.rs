@@ -7,13 +7,18 @@ use std::{
     fs::{self, File},
     io::{BufRead, BufReader, Read as _, Write as _},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
-    time::Instant,
+    process::{Child, Command, ExitStatus, Stdio},
+    thread,
+    time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use host::root;
 
 use crate::{parts, watchdog::watch};
+
+const CHECK_EVERY: Duration = Duration::from_secs(3);
+const CLEANS_UP_WITHIN: Duration = Duration::from_secs(30);
 
 /// Changes to the directory of the workspace, so that relative paths work wherever the command was
 /// typed.
@@ -35,6 +40,7 @@ impl Step {
     pub(crate) fn new(program: impl AsRef<OsStr>) -> Self {
         let mut command = Command::new(program);
         command.stdin(Stdio::null());
+        root::pass_on_answer(&mut command);
         Self(command)
     }
 
@@ -61,6 +67,35 @@ impl Step {
     pub(crate) fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
         self.0.env(name, value);
         self
+    }
+
+    /// The same command as root, through sudo if necessary. Its variables must be set before.
+    pub(crate) fn elevated(self) -> Self {
+        let mut command = root::elevated(self.0);
+        command.stdin(Stdio::null());
+        Self(command)
+    }
+
+    /// Runs the command to its end, unless `check`, which is called every few seconds, fails before. Then the
+    /// command gets SIGTERM and time to clean up.
+    pub(crate) fn run_while(mut self, mut check: impl FnMut() -> Result<()>) -> Result<()> {
+        let text = self.text();
+        eprintln!("    {text}");
+        let mut child = self.0.spawn().with_context(|| format!("cannot start `{text}`"))?;
+        let reason = loop {
+            if let Some(status) = wait_within(&mut child, CHECK_EVERY)? {
+                ensure!(status.success(), "`{text}` failed ({status})");
+                return Ok(());
+            }
+            if let Err(reason) = check() {
+                break reason;
+            }
+        };
+        Self::new("sh").args(["-c", "kill $0", &child.id().to_string()]).output()?;
+        if wait_within(&mut child, CLEANS_UP_WITHIN)?.is_none() {
+            child.kill().and_then(|()| child.wait())?;
+        }
+        Err(reason)
     }
 
     /// Runs the command to its end. Its output goes where ours goes.
@@ -129,11 +164,22 @@ impl Step {
     fn text(&self) -> String {
         let program = Path::new(self.0.get_program());
         let mut text = program.file_name().unwrap_or(program.as_os_str()).to_string_lossy().into_owned();
-        for arg in self.0.get_args() {
+        // The options for sudo end with PATH, and would hide the command.
+        let is_path =
+            |arg: &OsStr| program == Path::new("sudo") && arg.as_encoded_bytes().starts_with(b"PATH=");
+        for arg in self.0.get_args().skip(self.0.get_args().position(is_path).map_or(0, |at| at + 1)) {
             let _ = write!(text, " {}", arg.to_string_lossy());
         }
         text
     }
+}
+
+fn wait_within(child: &mut Child, limit: Duration) -> Result<Option<ExitStatus>> {
+    let start = Instant::now();
+    while child.try_wait()?.is_none() && start.elapsed() < limit {
+        thread::sleep(Duration::from_millis(20));
+    }
+    Ok(child.try_wait()?)
 }
 
 /// Directory of the results of measurements.

@@ -1,7 +1,8 @@
 //! `up` and `down`.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use clap::Args;
+use host::root;
 
 use crate::{
     build::{self, Compiler, Images, Programs},
@@ -11,6 +12,14 @@ use crate::{
     push,
     step::{Step, heading},
 };
+
+/// The purpose of root in commands that start a cluster.
+pub(crate) const FOR_A_CLUSTER: &str =
+    "to run a Kubernetes cluster (namespaces, cgroups, mounts, routes) and to install missing packages";
+
+const WITHOUT_ROOT: &str = "These ways need no root:
+  cargo run --bin chat-node -- --data ./data    # one chat node; then open http://localhost:8080/
+  cargo xtask up --context CONTEXT              # in a cluster that you have; see --help";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -44,15 +53,11 @@ pub(crate) fn up(options: &Options) -> Result<()> {
     };
     install::operator(&target, &images)?;
     install::room(&target, &images)?;
-    if options.context.is_none() {
-        // The room does not need it, and compiling it takes minutes.
-        heading("metrics-server, for `kubectl top` and autoscaling on CPU");
-        Step::new(build::program("devcluster")).args(["metrics", "--if-possible"]).run()?;
-    }
     print_next_steps(&target)
 }
 
 fn start_devcluster(nodes: u8, release: bool) -> Result<(Target, Images)> {
+    root::obtain(FOR_A_CLUSTER).map_err(|error| anyhow!("{error}.\n\n{WITHOUT_ROOT}"))?;
     heading("the project's programs");
     if !release {
         eprintln!(
@@ -139,7 +144,13 @@ fn print_next_steps(target: &Target) -> Result<()> {
     println!("  {kubectl} get chatrooms --output wide");
     say(&format!("{kubectl} explain chatroom.spec"), "all settings of a room");
     match &target.context {
-        None => say("cargo xtask down", "remove the cluster"),
+        None => {
+            say(
+                "target/debug/devcluster metrics",
+                "for `kubectl top` and autoscaling on CPU; compiles for minutes",
+            );
+            say("cargo xtask down", "remove the cluster");
+        }
         Some(context) => say(
             &format!("helm --kube-context {context} uninstall lounge --namespace default"),
             "delete the room; its volumes stay",

@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Result, bail};
+use host::root;
 
 use crate::parts;
 
@@ -50,8 +51,9 @@ pub(crate) fn watch<T>(child: Child, text: &str, wait: impl FnOnce(Child) -> Res
 fn send(signal: &str, processes: &[u32]) {
     // The shell has `kill` built in. It fails for processes that have ended in the meantime.
     let mut kill = Command::new("sh");
-    let _ =
-        kill.args(["-c", r#"kill -s "$0" "$@""#, signal]).args(processes.iter().map(u32::to_string)).output();
+    kill.args(["-c", r#"kill -s "$0" "$@""#, signal]).args(processes.iter().map(u32::to_string));
+    // Some of the processes may be root's.
+    let _ = if root::is_granted() { root::elevated(kill) } else { kill }.output();
 }
 
 /// A process group would be simpler, but Ctrl-C would no longer reach the command.

@@ -1,8 +1,11 @@
 //! The parts that need root, since they create namespaces, cgroups and mounts. Without root they are left out.
+//!
+//! `devcluster` and `e2e` run as the user, and call sudo themselves.
 
 use std::{env, ffi::OsStr, time::Duration};
 
 use anyhow::{Context, Result};
+use host::root;
 
 use super::tools::Tools;
 use crate::{
@@ -15,7 +18,7 @@ use crate::{
 
 /// Gets the programs of the everyday cluster ahead of time.
 pub(super) fn get_kubernetes(parts: &Parts) -> Result<()> {
-    if !requirements::is_root() {
+    if !root::is_granted() {
         return Ok(());
     }
     parts.run("the programs of Kubernetes", LONG, || devcluster(&["build", "--metrics-server"]))
@@ -38,7 +41,7 @@ pub(super) fn self_test(parts: &Parts) -> Result<()> {
 
 pub(super) fn store_faults(parts: &Parts, tools: &Tools, store: &str) -> Result<()> {
     run(parts, &format!("all faults of the store {store}"), LONG, || {
-        tools.add_to(faults::round(store, true))?.run()
+        tools.add_to(faults::round(store, true))?.elevated().run()
     })
 }
 
@@ -62,12 +65,13 @@ pub(super) fn end_to_end<S: AsRef<OsStr>>(tools: &Tools, programs: &Programs, ar
     ran.and(gone)
 }
 
+/// Whether there is root. If not, notes that `tests` are left out.
+pub(super) fn is_there_for(parts: &Parts, tests: &str) -> bool {
+    root::obtain("for this").inspect_err(|refusal| parts.leave_out(tests, &refusal.to_string())).is_ok()
+}
+
 fn run(parts: &Parts, title: &str, limit: Duration, part: impl FnOnce() -> Result<()>) -> Result<()> {
-    if requirements::is_root() {
-        return parts.run(title, limit, part);
-    }
-    parts.leave_out(title, "this part needs root");
-    Ok(())
+    if is_there_for(parts, title) { parts.run(title, limit, part) } else { Ok(()) }
 }
 
 fn devcluster(arguments: &[&str]) -> Result<()> {

@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 
-use super::{as_root, run_generate, sources, tools::Tools};
+use super::{as_root, packages, run_generate, sources, tools::Tools};
 use crate::{
     build::{self, Compiler, Programs},
     faults,
     parts::{LONG, Parts, SHORT, side_by_side},
-    requirements,
+    requirements::GO,
     step::{Step, target_dir},
 };
 
@@ -21,7 +21,11 @@ pub(super) fn run(parts: &Parts) -> Result<()> {
         as_root::scenarios(parts, "end-to-end tests in a cluster", &tools, &Programs::debug(), &[])
     };
     // The tests of the charts take a second, and the first build of their tools takes minutes.
-    let charts = || parts.run("charts", LONG, || tools.add_to(Step::new("charts/testing/run"))?.run());
+    let charts = || {
+        packages::run_with(&[GO.1], parts, "charts", LONG, || {
+            tools.add_to(Step::new("charts/testing/run"))?.run()
+        })
+    };
     side_by_side(products, charts).map(drop)
 }
 
@@ -35,7 +39,7 @@ fn compile_and_test(parts: &Parts) -> Result<Tools> {
     side_by_side(
         || parts.run("the program that gets tools", LONG, || Compiler::Clippy.build(&["devcluster"])),
         || {
-            parts.run("system packages", SHORT, || requirements::ensure(false))?;
+            parts.run("system packages", SHORT, || packages::install(parts, false))?;
             sources::javascript(parts)
         },
     )?;
@@ -52,6 +56,7 @@ fn compile_and_test(parts: &Parts) -> Result<Tools> {
     parts.run("generated files", SHORT, || run_generate(true))?;
     parts.run("unit and integration tests", LONG, || {
         let tests = tools.nextest(Compiler::Clippy)?.args(["--workspace"]).env("SIMULATION_SEEDS", "200");
+        let tests = packages::possible_tests(parts, tests, "all()");
         if tools.has_object_store() { tests } else { tests.args(["--", "--skip", "object_store::"]) }.run()
     })?;
     Ok(tools)
@@ -72,16 +77,27 @@ fn processes(parts: &Parts, tools: &Tools) -> Result<()> {
             .args([target_dir().join("experiment")])
             .run()
     };
-    let faults =
-        || faults::STORES.iter().try_for_each(|store| tools.add_to(faults::round(store, false))?.run());
+    let faults = |store| {
+        let round = || tools.add_to(faults::round(store, false))?.run();
+        let title = format!("faults of the store {store}");
+        packages::run_with(&[packages::of_store(store)], parts, &title, SHORT, round)
+    };
     // cargo-nextest does not run them.
     let examples = || Compiler::Clippy.cargo()?.args(["test", "--workspace", "--doc", "--quiet"]).run();
     side_by_side(
-        || parts.run("the web client in a browser", LONG, browser),
+        || {
+            packages::run_with(
+                &[packages::JAVASCRIPT, &["chromium"]].concat(),
+                parts,
+                "the web client in a browser",
+                LONG,
+                browser,
+            )
+        },
         || {
             parts.run("examples in comments", SHORT, examples)?;
-            parts.run("an autoscaling experiment", SHORT, experiment)?;
-            parts.run("faults of the stores of stateless rooms", SHORT, faults)
+            packages::run_with(&["redis-tools"], parts, "an autoscaling experiment", SHORT, experiment)?;
+            faults::STORES.into_iter().try_for_each(faults)
         },
     )
     .map(drop)

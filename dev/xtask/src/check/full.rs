@@ -3,11 +3,10 @@
 use anyhow::Result;
 use clap::ValueEnum;
 
-use super::{PUSH, as_root, everyday, tools::Tools};
+use super::{PUSH, as_root, everyday, packages, tools::Tools};
 use crate::{
     build::{Compiler, Programs},
     parts::{LONG, Parts},
-    requirements,
     step::{Step, target_dir},
 };
 
@@ -54,6 +53,16 @@ pub(super) enum Part {
     Oldest,
 }
 
+impl Part {
+    fn name(&self) -> String {
+        self.to_possible_value().expect("no part is hidden").get_name().to_owned()
+    }
+
+    pub(super) fn needs_root(&self) -> bool {
+        !matches!(self, Self::Seeds | Self::KnownBugs)
+    }
+}
+
 /// Runs them one after the other, since each keeps the processors busy.
 pub(super) fn run(parts: &Parts, chosen: &[Part]) -> Result<()> {
     chosen.iter().try_for_each(|part| match part {
@@ -61,6 +70,8 @@ pub(super) fn run(parts: &Parts, chosen: &[Part]) -> Result<()> {
         Part::Seeds => seeds(parts),
         Part::KnownBugs => known_bugs(parts),
         Part::Tools => tools(parts),
+        // The other parts would compile for minutes, and then run nothing.
+        _ if !as_root::is_there_for(parts, &format!("--full {}", part.name())) => Ok(()),
         Part::Valkey => store_faults(parts, "valkey"),
         Part::Postgres => store_faults(parts, "postgres"),
         Part::Jetstream => store_faults(parts, "jetstream"),
@@ -75,7 +86,7 @@ pub(super) fn run(parts: &Parts, chosen: &[Part]) -> Result<()> {
 /// Installs the system packages, builds `devcluster` and these programs, and gets the tools.
 fn prepare(parts: &Parts, programs: &[&str]) -> Result<Tools> {
     parts.run("system packages, and the programs for the tests", LONG, || {
-        requirements::ensure(true)?;
+        packages::install(parts, true)?;
         Compiler::Clippy.build(&[&["devcluster"], programs].concat())
     })?;
     Tools::get(parts)
@@ -84,13 +95,15 @@ fn prepare(parts: &Parts, programs: &[&str]) -> Result<Tools> {
 fn seeds(parts: &Parts) -> Result<()> {
     let tools = prepare(parts, &[])?;
     parts.run("more seeds and transcripts", LONG, || {
-        tools
-            .nextest(Compiler::Clippy)?
-            .args(["--workspace", "--profile", "long", "--test", "seeds", "--test", "server"])
-            .args(["--filterset", "binary(seeds) | test(/^transcripts::/)"])
-            .env("SIMULATION_SEEDS", "2000")
-            .env("ALL_TRANSCRIPTS", "1")
-            .run()
+        packages::possible_tests(
+            parts,
+            tools.nextest(Compiler::Clippy)?,
+            "binary(seeds) | test(/^transcripts::/)",
+        )
+        .args(["--workspace", "--profile", "long", "--test", "seeds", "--test", "server"])
+        .env("SIMULATION_SEEDS", "2000")
+        .env("ALL_TRANSCRIPTS", "1")
+        .run()
     })
 }
 

@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::{PUSH, tools};
+use super::{PUSH, packages, tools};
 use crate::{
     parts::{Parts, SHORT},
     step::Step,
@@ -25,11 +25,11 @@ pub(super) fn rust(parts: &Parts) -> Result<()> {
 }
 
 pub(super) fn javascript(parts: &Parts) -> Result<()> {
-    parts.run("lints and types of JavaScript", SHORT, || {
+    packages::run_with(packages::JAVASCRIPT, parts, "lints and types of JavaScript", SHORT, || {
         install_npm_packages(JAVASCRIPT)?;
         Step::new("node").args([format!("{JAVASCRIPT}/check.mjs")]).run()
     })?;
-    parts.run("unit tests in JavaScript", SHORT, || {
+    packages::run_with(packages::JAVASCRIPT, parts, "unit tests in JavaScript", SHORT, || {
         let limit = format!("--import=./{JAVASCRIPT}/time-limit.mjs");
         Step::new("node").args([&limit, "--test"]).args(node_tests()?).run()
     })

@@ -8,10 +8,11 @@ use std::{
 
 use anyhow::Result;
 
+use super::packages;
 use crate::{
     build::{self, Compiler},
     parts::{LONG, Parts},
-    requirements,
+    requirements::{self, GO},
     step::{Step, target_dir},
 };
 
@@ -57,7 +58,7 @@ pub(super) fn has_conda() -> bool {
 
 /// The tools of the tests that run the product.
 #[derive(Default)]
-pub(super) struct Tools {
+pub(crate) struct Tools {
     programs: Vec<PathBuf>,
     nats_server: Option<PathBuf>,
 }
@@ -72,15 +73,25 @@ impl Tools {
                 HELM.get()?,
                 // Debian 12 has it in the package of the server, later systems in a package of its own.
                 from_devcluster(&["debian", "promtool", "prometheus", "promtool"])?,
-                from_devcluster(&["go"])?,
                 Some(NEXTEST.get()?.map_or_else(compile_nextest, Ok)?),
             ];
-            let mut tools = Self { programs: programs.into_iter().flatten().collect(), nats_server: None };
-            if env::var_os("NATS_SERVER").is_none() {
-                tools.nats_server = Some(tools.compile_nats_server()?);
+            let tools = Self { programs: programs.into_iter().flatten().collect(), nats_server: None };
+            if packages::are_there_for(parts, "tests of JetStream", &[GO.1]) {
+                tools.with_go()
+            } else {
+                Ok(tools)
             }
-            Ok(tools)
         })
+    }
+
+    /// Adds Go, and nats-server, which it compiles. `devcluster` must be built.
+    pub(crate) fn with_go(mut self) -> Result<Self> {
+        self.programs.extend(from_devcluster(&["go"])?);
+        self.nats_server = Some(match env::var_os("NATS_SERVER") {
+            Some(program) => program.into(),
+            None => self.compile_nats_server()?,
+        });
+        Ok(self)
     }
 
     pub(super) fn has_object_store(&self) -> bool {
@@ -88,7 +99,7 @@ impl Tools {
     }
 
     /// Lets a command find the tools.
-    pub(super) fn add_to(&self, step: Step) -> Result<Step> {
+    pub(crate) fn add_to(&self, step: Step) -> Result<Step> {
         let path: Vec<_> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
         // A folder of the system keeps its place, or its old Go would hide the new one.
         let folders = self.programs.iter().filter_map(|program| program.parent().map(Path::to_owned));

@@ -1,4 +1,4 @@
-//! Files of the new machine: Debian, the tools that the README asks for, and the host's settings for
+//! Files of the new machine: Debian, a user with the tools that the README asks for, and the host's settings for
 //! reaching package registries.
 
 use std::{
@@ -10,20 +10,30 @@ use std::{
     process::{Command, Stdio},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 
 use super::namespaces::Namespaces;
 use crate::{requirements::find, step::Step};
 
-/// Packages besides Debian's minimum: Git for the clone, and the C compiler that Rust asks for.
-const PACKAGES: &str = "ca-certificates,gcc,git,libc6-dev";
+/// Packages besides Debian's minimum: Git for the clone, the C compiler that Rust asks for, and sudo.
+const PACKAGES: &str = "ca-certificates,gcc,git,libc6-dev,sudo";
 
-/// The clone of the project.
-pub(crate) const CLONE: &str = "/root/project";
+/// The user who types the commands, and has Rust and the clone of the project in their home directory.
+const USER: &str = "newcomer";
+const HOME: &str = "/home/newcomer";
+const CLONE: &str = "/home/newcomer/project";
+/// The machine has no service at which one could log in.
+pub(crate) const PASSWORD: &str = "newcomer";
+/// The line with which sudo asks for it.
+pub(crate) const PROMPT: &str = "[sudo] password:";
 
-const PATH: &str =
-    "/root/.cargo/bin:/usr/local/go/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// With a short life of the password, every long command shows whether it keeps it alive.
+const SUDOERS: &str = "Defaults timestamp_timeout=1, !lecture, !fqdn\n";
+
+/// Debian's PATH for ordinary users, after those of the tools.
+const PATH: &str = "/home/newcomer/.cargo/bin:/usr/local/go/bin:/usr/local/bin:/usr/bin:/bin";
+const PATH_OF_ROOT: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Names by which rustup's program is called. On the host, other programs may be beside them.
 const RUST: [&str; 8] =
@@ -102,8 +112,10 @@ pub(crate) enum Tool {
 /// that they end with the machine.
 pub(crate) fn install(namespaces: &Namespaces, root: &Path, tools: &[Tool]) -> Result<()> {
     install_debian(namespaces, root)?;
-    copy_settings(namespaces, root)?;
-    install_rust(namespaces, &root.join("root"))?;
+    write(root, "etc/sudoers.d/new-machine", SUDOERS)?;
+    let home = root.join(HOME.trim_start_matches('/'));
+    install_rust(namespaces, &home)?;
+    copy_settings(namespaces, root, &home)?;
     for tool in tools {
         install_tool(namespaces, *tool, &root.join("usr/local"))?;
     }
@@ -116,15 +128,51 @@ pub(crate) fn install(namespaces: &Namespaces, root: &Path, tools: &[Tool]) -> R
 /// Completes the installation from inside.
 pub(crate) fn configure(namespaces: &Namespaces) -> Result<()> {
     run("install the host's certificates", &mut inside(namespaces, "update-ca-certificates"))?;
-    run("set up rustup", inside(namespaces, "rustup").args(["default", &toolchain()?]))
+    let add_user = format!(
+        "useradd --no-create-home --shell /bin/bash {USER} && echo {USER}:{PASSWORD} | chpasswd && \
+         chown --recursive {USER}: {HOME} && chmod 700 {HOME}"
+    );
+    run("add a user", inside(namespaces, "sh").args(["-c", &add_user]))?;
+    run("set up rustup", as_user(namespaces, "rustup").args(["default", &toolchain()?]))
 }
 
-/// A command in the clone, with the environment of a new login instead of this program's.
-pub(crate) fn inside(namespaces: &Namespaces, program: impl AsRef<OsStr>) -> Command {
+/// Lets the user's next commands use sudo, or not.
+pub(crate) fn allow_sudo(namespaces: &Namespaces, is_allowed: bool) -> Result<()> {
+    let groups = if is_allowed { "--groups=sudo" } else { "--groups=" };
+    run("change the user's groups", inside(namespaces, "usermod").args([groups, USER]))
+}
+
+/// A line that the user types into a new terminal, which sudo needs for the password.
+pub(crate) fn in_terminal(namespaces: &Namespaces, line: &str) -> Command {
+    let mut script = as_user(namespaces, "script");
+    script.args(["--quiet", "--return", "--command", line, "/dev/null"]);
+    // The output is read line by line, and kept in a log.
+    script.env("SUDO_PROMPT", format!("{PROMPT}\n")).env("TERM", "dumb");
+    script
+}
+
+/// Fails if a file in the user's home directory, the clone included, belongs to somebody else.
+pub(crate) fn check_owners(namespaces: &Namespaces) -> Result<()> {
+    let found = inside(namespaces, "find").args([HOME, "!", "-user", USER, "-print", "-prune"]).output()?;
+    let files = String::from_utf8_lossy(&found.stdout);
+    ensure!(found.status.success(), "cannot list {HOME}: {}", String::from_utf8_lossy(&found.stderr));
+    ensure!(files.is_empty(), "these files do not belong to the user:\n{files}");
+    Ok(())
+}
+
+/// A command of root in the clone, with the environment of a new login instead of this program's.
+fn inside(namespaces: &Namespaces, program: impl AsRef<OsStr>) -> Command {
     let mut command = namespaces.command("env");
     command.arg(format!("--chdir={CLONE}")).arg(program);
-    command.env_clear().envs(variables()).envs([("HOME", "/root"), ("PATH", PATH)]);
-    command.envs(env::var_os("TERM").map(|term| ("TERM", term)));
+    command.env_clear().envs(variables()).envs([("HOME", "/root"), ("PATH", PATH_OF_ROOT)]);
+    command
+}
+
+/// The same for the user.
+fn as_user(namespaces: &Namespaces, program: &str) -> Command {
+    let mut command = inside(namespaces, "setpriv");
+    command.args(["--reuid", USER, "--regid", USER, "--init-groups", "--", program]);
+    command.envs([("HOME", HOME), ("PATH", PATH), ("USER", USER), ("SHELL", "/bin/bash")]);
     command
 }
 
@@ -194,10 +242,10 @@ fn download_settings() -> Result<String> {
     Ok(lines.map(|line| format!("{line}\n")).collect())
 }
 
-fn copy_settings(namespaces: &Namespaces, root: &Path) -> Result<()> {
+fn copy_settings(namespaces: &Namespaces, root: &Path, new_home: &Path) -> Result<()> {
     let home = env::home_dir().context("cannot find the home directory. Set HOME")?;
     copy(namespaces, Path::new("/"), &SETTINGS, root)?;
-    copy(namespaces, &home, &SETTINGS_AT_HOME, &root.join("root"))?;
+    copy(namespaces, &home, &SETTINGS_AT_HOME, new_home)?;
     // Variables can name files with certificates. Debian's own ones exist already.
     let files = variables().filter_map(|(_, value)| value.to_str()?.strip_prefix('/').map(str::to_owned));
     let missing: Vec<_> =
@@ -205,7 +253,8 @@ fn copy_settings(namespaces: &Namespaces, root: &Path) -> Result<()> {
     copy(namespaces, Path::new("/"), &missing.iter().map(String::as_str).collect::<Vec<_>>(), root)
 }
 
-fn variables() -> impl Iterator<Item = (OsString, OsString)> {
+/// The host's variables for reaching package registries.
+pub(crate) fn variables() -> impl Iterator<Item = (OsString, OsString)> {
     env::vars_os().filter(|(name, _)| {
         name.to_str().is_some_and(|name| VARIABLES.iter().any(|variable| name.eq_ignore_ascii_case(variable)))
     })
@@ -255,10 +304,11 @@ fn install_tool(namespaces: &Namespaces, tool: Tool, local: &Path) -> Result<()>
             Ok(())
         }
         Tool::Go => {
-            let go =
-                Step::new("go").args(["env", "GOROOT"]).output().context("cannot find Go on this host")?;
+            // `go env` would write into the user's home directory as root.
+            let program = fs::canonicalize(find("go").context("cannot find Go on this host")?)?;
+            let go = program.ancestors().nth(2).context("cannot find the directory of Go")?;
             let mut copy = namespaces.command("cp");
-            run("copy Go", copy.args(["--archive", "-H", "--", go.trim()]).arg(local.join("go")))
+            run("copy Go", copy.args(["--archive", "--"]).arg(go).arg(local.join("go")))
         }
     }
 }

@@ -9,10 +9,15 @@ use std::{
 
 use anyhow::{Context, Result};
 
+use super::debian::{PASSWORD, PROMPT};
+
 /// A command that has ended.
 pub(crate) struct Ran {
-    pub(crate) title: String,
+    title: String,
     pub(crate) status: ExitStatus,
+    pub(crate) output: String,
+    /// How often sudo asked for the password.
+    pub(crate) passwords: usize,
     took: Duration,
     steps: Vec<Taken>,
 }
@@ -27,31 +32,39 @@ struct Taken {
 /// A line that the command printed, and the time at which it did.
 type Line = (Duration, String);
 
-/// Runs the command to its end. Prints its output, and writes it to the log as well.
+/// Runs the command to its end. Prints its output, writes it to the log as well, and types the password
+/// when sudo asks.
 pub(crate) fn run(title: String, mut command: Command, log: &mut File) -> Result<Ran> {
     let start = Instant::now();
     let (read, write) = std::io::pipe()?;
     let mut child = command
-        .stdin(Stdio::null())
+        .stdin(Stdio::piped())
         .stdout(write.try_clone()?)
         .stderr(write)
         .spawn()
         .with_context(|| format!("cannot start `{title}` on the new machine"))?;
     // The command also holds the other end of the pipe.
     drop(command);
-    let mut headings = Vec::new();
+    let mut keyboard = child.stdin.take().context("its input is piped")?;
+    let (mut headings, mut output, mut passwords) = (Vec::new(), String::new(), 0);
     for line in BufReader::new(read).split(b'\n') {
         let line = line?;
         let line = String::from_utf8_lossy(&line);
+        let line = line.trim_end();
+        if line.ends_with(PROMPT) {
+            passwords += 1;
+            writeln!(keyboard, "{PASSWORD}").context("cannot type the password")?;
+        }
+        output.extend([line, "\n"]);
         eprintln!("    {line}");
         writeln!(log, "{line}").context("cannot write the log")?;
-        if is_step(&line) {
-            headings.push((start.elapsed(), line.into_owned()));
+        if is_step(line) {
+            headings.push((start.elapsed(), line.to_owned()));
         }
     }
     let status = child.wait()?;
     let took = start.elapsed();
-    Ok(Ran { title, status, took, steps: steps(&headings, took) })
+    Ok(Ran { title, status, output, passwords, took, steps: steps(&headings, took) })
 }
 
 /// Lines `==> STEP`, and `compiled PROGRAM in N s` of the development cluster.
@@ -90,11 +103,11 @@ fn steps(lines: &[Line], end: Duration) -> Vec<Taken> {
 /// A table of all commands with their steps.
 pub(crate) fn table(all: &[Ran]) -> String {
     let mut text = "| step | seconds |\n|---|---|\n".to_owned();
-    for Ran { title, status, took, steps } in all {
+    for Ran { title, status, took, steps, .. } in all {
         for Taken { title, took } in steps {
             text.push_str(&format!("| {title} | {} |\n", took.as_secs()));
         }
-        let failed = if status.success() { "" } else { " failed" };
+        let failed = if status.success() { String::new() } else { format!(" ({status})") };
         text.push_str(&format!("| **`{title}`**{failed} | **{}** |\n", took.as_secs()));
     }
     text

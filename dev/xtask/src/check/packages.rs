@@ -1,0 +1,121 @@
+//! System packages of the tests. Without root they cannot be installed, and the tests that need one are left out.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use host::root;
+
+use crate::{
+    parts::Parts,
+    requirements::{self, FOR_FULL, GO, NEEDED},
+    step::Step,
+};
+
+pub(super) const JAVASCRIPT: &[&str] = &["nodejs", "npm"];
+
+/// Packages, the tests in Rust that need all of them, and these tests as a filterset of cargo-nextest.
+const RUST_TESTS: [(&[&str], &str, &str); 7] = [
+    (
+        &["procps", "redis-tools"],
+        "tests of chat node processes and of Valkey",
+        "binary(server) | package(chat-valkey) & kind(test)",
+    ),
+    (
+        &["postgresql"],
+        "tests of PostgreSQL",
+        "package(chat-postgres) & kind(test) | binary(server) & test(/postgres/)",
+    ),
+    (
+        &[GO.1],
+        "tests of JetStream",
+        "package(chat-jetstream) & kind(test) | binary(server) & test(/jetstream/)",
+    ),
+    (&["pgbouncer"], "tests of PgBouncer", "package(chat-postgres) & test(/^pooler::/)"),
+    (&["openssl"], "tests of TLS to PostgreSQL", "package(chat-postgres) & kind(test) & test(/^tls::/)"),
+    (
+        &["irssi", "weechat-headless", "weechat-plugins", "python3-irc"],
+        "tests with IRC clients",
+        "binary(server) & test(/^programs::/)",
+    ),
+    (&["busybox-static"], "tests of images", "package(devcluster) & test(/^images::/)"),
+];
+
+/// Asks for root if a package is missing, before other output can hide the question.
+pub(super) fn ask_for_root(full: bool) {
+    let missing = missing(full);
+    if !missing.is_empty() {
+        // `install` reports a refusal.
+        drop(root::obtain(&format!("to install {}", missing.join(" "))));
+    }
+}
+
+/// Installs the missing packages, or notes the command that does.
+pub(super) fn install(parts: &Parts, full: bool) -> Result<()> {
+    let missing = missing(full).join(" ");
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let Err(refusal) = root::obtain("for this") else { return requirements::ensure(full) };
+    let remedy =
+        format!("{refusal}. Ask an administrator for: apt-get install --no-install-recommends {missing}");
+    parts.leave_out("installing packages", &remedy);
+    Ok(())
+}
+
+/// Whether these packages are there. If not, notes that `tests` are left out.
+pub(super) fn are_there_for(parts: &Parts, tests: &str, packages: &[&str]) -> bool {
+    let mut missing = missing(true);
+    // With root, `devcluster` gets Go, which it may keep outside of PATH.
+    missing.retain(|package| packages.contains(package) && !root::is_granted());
+    if !missing.is_empty() {
+        parts.leave_out(tests, &format!("missing packages: {}", missing.join(" ")));
+    }
+    missing.is_empty()
+}
+
+/// Runs a part if these packages are there.
+pub(super) fn run_with(
+    packages: &[&str],
+    parts: &Parts,
+    title: &str,
+    limit: Duration,
+    part: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    if are_there_for(parts, title, packages) { parts.run(title, limit, part) } else { Ok(()) }
+}
+
+/// Lets `cargo nextest run` run those of the `chosen` tests whose packages are there.
+pub(super) fn possible_tests(parts: &Parts, nextest: Step, chosen: &str) -> Step {
+    let impossible = RUST_TESTS.iter().filter(|(packages, tests, _)| !are_there_for(parts, tests, packages));
+    let filterset = impossible.fold(format!("({chosen})"), |set, (.., tests)| format!("{set} - ({tests})"));
+    nextest.args(["--filterset", &filterset])
+}
+
+/// The package with the server of a store, or with its compiler.
+pub(super) fn of_store(store: &str) -> &'static str {
+    match store {
+        "valkey" => "redis-tools",
+        "postgres" => "postgresql",
+        _ => GO.1,
+    }
+}
+
+fn missing(full: bool) -> Vec<&'static str> {
+    requirements::missing(&[&NEEDED[..], &[GO], if full { &FOR_FULL } else { &[] }].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_package_says_which_tests_need_it() {
+        let named =
+            RUST_TESTS.iter().flat_map(|(packages, ..)| *packages).chain(JAVASCRIPT).chain(&["chromium"]);
+        let mut named: Vec<_> = named.copied().collect();
+        let mut needed: Vec<_> = NEEDED.iter().chain(&[GO]).map(|(_, package)| *package).collect();
+        named.sort_unstable();
+        needed.sort_unstable();
+        assert_eq!(named, needed);
+    }
+}

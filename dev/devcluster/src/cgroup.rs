@@ -28,10 +28,14 @@ impl Cgroups {
         Self::parse(&fs::read_to_string("/proc/self/mountinfo").context("cannot read /proc/self/mountinfo")?)
     }
 
-    /// Cgroups without any process.
+    /// Cgroups that are ordinary files, with one machine that has these processes.
     #[cfg(test)]
-    pub(crate) fn for_tests() -> Self {
-        Self { hierarchies: Vec::new(), unified: true }
+    pub(crate) fn for_tests(directory: &Path, processes: &str) -> Self {
+        let machine = directory.join(CGROUP).join("machine");
+        fs::create_dir_all(&machine)
+            .and_then(|()| fs::write(machine.join("cgroup.procs"), processes))
+            .unwrap();
+        Self { hierarchies: vec![directory.to_owned()], unified: true }
     }
 
     fn parse(mountinfo: &str) -> Result<Self> {

@@ -23,7 +23,7 @@ use crate::lock::Lock;
 use crate::machine::{self, MachineSpec};
 use crate::process::{run, run_with_input};
 use crate::programs::{Programs, Release};
-use crate::readiness::api_port_answers;
+use crate::readiness::{FOR_THE_API, api_port_answers};
 use crate::supplies::Supplies;
 use crate::{control_plane, network, node, nodes, requirements};
 
@@ -118,8 +118,11 @@ impl Cluster {
 
     fn apply_addons(&self, images: &Images) -> Result<()> {
         let manifests = addons::manifests(images, self.options.nodes, self.options.ip_family)?;
-        self.kubectl_with_input(&["apply", "--server-side", "--force-conflicts", "-f", "-"], &manifests)
-            .map(drop)
+        let apply = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
+        // On a slow host, requests can time out after the API server has become ready.
+        self.wait(FOR_THE_API).until("the API server to accept the add-ons", || {
+            self.kubectl_with_input(&apply, &manifests).map(drop)
+        })
     }
 
     /// The cluster that is running on this host.

@@ -152,9 +152,13 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_works_may_exceed_the_limit() {
-        let script = ["-c", "i=0; while [ $i -lt 300000 ]; do i=$((i + 1)); done; echo done"];
-        assert_eq!(run(Command::new("sh").args(script), 20 * PAUSE).unwrap(), "done\n");
+    fn a_program_is_not_killed_while_it_works() {
+        let directory = tempfile::tempdir().unwrap();
+        let result = directory.path().join("result");
+        let script =
+            ["-c", r#"i=0; while [ $i -lt 300000 ]; do i=$((i + 1)); done; : >"$0"; exec sleep 1000"#];
+        run(Command::new("sh").args(script).arg(&result), PAUSE).unwrap_err();
+        assert!(result.exists(), "it was killed while it worked");
     }
 
     #[test]

@@ -23,7 +23,7 @@ const DAEMONS: [&str; 8] = [
     "kube-proxy",
     node::AGENT,
 ];
-const FOR_THE_API: &[&str] = DAEMONS.split_at(2).0;
+pub(crate) const FOR_THE_API: &[&str] = DAEMONS.split_at(2).0;
 const FOR_NODES: &[&str] = DAEMONS.split_at(4).0;
 
 impl Cluster {

@@ -27,6 +27,7 @@ pub(crate) struct Wait<'a> {
     machines: Vec<String>,
     /// Each with the number of its exits before the wait.
     daemons: Vec<(MachineFiles, &'a str, usize)>,
+    max_stalled: Duration,
 }
 
 impl<'a> Wait<'a> {
@@ -36,28 +37,31 @@ impl<'a> Wait<'a> {
             daemons.iter().map(move |&daemon| (files.clone(), daemon, exits(&files, daemon).len()))
         };
         let daemons = machines.iter().map(|name| MachineFiles::of(name)).flat_map(of_machine).collect();
-        Self { cgroups, machines, daemons }
+        Self { cgroups, machines, daemons, max_stalled: MAX_STALLED }
     }
 
     /// Calls `probe` until it succeeds. Its error describes the present state; `what` names the awaited one.
     pub(crate) fn until(&self, what: &str, mut probe: impl FnMut() -> Result<()>) -> Result<()> {
         let started = Instant::now();
-        let mut patience = Patience::new(MAX_STALLED, started);
+        let mut patience = Patience::new(self.max_stalled, started);
         let mut reported = started;
         loop {
             let Err(state) = probe() else { return Ok(()) };
             let failed = || format!("gave up waiting for {what}");
             self.check_alive().with_context(failed)?;
-            if let Err(reason) = patience.observe(&format!("{state:#}"), Instant::now()) {
+            thread::sleep((started.elapsed() / 10).clamp(MIN_PAUSE, MAX_PAUSE));
+            // The sample stands for the probe too, which takes most of the time on a slow host. It is taken
+            // after the pause, since the probe itself makes the API server work.
+            let now = Instant::now();
+            if self.is_working() {
+                patience.excuse(now);
+            }
+            if let Err(reason) = patience.observe(&format!("{state:#}"), now) {
                 return Err(state.context(reason).context(failed()));
             }
-            if reported.elapsed() >= REPORT_EVERY {
+            if now - reported >= REPORT_EVERY {
                 info!("still waiting for {what}, for {} s now", started.elapsed().as_secs());
-                reported = Instant::now();
-            }
-            thread::sleep((started.elapsed() / 10).clamp(MIN_PAUSE, MAX_PAUSE));
-            if self.is_working() {
-                patience.excuse(Instant::now());
+                reported = now;
             }
         }
     }
@@ -123,8 +127,8 @@ mod tests {
         fs::create_dir(files.dir.join("log")).unwrap();
         fs::write(files.log("etcd"), "no space left on device\n").unwrap();
         files.note_exit("etcd", "before the wait").unwrap();
-        let cgroups = Cgroups::for_tests();
-        let wait = Wait { cgroups: &cgroups, machines: vec![], daemons: vec![(files.clone(), "etcd", 1)] };
+        let cgroups = Cgroups::for_tests(directory.path(), "");
+        let wait = Wait { daemons: vec![(files.clone(), "etcd", 1)], ..Wait::on(&cgroups, vec![], &[]) };
         let mut starts = 0;
         let crash = || {
             starts += 1;
@@ -138,17 +142,24 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_computes_is_working_and_one_that_sleeps_is_not() {
-        let cgroups = Cgroups::for_tests();
+    fn a_wait_goes_on_only_while_a_process_of_the_cluster_works() {
         for (script, works) in [("while :; do :; done", true), ("exec sleep 1000", false)] {
             let mut child = Command::new("sh").args(["-c", script]).spawn().unwrap();
-            let process = i32::try_from(child.id()).unwrap();
-            let seen = Wait::on(&cgroups, vec![], &[]).until(script, || {
-                ensure!((0..100).all(|_| is_working(process) == works), "another state");
+            let directory = tempfile::tempdir().unwrap();
+            let cgroups = Cgroups::for_tests(directory.path(), &child.id().to_string());
+            let wait = Wait { max_stalled: Duration::ZERO, ..Wait::on(&cgroups, vec![], &[]) };
+            let mut probes = 0;
+            let outcome = wait.until("the API server", || {
+                probes += 1;
+                ensure!(works && probes == 10, "TLS handshake timeout");
                 Ok(())
             });
             child.kill().and_then(|()| child.wait()).unwrap();
-            seen.unwrap();
+            let stalled = "gave up waiting for the API server: no progress for 0 s: TLS handshake timeout";
+            assert_eq!(
+                outcome.err().map(|error| format!("{error:#}")).as_deref(),
+                (!works).then_some(stalled)
+            );
         }
     }
 }

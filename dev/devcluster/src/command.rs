@@ -206,6 +206,10 @@ pub fn main() -> ExitCode {
 }
 
 fn run(Arguments { verb, supplies }: Arguments) -> Result<()> {
+    ensure!(
+        !verb.fills_the_cache() || root::needless_sudo(&env::current_exe()?).is_none(),
+        "this command fills your cache as you, and uses sudo for what needs root. Type it without sudo"
+    );
     let purpose = verb.purpose_of_root()?;
     purpose.map_or(Ok(()), root::obtain)?;
     let supplies = match supplies {
@@ -262,6 +266,13 @@ impl Verb {
             | Self::NodeAgent { .. }
             | Self::Machine { .. } => None,
         })
+    }
+
+    fn fills_the_cache(&self) -> bool {
+        matches!(
+            self,
+            Self::Up(_) | Self::Metrics | Self::SelfTest { .. } | Self::Build { .. } | Self::Image { .. }
+        )
     }
 
     /// Downloads and compiles what the command needs, before it becomes root.
@@ -356,12 +367,12 @@ fn exec(node: usize, command: &[String]) -> Result<()> {
 
 fn print_environment() -> Result<()> {
     let cluster = Cluster::running()?;
-    File::open(kubeconfig()).with_context(|| {
-        format!(
-            "cannot read {}, which belongs to the user who started the cluster. To take it over: devcluster up",
+    if let Err(error) = File::open(kubeconfig()) {
+        bail!(
+            "cannot read {}: {error}. It belongs to the user who started the cluster. To take it over: devcluster up",
             kubeconfig().display()
-        )
-    })?;
+        );
+    }
     println!("export KUBECONFIG='{}'", kubeconfig().display());
     println!("export PATH='{}':\"$PATH\"", cluster.path().display());
     Ok(())

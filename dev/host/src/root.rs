@@ -6,7 +6,9 @@
 use std::{
     env,
     ffi::OsString,
-    path::PathBuf,
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::OnceLock,
     thread,
@@ -49,6 +51,13 @@ pub fn is_root() -> bool {
 pub fn sudo_user() -> Option<(u32, u32)> {
     let id = |name| env::var(name).ok()?.parse().ok();
     id("SUDO_UID").zip(id("SUDO_GID")).filter(|&(user, _)| user != 0 && is_root())
+}
+
+/// The user who has typed `sudo` before this tool, if this file or directory is theirs. What the tool would
+/// build or download would then belong to root, and be out of their reach.
+pub fn needless_sudo(path: &Path) -> Option<u32> {
+    let (user, _) = sudo_user().filter(|_| !was_asked_by_caller())?;
+    fs::metadata(path).is_ok_and(|file| file.uid() == user).then_some(user)
 }
 
 /// Makes sure that [`elevated`] commands run without a question until this process ends. The first call

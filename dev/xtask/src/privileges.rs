@@ -10,10 +10,7 @@ use crate::step::{Step, target_dir};
 /// Ends `sudo cargo xtask` in a user's checkout, which would fill the checkout and the caches with root's files.
 /// Cargo has written some by now: they go back to the user.
 pub(crate) fn refuse_sudo() -> Result<()> {
-    let Some((user, _)) = root::sudo_user().filter(|_| !root::was_asked_by_caller()) else { return Ok(()) };
-    if fs::metadata(".")?.uid() != user {
-        return Ok(());
-    }
+    let Some(user) = root::needless_sudo(".".as_ref()) else { return Ok(()) };
     let at_home = |name| env::home_dir().map(|home| home.join(name));
     let rust = [("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")]
         .map(|(variable, name)| env::var_os(variable).map(PathBuf::from).or_else(|| at_home(name)));

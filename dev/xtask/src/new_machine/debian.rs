@@ -156,7 +156,7 @@ pub(crate) fn check_owners(namespaces: &Namespaces) -> Result<()> {
     let found = inside(namespaces, "find").args([HOME, "!", "-user", USER, "-print", "-prune"]).output()?;
     let files = String::from_utf8_lossy(&found.stdout);
     ensure!(found.status.success(), "cannot list {HOME}: {}", String::from_utf8_lossy(&found.stderr));
-    ensure!(files.is_empty(), "these files do not belong to the user:\n{files}");
+    ensure!(files.is_empty(), "these files do not belong to the user:\n{}", files.trim_end());
     Ok(())
 }
 

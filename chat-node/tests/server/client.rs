@@ -3,6 +3,7 @@
 use std::{
     io::{self, BufRead, BufReader, ErrorKind, Read, Write},
     net::{SocketAddr, TcpStream},
+    time::{Duration, Instant},
 };
 
 use tungstenite::{
@@ -15,8 +16,12 @@ use crate::{
     pki::Secure,
 };
 
+const LINES_IN_A_FAILURE: usize = 50;
+
 pub(crate) struct Client {
     wire: Wire,
+    /// Time limit of a whole wait, however many lines arrive meanwhile.
+    timeout: Duration,
 }
 
 enum Wire {
@@ -72,6 +77,12 @@ pub(crate) enum End {
 }
 
 impl Client {
+    fn over(wire: Wire) -> Self {
+        let mut client = Self { wire, timeout: TIMEOUT };
+        client.stream().set_write_timeout(Some(TIMEOUT)).expect("set");
+        client
+    }
+
     pub(crate) fn tcp(node: &Node) -> Self {
         Self::connect(node.irc)
     }
@@ -82,13 +93,12 @@ impl Client {
 
     /// IRC over an open TCP connection.
     pub(crate) fn plain(stream: TcpStream) -> Self {
-        stream.set_read_timeout(Some(TIMEOUT)).expect("set");
-        Self { wire: Wire::Tcp(BufReader::new(Stream::Plain(stream))) }
+        Self::over(Wire::Tcp(BufReader::new(Stream::Plain(stream))))
     }
 
     /// IRC over TLS.
     pub(crate) fn tls(stream: Secure) -> Self {
-        Self { wire: Wire::Tcp(BufReader::new(Stream::Tls(Box::new(stream)))) }
+        Self::over(Wire::Tcp(BufReader::new(Stream::Tls(Box::new(stream)))))
     }
 
     pub(crate) fn websocket(node: &Node, protocol: &'static str) -> Self {
@@ -109,7 +119,7 @@ impl Client {
             request.headers_mut().insert(*name, HeaderValue::from_static(value));
         }
         match tungstenite::client(request, Stream::Plain(stream)) {
-            Ok((socket, _)) => Ok(Self { wire: Wire::WebSocket(Box::new(socket)) }),
+            Ok((socket, _)) => Ok(Self::over(Wire::WebSocket(Box::new(socket)))),
             Err(HandshakeError::Failure(tungstenite::Error::Http(answer))) => Err(answer.status().as_u16()),
             Err(error) => panic!("no answer to the handshake: {error}"),
         }
@@ -125,7 +135,7 @@ impl Client {
         request.headers_mut().insert("sec-websocket-protocol", HeaderValue::from_static(protocol));
         let (socket, response) = tungstenite::client(request, stream).expect("a WebSocket");
         assert_eq!(response.headers()["sec-websocket-protocol"], protocol);
-        Self { wire: Wire::WebSocket(Box::new(socket)) }
+        Self::over(Wire::WebSocket(Box::new(socket)))
     }
 
     /// Connects by TCP and registers without capabilities.
@@ -192,75 +202,116 @@ impl Client {
         }
     }
 
-    /// The next line, or how the connection ended.
+    /// The next line, or how the connection ended. A wait for a certain line uses [`Self::read_until`], since each call
+    /// of this function has a deadline of its own.
+    #[track_caller]
     pub(crate) fn receive(&mut self) -> Result<String, End> {
-        match &mut self.wire {
-            Wire::Tcp(stream) => {
-                let mut line = String::new();
-                match stream.read_line(&mut line) {
-                    Ok(0) => Err(End::Closed),
-                    Ok(_) => Ok(line.trim_end().to_owned()),
-                    Err(error) if error.kind() == ErrorKind::ConnectionReset => Err(End::Closed),
-                    Err(error) => panic!("cannot read a line: {error}"),
-                }
-            }
-            Wire::WebSocket(socket) => loop {
-                match socket.read() {
-                    Ok(Message::Text(text)) => {
-                        assert!(
-                            !text.contains(['\r', '\n']),
-                            "a WebSocket message must be exactly one line: {text:?}"
-                        );
-                        return Ok(text.to_string());
-                    }
-                    Ok(Message::Binary(bytes)) => {
-                        return Ok(String::from_utf8(bytes.to_vec()).expect("UTF-8"));
-                    }
-                    Ok(Message::Close(Some(frame))) => {
-                        return Err(End::Code(CloseCode::into(frame.code), frame.reason.to_string()));
-                    }
-                    Ok(Message::Close(None)) => return Err(End::Closed),
-                    Ok(_) => {}
-                    Err(tungstenite::Error::ConnectionClosed | tungstenite::Error::AlreadyClosed) => {
-                        return Err(End::Closed);
-                    }
-                    Err(error) => panic!("cannot read a WebSocket message: {error}"),
-                }
-            },
-        }
+        let (mut lines, end) = self.read("a line", |_, _| true);
+        end.map_or_else(|| Ok(lines.remove(0)), Err)
     }
 
     /// Reads until a line contains this text; returns the line. Answers PINGs.
+    #[track_caller]
     pub(crate) fn wait(&mut self, part: &str) -> String {
         self.wait_any(&[part])
     }
 
+    #[track_caller]
     pub(crate) fn wait_any(&mut self, parts: &[&str]) -> String {
-        let mut passed = Vec::new();
-        loop {
-            match self.receive() {
-                Ok(line) if parts.iter().any(|part| line.contains(part)) => return line,
-                Ok(line) => {
-                    if let Some(token) = line.strip_prefix("PING ") {
-                        self.send(&format!("PONG {token}"));
-                    }
-                    passed.push(line);
-                }
-                Err(end) => panic!(
-                    "the connection ended ({end:?}) before a line with any of {parts:?}; lines: {passed:#?}"
-                ),
+        let what = format!("a line with any of {parts:?}");
+        let mut lines = self.read_until(&what, |line| parts.iter().any(|part| line.contains(part)));
+        lines.pop().expect("the last line")
+    }
+
+    /// Reads up to the line that `is_last` accepts and `what` describes; returns all lines. Answers PINGs.
+    #[track_caller]
+    pub(crate) fn read_until(&mut self, what: &str, mut is_last: impl FnMut(&str) -> bool) -> Vec<String> {
+        let (lines, end) = self.read(what, |client, line| {
+            let is_last = is_last(line);
+            if !is_last && let Some(token) = line.strip_prefix("PING ") {
+                client.send(&format!("PONG {token}"));
             }
-        }
+            is_last
+        });
+        assert!(end.is_none(), "the connection ended ({end:?}) before {what}; lines: {lines:#?}");
+        lines
     }
 
     /// Reads until the connection ends; returns the remaining lines and how it ended.
+    #[track_caller]
     pub(crate) fn rest(&mut self) -> (Vec<String>, End) {
+        let (lines, end) = self.read("the end of the connection", |_, _| false);
+        (lines, end.expect("no line is the last"))
+    }
+
+    /// Reads up to the last line or the end of the connection. One deadline covers all lines: the server's PINGs
+    /// would renew a timeout for each.
+    #[track_caller]
+    fn read(
+        &mut self,
+        what: &str,
+        mut is_last: impl FnMut(&mut Self, &str) -> bool,
+    ) -> (Vec<String>, Option<End>) {
+        let (deadline, mut remaining) = (Instant::now() + self.timeout, self.timeout);
         let mut lines = Vec::new();
-        loop {
-            match self.receive() {
-                Ok(line) => lines.push(line),
-                Err(end) => return (lines, end),
+        while !remaining.is_zero() {
+            self.stream().set_read_timeout(Some(remaining)).expect("set");
+            match self.wire.next() {
+                Ok(Some(line)) => {
+                    let is_last = is_last(self, &line);
+                    lines.push(line);
+                    if is_last {
+                        return (lines, None);
+                    }
+                }
+                Ok(None) => {}
+                Err(end) => return (lines, Some(end)),
             }
+            remaining = deadline.saturating_duration_since(Instant::now());
+        }
+        let last = &lines[lines.len().saturating_sub(LINES_IN_A_FAILURE)..];
+        panic!(
+            "timed out after {:?} waiting for {what}; {} lines came, the last: {last:#?}",
+            self.timeout,
+            lines.len()
+        );
+    }
+}
+
+impl Wire {
+    /// The next line; `None` after the socket's timeout or a WebSocket control frame.
+    fn next(&mut self) -> Result<Option<String>, End> {
+        match self {
+            Self::Tcp(stream) => {
+                let mut line = String::new();
+                match stream.read_line(&mut line) {
+                    Ok(0) => Err(End::Closed),
+                    Ok(_) => Ok(Some(line.trim_end().to_owned())),
+                    Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),
+                    Err(error) if error.kind() == ErrorKind::ConnectionReset => Err(End::Closed),
+                    Err(error) => panic!("cannot read a line: {error}"),
+                }
+            }
+            Self::WebSocket(socket) => match socket.read() {
+                Ok(Message::Text(text)) => {
+                    assert!(
+                        !text.contains(['\r', '\n']),
+                        "a WebSocket message must be exactly one line: {text:?}"
+                    );
+                    Ok(Some(text.to_string()))
+                }
+                Ok(Message::Binary(bytes)) => Ok(Some(String::from_utf8(bytes.to_vec()).expect("UTF-8"))),
+                Ok(Message::Close(Some(frame))) => {
+                    Err(End::Code(CloseCode::into(frame.code), frame.reason.to_string()))
+                }
+                Ok(Message::Close(None))
+                | Err(tungstenite::Error::ConnectionClosed | tungstenite::Error::AlreadyClosed) => {
+                    Err(End::Closed)
+                }
+                Ok(_) => Ok(None),
+                Err(tungstenite::Error::Io(error)) if error.kind() == ErrorKind::WouldBlock => Ok(None),
+                Err(error) => panic!("cannot read a WebSocket message: {error}"),
+            },
         }
     }
 }
@@ -269,4 +320,14 @@ impl Client {
 pub(crate) fn tag<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     let tags = line.strip_prefix('@')?.split(' ').next()?;
     tags.split(';').find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
+}
+
+#[test]
+#[should_panic(expected = r#"waiting for a line with any of ["never said"]"#)]
+fn a_wait_ends_although_pings_keep_coming() {
+    let data = crate::node::temp_dir();
+    let node = Node::start_with(&data.path().join("node"), "limits: {pingAfter: 1s, pongWithin: 10m}");
+    let mut client = Client::registered(&node, "ann");
+    client.timeout = Duration::from_secs(3);
+    client.wait("never said");
 }

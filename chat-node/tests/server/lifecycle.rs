@@ -18,16 +18,9 @@ const RESUMABLE: &str =
 fn history(client: &mut Client, channel: &str) -> Vec<String> {
     client.send(&format!("CHATHISTORY LATEST {channel} * 100"));
     client.wait("BATCH +");
-    let mut texts = Vec::new();
-    loop {
-        let line = client.receive().expect("a line");
-        if line.contains("BATCH -") {
-            return texts;
-        }
-        if let Some((_, text)) = line.split_once(" :") {
-            texts.push(text.rsplit(" :").next().expect("a text").to_owned());
-        }
-    }
+    let lines = client.read_until("the end of the history", |line| line.contains("BATCH -"));
+    let texts = lines[..lines.len() - 1].iter().filter_map(|line| line.rsplit_once(" :"));
+    texts.map(|(_, text)| text.to_owned()).collect()
 }
 
 #[test]

@@ -140,8 +140,8 @@ fn talk(witness: &mut Client, irssi: &mut Running, dir: &Path, nth: usize) {
 
 fn channels_of(witness: &mut Client, nick: &str) -> usize {
     witness.send(&format!("WHOIS {nick}"));
-    let lines = std::iter::repeat_with(|| witness.wait_any(&[" 319 ", " 318 "]));
-    lines.take_while(|line| line.contains(" 319 ")).map(|line| line.matches('#').count()).sum()
+    let lines = witness.read_until("the end of WHOIS", |line| line.contains(" 318 "));
+    lines.iter().filter(|line| line.contains(" 319 ")).map(|line| line.matches('#').count()).sum()
 }
 
 /// How many lines of a file, or of all files in a folder, have all these texts.

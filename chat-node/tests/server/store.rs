@@ -179,14 +179,7 @@ fn a_client_resumes_on_another_node_after_its_own_was_killed<S: Store>() {
     ann.wait("BATCH -");
     ann.send("PRIVMSG #lounge :back");
     // Bob must not see Ann quit or join.
-    let (mut lines, end) = (Vec::new(), ":back");
-    loop {
-        let line = bob.receive().expect("bob stays connected");
-        if line.contains(end) {
-            break;
-        }
-        lines.push(line);
-    }
+    let lines = bob.read_until("ann's message", |line| line.contains(":back"));
     assert!(!lines.iter().any(|line| line.contains("QUIT") || line.contains("JOIN")), "{lines:#?}");
 }
 

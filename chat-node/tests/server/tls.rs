@@ -6,6 +6,7 @@ use std::{
     io::{Read, Write},
     path::Path,
     sync::Arc,
+    time::Instant,
 };
 
 use rustls::ClientConfig;
@@ -13,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::{
     client::{Client, End},
-    node::{ANY_PORT, NO_RATE_LIMIT, Node, eventually, http, program, temp_dir},
+    node::{ANY_PORT, NO_RATE_LIMIT, Node, TIMEOUT, eventually, http, program, temp_dir},
     pki::{self, Authority, Mount, Pair, client_config, https},
 };
 
@@ -223,7 +224,9 @@ fn send_after_the_handshake(fixture: &Fixture, lines: usize) {
     stream.write_all(&bytes).expect("sent");
     let mut received = String::new();
     let mut buffer = [0; 4096];
+    let since = Instant::now();
     while !received.contains(&format!("{:04}.", lines - 1)) {
+        assert!(since.elapsed() < TIMEOUT, "timed out waiting for the last PONG; received: {received}");
         let count = stream.read(&mut buffer).expect("read");
         assert!(count > 0, "the connection was closed before all answers");
         received.push_str(&String::from_utf8_lossy(&buffer[..count]));

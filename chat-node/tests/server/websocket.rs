@@ -10,7 +10,7 @@ use tungstenite::{
 
 use crate::{
     client::{Client, End},
-    node::{Node, temp_dir},
+    node::{Node, eventually, temp_dir},
 };
 
 const TEXT: &str = "text.ircv3.net";
@@ -40,16 +40,13 @@ fn pings_are_answered_between_messages() {
     let node = Node::start(&data.path().join("node"));
     let mut client = Client::websocket(&node, TEXT).register("ws", "");
     client.socket().send(Message::Ping("are you there?".into())).expect("sent");
-    loop {
-        match client.socket().read().expect("a message") {
-            Message::Pong(payload) => {
-                assert_eq!(&payload[..], b"are you there?");
-                break;
-            }
-            Message::Text(_) => {}
+    let payload =
+        eventually("the node answers the ping", || match client.socket().read().expect("a message") {
+            Message::Pong(payload) => Some(payload),
+            Message::Text(_) => None,
             other => panic!("{other:?}"),
-        }
-    }
+        });
+    assert_eq!(&payload[..], b"are you there?");
     client.send("PING still");
     client.wait("still");
 }

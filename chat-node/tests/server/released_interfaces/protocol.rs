@@ -24,26 +24,21 @@ fn capabilities_tokens_and_commands_are_still_there() {
     let mut client = Client::tcp(&node);
     client.send("CAP LS 302");
     let mut offered = String::new();
-    loop {
-        let line = client.wait(" CAP ");
-        let (head, names) = line.split_once(" :").expect("a list");
+    let lines = client.read_until("the last line of CAP LS", |line| line.contains(" LS :"));
+    for line in lines.iter().filter(|line| line.contains(" CAP ")) {
+        let (_, names) = line.split_once(" :").expect("a list");
         names.split(' ').for_each(|name| offered += &format!("CAP {name}\n"));
-        if !head.ends_with('*') {
-            break;
-        }
     }
     client.send("NICK ann\r\nUSER ann 0 * :Ann\r\nCAP END");
-    loop {
-        let line = client.wait_any(&[" 005 ", " 251 "]);
-        let Some((_, tokens)) = line.split_once(" 005 ann ") else { break };
+    let lines = client.read_until("the numeric 251", |line| line.contains(" 251 "));
+    for (_, tokens) in lines.iter().filter_map(|line| line.split_once(" 005 ann ")) {
         let (tokens, _) = tokens.split_once(" :").expect("a trailing text");
         tokens.split(' ').for_each(|token| offered += &format!("005 {token}\n"));
     }
     client.wait_any(&[" 376 ", " 422 "]);
     client.send("HELP");
-    loop {
-        let line = client.wait_any(&[" 705 ", " 706 "]);
-        let Some((_, names)) = line.split_once(" 705 ann * :") else { break };
+    let lines = client.read_until("the end of HELP", |line| line.contains(" 706 "));
+    for (_, names) in lines.iter().filter_map(|line| line.split_once(" 705 ann * :")) {
         names.split_whitespace().for_each(|name| offered += &format!("command {name}\n"));
     }
     released::check("protocol.txt", &offered, name_lists::narrower);

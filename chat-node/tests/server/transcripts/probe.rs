@@ -4,7 +4,10 @@ use std::{thread, time::Duration};
 
 use chat_state::ids::channel_shard;
 
-use crate::{client::Client, node::Node};
+use crate::{
+    client::Client,
+    node::{Node, eventually},
+};
 
 /// The rooms of transcripts have this number of channel shards.
 pub(super) const SHARDS: u16 = 2;
@@ -66,20 +69,17 @@ impl Probes {
     pub(super) fn wait_until_alone(&mut self) {
         let alone = format!("There are 0 users and {} invisible", self.clients.len());
         for client in &mut self.clients {
-            loop {
+            eventually(&format!("LUSERS says: {alone}"), || {
                 client.send("LUSERS");
-                if client.wait(" 251 ").contains(&alone) {
-                    break;
-                }
-                thread::sleep(Duration::from_millis(20));
-            }
+                client.wait(" 251 ").contains(&alone).then_some(())
+            });
         }
     }
 
     /// Waits until the room has this account with this password, or has it no more.
     pub(super) fn wait_for_account(&mut self, name: &str, password: &str) {
         let probe = &mut self.clients[0];
-        loop {
+        eventually(&format!("the room has the change of the account {name}"), || {
             let is_done = if password.is_empty() {
                 probe.send(&format!("NICKSERV INFO {name}"));
                 probe.wait_any(&["was registered at", "There is no account"]).contains("no account")
@@ -87,11 +87,11 @@ impl Probes {
                 probe.send(&format!("NICKSERV IDENTIFY {name} {password}"));
                 probe.wait_any(&["You are signed in as", "Wrong account name"]).contains("You are signed in")
             };
-            if is_done {
-                return;
+            if !is_done {
+                // After ten wrong passwords, the node would refuse the right one, too.
+                thread::sleep(Duration::from_millis(700));
             }
-            // After ten wrong passwords, the node would refuse the right one, too.
-            thread::sleep(Duration::from_millis(700));
-        }
+            is_done.then_some(())
+        });
     }
 }

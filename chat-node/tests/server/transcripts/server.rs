@@ -172,7 +172,12 @@ impl Client {
     fn wait_for_answers(&mut self) {
         self.write(format!("PING {ANSWERED}").as_bytes());
         let since = Instant::now();
-        while self.end.is_none() && since.elapsed() < TIMEOUT {
+        while self.end.is_none() {
+            assert!(
+                since.elapsed() < TIMEOUT,
+                "timed out waiting for the answer to a PING; lines: {:#?}",
+                self.lines
+            );
             self.read();
             if let Some(at) = self.lines.iter().position(|line| line.ends_with(ANSWERED)) {
                 self.lines.remove(at);
@@ -213,8 +218,9 @@ impl<C: Connections> Network<C> {
         if let Some(sender) = self.sender.take() {
             self.clients[sender].wait_for_answers();
         }
-        let mut quiet = 0;
+        let (mut quiet, since) = (0, Instant::now());
         while self.is_active && quiet < QUIET_ROUNDS {
+            assert!(since.elapsed() < TIMEOUT, "timed out waiting until the clients get no more lines");
             self.probes.round();
             let is_quiet =
                 self.clients.iter_mut().map(Client::read).filter(|has_read| *has_read).count() == 0;

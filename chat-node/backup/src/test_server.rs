@@ -45,7 +45,7 @@ impl TestServer {
         let identities = [identity(ACCESS_KEY, "Admin"), identity(WRITE_ONLY_ACCESS_KEY, "Write")];
         fs::write(path("s3.json"), serde_json::json!({"identities": identities}).to_string())
             .expect("written");
-        let [master, master_grpc] = [(); 2].map(|()| loopback::reserve());
+        let [master, master_grpc] = [(); 2].map(|()| harness::reserve());
         let program = find_program(PROGRAM);
         let mut command = Command::new(
             program.expect("`weed` in PATH: `cargo xtask test` installs SeaweedFS from conda-forge"),
@@ -69,7 +69,7 @@ impl TestServer {
         }
         let others = ["volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"];
         let ports = [("master.port", master), ("master.port.grpc", master_grpc), ("s3.port", address)];
-        for (flag, address) in ports.into_iter().chain(others.map(|flag| (flag, loopback::reserve()))) {
+        for (flag, address) in ports.into_iter().chain(others.map(|flag| (flag, harness::reserve()))) {
             command.arg(format!("-{flag}={}", address.port()));
         }
         if let Some((certificate, key)) = tls {

@@ -103,7 +103,7 @@ impl TestNode {
 
     /// Starts the node at a port that no other node knows yet.
     fn start(&mut self) -> String {
-        self.start_at(&loopback::reserve().to_string())
+        self.start_at(&harness::reserve().to_string())
     }
 
     fn start_at(&mut self, address: &str) -> String {

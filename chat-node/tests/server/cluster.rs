@@ -8,7 +8,7 @@ use std::{
 };
 
 use contract::status::{Durability, Membership, NodeState, NodeStatus};
-use loopback::reserve;
+use harness::reserve;
 
 use crate::{
     client::{Client, tag},

@@ -8,7 +8,7 @@ use std::{
 };
 
 use contract::status::{NodeState, NodeStatus};
-use loopback::reserve;
+use harness::reserve;
 use tempfile::TempDir;
 
 use crate::{

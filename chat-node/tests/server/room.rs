@@ -3,7 +3,7 @@
 use std::{fs, io, net::SocketAddr, path::PathBuf};
 
 use contract::{config::PEER_NAME, status::NodeStatus};
-use loopback::reserve;
+use harness::reserve;
 use tempfile::TempDir;
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{fs, net::TcpListener, process::Output, thread, time::Duration};
 
-use loopback::reserve;
+use harness::reserve;
 
 use crate::{
     client::Client,

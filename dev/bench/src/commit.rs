@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use chat_valkey::test_server::TestServer;
 use clap::Args;
 use fixtures::{StoreServer, find_program};
-use loopback::reserve;
+use harness::reserve;
 use tempfile::TempDir;
 
 use crate::{

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, net::SocketAddr, path::Path, process::Command};
 
 use anyhow::{Context, Result, bail, ensure};
-use loopback::reserve;
+use harness::reserve;
 use tempfile::TempDir;
 
 use crate::{

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use loopback::reserve;
+use harness::reserve;
 use tempfile::TempDir;
 
 use crate::{

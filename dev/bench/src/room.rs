@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use contract::status::{BOOTSTRAP, MEMBERS, Membership, NodeState, NodeStatus, STATUS, TRANSFER_LEADER};
 use fixtures::StoreServer;
-use loopback::reserve;
+use harness::reserve;
 use tempfile::TempDir;
 
 use crate::{

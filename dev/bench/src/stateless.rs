@@ -7,7 +7,7 @@ use std::{net::SocketAddr, path::PathBuf, process::Command, time::Duration};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use fixtures::StoreServer;
-use loopback::reserve;
+use harness::reserve;
 
 use crate::{
     load::{

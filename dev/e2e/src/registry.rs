@@ -31,7 +31,7 @@ pub struct Registry {
 impl Registry {
     pub async fn start(cluster: &Cluster) -> Result<Self> {
         let directory = TempDir::new().context("cannot create a directory for the registry")?;
-        let address = loopback::reserve();
+        let address = harness::reserve();
         let file = |name: &str| directory.path().join(name);
         let (passwords, settings) = (file("passwords"), file("registry.yaml"));
         fs::write(&passwords, PASSWORDS)?;

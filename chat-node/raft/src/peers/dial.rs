@@ -221,7 +221,7 @@ mod tests {
     #[tokio::test]
     async fn own_and_dead_addresses_of_a_name_are_skipped() {
         let (ours, first) = listen().await;
-        let second = loopback::reserve();
+        let second = harness::reserve();
         let (other, third) = listen().await;
         let one = peers(1);
         tokio::spawn(serve(ours, one.clone(), |_, body| async { body }));

@@ -182,7 +182,7 @@ async fn the_new_address_of_a_moved_member_is_learned_from_its_call() {
 #[tokio::test]
 async fn the_next_address_is_tried_when_one_does_not_answer() {
     let two = start(me(2), None, options(), echo);
-    let gone = loopback::reserve();
+    let gone = harness::reserve();
     let (_mute, mute) = listen().await;
     let one = peers(me(1));
     one.set_addresses(

@@ -124,7 +124,7 @@ async fn the_handshake_times_out() {
 
 #[tokio::test]
 async fn an_unreachable_member_is_backed_off_until_its_address_changes() {
-    let gone = loopback::reserve();
+    let gone = harness::reserve();
     let backoff = Backoff { first: PATIENCE, last: PATIENCE };
     let one = Peers::new(me(1), None, PeerOptions { backoff, ..options() });
     one.set_addresses(TWO, vec![gone.to_string()]);
@@ -215,7 +215,7 @@ async fn received_frames_are_read_before_the_silence_timeout_after_a_pause() {
 #[tokio::test]
 async fn a_restarted_member_is_reconnected() {
     let one = peers(me(1));
-    let (listener, address) = listen_at(loopback::reserve()).await;
+    let (listener, address) = listen_at(harness::reserve()).await;
     one.set_addresses(TWO, vec![address.to_string()]);
     let serving = tokio::spawn(serve(listener, peers(PeerIdentity { name: "first".into(), ..me(2) }), echo));
     one.call(TWO, "hello".into(), PATIENCE).await.expect("answered");

@@ -34,7 +34,7 @@ pub(crate) fn peers(me: PeerIdentity) -> Peers {
 }
 
 /// Listens at a port that is free again when the listener is dropped. For a port that must stay
-/// reserved or come back, see [`loopback::reserve`].
+/// reserved or come back, see [`harness::reserve`].
 pub(crate) async fn listen() -> (TcpListener, SocketAddr) {
     listen_at((Ipv4Addr::LOCALHOST, 0).into()).await
 }
@@ -85,7 +85,7 @@ where
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
             // Reserved, so that no other node listens there after this one has ended.
-            let (listener, address) = listen_at(loopback::reserve()).await;
+            let (listener, address) = listen_at(harness::reserve()).await;
             tell.send(address).expect("the receiver exists");
             tokio::spawn(serve(listener, peers, answer));
             tokio::spawn(background);

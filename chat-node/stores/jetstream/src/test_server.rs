@@ -93,13 +93,13 @@ impl TestServer {
     }
 
     fn start_members(count: usize, flushes_always: bool, settings: &str, admin: Admin) -> Self {
-        let addresses = (0..count).map(|_| loopback::reserve()).collect();
+        let addresses = (0..count).map(|_| harness::reserve()).collect();
         Self::start_on(addresses, flushes_always, settings, admin)
     }
 
     fn start_on(addresses: Vec<SocketAddr>, flushes_always: bool, settings: &str, admin: Admin) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let member = |address| Member { address, route: loopback::reserve(), process: None };
+        let member = |address| Member { address, route: harness::reserve(), process: None };
         let members = addresses.into_iter().map(member).collect();
         let mut server = Self {
             directory,
@@ -210,7 +210,7 @@ impl TestServer {
         for member in &mut self.members[1..] {
             member.kill();
             // The first server tries to reach the others where they were before.
-            member.route = loopback::reserve();
+            member.route = harness::reserve();
         }
         self.is_first_isolated = true;
         for number in 1..self.members.len() {

@@ -82,7 +82,7 @@ impl TestServer {
 
     /// Starts a server with settings such as `fsync=off`.
     pub fn start_with(settings: &[&str]) -> Self {
-        Self::start_at(loopback::reserve(), settings)
+        Self::start_at(harness::reserve(), settings)
     }
 
     /// The same at another address.
@@ -108,7 +108,7 @@ impl TestServer {
                 "--pgdata",
             ])
             .arg(directory.path().join("data")));
-        Self::on(directory, loopback::reserve(), &[])
+        Self::on(directory, harness::reserve(), &[])
     }
 
     fn on(directory: TempDir, address: SocketAddr, settings: &[&str]) -> Self {

@@ -34,7 +34,7 @@ impl TestServer {
 
     pub fn start_with(arguments: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let address = loopback::reserve();
+        let address = harness::reserve();
         let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
         let mut server = Self { directory, address, arguments, process: None };
         server.write_url(&server.url());

@@ -199,7 +199,7 @@ fn an_interrupted_restore_is_repeated_and_never_served() {
     let room = crate::store::Room::new();
     outcome(&mut restore(&first, &data, &room.config())).expect("restored");
     room.server.delete_keys("chatroom:{lounge/0}:*");
-    let node = Starting::new(program(), &data.with_file_name("node"), &room.config(), loopback::reserve());
+    let node = Starting::new(program(), &data.with_file_name("node"), &room.config(), harness::reserve());
     eventually("the node waits", || node.log_output().contains("only a part of a backup").then_some(()));
     fails_with(&mut restore(&second, &data, &room.config()), &["another backup"]);
     outcome(&mut restore(&first, &data, &room.config())).expect("restored");

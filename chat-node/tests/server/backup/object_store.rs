@@ -41,7 +41,7 @@ fn fill(node: &Node) {
 
 #[test]
 fn a_room_continues_from_a_bucket() {
-    let server = TestServer::start_at(loopback::reserve(), None);
+    let server = TestServer::start_at(harness::reserve(), None);
     let endpoint = format!("http://{}", server.address());
     let original = Original::start();
     let back_up = || {
@@ -64,7 +64,7 @@ fn a_room_continues_from_a_bucket() {
 
 #[test]
 fn mistakes_are_named() {
-    let (address, directory, authority) = (loopback::reserve(), temp_dir(), Authority::default());
+    let (address, directory, authority) = (harness::reserve(), temp_dir(), Authority::default());
     let pair = authority.issue(&address.ip().to_string());
     let [certificate, key, ca] =
         [("tls.crt", pair.certificate), ("tls.key", pair.key), ("ca.crt", authority.certificate)].map(
@@ -88,7 +88,7 @@ fn mistakes_are_named() {
     fails_with(to(FOLDER).env_remove("AWS_SECRET_ACCESS_KEY"), &["there are no credentials"]);
     fails_with(to(FOLDER).env("AWS_ENDPOINT_URL", address.to_string()), &["write https://HOST"]);
     fails_with(
-        to(FOLDER).env("AWS_ENDPOINT_URL", format!("http://{}", loopback::reserve())),
+        to(FOLDER).env("AWS_ENDPOINT_URL", format!("http://{}", harness::reserve())),
         &["Connection refused"],
     );
     fails_with(

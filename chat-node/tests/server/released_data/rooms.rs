@@ -134,12 +134,12 @@ enum Start {
 
 impl Raft {
     pub(super) fn new(program: Program) -> Self {
-        let ports = [(); NODES].map(|()| (loopback::reserve(), loopback::reserve()));
+        let ports = [(); NODES].map(|()| (harness::reserve(), harness::reserve()));
         Self { lone: Local::new(program), ports, next: Start::SingleNode }
     }
 
     /// Uses fixed peer addresses, for a sample. The data contains them, and nodes that open the
-    /// sample try them first. [`loopback`] never reserves these addresses, so the nodes must find
+    /// sample try them first. [`harness`] never reserves these addresses, so the nodes must find
     /// each other under new ones, as pods do that come back with other addresses.
     pub(super) fn at_fixed_addresses(program: Program) -> Self {
         let mut room = Self::new(program);

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use contract::status::{Failover, NodeStatus, QuorumLoss, ShardLoss};
-use loopback::reserve;
+use harness::reserve;
 use released::name_lists;
 
 use super::status::{check, code};

@@ -27,7 +27,7 @@ struct Server {
 
 impl Server {
     fn start(directory: &Path) -> Self {
-        let address = loopback::reserve();
+        let address = harness::reserve();
         let passwords = directory.join("passwords");
         fs::write(&passwords, PASSWORDS).unwrap();
         // JSON is YAML.

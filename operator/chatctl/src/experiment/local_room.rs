@@ -169,7 +169,7 @@ impl LocalRoom {
         let name = format!("node-{}", self.started);
         let config = self.directory.path().join(&name).with_extension("yaml");
         fs::write(&config, &self.config)?;
-        let (irc, admin) = (loopback::reserve(), loopback::reserve());
+        let (irc, admin) = (harness::reserve(), harness::reserve());
         let process = Command::new(&self.program)
             .arg("--config")
             .arg(&config)

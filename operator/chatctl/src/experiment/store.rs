@@ -38,7 +38,7 @@ impl Store {
             .find_map(|(file, name)| Some((find(file)?, name)))
             .context("the room needs a store: install valkey-server or redis-server")?;
         let directory = tempfile::Builder::new().prefix("chat-store-").tempdir()?;
-        let address = loopback::reserve();
+        let address = harness::reserve();
         fs::write(directory.path().join("url"), format!("redis://{address}\n"))?;
         let process = Command::new(&program)
             .arg0(name)

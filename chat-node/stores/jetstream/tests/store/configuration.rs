@@ -71,13 +71,13 @@ fn a_missing_permission_is_named() {
 
 #[test]
 fn a_port_that_is_not_for_clients_is_explained() {
-    let monitoring = loopback::reserve();
+    let monitoring = harness::reserve();
     let server = TestServer::start_with(&format!("http: \"{monitoring}\""), Admin::Anybody);
     server.write_url(&format!("nats://{monitoring}"));
     let options = Options { connect_within: Duration::from_millis(500), ..server.options(1) };
     let error = refusal(options);
     assert!(error.contains("Is this the port for clients (4222)"), "{error}");
-    server.write_url(&format!("nats://{}", loopback::reserve()));
+    server.write_url(&format!("nats://{}", harness::reserve()));
     let error = refusal(server.options(1));
     assert!(error.contains("cannot be reached: Connection refused"), "{error}");
 }

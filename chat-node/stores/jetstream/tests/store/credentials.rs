@@ -48,7 +48,7 @@ fn connections(monitoring: SocketAddr) -> String {
 
 #[test]
 fn a_connection_is_replaced_when_its_user_changes() {
-    let monitoring = loopback::reserve();
+    let monitoring = harness::reserve();
     let settings = format!(
         "http: \"{monitoring}\"\nauthorization {{ users: [ {{ user: admin, password: admin }}, \
          {{ user: old, password: sesame }}, {{ user: new, password: sesame }} ] }}"

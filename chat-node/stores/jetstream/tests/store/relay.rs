@@ -33,7 +33,7 @@ impl Relay {
         let (server, lag) = (server.address(), Arc::new(Mutex::new(Lag::default())));
         let of_threads = Arc::clone(&lag);
         let replies = move |from: &TcpStream, to: &TcpStream| pass_on(BufReader::new(from), to, &of_threads);
-        let address = relay::start(loopback::reserve(), move || server, relay::unchanged, replies);
+        let address = relay::start(harness::reserve(), move || server, relay::unchanged, replies);
         Self { address, lag }
     }
 

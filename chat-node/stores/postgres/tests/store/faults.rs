@@ -228,7 +228,7 @@ fn unusable_databases_are_refused_with_a_reason() {
     let guest = at(format!("postgresql://guest:sesame@{address}/chat"));
     is_refused(guest.clone(), "belongs to another user");
     is_refused(Options { room: "market".to_owned(), ..guest }, "CREATE SCHEMA chatroom_market AUTHORIZATION");
-    is_refused(at(format!("postgresql://chat:sesame@{}/chat", loopback::reserve())), "cannot be reached");
+    is_refused(at(format!("postgresql://chat:sesame@{}/chat", harness::reserve())), "cannot be reached");
     is_refused(at(format!("redis://{address}")), "Write postgresql://USER");
     let url = server.url();
     server.execute("UPDATE chatroom_lounge.room SET format = 3");

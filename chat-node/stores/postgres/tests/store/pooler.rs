@@ -25,7 +25,7 @@ struct Pooler {
 
 impl Pooler {
     fn start(server: &TestServer, mode: &str) -> Self {
-        let address = loopback::reserve();
+        let address = harness::reserve();
         let directory = server.directory();
         let users = directory.join("users.txt");
         fs::write(&users, "\"chat\" \"sesame\"\n").expect("written");

@@ -102,7 +102,7 @@ fn knows_all_slots(node: &TestServer) -> bool {
 
 /// Starts a node that belongs to no cluster yet.
 pub fn start_node() -> TestServer {
-    let bus_port = loopback::reserve().port().to_string();
+    let bus_port = harness::reserve().port().to_string();
     TestServer::start_with(&[
         "--appendonly",
         "yes",

@@ -26,7 +26,7 @@ impl TestSentinels {
     /// Starts sentinels that know the primary and `replicas` replicas of it.
     pub fn start(primary: &TestServer, replicas: usize, password: Option<&str>) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let addresses: Vec<_> = (0..3).map(|_| loopback::reserve()).collect();
+        let addresses: Vec<_> = (0..3).map(|_| harness::reserve()).collect();
         let processes = addresses.iter().map(|address| {
             let (ip, port, watched) = (address.ip(), address.port(), primary.address());
             let password = password.map_or_else(String::new, |password| {

@@ -173,7 +173,7 @@ fn keys_of_another_program_are_refused() {
 #[test]
 fn a_server_of_another_kind_is_named() {
     let server = TestServer::start();
-    let web = TcpListener::bind(loopback::reserve()).expect("an address");
+    let web = TcpListener::bind(harness::reserve()).expect("an address");
     server.write_url(&format!("redis://{}", web.local_addr().expect("bound")));
     std::thread::spawn(move || {
         for connection in web.incoming() {

@@ -43,7 +43,7 @@ fn before(
     server: SocketAddr,
     requests: impl Fn(&TcpStream, &TcpStream) -> io::Result<()> + Clone + Send + 'static,
 ) -> SocketAddr {
-    relay::start(loopback::reserve(), move || server, requests, relay::unchanged)
+    relay::start(harness::reserve(), move || server, requests, relay::unchanged)
 }
 
 /// Passes on a client's commands, each an array of strings.

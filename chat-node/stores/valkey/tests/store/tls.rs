@@ -12,7 +12,7 @@ use chat_log::{
 };
 use chat_valkey::{Options, test_server::TestServer};
 use fixtures::{Authority, Pair, StoreServer};
-use loopback::reserve;
+use harness::reserve;
 use tempfile::TempDir;
 
 use crate::{node, open};

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::Result;
 use clients::random::Random;
-use loopback::reserve;
+use harness::reserve;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, tcp},

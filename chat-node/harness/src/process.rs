@@ -1,0 +1,145 @@
+//! Child processes, which end with their owner.
+
+use std::{
+    env,
+    fs::File,
+    io::{Seek, Write},
+    net::{SocketAddr, TcpStream},
+    os::unix::fs::FileExt,
+    path::PathBuf,
+    process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Output, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+pub use rustix::process::Signal;
+use rustix::process::{Pid, kill_process};
+
+use crate::{Deadline, PATIENCE, wait_until};
+
+/// A child process. Dropping it kills the process; unlike in a power failure, the kernel keeps its unflushed writes.
+pub struct Process {
+    child: Child,
+    program: String,
+}
+
+impl Process {
+    /// Starts a process without input and output.
+    pub fn start(command: &mut Command) -> Result<Self> {
+        Self::start_with_log(command, Stdio::null())
+    }
+
+    /// Starts a process whose standard error goes to `log`.
+    pub fn start_with_log(command: &mut Command, log: impl Into<Stdio>) -> Result<Self> {
+        Self::spawn(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log))
+    }
+
+    /// Starts a process with the input and output that the command names.
+    pub fn spawn(command: &mut Command) -> Result<Self> {
+        let program = command.get_program().display().to_string();
+        Ok(Self { child: command.spawn().with_context(|| format!("cannot start {program}"))?, program })
+    }
+
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Takes the pipes to standard input and from standard output, if the command asked for them.
+    pub fn take_pipes(&mut self) -> (Option<ChildStdin>, Option<ChildStdout>) {
+        (self.child.stdin.take(), self.child.stdout.take())
+    }
+
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        kill_process(Pid::from_child(&self.child), signal)
+            .with_context(|| format!("cannot signal {}", self.program))
+    }
+
+    /// How the process ended, if it has.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().ok().flatten()
+    }
+
+    /// Waits until the process has ended.
+    pub fn wait(&mut self, within: Duration) -> Result<ExitStatus> {
+        Deadline::after(within).until(&format!("{} has ended", self.program), || self.exit_status())
+    }
+
+    /// Waits until the process accepts connections at this address. Fails at once if it ends.
+    pub fn wait_until_listening(&mut self, address: SocketAddr) -> Result<()> {
+        let ended = wait_until(&format!("{} listens at {address}", self.program), || {
+            let ended = self.exit_status();
+            (ended.is_some() || TcpStream::connect_timeout(&address, PATIENCE).is_ok()).then_some(ended)
+        })?;
+        match ended {
+            Some(status) => bail!("{} ended with {status} before it listened at {address}", self.program),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Runs a program to its end, with `input` on its standard input. A program that takes longer is killed, and the error
+/// has its output so far.
+pub fn output(command: &mut Command, input: &str, within: Duration) -> Result<Output> {
+    // Files never fill up as pipes do, and nobody waits for a grandchild to close them.
+    let (mut stdin, stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?, tempfile::tempfile()?);
+    stdin.write_all(input.as_bytes())?;
+    stdin.rewind()?;
+    command.stdin(stdin).stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
+    let status = Process::spawn(command)?.wait(within);
+    let (stdout, stderr) = (read_from(&stdout, 0)?, read_from(&stderr, 0)?);
+    match status {
+        Ok(status) => Ok(Output { status, stdout, stderr }),
+        Err(timeout) => {
+            bail!("{timeout}: {command:?} wrote: {}", String::from_utf8_lossy(&[stdout, stderr].concat()))
+        }
+    }
+}
+
+/// Runs a program that must succeed within [`PATIENCE`]. Returns its standard output.
+pub fn run(command: &mut Command, input: &str) -> Result<String> {
+    let Output { status, stdout, stderr } = output(command, input, PATIENCE)?;
+    ensure!(status.success(), "{command:?} ended with {status}: {}", String::from_utf8_lossy(&stderr).trim());
+    Ok(String::from_utf8_lossy(&stdout).into_owned())
+}
+
+/// The file of a program in `PATH`.
+pub fn find_program(name: &str) -> Option<PathBuf> {
+    env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join(name)).find(|file| file.is_file())
+}
+
+/// The bytes of a file from an offset on. The position at which a child writes does not move.
+pub(crate) fn read_from(file: &File, offset: u64) -> Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(file.metadata()?.len().saturating_sub(offset))?];
+    file.read_exact_at(&mut bytes, offset)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_does_not_end_is_killed_and_its_output_reported() {
+        let mut command = Command::new("sh");
+        command.args(["-c", "read word; echo $word $$; exec sleep 600"]);
+        let error = output(&mut command, "process\n", Duration::from_secs(3)).unwrap_err().to_string();
+        assert!(error.starts_with("timed out after 3s waiting until sh has ended"), "{error}");
+        let (_, id) = error.trim().split_once("wrote: process ").expect(&error);
+        assert!(!PathBuf::from("/proc").join(id).exists());
+    }
+
+    #[test]
+    fn nobody_waits_for_a_server_that_has_ended() {
+        let mut server = Process::start(&mut Command::new("false")).unwrap();
+        let error = server.wait_until_listening(crate::reserve()).unwrap_err().to_string();
+        assert!(error.starts_with("false ended with exit status: 1 before it listened"), "{error}");
+    }
+}

@@ -4,12 +4,11 @@
 //! `cargo test --manifest-path dev/xtask/push/Cargo.toml`
 
 use std::fs::{self, File};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::process::{Command, Output};
 
+use harness::process::{self, Process};
 use oci_client::client::{ClientConfig, ClientProtocol};
 use oci_client::manifest::OciManifest;
 use oci_client::secrets::RegistryAuth;
@@ -21,7 +20,7 @@ use sha2::{Digest, Sha256};
 const PASSWORDS: &str = "user:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
 
 struct Server {
-    process: Child,
+    _process: Process,
     address: SocketAddr,
 }
 
@@ -39,21 +38,15 @@ impl Server {
         });
         let file = directory.join("registry.yaml");
         fs::write(&file, settings.to_string()).unwrap();
-        let process = Command::new("docker-registry")
-            .arg("serve")
-            .arg(file)
-            .stdout(Stdio::null())
-            .stderr(File::create(directory.join("log")).unwrap())
-            .spawn()
-            .expect("the program docker-registry, of the Debian package with this name");
-        let server = Self { process, address };
-        let start = Instant::now();
-        while TcpStream::connect(address).is_err() {
-            let log = || fs::read_to_string(directory.join("log")).unwrap();
-            assert!(start.elapsed() < Duration::from_secs(20), "the registry does not answer: {}", log());
-            sleep(Duration::from_millis(20));
+        let log = directory.join("log");
+        let mut command = Command::new("docker-registry");
+        let mut process =
+            Process::start_with_log(command.arg("serve").arg(file), File::create(&log).unwrap())
+                .expect("the program docker-registry, of the Debian package with this name");
+        if let Err(error) = process.wait_until_listening(address) {
+            panic!("{error}: {}", fs::read_to_string(log).unwrap());
         }
-        server
+        Self { _process: process, address }
     }
 
     fn push(&self, directory: &Path, password: &str, archives: &[PathBuf]) -> Output {
@@ -61,19 +54,11 @@ impl Server {
         let login = BASE64_STANDARD.encode(format!("user:{password}"));
         let config = json!({"auths": {self.address.to_string(): {"auth": login}}});
         fs::write(directory.join("config.json"), config.to_string()).unwrap();
-        Command::new(env!("CARGO_BIN_EXE_push"))
-            .env("DOCKER_CONFIG", directory)
+        let mut push = Command::new(env!("CARGO_BIN_EXE_push"));
+        push.env("DOCKER_CONFIG", directory)
             .args(["--plain-http", "--registry", &format!("{}/team", self.address)])
-            .args(archives)
-            .output()
-            .unwrap()
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+            .args(archives);
+        process::output(&mut push, "", harness::PATIENCE).unwrap()
     }
 }
 

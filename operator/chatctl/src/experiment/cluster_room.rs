@@ -8,12 +8,9 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clients::endpoints::Endpoints;
-use contract::{
-    config, metrics, ports,
-    process::MAY_CRASH_VARIABLE,
-    status::{CRASH, METRICS},
-};
+use contract::{config, metrics, ports, process::MAY_CRASH_VARIABLE};
 use futures::future::join_all;
+use harness::{Deadline, admin::Admin};
 use k8s_openapi::{
     api::{
         autoscaling::v2::HorizontalPodAutoscaler,
@@ -38,14 +35,16 @@ use serde_json::{Value, json};
 use tokio::{net::lookup_host, time::sleep};
 
 use super::{
+    admin::ask,
     conditions,
     file::{Arm, Hpa, HpaTarget, Scaler},
     hpa::EmulatedHpa,
-    http,
     place::{Node, Room},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for a new room to become ready. The cluster may have to add Kubernetes nodes and pull images first.
+const READY_WITHIN: Duration = Duration::from_secs(20 * 60);
 /// Time for the pods of a deleted room to end. They move no clients, since these have left.
 const END_WITHIN: Duration = Duration::from_secs(180);
 
@@ -125,6 +124,7 @@ impl ClusterRoom {
         let room = chat_room(arm, name, experiment, owner);
         let created = rooms.create(&PostParams::default(), &room).await;
         let created = created.map_err(plain).with_context(|| format!("cannot create the ChatRoom {name}"))?;
+        let deadline = Deadline::after(READY_WITHIN);
         loop {
             let room = rooms
                 .get(name)
@@ -138,6 +138,7 @@ impl ClusterRoom {
                 break;
             }
             ensure!(!is_true(condition_types::STALLED), "the ChatRoom {name}: {}", status.message);
+            deadline.check(&format!("the ChatRoom {name} is ready: {}", status.message))?;
             if !status.message.is_empty() {
                 progress(&format!("{}: {}", arm.name, status.message)).await;
             }
@@ -268,9 +269,9 @@ impl Room for ClusterRoom {
         let chosen: Vec<&Node> = self.nodes.iter().filter(|node| node.serves).take(nodes as usize).collect();
         let all = self.pods().await?;
         let doomed = all.iter().filter(|pod| chosen.iter().any(|node| node.name == pod.name_any()));
-        // A node that ends does not answer. Older ones do not know the route.
-        let crashes = doomed.filter_map(admin_address).map(|admin| http::request(admin, "POST", CRASH, ""));
-        let have_crashed = join_all(crashes).await.iter().all(Option::is_none);
+        // Older nodes do not know the route.
+        let crashes = doomed.filter_map(admin_address).map(|admin| ask(admin, Admin::crash));
+        let have_crashed = join_all(crashes).await.into_iter().all(|has_crashed| has_crashed);
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
         let at_once = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
         for node in chosen {
@@ -284,11 +285,9 @@ impl Room for ClusterRoom {
 
     async fn end(self) -> Result<()> {
         delete(&self.client, &self.namespace, &self.name).await?;
-        let start = Instant::now();
+        let deadline = Deadline::after(END_WITHIN);
         while !self.pods().await?.is_empty() {
-            if start.elapsed() > END_WITHIN {
-                bail!("the pods of the deleted room {} are still there after {END_WITHIN:?}", self.name);
-            }
+            deadline.check(&format!("the pods of the deleted room {} are gone", self.name))?;
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
@@ -366,7 +365,7 @@ async fn wait_for_autoscaler(
 
 /// Asks a node for the number of its connections.
 async fn connections(pod: &Pod) -> Option<u32> {
-    let text = http::request(admin_address(pod)?, "GET", METRICS, "").await?;
+    let text = ask(admin_address(pod)?, Admin::metrics).await.ok()?;
     Some(count_connections(&text))
 }
 

@@ -6,11 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use contract::{metrics, status::METRICS};
+use contract::metrics;
+use harness::admin::Admin;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::http;
+use super::admin::ask;
 
 /// Time for which the host is watched before the clients come.
 const QUIET_FOR: Duration = Duration::from_secs(1);
@@ -74,7 +75,7 @@ impl Watch {
 /// The version and build of the chat node with this admin address.
 pub(crate) async fn node_program(admin: Option<SocketAddr>) -> String {
     let text = match admin {
-        Some(admin) => http::request(admin, "GET", METRICS, "").await,
+        Some(admin) => ask(admin, Admin::metrics).await.ok(),
         None => None,
     };
     text.as_deref().and_then(program_in).unwrap_or_else(|| "chat-node of an unknown version".to_owned())

@@ -3,12 +3,12 @@
 
 use std::{
     os::fd::OwnedFd,
-    process::Child,
     thread,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result};
+use harness::process::Process;
 use nix::{time::ClockId, unistd::Pid as NixPid};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
@@ -17,8 +17,8 @@ const PERIOD: Duration = Duration::from_millis(100);
 const LEAST_PAUSE: Duration = Duration::from_millis(1);
 
 /// Lets the process use so many thousandths of a core, until it ends.
-pub(crate) fn limit(process: &Child, millicores: u32) -> Result<()> {
-    let pid = Pid::from_child(process);
+pub(crate) fn limit(process: &Process, millicores: u32) -> Result<()> {
+    let pid = Pid::from_raw(process.id().cast_signed()).context("0 is no process")?;
     let clock = ClockId::pid_cpu_clock_id(NixPid::from_raw(pid.as_raw_nonzero().get()))?;
     // Unlike a number, it never means another process.
     let handle = pidfd_open(pid, PidfdFlags::empty())?;
@@ -53,20 +53,17 @@ fn hold_back(process: &OwnedFd, clock: ClockId, share: Duration) -> Option<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::process::{Command, Stdio};
+    use std::process::Command;
 
     use super::*;
 
     #[test]
     fn a_busy_process_gets_its_share() {
-        let mut busy =
-            Command::new("sh").args(["-c", "while :; do :; done"]).stdin(Stdio::null()).spawn().unwrap();
+        let busy = Process::start(Command::new("sh").args(["-c", "while :; do :; done"])).unwrap();
         let clock = ClockId::pid_cpu_clock_id(NixPid::from_raw(busy.id().cast_signed())).unwrap();
         limit(&busy, 200).unwrap();
         thread::sleep(Duration::from_secs(2));
         let used = Duration::from(clock.now().unwrap()).as_millis();
-        busy.kill().unwrap();
-        busy.wait().unwrap();
         assert!((100..=480).contains(&used), "{used} ms within 2 s");
     }
 }

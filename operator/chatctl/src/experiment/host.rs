@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use harness::process::find_program;
 
 use super::{
     file::Arm,
@@ -77,12 +78,8 @@ pub(crate) fn chat_node(given: Option<&Path>) -> Result<PathBuf> {
         }
         return Ok(given.canonicalize()?);
     }
-    let own = env::current_exe()?;
-    let beside = own.parent().map(Path::to_path_buf);
-    let path = env::var_os("PATH").unwrap_or_default();
-    let found =
-        beside.into_iter().chain(env::split_paths(&path)).map(|directory| directory.join("chat-node"));
-    found.into_iter().find(|program| program.is_file()).context(
+    let beside = Some(env::current_exe()?.with_file_name("chat-node")).filter(|program| program.is_file());
+    beside.or_else(|| find_program("chat-node")).context(
         "there is no program chat-node beside chatctl or in the PATH: build it with `cargo build --release --package \
          chat-node`, or name it with --chat-node",
     )

@@ -11,6 +11,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use flate2::{Compression, write::GzEncoder};
+use harness::{Deadline, PATIENCE};
 use k8s_openapi::{
     ByteString,
     api::{batch::v1::Job, core::v1::ConfigMap},
@@ -135,6 +136,7 @@ impl InCluster {
     async fn report(&self, phase: Phase) -> Result<()> {
         let progress = format!("{}/{}", self.state().complete, self.runs);
         let experiments = Api::<ChatExperiment>::namespaced(self.client.clone(), &self.namespace);
+        let deadline = Deadline::after(PATIENCE);
         loop {
             let current = experiments.get(&self.experiment).await?;
             if current.metadata.generation != Some(self.generation) {
@@ -143,7 +145,9 @@ impl InCluster {
             let written =
                 write_status(&self.client, &current, phase.clone(), progress.clone(), Timestamp::now()).await;
             match written {
-                Err(kube::Error::Api(status)) if status.code == 409 => {}
+                Err(kube::Error::Api(status)) if status.code == 409 => {
+                    deadline.check("the status of the ChatExperiment is written without a conflict")?;
+                }
                 written => return Ok(written?),
             }
         }

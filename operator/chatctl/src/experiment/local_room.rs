@@ -2,39 +2,46 @@
 //! node gets clients when it serves, and one that has to go moves its clients first.
 
 use std::{
-    fs::{self, File},
-    net::SocketAddr,
+    fs,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail};
 use autoscaler::{Load, MOVE_INTERVAL};
 use clients::endpoints::{Endpoint, Endpoints};
-use contract::status::{MOVE_CLIENTS, MoveClientsRequest, NodeState, NodeStatus, STATUS};
+use contract::{
+    config::{ConnectionLimits, LogConfig, NodeConfig, StoreLog},
+    duration::Span,
+    status::{MoveClientsRequest, NodeState, NodeStatus},
+};
 use futures::future::join_all;
+use harness::{
+    Deadline,
+    admin::{Admin, AdminError, StatusCode},
+    node::NodeSpec,
+    process::{Process, Signal},
+    valkey,
+};
 use operator::api::{Mode, Stateless};
-use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::{sync::watch, time::sleep};
 
 use super::{
+    admin::ask,
     conditions, cpu_limit,
     file::Arm,
-    http,
     place::{Node, Room},
     scaling::{Scaling, SeenNode},
-    store::Store,
 };
 
 const START_WITHIN: Duration = Duration::from_secs(30);
 
 pub(crate) struct LocalRoom {
     program: PathBuf,
-    directory: TempDir,
-    /// Configuration of the nodes.
-    config: String,
+    /// Configuration that the nodes share.
+    config: NodeConfig,
     scaling: Scaling,
     /// CPU that each node may use, in thousandths of a core.
     cpu_limit: Option<u32>,
@@ -45,14 +52,14 @@ pub(crate) struct LocalRoom {
     started: u32,
     endpoints: watch::Sender<Vec<Endpoint>>,
     /// Ends after the nodes.
-    _store: Store,
+    _store: Process,
+    /// Removed after the processes have ended.
+    directory: TempDir,
 }
 
 struct LocalNode {
-    name: String,
-    irc: SocketAddr,
-    admin: SocketAddr,
-    process: Child,
+    spec: NodeSpec,
+    running: harness::node::Node,
     /// Was told to end, or killed.
     is_leaving: bool,
     is_killed: bool,
@@ -74,32 +81,32 @@ impl LocalNode {
     }
 }
 
-impl Drop for LocalNode {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 impl LocalRoom {
     /// Starts the room of an arm, and waits until its nodes serve.
     pub(crate) async fn start(program: &Path, arm: &Arm) -> Result<Self> {
-        let store = Store::start()?;
         let shards = match &arm.room.mode {
             Mode::Stateless(Stateless { shards, .. }) => *shards,
             Mode::Stateful(_) => bail!("stateful rooms need a cluster"),
         };
-        let config = format!(
-            "log: {{valkey: {{shards: {shards}, room: experiment, urlFile: '{}'}}}}\nlimits: {{maxConnections: {}}}\n\
-             workers: {}\ndrainDeadline: 10s\n",
-            store.url_file().display(),
-            arm.capacity,
-            arm.room.node.workers,
-        );
+        let directory = tempfile::Builder::new().prefix("chat-experiment-").tempdir()?;
+        let (address, url_file) = (harness::reserve(), directory.path().join("url"));
+        let store =
+            valkey::start(address, directory.path(), &["--appendonly", "yes", "--appendfsync", "everysec"])?;
+        fs::write(&url_file, format!("redis://{address}\n"))?;
+        let config = NodeConfig {
+            log: LogConfig::Valkey(StoreLog {
+                shards,
+                room: "experiment".to_owned(),
+                url_file,
+                ca_file: None,
+            }),
+            limits: ConnectionLimits { max_connections: arm.capacity, ..ConnectionLimits::default() },
+            workers: arm.room.node.workers.into(),
+            drain_deadline: Span::from_secs(10),
+            ..NodeConfig::default()
+        };
         let mut room = Self {
             program: program.to_owned(),
-            directory: tempfile::Builder::new().prefix("chat-experiment-").tempdir()?,
             config,
             scaling: Scaling::of(arm),
             cpu_limit: arm.cpu_limit,
@@ -109,13 +116,12 @@ impl LocalRoom {
             started: 0,
             endpoints: watch::Sender::new(Vec::new()),
             _store: store,
+            directory,
         };
         room.resize(arm.scaler.first())?;
-        let start = Instant::now();
+        let deadline = Deadline::after(START_WITHIN);
         while !room.is_settled() {
-            if start.elapsed() > START_WITHIN {
-                bail!("the nodes do not serve after {} s", START_WITHIN.as_secs());
-            }
+            deadline.check("the nodes serve")?;
             sleep(Duration::from_millis(100)).await;
             room.observe().await?;
         }
@@ -157,7 +163,7 @@ impl LocalRoom {
         while self.replicas() > replicas {
             let staying = self.nodes.iter_mut().filter(|node| !node.is_leaving);
             let Some(node) = staying.min_by_key(|node| node.connections()) else { break };
-            kill_process(Pid::from_child(&node.process), Signal::TERM)?;
+            node.running.process.signal(Signal::TERM)?;
             node.is_leaving = true;
         }
         self.publish();
@@ -166,47 +172,25 @@ impl LocalRoom {
 
     fn start_node(&mut self) -> Result<()> {
         self.started += 1;
-        let name = format!("node-{}", self.started);
-        let config = self.directory.path().join(&name).with_extension("yaml");
-        fs::write(&config, &self.config)?;
-        let (irc, admin) = (harness::reserve(), harness::reserve());
-        let process = Command::new(&self.program)
-            .arg("--config")
-            .arg(&config)
-            .args(["--irc", &irc.to_string(), "--web", "off", "--admin", &admin.to_string()])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(File::create(config.with_extension("log"))?)
-            .spawn()
-            .with_context(|| format!("cannot start {}", self.program.display()))?;
-        self.nodes.push(LocalNode {
-            name,
-            irc,
-            admin,
-            process,
-            is_leaving: false,
-            is_killed: false,
-            status: None,
-        });
-        match (self.cpu_limit, self.nodes.last()) {
-            (Some(millicores), Some(node)) => {
-                cpu_limit::limit(&node.process, millicores).context("cannot limit the CPU of a node")
-            }
-            _ => Ok(()),
+        let spec = NodeSpec::new(self.directory.path(), format!("node-{}", self.started));
+        let running = harness::node::Node::start(Command::new(&self.program), &spec.config(&self.config))?;
+        if let Some(millicores) = self.cpu_limit {
+            cpu_limit::limit(&running.process, millicores).context("cannot limit the CPU of a node")?;
         }
+        self.nodes.push(LocalNode { spec, running, is_leaving: false, is_killed: false, status: None });
+        Ok(())
     }
 
     /// Forgets the nodes that have ended.
     fn check_processes(&mut self) -> Result<()> {
         for at in (0..self.nodes.len()).rev() {
             let node = &mut self.nodes[at];
-            let Some(status) = node.process.try_wait()? else { continue };
+            let Some(status) = node.running.process.exit_status() else { continue };
             if !node.is_killed && (!node.is_leaving || !status.success()) {
-                let log = self.directory.path().join(&node.name).with_extension("log");
-                let log = fs::read_to_string(log).unwrap_or_default();
+                let log = node.running.log_output();
                 bail!(
                     "{} ended with {status}: {}",
-                    node.name,
+                    node.spec.name,
                     log.lines().last().unwrap_or("it logged nothing")
                 );
             }
@@ -217,8 +201,9 @@ impl LocalRoom {
 
     fn publish(&self) {
         let serving = self.nodes.iter().filter(|node| node.serves());
-        let endpoints: Vec<_> =
-            serving.map(|node| Endpoint { pod: Some(node.name.clone()), address: node.irc }).collect();
+        let endpoints: Vec<_> = serving
+            .map(|node| Endpoint { pod: Some(node.spec.name.clone()), address: node.spec.irc })
+            .collect();
         self.endpoints.send_if_modified(|known| {
             let is_new = *known != endpoints;
             *known = endpoints;
@@ -227,21 +212,32 @@ impl LocalRoom {
     }
 
     /// Lets nodes with too many clients send some away. Returns whether there are any.
-    async fn even_out(&self) -> bool {
+    async fn even_out(&self) -> Result<bool> {
         let serving: Vec<_> = self.nodes.iter().filter(|node| node.serves()).collect();
         // While others wait, a client that moves would lose its place to one of them.
         if serving.iter().any(|node| node.is_overrun()) {
-            return false;
+            return Ok(false);
         }
         // `None` while a crowd is connecting: whoever is connected then stays.
         let movable = |node: &&LocalNode| node.status.as_ref().and_then(|status| status.movable);
-        let Some(clients) = serving.iter().map(movable).collect::<Option<Vec<u32>>>() else { return false };
-        let Some(keep) = autoscaler::clients_to_keep(&clients) else { return false };
+        let Some(clients) = serving.iter().map(movable).collect::<Option<Vec<u32>>>() else {
+            return Ok(false);
+        };
+        let Some(keep) = autoscaler::clients_to_keep(&clients) else { return Ok(false) };
         let request = MoveClientsRequest { keep, per_second: self.rebalance_rate };
-        let body = serde_json::to_string(&request).expect("two numbers");
         let above = serving.iter().zip(&clients).filter(|(_, clients)| **clients > keep);
-        join_all(above.map(|(node, _)| http::request(node.admin, "POST", MOVE_CLIENTS, &body))).await;
-        true
+        let requests = above.map(|(node, _)| ask(node.spec.admin, move |admin| admin.move_clients(request)));
+        for answer in join_all(requests).await {
+            match answer {
+                // A node that is slow, or has just stopped serving, is asked again in a later turn.
+                Ok(())
+                | Err(
+                    AdminError::NoAnswer { .. } | AdminError::Refused { status: StatusCode::CONFLICT, .. },
+                ) => {}
+                Err(error) => return Err(error).context("a node refuses to move its clients"),
+            }
+        }
+        Ok(true)
     }
 }
 
@@ -252,10 +248,10 @@ impl Room for LocalRoom {
 
     async fn observe(&mut self) -> Result<()> {
         self.check_processes()?;
-        let statuses = join_all(self.nodes.iter().map(|node| status(node.admin))).await;
+        let statuses = join_all(self.nodes.iter().map(|node| ask(node.spec.admin, Admin::status))).await;
         for (node, status) in self.nodes.iter_mut().zip(statuses) {
             // A node that is slow to answer still has its clients.
-            node.status = status.or(node.status.take());
+            node.status = status.ok().or(node.status.take());
         }
         self.publish();
         Ok(())
@@ -263,7 +259,7 @@ impl Room for LocalRoom {
 
     fn nodes(&self) -> Vec<Node> {
         let node = |node: &LocalNode| Node {
-            name: node.name.clone(),
+            name: node.spec.name.clone(),
             connections: node.connections(),
             serves: node.serves(),
         };
@@ -275,20 +271,20 @@ impl Room for LocalRoom {
         self.resize(replicas)?;
         let may_even_out =
             self.rebalance_rate > 0 && self.evened_out.is_none_or(|at| at.elapsed() >= MOVE_INTERVAL);
-        if may_even_out && self.is_settled() && self.even_out().await {
+        if may_even_out && self.is_settled() && self.even_out().await? {
             self.evened_out = Some(Instant::now());
         }
         Ok(())
     }
 
     async fn programs(&self) -> Vec<String> {
-        vec![conditions::node_program(self.nodes.first().map(|node| node.admin)).await]
+        vec![conditions::node_program(self.nodes.first().map(|node| node.spec.admin)).await]
     }
 
     async fn kill(&mut self, nodes: u32) -> Result<bool> {
         for _ in 0..nodes {
             let Some(node) = self.nodes.iter_mut().find(|node| node.serves()) else { break };
-            node.process.kill()?;
+            node.running.process.signal(Signal::KILL)?;
             (node.is_leaving, node.is_killed) = (true, true);
             self.start_node()?;
         }
@@ -299,8 +295,4 @@ impl Room for LocalRoom {
     async fn end(self) -> Result<()> {
         Ok(())
     }
-}
-
-async fn status(admin: SocketAddr) -> Option<NodeStatus> {
-    serde_json::from_str(&http::request(admin, "GET", STATUS, "").await?).ok()
 }

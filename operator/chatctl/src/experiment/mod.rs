@@ -1,5 +1,6 @@
 //! Runs an experiment: every arm gets the same load, one after the other, in a room of its own.
 
+mod admin;
 mod arm;
 mod calibrate;
 mod charts;
@@ -11,7 +12,6 @@ mod cpu_limit;
 mod file;
 mod host;
 mod hpa;
-mod http;
 mod job;
 mod load;
 mod local_room;
@@ -21,7 +21,6 @@ mod report;
 mod results;
 mod scaling;
 mod simulation;
-mod store;
 mod table;
 mod yaml;
 

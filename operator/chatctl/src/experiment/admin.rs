@@ -1,0 +1,16 @@
+//! Requests to the admin ports of chat nodes, from async code.
+
+use std::{net::SocketAddr, panic::resume_unwind};
+
+use harness::admin::Admin;
+
+/// Runs a request on a thread that may block.
+pub(super) async fn ask<T: Send + 'static>(
+    node: SocketAddr,
+    request: impl FnOnce(Admin) -> T + Send + 'static,
+) -> T {
+    match tokio::task::spawn_blocking(move || request(Admin::at(node))).await {
+        Ok(answer) => answer,
+        Err(error) => resume_unwind(error.into_panic()),
+    }
+}

@@ -2,14 +2,16 @@
 
 use std::{
     fs::{self, File},
-    io::Write,
     net::SocketAddr,
     path::Path,
-    process::{Command, Stdio},
-    time::{Duration, Instant},
+    process::Command,
+    time::Duration,
 };
 
-use fixtures::{Process, find_program};
+use harness::{
+    Deadline,
+    process::{self, Process, find_program},
+};
 use tempfile::TempDir;
 
 pub const BUCKET: &str = "backups";
@@ -78,20 +80,13 @@ impl TestServer {
                 .arg(format!("-s3.key.file={}", key.display()));
         }
         let log = File::create(path("log")).expect("created");
-        let process = Process::start(command.stderr(log));
-        let log = path("log");
-        let server = Self { _process: process, address, _directory: directory };
-        let deadline = Instant::now() + PATIENCE;
+        let process = Process::start_with_log(&mut command, log).expect("a server");
         let master = format!("{master}.{}", master_grpc.port());
-        while std::net::TcpStream::connect(address).is_err() || !create_bucket(&master) {
-            assert!(
-                Instant::now() < deadline,
-                "SeaweedFS does not start:\n{}",
-                fs::read_to_string(&log).unwrap_or_default()
-            );
-            std::thread::sleep(Duration::from_millis(200));
+        let has_bucket = || std::net::TcpStream::connect(address).ok().filter(|_| create_bucket(&master));
+        if let Err(error) = Deadline::after(PATIENCE).until("SeaweedFS has a bucket", has_bucket) {
+            panic!("{error}:\n{}", fs::read_to_string(path("log")).unwrap_or_default());
         }
-        server
+        Self { _process: process, address, _directory: directory }
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -100,12 +95,9 @@ impl TestServer {
 }
 
 fn create_bucket(master: &str) -> bool {
-    let mut shell = Command::new("timeout");
-    shell.args(["20", PROGRAM, "shell", &format!("-master={master}")]);
-    let mut shell =
-        shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it runs");
+    let mut shell = Command::new(PROGRAM);
+    shell.args(["shell", &format!("-master={master}")]);
     let commands = format!("s3.bucket.create -name {BUCKET}\ns3.bucket.list\n");
-    shell.stdin.take().expect("it is piped").write_all(commands.as_bytes()).expect("written");
-    let output = shell.wait_with_output().expect("our child");
-    String::from_utf8_lossy(&output.stdout).contains(BUCKET)
+    let output = process::output(&mut shell, &commands, Duration::from_secs(20));
+    output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains(BUCKET))
 }

@@ -7,13 +7,16 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Command,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use async_nats::jetstream::{self, stream::Config};
 use chat_log::shared::opening::{OpenError, Opened};
-use fixtures::{PATIENCE, Process, StoreServer, StoreSetup, replace_file, until};
-use rustix::process::{Pid, Signal};
+use fixtures::{PATIENCE, StoreServer, StoreSetup, replace_file, until};
+use harness::{
+    Deadline,
+    process::{Process, Signal},
+};
 use tempfile::TempDir;
 
 use crate::{JetStreamStore, Options, names::Names};
@@ -151,7 +154,8 @@ impl TestServer {
         let config = self.write(&format!("{number}.conf"), &config);
         let log = fs::File::create(self.directory.path().join("log")).expect("the directory can be written");
         let mut command = Command::new(program::path());
-        self.members[number].process = Some(Process::start(command.arg("--config").arg(config).stderr(log)));
+        self.members[number].process =
+            Some(Process::start_with_log(command.arg("--config").arg(config), log).expect("a server"));
     }
 
     fn configuration(&self, number: usize) -> String {
@@ -250,9 +254,8 @@ impl TestServer {
     /// Repeats a request of the test itself until it succeeds.
     pub fn admin<T, F: Future<Output = Option<T>>>(&self, request: impl Fn(jetstream::Context) -> F) -> T {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let answer = runtime.block_on(async {
+        let answer = Deadline::after(PATIENCE).until("the servers answer", || {
+            runtime.block_on(async {
                 let urls: Vec<_> =
                     self.members.iter().map(|member| format!("nats://{}", member.address)).collect();
                 let client = self.admin.options().connect(&urls[..]).await.ok()?;
@@ -260,17 +263,10 @@ impl TestServer {
                 // A leader that is gone does not answer.
                 context.set_timeout(Duration::from_secs(1));
                 request(context).await
-            });
-            if let Some(answer) = answer {
-                return answer;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "the servers do not answer: {}",
-                fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            })
+        });
+        let log = || fs::read_to_string(self.directory.path().join("log")).unwrap_or_default();
+        answer.unwrap_or_else(|error| panic!("{error}: {}", log()))
     }
 }
 
@@ -298,7 +294,7 @@ impl StoreServer for TestServer {
     }
 
     fn process_id(&self) -> Option<u32> {
-        self.members[0].process.as_ref().map(|process| process.0.id())
+        self.members[0].process.as_ref().map(Process::id)
     }
 
     fn run(&mut self) {
@@ -353,8 +349,7 @@ fn number(name: &str) -> usize {
 
 impl Member {
     fn signal(&self, signal: Signal) {
-        let process = self.process.as_ref().expect("the server runs");
-        rustix::process::kill_process(Pid::from_child(&process.0), signal).expect("a child of this process");
+        self.process.as_ref().expect("the server runs").signal(signal).expect("a child of this process");
     }
 
     fn kill(&mut self) {

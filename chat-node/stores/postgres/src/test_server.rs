@@ -15,7 +15,8 @@ use std::{
 };
 
 use chat_log::shared::opening::{OpenError, Opened};
-use fixtures::{PATIENCE, Process, StoreServer, StoreSetup, copy_folder, find_program, run, until};
+use fixtures::{PATIENCE, StoreServer, StoreSetup, copy_folder, in_time, run, until};
+use harness::process::{self, Process, find_program};
 use rustix::process::getuid;
 use tempfile::TempDir;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
@@ -55,13 +56,8 @@ fn make_template() -> TempDir {
         .args(["--username=admin", "--auth=trust", "--no-sync", "--encoding=UTF8", "--locale=C"])
         .arg("--wal-segsize=1"));
     fs::write(data.join("pg_hba.conf"), RULES).expect("the rules can be written");
-    let users = directory.path().join("users");
-    fs::write(&users, USER).expect("the statements can be written");
-    run(program("postgres")
-        .args(["--single", "-D"])
-        .arg(&data)
-        .arg("postgres")
-        .stdin(File::open(&users).expect("just written")));
+    let mut single_user = program("postgres");
+    process::run(single_user.args(["--single", "-D"]).arg(&data).arg("postgres"), USER).expect("the users");
     directory
 }
 
@@ -135,7 +131,7 @@ impl TestServer {
         Options { connect_within: PATIENCE, answer_within: PATIENCE, ..options }
     }
 
-    fn command(&self) -> Command {
+    fn start_process(&self) -> Process {
         let log = self.directory.path().join("log");
         let log = File::options().create(true).append(true).open(log).expect("the directory can be written");
         let mut command = program("postgres");
@@ -145,9 +141,8 @@ impl TestServer {
             .args(["-c", "unix_socket_directories=", "-c", "shared_buffers=16MB", "-c", "max_connections=60"])
             .args(["-c", &format!("listen_addresses={}", self.address.ip())])
             .args(["-c", &format!("port={}", self.address.port())])
-            .args(&self.arguments)
-            .stderr(log);
-        command
+            .args(&self.arguments);
+        Process::start_with_log(&mut command, log).expect("a server")
     }
 
     /// Writes the room's schema to a file, as its owner, with the command of `docs/backup.md`.
@@ -168,7 +163,7 @@ impl TestServer {
     fn try_execute(&self, statements: &str) -> Result<Vec<String>, tokio_postgres::Error> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let url = format!("postgresql://admin@{}/chat", self.address);
-        runtime.block_on(async {
+        let answer = async {
             let (client, connection) = tokio_postgres::connect(&url, NoTls).await?;
             tokio::spawn(connection);
             let answer = client.simple_query(statements).await?;
@@ -177,7 +172,8 @@ impl TestServer {
                 _ => None,
             };
             Ok(answer.iter().filter_map(row).collect())
-        })
+        };
+        runtime.block_on(in_time(&format!("the server answers {statements}"), answer))
     }
 }
 
@@ -202,7 +198,7 @@ impl StoreServer for TestServer {
     }
 
     fn process_id(&self) -> Option<u32> {
-        self.process.as_ref().map(|process| process.0.id())
+        self.process.as_ref().map(Process::id)
     }
 
     fn run(&mut self) {
@@ -211,9 +207,8 @@ impl StoreServer for TestServer {
         }
         until("the server answers", || {
             // It refuses to start until the last process of its predecessor has ended.
-            if self.process.as_mut().is_none_or(|process| process.0.try_wait().is_ok_and(|end| end.is_some()))
-            {
-                self.process = Some(Process::start(&mut self.command()));
+            if self.process.as_mut().is_none_or(|process| process.exit_status().is_some()) {
+                self.process = Some(self.start_process());
             }
             self.try_execute("SELECT 1").is_ok()
         });

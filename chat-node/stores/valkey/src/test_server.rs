@@ -6,14 +6,13 @@ pub mod sentinels;
 
 use std::{
     net::SocketAddr,
-    os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 
 use chat_log::shared::opening::{OpenError, Opened};
-use fixtures::{PATIENCE, Process, StoreServer, StoreSetup, find_program, until};
+use fixtures::{PATIENCE, StoreServer, StoreSetup, until};
+use harness::{process::Process, valkey};
 
 use crate::{Options, ValkeyStore};
 
@@ -49,8 +48,7 @@ impl TestServer {
     }
 
     pub fn client(&self) -> Option<redis::Connection> {
-        let client = redis::Client::open(self.url()).ok()?;
-        let mut connection = client.get_connection_with_timeout(Duration::from_secs(1)).ok()?;
+        let mut connection = connect(&self.url())?;
         // Refused while the server loads its data.
         let _: String = redis::cmd("PING").query(&mut connection).ok()?;
         Some(connection)
@@ -148,21 +146,17 @@ impl StoreServer for TestServer {
     }
 
     fn process_id(&self) -> Option<u32> {
-        self.process.as_ref().map(|process| process.0.id())
+        self.process.as_ref().map(Process::id)
     }
 
     fn run(&mut self) {
         let ip = self.address.ip().to_string();
-        let mut command = server_program();
-        command
-            // Other servers would see the address that the kernel chooses for connections.
-            .args(["--bind", &ip, "--replica-announce-ip", &ip, "--cluster-announce-ip", &ip])
-            .args(["--port", &self.address.port().to_string(), "--save", ""])
-            // By default replicas wait some seconds for others that may join them.
-            .args(["--repl-diskless-sync-delay", "0"])
-            .args(["--dir", &self.directory.path().display().to_string()])
-            .args(&self.arguments);
-        self.process = Some(Process::start(&mut command));
+        // Other servers would see the address that the kernel chooses for connections.
+        let mut arguments = vec!["--replica-announce-ip", &ip, "--cluster-announce-ip", &ip];
+        // By default replicas wait some seconds for others that may join them.
+        arguments.extend(["--repl-diskless-sync-delay", "0"]);
+        arguments.extend(self.arguments.iter().map(String::as_str));
+        self.process = Some(valkey::start(self.address, self.directory(), &arguments).expect("a server"));
         until("the server answers", || self.client().is_some());
     }
 
@@ -197,19 +191,11 @@ impl StoreSetup for TestServer {
     }
 }
 
-/// The server program, without its arguments. Debian's package `redis-tools` contains it under another name, without
-/// the service that the package `redis-server` would start.
-fn server_program() -> Command {
-    let names = [
-        ("valkey-server", "valkey-server"),
-        ("redis-server", "redis-server"),
-        ("redis-check-rdb", "redis-server"),
-    ];
-    let found = names.into_iter().find_map(|(file, name)| Some((find_program(file)?, name)));
-    let (file, name) =
-        found.expect("valkey-server or redis-server in PATH; on Debian: apt-get install redis-tools");
-    let mut command = Command::new(file);
-    // The name tells the program to be a server.
-    command.arg0(name);
-    command
+/// A connection whose commands fail if the server does not answer them in time.
+fn connect(url: &str) -> Option<redis::Connection> {
+    let connection =
+        redis::Client::open(url).ok()?.get_connection_with_timeout(Duration::from_secs(1)).ok()?;
+    connection.set_read_timeout(Some(PATIENCE)).ok()?;
+    connection.set_write_timeout(Some(PATIENCE)).ok()?;
+    Some(connection)
 }

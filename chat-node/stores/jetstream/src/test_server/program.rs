@@ -8,7 +8,13 @@ use std::{
     path::{Path, PathBuf},
     process::Command,
     sync::LazyLock,
+    time::Duration,
 };
+
+use harness::process::Process;
+
+/// Time for Go to download and compile the server, even on a busy host.
+const BUILT_WITHIN: Duration = Duration::from_secs(20 * 60);
 
 /// The module that names the version.
 const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/nats-server");
@@ -31,17 +37,17 @@ fn build() -> PathBuf {
     lock.lock().expect("the lock of the build");
     if !program.exists() {
         let unfinished = program.with_extension("unfinished");
-        let status = Command::new("go")
-            .args(["build", "-mod=readonly", "-trimpath", "-buildvcs=false", "-o"])
+        let mut go = Command::new("go");
+        go.args(["build", "-mod=readonly", "-trimpath", "-buildvcs=false", "-o"])
             .arg(&unfinished)
             .arg("github.com/nats-io/nats-server/v2")
             .current_dir(MODULE)
             .env("GOWORK", "off")
             .env("GOFLAGS", "")
-            .env("CGO_ENABLED", "0")
-            .status()
+            .env("CGO_ENABLED", "0");
+        let mut build = Process::spawn(&mut go)
             .expect("Go 1.25 or newer in PATH, or a nats-server in the variable NATS_SERVER");
-        assert!(status.success(), "cannot build nats-server: see above");
+        assert!(build.wait(BUILT_WITHIN).expect("in time").success(), "cannot build nats-server: see above");
         fs::rename(&unfinished, &program).expect("the folder can be written");
     }
     program

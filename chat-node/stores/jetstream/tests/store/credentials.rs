@@ -1,17 +1,13 @@
 //! Tests how nodes sign in, and that they notice new passwords and credentials files.
 
-use std::{
-    fmt::Write as _,
-    io::{Read, Write as _},
-    net::{SocketAddr, TcpStream},
-};
+use std::{fmt::Write as _, net::SocketAddr};
 
 use chat_jetstream::{
     Options,
     test_server::{Admin, TestServer},
 };
 use chat_log::log::Reason;
-use fixtures::{StoreServer, until};
+use fixtures::{PATIENCE, StoreServer, until};
 use nkeys::{KeyPair, KeyPairType};
 use serde_json::{Value, json};
 
@@ -39,11 +35,7 @@ fn a_changed_password_is_reloaded() {
 
 /// The server's report about its connections.
 fn connections(monitoring: SocketAddr) -> String {
-    let mut connection = TcpStream::connect(monitoring).expect("the server's port for monitoring");
-    write!(connection, "GET /connz?auth=1 HTTP/1.0\r\n\r\n").expect("sent");
-    let mut report = String::new();
-    connection.read_to_string(&mut report).expect("a report");
-    report
+    harness::admin::Admin::at(monitoring).within(PATIENCE).get("/connz?auth=1").expect("a report")
 }
 
 #[test]

@@ -11,10 +11,11 @@ use chat_log::{
 };
 use chat_postgres::{PostgresStore, test_server::TestServer};
 use fixtures::{
-    Process, StoreServer, find_program,
+    StoreServer,
     store_tests::{Node, SHARD},
     until,
 };
+use harness::process::{Process, find_program};
 
 use crate::{faults, long_transaction, node};
 
@@ -49,8 +50,8 @@ impl Pooler {
             command.uid(65_534).gid(65_534);
         }
         let log = fs::File::create(directory.join("pgbouncer.log")).expect("created");
-        let process = Process::start(command.arg(settings).stderr(log));
-        until("the pooler listens", || std::net::TcpStream::connect(address).is_ok());
+        let mut process = Process::start_with_log(command.arg(settings), log).expect("a pooler");
+        process.wait_until_listening(address).expect("a pooler");
         Self { _process: process, address }
     }
 }

@@ -92,10 +92,9 @@ fn the_right_ca_may_be_the_last_of_many() {
 fn a_certificate_of_the_manual_works() {
     let server = TestServer::start();
     let run = |arguments: &str| {
-        let mut openssl = std::process::Command::new("openssl");
-        let output =
-            openssl.args(arguments.split(' ')).current_dir(server.directory()).output().expect("installed");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        fixtures::run(
+            std::process::Command::new("openssl").args(arguments.split(' ')).current_dir(server.directory()),
+        );
     };
     run("req -new -nodes -text -out server.csr -keyout server.key -subj /CN=db.example.org");
     run("x509 -req -in server.csr -text -days 365 -signkey server.key -out server.crt");

@@ -63,10 +63,10 @@ impl TestCluster {
         let id = |node: &TestServer| -> String { command(node, &["MYID"]) };
         let _: String = command(to, &["SETSLOT", &slot, "IMPORTING", &id(from)]);
         let _: String = command(from, &["SETSLOT", &slot, "MIGRATING", &id(to)]);
-        loop {
+        until("all keys of the slot have moved", || {
             let keys: Vec<String> = command(from, &["GETKEYSINSLOT", &slot, "10"]);
             if keys.is_empty() {
-                break;
+                return true;
             }
             let mut connection = from.client().expect("the server answers");
             let _: String = redis::cmd("MIGRATE")
@@ -79,7 +79,8 @@ impl TestCluster {
                 .arg(keys)
                 .query(&mut connection)
                 .expect("the keys move");
-        }
+            false
+        });
         for node in [to, from] {
             let _: String = command(node, &["SETSLOT", &slot, "NODE", &id(to)]);
         }

@@ -1,10 +1,11 @@
 //! Sentinels that monitor test servers and replace a primary that fails.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, process::Stdio};
 
-use fixtures::{Process, StoreServer};
+use fixtures::StoreServer;
+use harness::{process::Process, valkey};
 
-use super::{TestServer, server_program, until};
+use super::{TestServer, connect, until};
 
 /// Time without an answer after which the sentinels replace the primary. Longer than a busy host
 /// keeps a living one waiting.
@@ -42,7 +43,8 @@ impl TestSentinels {
                 watched.port(),
             );
             std::fs::write(&file, text).expect("the directory can be written");
-            Process::start(server_program().arg(file).arg("--sentinel"))
+            let mut command = valkey::program().expect("a server");
+Process::start_with_log(command.arg(file).arg("--sentinel"), Stdio::inherit()).expect("a sentinel")
         });
         let _processes = processes.collect();
         let sentinels =
@@ -91,8 +93,7 @@ impl TestSentinels {
 
     fn query<T: redis::FromRedisValue>(&self, address: SocketAddr, arguments: &[&str]) -> Option<T> {
         let login = self.password.as_ref().map_or_else(String::new, |password| format!(":{password}@"));
-        let client = redis::Client::open(format!("redis://{login}{address}")).ok()?;
-        let mut connection = client.get_connection_with_timeout(Duration::from_secs(1)).ok()?;
+        let mut connection = connect(&format!("redis://{login}{address}"))?;
         redis::cmd("SENTINEL").arg(arguments).query(&mut connection).ok()
     }
 }

@@ -1,22 +1,14 @@
 //! The admin port: probes, metrics and status.
 
-use std::{
-    io::{BufRead, BufReader, Write},
-    net::TcpStream,
-};
+use std::io::{BufRead, BufReader};
 
 use contract::status::{Durability, NodeState, NodeStatus};
+use harness::admin::Method;
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, TIMEOUT, eventually, http, program, temp_dir, try_http},
+    node::{NO_RATE_LIMIT, Node, admin, eventually, program, temp_dir},
 };
-
-fn status(node: &Node) -> NodeStatus {
-    let (code, body) = node.ask("/v1/status");
-    assert_eq!(code, 200);
-    serde_json::from_str(&body).expect("a status")
-}
 
 #[test]
 fn status_reports_state_and_counts() {
@@ -28,7 +20,7 @@ fn status_reports_state_and_counts() {
     let mut client = Client::registered(&node, "counted");
     client.join("#lounge");
     let status =
-        eventually("the state is published", || Some(status(&node)).filter(|status| status.channels == 1));
+        eventually("the state is published", || Some(node.status()).filter(|status| status.channels == 1));
     assert_eq!((status.state, status.reason.as_str()), (NodeState::Serving, ""));
     assert_eq!((status.connections, status.sessions, status.users, status.detached), (1, 1, 1, 0));
     assert_eq!((status.settings_revision, status.durability), (7, Durability::LocalFsync));
@@ -37,18 +29,15 @@ fn status_reports_state_and_counts() {
     assert_eq!(node.ask("/readyz"), (200, "ok\n".to_owned()));
     assert_eq!(node.ask("/livez"), (200, "ok\n".to_owned()));
     assert_eq!(node.ask("/v2").0, 404);
-    assert_eq!(http(node.admin, "POST /v1/status HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").0, 405);
+    assert_eq!(admin(node.admin).request(Method::POST, "/v1/status", "").expect("an answer").0, 405);
 }
 
 #[test]
 fn a_status_watch_streams_changes() {
     let data = temp_dir();
     let node = Node::start(&data.path().join("node"));
-    let mut stream = TcpStream::connect(node.admin).expect("connected");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("set");
-    stream.write_all(b"GET /v1/status?watch HTTP/1.1\r\nHost: a\r\n\r\n").expect("sent");
-    let mut lines =
-        BufReader::new(stream).lines().map(|line| line.expect("a line")).filter(|line| line.starts_with('{'));
+    let watch = admin(node.admin).send(Method::GET, "/v1/status?watch", "").expect("an answer");
+    let mut lines = BufReader::new(watch).lines().map(|line| line.expect("a line"));
     let mut next = || serde_json::from_str::<NodeStatus>(&lines.next().expect("endless")).expect("a status");
     assert_eq!(next().users, 0);
     let _client = Client::registered(&node, "watched");
@@ -85,17 +74,17 @@ fn metrics_count_messages_and_deliveries() {
 
 #[test]
 fn only_a_node_of_an_experiment_can_be_made_to_crash() {
-    let request = "POST /crash HTTP/1.1\r\nHost: node\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     let data = temp_dir();
-    let ordinary = Node::start(data.path());
-    assert_eq!(http(ordinary.address("admin"), request).0, 404);
+    let ordinary = Node::start(&data.path().join("node"));
+    assert_eq!(admin(ordinary.admin).request(Method::POST, "/crash", "").expect("an answer").0, 404);
+    assert!(!admin(ordinary.admin).crash());
     assert!(ordinary.ask("/metrics").1.contains("chat_build_info{version=\"0."));
     ordinary.kill();
 
     let mut command = program();
     command.env(contract::process::MAY_CRASH_VARIABLE, "true");
-    let mut node = Node::spawn(command, data.path(), "");
-    assert!(try_http(node.address("admin"), request).is_err(), "it does not answer");
+    let mut node = Node::spawn(command, &data.path().join("node"), "");
+    assert!(admin(node.admin).crash(), "it does not answer");
     assert_eq!(node.wait().code(), Some(137));
     assert!(!node.log_output().contains("draining"), "{}", node.log_output());
 }

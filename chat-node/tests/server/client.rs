@@ -223,18 +223,26 @@ impl Client {
         lines.pop().expect("the last line")
     }
 
-    /// Reads up to the line that `is_last` accepts and `what` describes; returns all lines. Answers PINGs.
+    /// Reads up to the line that `is_last` accepts and `what` describes; returns all lines. Answers the PINGs
+    /// before it.
     #[track_caller]
     pub(crate) fn read_until(&mut self, what: &str, mut is_last: impl FnMut(&str) -> bool) -> Vec<String> {
         let (lines, end) = self.read(what, |client, line| {
             let is_last = is_last(line);
-            if !is_last && let Some(token) = line.strip_prefix("PING ") {
-                client.send(&format!("PONG {token}"));
+            if !is_last {
+                client.answer_ping(line);
             }
             is_last
         });
         assert!(end.is_none(), "the connection ended ({end:?}) before {what}; lines: {lines:#?}");
         lines
+    }
+
+    /// Answers the line if it is a PING.
+    pub(crate) fn answer_ping(&mut self, line: &str) {
+        if let Some(token) = line.strip_prefix("PING ") {
+            self.send(&format!("PONG {token}"));
+        }
     }
 
     /// Reads until the connection ends; returns the remaining lines and how it ended.

@@ -4,23 +4,23 @@ use std::{
     fs, io,
     net::{SocketAddr, TcpStream},
     path::Path,
-    process::Stdio,
 };
 
 use contract::status::{Durability, Membership, NodeState, NodeStatus};
-use harness::reserve;
+use harness::admin::Method;
 
 use crate::{
     client::{Client, tag},
-    node::{NO_RATE_LIMIT, Node, Running, Starting, eventually, program, temp_dir},
-    room::{Room, join, status, try_control_request},
+    node::{NO_RATE_LIMIT, Node, Starting, admin, eventually, program, temp_dir},
+    room::{Room, join, status},
 };
 
 const RESUMABLE: &str =
     "message-tags batch echo-message server-time draft/chathistory chatroom.dev/id chatroom.dev/resume";
 
-fn control_request(admin: SocketAddr, method: &str, path: &str, body: &str) -> (u16, String) {
-    try_control_request(admin, method, path, body).expect("an answer")
+/// Asks a node to remove a member; returns the status code.
+fn remove(node: SocketAddr, member: &str) -> u16 {
+    admin(node).request(Method::DELETE, &format!("/v1/members/{member}"), "").expect("an answer").0.as_u16()
 }
 
 /// The number of the node that leads a shard.
@@ -145,8 +145,8 @@ fn a_removed_member_rejoins_under_a_new_id() {
 
     let id = status(room.node_specs[2].admin).expect("a status").member;
     let admin = room.node_specs[0].admin;
-    assert_eq!(control_request(admin, "DELETE", "/v1/members/beef", "").0, 404);
-    assert_eq!(control_request(admin, "DELETE", &format!("/v1/members/{id}"), "").0, 202);
+    assert_eq!(remove(admin, "beef"), 404);
+    assert_eq!(remove(admin, &id), 202);
     let mut gone = nodes.pop().expect("the third");
     assert!(gone.wait().success(), "{}", gone.log_output());
     clients.pop().expect("cyd").rest();
@@ -178,18 +178,11 @@ fn a_leaving_voter_stays_while_quorum_needs_it() {
     nodes.pop().expect("the third").kill();
     let (admin, leaving) = (room.node_specs[0].admin, room.node_specs[1].admin);
     let id = status(leaving).expect("a status").member;
-    eventually("the node accepts the removal", || {
-        matches!(control_request(admin, "DELETE", &format!("/v1/members/{id}"), "").0, 200 | 202)
-            .then_some(())
-    });
+    eventually("the node accepts the removal", || matches!(remove(admin, &id), 200 | 202).then_some(()));
     eventually("the member is leaving", || {
         status(leaving)?.cluster.filter(|cluster| cluster.membership == Membership::Leaving)
     });
-    assert_eq!(
-        control_request(admin, "DELETE", &format!("/v1/members/{id}"), "").0,
-        200,
-        "a repeated removal must succeed"
-    );
+    assert_eq!(remove(admin, &id), 200, "a repeated removal must succeed");
     // Without this node there is no majority, so it must stay. Wait longer than a membership change
     // takes.
     std::thread::sleep(std::time::Duration::from_secs(2));
@@ -224,7 +217,7 @@ fn bootstrap_keeps_the_data_of_a_local_node() {
 
 /// Runs `chat-node rescue`; returns whether it succeeded, and its output.
 pub(crate) fn run_rescue_command(arguments: &[&str]) -> (bool, String) {
-    let output = program().arg("rescue").args(arguments).output().expect("it runs");
+    let output = fixtures::output(program().arg("rescue").args(arguments));
     let output_text = [output.stdout, output.stderr].concat();
     (output.status.success(), String::from_utf8(output_text).expect("text"))
 }
@@ -287,19 +280,10 @@ fn unsafe_recovery_from_one_node_reports_lost_messages() {
 
 #[test]
 fn a_node_before_bootstrap_refuses_clients() {
-    let (irc, admin, peer) = (reserve(), reserve(), reserve());
-    let dir = temp_dir();
-    let config = dir.path().join("node.yaml");
-    let yaml = format!("log: {{raft: {{shards: 1}}}}\nlisteners: {{peer: {{address: '{peer}'}}}}\n");
-    fs::write(&config, yaml).expect("written");
-    let mut command = program();
-    command.arg("--config").arg(&config).arg("--data").arg(dir.path().join("data"));
-    command.args(["--irc", &irc.to_string(), "--web", "off", "--admin", &admin.to_string()]);
-    command.args(["--name", "lounge-0", "--advertise", &peer.to_string()]);
-    let _node = Running(command.stderr(Stdio::null()).spawn().expect("it starts"));
-    eventually("the node waits for the bootstrap", || {
-        status(admin).filter(|status| !status.member.is_empty())
-    });
+    let (mut room, irc) = (Room::new(1), harness::reserve());
+    room.node_specs[0].irc = irc;
+    let _node = room.start(0);
+    eventually("the node waits for the bootstrap", || admin(room.node_specs[0].admin).member());
     let connected = TcpStream::connect(irc).map_err(|error| error.kind());
     assert_eq!(connected.map(drop), Err(io::ErrorKind::ConnectionRefused));
 }
@@ -310,7 +294,7 @@ fn incomplete_raft_configuration_is_rejected() {
     let refused = |yaml: &str, arguments: &[&str]| -> String {
         let config = dir.path().join("node.yaml");
         fs::write(&config, yaml).expect("written");
-        let output = program().arg("--config").arg(&config).args(arguments).output().expect("it runs");
+        let output = fixtures::output(program().arg("--config").arg(&config).args(arguments));
         assert_eq!(output.status.code(), Some(2));
         String::from_utf8(output.stderr).expect("text")
     };

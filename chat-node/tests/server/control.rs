@@ -4,15 +4,14 @@ use std::{
     fs,
     net::{SocketAddr, TcpStream},
     path::Path,
-    process::Stdio,
 };
 
 use contract::status::{NodeState, NodeStatus};
-use harness::reserve;
+use harness::{admin::Method, reserve};
 use tempfile::TempDir;
 
 use crate::{
-    node::{ANY_PORT, NO_RATE_LIMIT, Node, Running, eventually, program, temp_dir, try_http},
+    node::{self, ANY_PORT, NO_RATE_LIMIT, Node, Starting, eventually, program, temp_dir},
     pki::{self, Authority, Mount, Pair, client_config, https},
 };
 
@@ -95,17 +94,9 @@ fn the_control_port_reports_an_unreachable_store() {
     let (control, admin, nobody) = (reserve(), reserve(), reserve());
     let url = data.path().join("url");
     fs::write(&url, format!("redis://{nobody}/0\n")).expect("written");
-    let config = data.path().join("node.yaml");
     let listeners = listeners(data.path(), &authority, control);
     let log = format!("log: {{valkey: {{shards: 1, room: r, urlFile: '{}'}}}}\n", url.display());
-    fs::write(&config, listeners + &log).expect("written");
-    let child = program()
-        .args(["--irc", ANY_PORT, "--web", "off", "--admin", &admin.to_string(), "--config"])
-        .arg(&config)
-        .stderr(Stdio::null())
-        .spawn()
-        .expect("the program starts");
-    let _waiting = Running(child);
+    let _waiting = Starting::new(program(), &data.path().join("node"), &(listeners + &log), admin);
     eventually("the control port is open", || TcpStream::connect(control).ok());
     let operator = authority.issue("operator.test");
     let ask =
@@ -115,8 +106,9 @@ fn the_control_port_reports_an_unreachable_store() {
     assert!(status == 200 && answer.contains("waiting for the store"), "{status} {answer}");
     assert!(ask(None).is_err());
     let get = |path| {
-        let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n");
-        eventually("the admin port answers", || try_http(admin, &request).ok()).0
+        eventually("the admin port answers", || node::admin(admin).request(Method::GET, path, "").ok())
+            .0
+            .as_u16()
     };
     assert_eq!((get("/v1/status"), get("/livez"), get("/readyz")), (404, 200, 503));
 }

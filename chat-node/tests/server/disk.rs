@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use contract::status::{NodeState, NodeStatus};
+use contract::status::NodeState;
 
 use crate::{
     client::Client,
@@ -12,9 +12,7 @@ use crate::{
 /// A command that runs the node with a small file system at `data_dir`, in a mount namespace that
 /// ends with the process. `None` if this process may not create mount namespaces.
 fn on_small_disk(data_dir: &Path, megabytes: u32) -> Option<Command> {
-    let allowed =
-        Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|run| run.status.success());
-    if !allowed {
+    if harness::process::run(Command::new("unshare").args(["--mount", "true"]), "").is_err() {
         return None;
     }
     fs::create_dir_all(data_dir).expect("a directory");
@@ -46,7 +44,6 @@ fn fill_and_free(megabytes: u32) {
         return;
     };
     let node = Node::spawn(command, &data_dir, NO_RATE_LIMIT);
-    let status = || serde_json::from_str::<NodeStatus>(&node.ask("/v1/status").1).expect("a status");
     let mut client =
         Client::tcp(&node).register("client", "message-tags echo-message batch draft/chathistory");
     client.join("#lounge");
@@ -82,7 +79,7 @@ fn fill_and_free(megabytes: u32) {
         }
     }
     let full = eventually("the status is ReadOnly", || {
-        Some(status()).filter(|status| status.state == NodeState::ReadOnly)
+        Some(node.status()).filter(|status| status.state == NodeState::ReadOnly)
     });
     assert!(full.reason.contains("disk is full"), "{}", full.reason);
     assert_eq!(node.metric("chat_read_only"), 1.0);
@@ -94,7 +91,7 @@ fn fill_and_free(megabytes: u32) {
     client.wait(" 366 ");
 
     fs::remove_file(&filler).expect("removed");
-    eventually("the node serves again", || (status().state == NodeState::Serving).then_some(()));
+    eventually("the node serves again", || (node.status().state == NodeState::Serving).then_some(()));
     // A refused client tries again until its message is stored.
     eventually("a message is stored again", || {
         client.send("PRIVMSG #lounge :after");

@@ -195,7 +195,7 @@ fn people_sign_in_with_tokens_of_an_identity_provider() {
 fn without_its_identity_provider_a_node_serves_others() {
     let data = temp_dir();
     let oidc = "accounts: {oidc: {issuer: 'http://127.0.0.1:9', clientId: chat}}\n";
-    let node = Node::start_with(data.path(), &format!("{NO_RATE_LIMIT}{oidc}"));
+    let node = Node::start_with(&data.path().join("node"), &format!("{NO_RATE_LIMIT}{oidc}"));
     Client::tcp(&node).register("ann", "");
     let (_, reply) =
         sign_in(&node, &Provider::start(&Authority::default().issue("localhost")).token("1", "ann", 300));

@@ -25,7 +25,7 @@ fn one_liners_of_build_servers_arrive_every_time() {
             "NICK ci{n}\\r\\nUSER ci 0 * :ci\\r\\nJOIN #builds\\r\\nPRIVMSG #builds :build {n}\\r\\n"
         );
         let line = format!("printf '{lines}{end}' {way}");
-        Command::new("bash").args(["-c", &line]).output().expect("bash runs");
+        fixtures::output(Command::new("bash").args(["-c", &line]));
         bob.wait(&format!("PRIVMSG #builds :build {n}"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::TcpStream;
 
-use contract::status::{NodeState, NodeStatus};
+use contract::status::NodeState;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -55,7 +55,7 @@ fn a_draining_node_refuses_clients_and_is_not_ready() {
     });
     node.terminate();
     eventually("the node is draining", || (node.ask("/readyz").0 == 503).then_some(()));
-    let status: NodeStatus = serde_json::from_str(&node.ask("/v1/status").1).expect("a status");
+    let status = node.status();
     assert_eq!(status.state, NodeState::Draining);
     assert!(!status.reason.is_empty());
     let (lines, _) = Client::tcp(&node).rest();

@@ -5,17 +5,18 @@ use std::{
     io::Write,
     net::SocketAddr,
     path::Path,
-    process::{Command, Stdio},
+    process::{ChildStdin, Command, Stdio},
     sync::{Arc, Mutex},
     thread,
     time::Duration,
 };
 
 use fixtures::relay;
+use harness::process::Process;
 
 use crate::{
     client::{Client, tag},
-    node::{Node, Running, eventually, temp_dir},
+    node::{Node, eventually, temp_dir},
     room, store,
 };
 
@@ -35,9 +36,16 @@ impl Service {
     }
 }
 
+/// A program that runs until this value is dropped.
+struct Running {
+    _process: Process,
+    input: ChildStdin,
+}
+
 fn run(command: &mut Command, package: &str) -> Running {
     let quiet = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-    Running(quiet.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}. Install {package}")))
+    let mut process = Process::spawn(quiet).unwrap_or_else(|error| panic!("{error:#}. Install {package}"));
+    Running { input: process.take_pipes().0.expect("it is piped"), _process: process }
 }
 
 /// The programs are in all of these. They talk in the last one.
@@ -77,8 +85,7 @@ fn weechat(home: &Path, port: u16) -> Running {
 
 /// Writes a line at the prompt of irssi.
 fn type_in(irssi: &mut Running, line: &str) {
-    let prompt = irssi.0.stdin.as_mut().expect("it is piped");
-    writeln!(prompt, "{line}").expect("irssi runs");
+    writeln!(irssi.input, "{line}").expect("irssi runs");
 }
 
 /// Writes a line to the pipe that WeeChat has for other programs.

@@ -212,7 +212,7 @@ fn make_samples() {
         now() >= YEAR_2100,
         "the clock must be in the year 2100 or later; see chat-node/tests/releases/README.md"
     );
-    let version = released().arg("--version").output().expect("it runs").stdout;
+    let version = fixtures::output(released().arg("--version")).stdout;
     let version = String::from_utf8(version).expect("text").trim().replace("chat-node ", "");
     let directory = samples().join(&version);
     let features = Features::of(&version);

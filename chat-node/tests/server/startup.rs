@@ -10,7 +10,7 @@ use crate::{
 };
 
 fn run(arguments: &[&str]) -> Output {
-    program().args(arguments).output().expect("the program runs")
+    fixtures::output(program().args(arguments))
 }
 
 fn error(output: &Output) -> String {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use chat_valkey::test_server::TestServer;
-use contract::status::{Durability, NodeState, NodeStatus};
+use contract::status::{Durability, NodeState};
 use fixtures::{StoreServer, StoreSetup};
 use tempfile::TempDir;
 
@@ -102,10 +102,6 @@ impl<S: Store> RoomOn<S> {
     }
 }
 
-fn status(node: &Node) -> NodeStatus {
-    serde_json::from_str(&node.ask("/v1/status").1).expect("a status")
-}
-
 /// The resume token of a client that has just registered.
 pub(crate) fn token(client: &mut Client) -> String {
     let line = client.wait("RESUME TOKEN ");
@@ -125,7 +121,7 @@ pub(crate) fn resume(node: &Node, token: &str, seen: &[&str]) -> Client {
 fn clients_on_two_nodes_share_one_room<S: Store>() {
     let mut room = RoomOn::<S>::new();
     let (one, two) = (room.node(), room.node());
-    assert_eq!(status(&one).durability, S::DURABILITY);
+    assert_eq!(one.status().durability, S::DURABILITY);
     let mut ann = Client::tcp(&one).register("ann", "message-tags echo-message");
     let mut bob = Client::tcp(&two).register("bob", "message-tags echo-message");
     ann.join("#lounge");
@@ -198,7 +194,7 @@ fn a_store_restart_loses_nothing_and_keeps_connections<S: Store>() {
     ann.send("NAMES #lounge");
     ann.wait(" 366 ");
     let waiting = eventually("the node is read-only", || {
-        Some(status(&one)).filter(|status| status.state == NodeState::ReadOnly)
+        Some(one.status()).filter(|status| status.state == NodeState::ReadOnly)
     });
     assert!(waiting.reason.contains("store"), "{}", waiting.reason);
     assert_eq!(one.ask("/livez").0, 200);
@@ -207,7 +203,7 @@ fn a_store_restart_loses_nothing_and_keeps_connections<S: Store>() {
     ann.wait("READ_ONLY");
     room.server.run();
     for node in [&one, &two] {
-        eventually("both nodes serve again", || (status(node).state == NodeState::Serving).then_some(()));
+        eventually("both nodes serve again", || (node.status().state == NodeState::Serving).then_some(()));
     }
     ann.send("PRIVMSG #lounge :after");
     ann.wait(":after");
@@ -256,12 +252,9 @@ fn a_store_that_evicts_keys_is_refused() {
     let data = temp_dir();
     let config = data.path().join("node.yaml");
     std::fs::write(&config, room.config()).expect("written");
-    let output = program()
-        .args(["--irc", ANY_PORT, "--web", "off", "--admin", ANY_PORT])
-        .arg("--config")
-        .arg(&config)
-        .output()
-        .expect("it runs");
+    let output = fixtures::output(
+        program().args(["--irc", ANY_PORT, "--web", "off", "--admin", ANY_PORT]).arg("--config").arg(&config),
+    );
     let errors = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{errors}");
     assert!(errors.contains("maxmemory-policy noeviction"), "{errors}");
@@ -335,7 +328,7 @@ fn a_node_declared_dead_exits_and_its_clients_resume_elsewhere<S: Store>() {
     let seen = ann.wait(":here");
     let seen = tag(&seen, "msgid").expect("a msgid").to_owned();
     one.signal("-STOP");
-    eventually("its sessions are detached", || (status(&two).detached == 1).then_some(()));
+    eventually("its sessions are detached", || (two.status().detached == 1).then_some(()));
     one.signal("-CONT");
     let ended = one.wait();
     assert!(!ended.success());
@@ -379,7 +372,7 @@ fn a_resume_continues_after_a_store_restart<S: Store>() {
     let before = tag(&ann.wait(":before"), "msgid").expect("a msgid").to_owned();
     room.server.kill();
     room.server.run();
-    eventually("the node serves again", || (status(&one).state == NodeState::Serving).then_some(()));
+    eventually("the node serves again", || (one.status().state == NodeState::Serving).then_some(()));
     let mut bob = Client::registered(&one, "bob");
     bob.join("#lounge");
     eventually("a message is stored again", || {
@@ -412,7 +405,7 @@ fn a_resume_reports_a_gap_after_a_store_restore<S: Store>() {
     room.server.kill();
     let backup = room.server.back_up();
     room.server.run();
-    eventually("the node serves again", || (status(&one).state == NodeState::Serving).then_some(()));
+    eventually("the node serves again", || (one.status().state == NodeState::Serving).then_some(()));
     let mut lost = String::new();
     for n in 0..10 {
         ann.send(&format!("PRIVMSG #lounge :lost {n}."));

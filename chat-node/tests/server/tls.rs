@@ -69,11 +69,11 @@ impl Fixture {
 /// Runs `chat-node check` against the TLS listener with these arguments; returns its output, or its
 /// errors if it fails.
 fn check(fixture: &Fixture, arguments: &[&str]) -> Result<String, String> {
-    let output = program()
-        .args(["check", &fixture.node.address("ircs").to_string(), "--timeout", "120"])
-        .args(arguments)
-        .output()
-        .expect("the program runs");
+    let output = fixtures::output(
+        program()
+            .args(["check", &fixture.node.address("ircs").to_string(), "--timeout", "120"])
+            .args(arguments),
+    );
     let output_text = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
         Ok(output_text)
@@ -328,14 +328,14 @@ fn unusable_certificate_files_are_configuration_errors() {
     let run = |listeners: &str| {
         let config = data.path().join("node.yaml");
         fs::write(&config, format!("listeners:\n  {listeners}\n")).expect("written");
-        let output = program()
-            .args(["--irc", ANY_PORT, "--web", "off", "--admin", ANY_PORT])
-            .arg("--config")
-            .arg(config)
-            .arg("--data")
-            .arg(data.path().join("node"))
-            .output()
-            .expect("it runs");
+        let output = fixtures::output(
+            program()
+                .args(["--irc", ANY_PORT, "--web", "off", "--admin", ANY_PORT])
+                .arg("--config")
+                .arg(config)
+                .arg("--data")
+                .arg(data.path().join("node")),
+        );
         assert_eq!(output.status.code(), Some(2));
         String::from_utf8_lossy(&output.stderr).into_owned()
     };

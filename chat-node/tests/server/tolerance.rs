@@ -15,8 +15,9 @@ use crate::{
 };
 
 /// Starts a node whose configuration file has this revision and tolerance.
-fn start(room: &Room, n: usize, revision: u64, tolerate: u16) -> Starting {
-    room.start_with(n, &format!("revision: {revision}\n"), &format!("tolerate: {tolerate}, "))
+fn start(room: &mut Room, n: usize, revision: u64, tolerate: u16) -> Starting {
+    (room.shared.revision, room.tolerate) = (Some(revision), tolerate);
+    room.start(n)
 }
 
 /// Waits as an operator does: until the room has agreed on the tolerance, and every shard has the
@@ -68,8 +69,8 @@ fn listen(node: &Node, nick: &str) -> JoinHandle<[Vec<usize>; 2]> {
 
 #[test]
 fn tolerance_rises_and_falls_while_people_talk() {
-    let room = Room::new(5);
-    let first = start(&room, 0, 1, 0);
+    let mut room = Room::new(5);
+    let first = start(&mut room, 0, 1, 0);
     room.bootstrap(0);
     let first = first.ready();
     wait_for_tolerance(&room, 0);
@@ -78,15 +79,15 @@ fn tolerance_rises_and_falls_while_people_talk() {
     let mut speakers = vec![talk(&first, "ann", &stop)];
 
     // The first node still has the old file. It follows what the room has agreed on.
-    let second = start(&room, 1, 2, 1).ready();
+    let second = start(&mut room, 1, 2, 1).ready();
     listeners.push(listen(&second, "lis1"));
-    let third = start(&room, 2, 2, 1).ready();
+    let third = start(&mut room, 2, 2, 1).ready();
     wait_for_tolerance(&room, 1);
     listeners.push(listen(&third, "lis2"));
     speakers.push(talk(&third, "bob", &stop));
 
-    let fourth = start(&room, 3, 3, 2);
-    let fifth = start(&room, 4, 3, 2).ready();
+    let fourth = start(&mut room, 3, 3, 2);
+    let fifth = start(&mut room, 4, 3, 2).ready();
     let fourth = fourth.ready();
     wait_for_tolerance(&room, 2);
     // Any two may fail, also without notice.
@@ -94,10 +95,10 @@ fn tolerance_rises_and_falls_while_people_talk() {
     fifth.kill();
 
     // One restarted node with a newer file is enough.
-    let fourth = start(&room, 3, 4, 1).ready();
+    let fourth = start(&mut room, 3, 4, 1).ready();
     wait_for_tolerance(&room, 1);
     fourth.kill();
-    let _fourth = start(&room, 3, 5, 0).ready();
+    let _fourth = start(&mut room, 3, 5, 0).ready();
     wait_for_tolerance(&room, 0);
 
     stop.store(true, Ordering::Relaxed);

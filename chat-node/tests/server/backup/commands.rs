@@ -26,7 +26,7 @@ pub(super) const LOCAL: &str = "log: {local: {shards: 2}}\n";
 
 /// The output of a command: to stdout if it succeeded, otherwise to stderr.
 pub(super) fn outcome(command: &mut Command) -> Result<String, String> {
-    let output = command.output().expect("it runs");
+    let output = fixtures::output(command);
     let text = |bytes| String::from_utf8(bytes).expect("text");
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
@@ -115,15 +115,16 @@ fn a_node_alone_continues_from_a_backup_with_its_own_settings() {
 #[test]
 fn every_member_gets_what_the_first_one_was_restored_with() {
     let mut old = Room::new(3);
-    old.listeners = "backupsOnAdmin: true, ".into();
+    old.shared.listeners.backups_on_admin = true;
     let (nodes, folder) = (old.run(), temp_dir());
     let (ann, _) =
         Witness::of(&nodes[1], || outcome(&mut backup(&nodes[1], folder.path())).expect("a backup"));
     drop(nodes);
 
     let mut new = Room::new(3);
-    new.network = "another";
-    let mut command = restore(folder.path(), &new.node_specs[0].data, &new.config(0, "", ""));
+    new.shared.network = "another".into();
+    let config = serde_yaml::to_string(&new.config(0)).expect("plain data");
+    let mut command = restore(folder.path(), &new.node_specs[0].data, &config);
     outcome(command.args(["--name", "lounge-0", "--advertise", "lounge-0:1"])).expect("restored");
     let mut nodes = new.run();
     nodes.remove(0).kill();
@@ -269,7 +270,7 @@ fn only_those_with_a_certificate_get_a_backup() {
 #[test]
 fn a_node_that_is_cut_off_sends_no_backup() {
     let mut room = Room::new(3);
-    room.listeners = "backupsOnAdmin: true, ".into();
+    room.shared.listeners.backups_on_admin = true;
     let mut nodes = room.run();
     nodes.truncate(1);
     eventually("the node knows", || {
@@ -281,7 +282,7 @@ fn a_node_that_is_cut_off_sends_no_backup() {
 #[test]
 fn a_member_that_is_behind_catches_up_before_it_sends_a_backup() {
     let mut room = Room::new(3);
-    room.listeners = "backupsOnAdmin: true, ".into();
+    room.shared.listeners.backups_on_admin = true;
     let (nodes, folder) = (room.run(), temp_dir());
     let mut writer = join(&nodes[0], "writer");
     nodes[2].signal("-STOP");

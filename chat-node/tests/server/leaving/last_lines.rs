@@ -140,9 +140,6 @@ fn is_acknowledged(stream: &TcpStream) -> bool {
 }
 
 fn texts_until_quit(reader: &mut Client) -> Vec<String> {
-    let mut texts = Vec::new();
-    while let Some((_, text)) = reader.wait_any(&[" PRIVMSG ", " QUIT "]).split_once(" PRIVMSG #builds :") {
-        texts.push(text.to_owned());
-    }
-    texts
+    let lines = reader.read_until("a QUIT", |line| line.contains(" QUIT "));
+    lines.iter().filter_map(|line| Some(line.split_once(" PRIVMSG #builds :")?.1.to_owned())).collect()
 }

@@ -95,17 +95,13 @@ pub(super) fn ask(addresses: &[SocketAddr], questions: &[Question]) -> String {
         if end == "PONG" {
             client.send("PING answered");
         }
-        loop {
-            let answer = client.receive().expect("the connection is open");
+        let is_last = |answer: &str| answer.contains(end) || answer.contains("FAIL RESUME");
+        let answers = client.read_until(&format!("a line with {end:?}"), is_last);
+        client.answer_ping(answers.last().expect("the awaited line"));
+        for answer in answers {
             assert!(!answer.contains("FAIL RESUME"), "{nick} cannot resume: {answer}");
-            if let Some(token) = answer.strip_prefix("PING ") {
-                client.send(&format!("PONG {token}"));
-            }
             if let Some(answer) = comparable(&answer) {
                 writeln!(file, "{nick}< {answer}").expect("writing to memory does not fail");
-            }
-            if answer.contains(end) {
-                break;
             }
         }
     }

@@ -1,25 +1,20 @@
 //! Backups as samples: the commands `backup` and `restore`.
 
-use std::{fs, net::SocketAddr, path::Path, process::Command};
+use std::{fs, net::SocketAddr, path::Path};
 
-use fixtures::copy_folder;
+use fixtures::{copy_folder, run};
 use tempfile::TempDir;
 
 use super::rooms::{Local, Program, Room};
 use crate::node::temp_dir;
 
-fn run(command: &mut Command) {
-    let output = command.output().expect("it runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
-/// Restores the backup in a folder, for a node with this data directory, configuration and arguments.
-pub(super) fn restore(program: Program, folder: &Path, data: &Path, yaml: &str, arguments: &[String]) {
+/// Restores the backup in a folder, for a node with this data directory and configuration.
+pub(super) fn restore(program: Program, folder: &Path, data: &Path, yaml: &str) {
     let config = data.with_extension("yaml");
     fs::write(&config, yaml).expect("written");
     let mut command = program.command();
     command.arg("restore").arg("--from").arg(folder).arg("--config").arg(config);
-    run(command.arg("--data").arg(data).args(arguments));
+    run(command.arg("--data").arg(data));
 }
 
 /// A single node of which only a backup is left when it is killed.

@@ -112,9 +112,14 @@ pub(super) fn register_account(client: &mut ResumableClient) {
 
 /// Waits until the node has read the accounts of the administrators.
 pub(super) fn become_server_operator(client: &mut ResumableClient) {
-    while client.ask_any(&format!("OPER {MANAGED} {PASSWORD}"), &[" 381 ", " 491 "]).contains(" 491 ") {
-        thread::sleep(Duration::from_millis(100));
-    }
+    fixtures::until("the node accepts OPER", || {
+        let is_accepted =
+            client.ask_any(&format!("OPER {MANAGED} {PASSWORD}"), &[" 381 ", " 491 "]).contains(" 381 ");
+        if !is_accepted {
+            thread::sleep(Duration::from_millis(100));
+        }
+        is_accepted
+    });
 }
 
 /// Checks that members of all days can sign in, and have their ranks and conversations.

@@ -139,20 +139,16 @@ impl ResumableClient {
     }
 
     fn wait_any(&mut self, parts: &[&str]) -> String {
-        loop {
-            let line = self.client.receive().expect("the connection is open");
-            self.note(&line);
-            if parts.iter().any(|part| line.contains(part)) {
-                return line;
-            }
-        }
+        let is_last = |line: &str| parts.iter().any(|part| line.contains(part));
+        let mut lines = self.client.read_until(&format!("a line with any of {parts:?}"), is_last);
+        lines.iter().for_each(|line| self.note(line));
+        let last = lines.pop().expect("the awaited line");
+        self.client.answer_ping(&last);
+        last
     }
 
     fn note(&mut self, line: &str) {
         self.received.push(line.to_owned());
-        if let Some(token) = line.strip_prefix("PING ") {
-            self.client.send(&format!("PONG {token}"));
-        }
         if let Some((_, token)) = line.split_once(" RESUME TOKEN ") {
             token.clone_into(&mut self.session.token);
         }

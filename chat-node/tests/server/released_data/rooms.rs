@@ -6,11 +6,14 @@ use std::{
     process::Command,
 };
 
-use contract::status::NodeStatus;
+use contract::config::{FailureDomains, LogConfig, NodeConfig};
 use tempfile::TempDir;
 
 use super::{backups, files};
-use crate::node::{NO_RATE_LIMIT, Node, Starting, eventually, http, temp_dir, try_http};
+use crate::{
+    node::{NO_RATE_LIMIT, Node, Starting, temp_dir},
+    room::{self, config_with},
+};
 
 /// Number of channel shards in every sample.
 pub(super) const SHARDS: u16 = 2;
@@ -109,15 +112,14 @@ impl Room for Local {
     }
 
     fn restore_backup(&mut self, folder: &Path, settings: &str) {
-        backups::restore(self.program, folder, &self.data(), &Self::config(settings), &[]);
+        backups::restore(self.program, folder, &self.data(), &Self::config(settings));
     }
 }
 
 /// Nodes with a replicated log. The room is bootstrapped with the data of a single node.
 pub(super) struct Raft {
     lone: Local,
-    /// Peer and admin address of each node.
-    ports: [(SocketAddr, SocketAddr); NODES],
+    room: room::Room,
     next: Start,
 }
 
@@ -134,58 +136,37 @@ enum Start {
 
 impl Raft {
     pub(super) fn new(program: Program) -> Self {
-        let ports = [(); NODES].map(|()| (harness::reserve(), harness::reserve()));
-        Self { lone: Local::new(program), ports, next: Start::SingleNode }
+        let (lone, mut room) = (Local::new(program), room::Room::new(NODES));
+        room.node_specs[0].data = lone.data();
+        Self { lone, room, next: Start::SingleNode }
     }
 
     /// Uses fixed peer addresses, for a sample. The data contains them, and nodes that open the
     /// sample try them first. [`harness`] never reserves these addresses, so the nodes must find
     /// each other under new ones, as pods do that come back with other addresses.
     pub(super) fn at_fixed_addresses(program: Program) -> Self {
-        let mut room = Self::new(program);
-        for (n, (peer, _)) in (1..).zip(&mut room.ports) {
-            *peer = SocketAddr::from(([127, 0, 7, n], 7000));
+        let mut raft = Self::new(program);
+        for (n, spec) in (1..).zip(&mut raft.room.node_specs) {
+            spec.peer = SocketAddr::from(([127, 0, 7, n], 7000));
         }
-        room
+        raft
     }
 
-    fn data(&self, n: usize) -> PathBuf {
-        if n == 0 { self.lone.data() } else { self.lone.temp_dir.path().join(format!("data-{n}")) }
+    fn data(&self, n: usize) -> &Path {
+        &self.room.node_specs[n].data
     }
 
-    fn config(&self, n: usize, settings: &str) -> String {
-        let peers: Vec<_> = self.ports.iter().map(|(peer, _)| format!("'{peer}'")).collect();
-        let (peers, (peer, _)) = (peers.join(", "), self.ports[n]);
-        format!(
-            "{NO_RATE_LIMIT}{settings}log: {{raft: {{shards: {SHARDS}, peers: [{peers}]}}}}\n\
-             listeners: {{peer: {{address: '{peer}'}}}}\n"
-        )
-    }
-
-    /// The arguments that say who a node is.
-    fn identity(&self, n: usize) -> [String; 4] {
-        ["--name".into(), format!("lounge-{n}"), "--advertise".into(), self.ports[n].0.to_string()]
-    }
-
-    /// Status of the first node; `None` if its admin port is not open yet.
-    fn status(&self) -> Option<NodeStatus> {
-        let (_, admin) = self.ports[0];
-        let request = "GET /v1/status HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
-        let (_, _, status) = try_http(admin, request).ok()?;
-        serde_json::from_str(&status).ok()
-    }
-
-    /// Bootstraps the room on the first node, with its data.
-    fn bootstrap(&self) {
-        let (_, admin) = self.ports[0];
-        let member = eventually("the status has the node's member id", || {
-            self.status().map(|status| status.member).filter(|member| !member.is_empty())
-        });
-        let body = format!(r#"{{"member": "{member}"}}"#);
-        let length = body.len();
-        let head = "POST /v1/found HTTP/1.1\r\nHost: a\r\nConnection: close";
-        let (status, _, answer) = http(admin, &format!("{head}\r\nContent-Length: {length}\r\n\r\n{body}"));
-        assert_eq!(status, 202, "{answer}");
+    fn config(&mut self, n: usize, settings: &str) -> NodeConfig {
+        self.room.shared = config_with(settings);
+        let mut config = self.room.config(n);
+        let (LogConfig::Raft(log), Some(peer)) = (&mut config.log, &mut config.listeners.peer) else {
+            unreachable!("the room replicates its log")
+        };
+        (log.shards, log.domains) =
+            (SHARDS, FailureDomains { host: format!("host-{n}"), zone: format!("zone-{n}") });
+        // The certificates may have expired by the clock under which a sample is made.
+        peer.tls = None;
+        config
     }
 }
 
@@ -197,21 +178,12 @@ impl Room for Raft {
             self.next = Start::Bootstrap;
             return self.lone.start(settings);
         }
-        let start = |n: usize| {
-            let mut command = self.lone.program.command();
-            command.args(self.identity(n));
-            command.args(["--host", &format!("host-{n}"), "--zone", &format!("zone-{n}")]);
-            Starting::new(command, &self.data(n), &self.config(n, settings), self.ports[n].1)
-        };
-        let starting: Vec<_> = (0..NODES).map(start).collect();
+        let start = |n| Starting::with_config(self.lone.program.command(), &self.config(n, settings));
+        let starting = (0..NODES).map(start).collect();
         if matches!(this, Start::Bootstrap) {
-            self.bootstrap();
+            self.room.bootstrap(0);
         }
-        self.lone.nodes = starting.into_iter().map(Starting::ready).collect();
-        eventually("all nodes are voters of every shard", || {
-            let groups = self.status()?.cluster?.groups;
-            groups.iter().all(|group| group.voters.len() == NODES).then_some(())
-        });
+        self.lone.nodes = self.room.ready(starting);
         self.lone.nodes.iter().map(|node| node.irc).collect()
     }
 
@@ -225,25 +197,20 @@ impl Room for Raft {
 
     fn save(&self, sample: &Path) {
         for n in 0..NODES {
-            files::pack(&self.data(n), &sample.join(n.to_string()));
+            files::pack(self.data(n), &sample.join(n.to_string()));
         }
     }
 
     fn restore(&mut self, sample: &Path) {
         for n in 0..NODES {
-            files::unpack(&sample.join(n.to_string()), &self.data(n));
+            files::unpack(&sample.join(n.to_string()), self.data(n));
         }
         self.next = Start::Restart;
     }
 
     fn restore_backup(&mut self, folder: &Path, settings: &str) {
-        backups::restore(
-            self.lone.program,
-            folder,
-            &self.data(0),
-            &self.config(0, settings),
-            &self.identity(0),
-        );
+        let config = serde_yaml::to_string(&self.config(0, settings)).expect("plain data");
+        backups::restore(self.lone.program, folder, self.data(0), &config);
         self.next = Start::Bootstrap;
     }
 }

@@ -158,7 +158,9 @@ fn day(
     for guest in [&mut cyd, &mut dan, &mut eve] {
         say(guest, &[format!("JOIN {work}"), format!("JOIN {cafe}")]);
         let nick = format!(":{}!", guest.session().nick);
-        while !host.wait(&format!(" JOIN {cafe}")).contains(&nick) {}
+        fixtures::until("the host sees the guest join", || {
+            host.wait(&format!(" JOIN {cafe}")).contains(&nick)
+        });
     }
 
     say(

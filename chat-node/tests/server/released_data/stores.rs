@@ -110,10 +110,14 @@ impl<S: Sampled> Shared<S> {
             // Stop right after the snapshot: the store keeps all entries after it, and those should
             // be few.
             let before = self.server.snapshots();
-            while self.server.snapshots() == before {
-                bot.run([&*same]);
-                thread::sleep(Duration::from_millis(20));
-            }
+            fixtures::until("the store has a new snapshot", || {
+                let is_new = self.server.snapshots() != before;
+                if !is_new {
+                    bot.run([&*same]);
+                    thread::sleep(Duration::from_millis(10));
+                }
+                is_new
+            });
             // The other node may have started to count later, and needs some more entries.
             bot.run([&*same, &same, &same]);
             bot.run([&*format!("PART {channel}")]);
@@ -163,7 +167,6 @@ impl<S: Sampled> Room for Shared<S> {
             folder,
             &self.temp_dir.path().join("restore"),
             &self.config(settings),
-            &[],
         );
     }
 }
@@ -171,6 +174,7 @@ impl<S: Sampled> Room for Shared<S> {
 /// Sends commands to the server, one per line; returns all answers.
 fn execute(server: &Valkey, commands: &str) -> String {
     let mut connection = TcpStream::connect(server.address()).expect("the server answers");
+    connection.set_read_timeout(Some(fixtures::TIMEOUT)).expect("set");
     connection.write_all(format!("{commands}\r\nQUIT\r\n").as_bytes()).expect("sent");
     let mut answer = String::new();
     connection.read_to_string(&mut answer).expect("text");
@@ -287,13 +291,8 @@ async fn begin(server: &JetStream, time_ms: u64) {
     let mut reader = store.reader(vec![Index(0); usize::from(SHARDS) + 1]);
     let reading = tokio::spawn(async move { while reader.next().await.is_ok() {} });
     for shard in (0..=SHARDS).map(ShardId) {
-        let index = loop {
-            match store.append(shard, Entry::encode_proposals(&[]).into()).await {
-                Ok(index) => break index,
-                // It is not connected yet.
-                Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        };
+        let append = async || store.append(shard, Entry::encode_proposals(&[]).into()).await;
+        let index = fixtures::retry("the store is connected", append).await;
         let (entry, lineage) = (Entry { index, time_ms, proposals: Vec::new() }, Lineage(0));
         let (position, state) = if shard.is_directory() {
             let mut directory = Directory::new(lineage);

@@ -1,20 +1,14 @@
 //! Status and control requests of a node with a replicated log.
 
-use std::net::SocketAddr;
-
-use contract::status::{Failover, NodeStatus, QuorumLoss, ShardLoss};
+use contract::status::{Failover, QuorumLoss, ShardLoss};
 use harness::reserve;
 use released::name_lists;
 
 use super::status::{check, code};
-use crate::node::{Starting, eventually, program, temp_dir, try_http};
-
-/// `None` while the admin port is closed.
-fn status(admin: SocketAddr) -> Option<NodeStatus> {
-    let request = "GET /v1/status HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
-    let (_, _, body) = try_http(admin, request).ok()?;
-    serde_json::from_str(&body).ok()
-}
+use crate::{
+    node::{self, Starting, eventually, program, temp_dir},
+    room::status,
+};
 
 #[test]
 fn a_node_accepts_the_control_requests_of_every_release() {
@@ -23,9 +17,7 @@ fn a_node_accepts_the_control_requests_of_every_release() {
     command.args(["--name", "lounge-0", "--advertise", &peer.to_string(), "--host", "h", "--zone", "z"]);
     let yaml = format!("log: {{raft: {{shards: 1}}}}\nlisteners: {{peer: {{address: '{peer}'}}}}\n");
     let node = Starting::new(command, &data.path().join("node"), &yaml, admin);
-    let member = eventually("the status has the node's member id", || {
-        status(admin).map(|status| status.member).filter(|member| !member.is_empty())
-    });
+    let member = eventually("the status has the node's member id", || node::admin(admin).member());
     let named = |text: &str, cluster: &str| text.replace("MEMBER", &member).replace("CLUSTER", cluster);
     let mut answers = String::new();
     let mut request = |method: &str, path: &str, body: &str, cluster: &str| {

@@ -2,8 +2,7 @@
 
 use std::{
     fs,
-    io::{BufRead, BufReader, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpListener},
 };
 
 use chat_valkey::test_server::TestServer;
@@ -16,7 +15,7 @@ use released::{
 use serde_json::Value;
 
 use crate::{
-    node::{Node, TIMEOUT, program, temp_dir},
+    node::{Node, admin, program, temp_dir},
     pki::{Authority, Mount},
 };
 
@@ -35,15 +34,8 @@ pub(super) fn check(sample: &str, answer: &Value) {
 }
 
 /// The status code of a response. The body is not read, since some responses never end.
-pub(super) fn code(address: SocketAddr, method: &str, path: &str, body: &str) -> String {
-    let mut stream = TcpStream::connect(address).expect("connected");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("set");
-    let length = body.len();
-    write!(stream, "{method} {path} HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n{body}")
-        .expect("sent");
-    let mut line = String::new();
-    BufReader::new(stream).read_line(&mut line).expect("an answer");
-    line.split(' ').nth(1).expect("a status line").to_owned()
+pub(super) fn code(address: SocketAddr, method: &str, path: &str, body: &str) -> u16 {
+    admin(address).send(method.parse().expect("a method"), path, body).expect("an answer").status().as_u16()
 }
 
 fn status(node: &Node) -> Value {
@@ -158,7 +150,7 @@ fn exit_codes_stay_as_they_are() {
         &["--config", "no/such/file.yaml"],
         &["check", "--timeout", "5", &address],
     ] {
-        let output = program().args(arguments).output().expect("it runs");
+        let output = fixtures::output(program().args(arguments));
         let code = output.status.code().expect("it was not killed");
         codes += &format!("{} -> {code}\n", arguments.join(" ").replace(&address, "NO-SERVER"));
     }

@@ -84,8 +84,8 @@ impl Connections for StatelessRoom {
 impl Connections for StatefulRoom {
     fn start(_: &Path, lines: &str) -> (Self, Vec<Node>) {
         let mut room = room::Room::new(3);
-        (room.network, room.listeners) = ("TestNet", format!("{LISTENERS}, "));
-        let nodes = room.run_with(lines);
+        room.shared = room::config_with(&format!("{lines}network: TestNet\nlisteners: {{{LISTENERS}}}\n"));
+        let nodes = room.run();
         (Self { _room: room }, nodes)
     }
 }

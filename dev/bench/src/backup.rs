@@ -12,6 +12,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use harness::process::Process;
 
 use crate::{
     load::{
@@ -19,7 +20,7 @@ use crate::{
         connection::Connection,
         irc::{self, Echo},
     },
-    process::{Process, memory},
+    process::memory,
     room::Room,
 };
 
@@ -49,11 +50,8 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(10);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut room = Room::start(&options.chat_node, 1, SHARDS)?;
-    let config = room.data_dir(0).with_extension("yaml");
-    fs::write(
-        &config,
-        fs::read_to_string(&config)?.replace("listeners: {", "listeners: {backupsOnAdmin: true, "),
-    )?;
+    let config = harness::node::config_file(&room.data_dir(0));
+    room.serves_backups = true;
     room.kill(0);
     room.start_nodes()?;
     let mut writer = Writer::join(room.irc(0))?;

@@ -2,7 +2,6 @@
 //! those of a majority.
 
 use std::{
-    fs,
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Command,
@@ -11,8 +10,12 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use chat_valkey::test_server::TestServer;
 use clap::Args;
-use fixtures::{StoreServer, find_program};
-use harness::reserve;
+use contract::config::{LogConfig, LogLevel};
+use fixtures::StoreServer;
+use harness::{
+    node::{Node, NodeSpec},
+    process::find_program,
+};
 use tempfile::TempDir;
 
 use crate::{
@@ -24,8 +27,7 @@ use crate::{
         stores::{JetStream, Redis},
     },
     nats,
-    process::{Process, wait_for},
-    room::Room,
+    room::{Room, unlimited},
     table,
 };
 
@@ -233,7 +235,7 @@ impl Running {
 
 /// A node that keeps the log alone, on its disk.
 struct SingleNode {
-    _process: Process,
+    _node: Node,
     _directory: TempDir,
     address: SocketAddr,
 }
@@ -243,20 +245,12 @@ impl SingleNode {
 
     fn start(program: &Path) -> Result<Self> {
         let directory = tempfile::tempdir()?;
-        let (address, admin) = (reserve(), reserve());
-        let config = directory.path().join("node.yaml");
-        let yaml = format!(
-            "log: {{local: {{shards: {}}}}}\nlimits: {{commandBurst: 1000000, commandsPerSecond: 1000000}}\n\
-             telemetry: {{level: warn}}\n",
-            Self::SHARDS
-        );
-        fs::write(&config, yaml)?;
-        let mut command = Command::new(program);
-        command.arg("--config").arg(&config).arg("--data").arg(directory.path().join("data"));
-        command.args(["--irc", &address.to_string(), "--web", "off", "--admin", &admin.to_string()]);
-        let process = Process::start(&mut command)?;
-        wait_for(address)?;
-        Ok(Self { _process: process, _directory: directory, address })
+        let spec = NodeSpec::new(directory.path(), "node".to_owned());
+        let mut config = spec.config(&unlimited());
+        (config.log, config.telemetry.level) = (LogConfig::Local { shards: Self::SHARDS }, LogLevel::Warn);
+        let mut node = Node::start(Command::new(program), &config)?;
+        node.process.wait_until_listening(spec.irc)?;
+        Ok(Self { _node: node, _directory: directory, address: spec.irc })
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
     io::{BufRead, BufReader, Write as _},
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::{Child, ChildStdin, Command, Stdio},
+    process::{ChildStdin, Command, Stdio},
     sync::{Arc, Mutex, PoisonError},
     thread::JoinHandle,
     time::{Duration, Instant},
@@ -17,12 +17,13 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use fixtures::StoreServer;
+use harness::process::{Process, Signal};
 
 use self::members::Report;
 pub(crate) use self::members::{Options as MembersOptions, run as run_members};
 use crate::{
     load::irc::{self, Echo},
-    process::{Process, Signal, cpu, memory},
+    process::{cpu, memory},
     room::Room,
     store::StoreKind,
 };
@@ -300,7 +301,7 @@ fn talk(node: SocketAddr, number: usize, messages: usize) -> Result<()> {
 struct Crowd(Vec<ClientProcess>);
 
 struct ClientProcess {
-    child: Child,
+    process: Process,
     input: Option<ChildStdin>,
     latest: Arc<Mutex<Latest>>,
     reader: Option<JoinHandle<Result<()>>>,
@@ -387,6 +388,7 @@ impl Crowd {
     fn end(mut self) -> Result<Report> {
         self.0.iter_mut().for_each(|process| drop(process.input.take()));
         for process in &mut self.0 {
+            process.process.wait(GIVE_UP)?;
             if let Some(reader) = process.reader.take() {
                 reader.join().map_err(|_| anyhow::anyhow!("a reader panicked"))??;
             }
@@ -397,8 +399,9 @@ impl Crowd {
 
 impl ClientProcess {
     fn start(command: &mut Command, clients: u64) -> Result<Self> {
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let output = child.stdout.take().context("the process has no output")?;
+        let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        let (input, output) = process.take_pipes();
+        let output = output.context("the process has no output")?;
         let latest = Latest { report: Report::default(), complete_since: Instant::now(), slowest_ms: 0 };
         let latest = Arc::new(Mutex::new(latest));
         let reader = std::thread::spawn({
@@ -416,19 +419,10 @@ impl ClientProcess {
                 Ok(())
             }
         });
-        let input = child.stdin.take();
-        Ok(Self { child, input, latest, reader: Some(reader) })
+        Ok(Self { process, input, latest, reader: Some(reader) })
     }
 
     fn latest(&self) -> std::sync::MutexGuard<'_, Latest> {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Drop for ClientProcess {
-    fn drop(&mut self) {
-        // It has usually ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -4,14 +4,10 @@
 use std::{collections::BTreeSet, net::SocketAddr, path::Path, process::Command};
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::reserve;
+use harness::{admin::Admin, process::Process, reserve, wait_until};
 use tempfile::TempDir;
 
-use crate::{
-    load::{TEXT_BYTES, closed_loop::Protocol, connection::Connection, write_text},
-    process::Process,
-    room::{http_request, wait_until},
-};
+use crate::load::{TEXT_BYTES, closed_loop::Protocol, connection::Connection, write_text};
 
 pub(crate) const SERVERS: usize = 3;
 
@@ -45,7 +41,7 @@ impl Cluster {
         let servers: Vec<_> = places.iter().map(|(client, _)| *client).collect();
         for server in &servers {
             wait_until("etcd has a leader", || {
-                let (_, answer) = http_request(*server, "GET", "/health", "").ok()?;
+                let answer = Admin::at(*server).get("/health").ok()?;
                 answer.contains("\"true\"").then_some(())
             })?;
         }

@@ -10,6 +10,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use clap::Args;
+use harness::process::Signal;
 
 use crate::{
     load::{
@@ -17,7 +18,6 @@ use crate::{
         irc::{self, Echo},
         open_loop::{self, Client, Outcome, Role},
     },
-    process::Signal,
     room::Room,
 };
 

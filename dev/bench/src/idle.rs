@@ -8,10 +8,11 @@ use std::{
 
 use anyhow::Result;
 use clap::Args;
+use harness::process::Signal;
 
 use crate::{
     failover::busiest_leader,
-    process::{Signal, cpu, memory},
+    process::{cpu, memory},
     room::Room,
     store::StoreKind,
 };

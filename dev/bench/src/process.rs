@@ -1,58 +1,9 @@
-//! Child processes, and their use of CPU time, memory and files.
+//! Processes as `/proc` shows them: their state, descendants, and use of CPU time, memory and files.
 
-use std::{
-    collections::BTreeMap,
-    ffi::OsStr,
-    fs,
-    net::SocketAddr,
-    process::{Child, Command, ExitStatus, Stdio},
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, ffi::OsStr, fs, process::Command, time::Duration};
 
-use anyhow::{Context, Result, bail};
-pub(crate) use rustix::process::Signal;
-use rustix::process::{Pid, kill_process};
-
-/// A child process. It is killed when this value is dropped.
-pub(crate) struct Process(Child);
-
-impl Process {
-    pub(crate) fn start(command: &mut Command) -> Result<Self> {
-        Self::start_with_log(command, Stdio::null())
-    }
-
-    /// Starts a process whose standard error goes to `log`.
-    pub(crate) fn start_with_log(command: &mut Command, log: impl Into<Stdio>) -> Result<Self> {
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .with_context(|| format!("cannot start {command:?}"))?;
-        Ok(Self(child))
-    }
-
-    pub(crate) fn id(&self) -> u32 {
-        self.0.id()
-    }
-
-    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
-        Ok(kill_process(Pid::from_child(&self.0), signal)?)
-    }
-
-    /// How the process ended, if it has.
-    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.0.try_wait().ok().flatten()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use anyhow::{Context, Result};
+use rustix::process::{Pid, Signal, kill_process};
 
 /// A command that runs a program in the network namespace of another process.
 pub(crate) fn in_network(holder: u32, program: impl AsRef<OsStr>) -> Command {
@@ -124,15 +75,4 @@ pub(crate) fn memory(id: u32) -> Result<u64> {
 /// Number of files and sockets that a process has open.
 pub(crate) fn descriptors(id: u32) -> Result<usize> {
     Ok(fs::read_dir(format!("/proc/{id}/fd"))?.count())
-}
-
-pub(crate) fn wait_for(address: SocketAddr) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while std::net::TcpStream::connect(address).is_err() {
-        if Instant::now() > deadline {
-            bail!("nothing listens at {address}");
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    Ok(())
 }

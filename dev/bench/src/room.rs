@@ -2,74 +2,70 @@
 //! keep it in a store.
 
 use std::{
-    fs::{self, File},
-    io::{Read, Write},
-    net::{SocketAddr, TcpStream},
+    fs,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     process::{Command, ExitStatus},
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail};
-use contract::status::{BOOTSTRAP, MEMBERS, Membership, NodeState, NodeStatus, STATUS, TRANSFER_LEADER};
+use contract::{
+    config::NodeConfig,
+    status::{Membership, NodeState, NodeStatus},
+};
 use fixtures::StoreServer;
-use harness::reserve;
+use harness::{
+    Deadline, PATIENCE,
+    admin::Admin,
+    node::{Node, NodeSpec, log_file, raft_log},
+    process::{Process, Signal},
+    wait_until,
+};
 use tempfile::TempDir;
 
-use crate::{
-    process::{Process, Signal, in_network},
-    store::{self, StoreKind},
-};
+use crate::{process::in_network, store::StoreKind};
 
-/// Longest time to wait for anything that a node does.
-const TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// After this time, a node that took over a shard has transferred it back to the preferred leader.
 const TRANSFERRED_BACK_WITHIN: Duration = Duration::from_secs(7);
-/// Line of a node's configuration that holds back the log's feature level.
-const FIRST_FEATURE_LEVEL: &str = "featureLevel: 1\n";
-/// Timeout of a request to a node.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Feature level of the first version.
+const FIRST_FEATURE_LEVEL: u16 = 1;
 
 pub(crate) struct Room {
+    // First, so that they end before their directory is removed.
+    nodes: Vec<RoomNode>,
     directory: TempDir,
     program: PathBuf,
-    nodes: Vec<RoomNode>,
+    /// Where the log is, unless the nodes replicate it.
+    store: Option<StoreKind>,
+    shards: u16,
+    /// Whether the nodes serve backups on their admin ports, from their next start on.
+    pub(crate) serves_backups: bool,
 }
 
-/// A node of the room. Its addresses and data directory stay when its process ends.
+/// A node of the room. Changes of its fields take effect at its next start.
 struct RoomNode {
-    node_addresses: NodeAddresses,
-    /// Program that the node runs from its next start on.
-    program: PathBuf,
-    /// Variables that its process gets from its next start on.
-    environment: Vec<(&'static str, String)>,
-    process: Option<Process>,
-}
-
-/// Addresses of a node.
-#[derive(Clone, Debug)]
-pub(crate) struct NodeAddresses {
-    pub(crate) name: String,
-    pub(crate) irc: SocketAddr,
-    pub(crate) admin: SocketAddr,
-    pub(crate) peer: SocketAddr,
+    spec: NodeSpec,
     /// Process whose network namespace the node uses; `None` for the namespace of this process.
-    pub(crate) network: Option<u32>,
+    network: Option<u32>,
+    program: PathBuf,
+    /// Holds back the log's feature level.
+    feature_level: Option<u16>,
+    environment: Vec<(&'static str, String)>,
+    running: Option<Node>,
 }
 
-impl NodeAddresses {
-    fn on_loopback(n: usize) -> Self {
-        let (irc, admin, peer) = (reserve(), reserve(), reserve());
-        Self { name: format!("bench-{n}"), irc, admin, peer, network: None }
-    }
+/// A configuration without a limit on the rate of commands.
+pub(crate) fn unlimited() -> NodeConfig {
+    let mut config = NodeConfig::default();
+    (config.limits.command_burst, config.limits.commands_per_second) = (1_000_000, 1_000_000);
+    config
 }
 
 impl Room {
     /// Starts a room of nodes on loopback, each of which votes in every shard.
     pub(crate) fn start(program: &Path, nodes: usize, shards: u16) -> Result<Self> {
-        let all_addresses = (0..nodes).map(NodeAddresses::on_loopback).collect();
-        let mut room = Self::at(program, all_addresses, shards)?;
+        let mut room = Self::stateful(program, nodes, shards)?;
         room.bootstrap()?;
         Ok(room)
     }
@@ -89,92 +85,66 @@ impl Room {
     }
 
     /// Creates a stateful room whose nodes do not run yet.
-    pub(crate) fn at(program: &Path, all_addresses: Vec<NodeAddresses>, shards: u16) -> Result<Self> {
-        let tolerate = (all_addresses.len() - 1) / 2;
-        let peers: Vec<_> =
-            all_addresses.iter().map(|node_addresses| format!("'{}'", node_addresses.peer)).collect();
-        let peers = peers.join(", ");
-        Self::with_log(program, all_addresses, |_, node_addresses| {
-            let peer = node_addresses.peer;
-            format!(
-                "log: {{raft: {{shards: {shards}, tolerate: {tolerate}, peers: [{peers}]}}}}\n\
-                 listeners: {{peer: {{address: '{peer}'}}}}\n"
-            )
-        })
+    pub(crate) fn stateful(program: &Path, nodes: usize, shards: u16) -> Result<Self> {
+        Self::new(program, None, nodes, shards)
     }
 
     /// Creates a stateless room whose nodes do not run yet. Each node reads the URL of the store from
     /// a file of its own, which [`Self::write_url`] writes.
     pub(crate) fn over_store(program: &Path, kind: StoreKind, nodes: usize, shards: u16) -> Result<Self> {
-        let all_addresses = (0..nodes).map(NodeAddresses::on_loopback).collect();
-        Self::with_log(program, all_addresses, |place, _| {
-            let url_file = place.with_extension("url");
-            format!(
-                "log: {{{}: {{shards: {shards}, room: {}, urlFile: '{}'}}}}\n",
-                kind.key(),
-                store::ROOM,
-                url_file.display()
-            )
-        })
+        Self::new(program, Some(kind), nodes, shards)
     }
 
-    /// Creates a room. `log` returns the lines of a node's configuration that say where the log is,
-    /// for the data directory and the addresses of the node.
-    fn with_log(
-        program: &Path,
-        all_addresses: Vec<NodeAddresses>,
-        log: impl Fn(&Path, &NodeAddresses) -> String,
-    ) -> Result<Self> {
+    fn new(program: &Path, store: Option<StoreKind>, nodes: usize, shards: u16) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("chat-room-").tempdir()?;
-        for node_addresses in &all_addresses {
-            let place = directory.path().join(&node_addresses.name);
-            let yaml = format!(
-                "{}limits: {{commandBurst: 1000000, commandsPerSecond: 1000000, maxConnections: 18000}}\n\
-                 chat: {{history: {{maxMessages: 1000000}}}}\n",
-                log(&place, node_addresses)
-            );
-            fs::write(place.with_extension("yaml"), yaml)?;
-        }
-        let node = |node_addresses| RoomNode {
-            node_addresses,
+        let node = |n| RoomNode {
+            spec: NodeSpec::new(directory.path(), format!("bench-{n}")),
+            network: None,
             program: program.to_owned(),
+            feature_level: None,
             environment: Vec::new(),
-            process: None,
+            running: None,
         };
-        let nodes = all_addresses.into_iter().map(node).collect();
-        Ok(Self { directory, program: program.to_owned(), nodes })
+        let nodes = (0..nodes).map(node).collect();
+        Ok(Self { nodes, directory, program: program.to_owned(), store, shards, serves_backups: false })
+    }
+
+    /// Moves a node that does not run into the network namespace of a process, where it has this address.
+    pub(crate) fn move_to_network(&mut self, n: usize, holder: u32, ip: IpAddr) {
+        let RoomNode { spec, network, .. } = &mut self.nodes[n];
+        *network = Some(holder);
+        for address in [&mut spec.irc, &mut spec.admin, &mut spec.peer] {
+            address.set_ip(ip);
+        }
     }
 
     /// Writes the URL at which a node of a stateless room reaches the store.
     pub(crate) fn write_url(&self, n: usize, url: &str) -> Result<()> {
-        let (next, file) = (self.data_dir(n).with_extension("next"), self.data_dir(n).with_extension("url"));
+        let next = self.data_dir(n).with_extension("next");
         fs::write(&next, url)?;
         // Replaces the file atomically, since a running node may read it.
-        Ok(fs::rename(next, file)?)
+        Ok(fs::rename(next, self.url_file(n))?)
+    }
+
+    fn url_file(&self, n: usize) -> PathBuf {
+        self.data_dir(n).with_extension("url")
     }
 
     /// Lets nodes that do not run yet begin with an earlier version: with `earlier`, or with the
     /// present program and the log held at the feature level of the first version.
-    pub(crate) fn use_earlier_version(&mut self, earlier: Option<&Path>) -> Result<()> {
-        for n in 0..self.nodes() {
+    pub(crate) fn use_earlier_version(&mut self, earlier: Option<&Path>) {
+        for node in &mut self.nodes {
             match earlier {
-                Some(program) => program.clone_into(&mut self.nodes[n].program),
-                None => {
-                    let mut file =
-                        File::options().append(true).open(self.data_dir(n).with_extension("yaml"))?;
-                    file.write_all(FIRST_FEATURE_LEVEL.as_bytes())?;
-                }
+                Some(program) => program.clone_into(&mut node.program),
+                None => node.feature_level = Some(FIRST_FEATURE_LEVEL),
             }
         }
-        Ok(())
     }
 
     /// Makes the node run the present version from its next start on.
-    pub(crate) fn use_present_version(&mut self, n: usize) -> Result<()> {
-        let file = self.data_dir(n).with_extension("yaml");
-        fs::write(&file, fs::read_to_string(&file)?.replace(FIRST_FEATURE_LEVEL, ""))?;
+    pub(crate) fn use_present_version(&mut self, n: usize) {
+        self.nodes[n].feature_level = None;
         self.nodes[n].program.clone_from(&self.program);
-        Ok(())
     }
 
     /// Gives the node these variables from its next start on.
@@ -192,52 +162,37 @@ impl Room {
     /// votes in every shard.
     pub(crate) fn bootstrap(&mut self) -> Result<()> {
         (0..self.nodes()).try_for_each(|n| self.start_node(n))?;
-        let first = self.nodes[0].node_addresses.admin;
-        let member = wait_until("the first node reports its member id", || {
-            status(first).map(|status| status.member).filter(|member| !member.is_empty())
-        })?;
-        let (code, answer) =
-            http_request(first, "POST", BOOTSTRAP, &format!("{{\"member\": \"{member}\"}}"))?;
-        if code != 202 {
-            bail!("cannot bootstrap the room on the first node: {answer}");
-        }
+        let first = self.client(0);
+        let member = wait_until("the first node reports its member id", || first.member())?;
+        first.bootstrap(&member).context("cannot bootstrap the room on the first node")?;
         self.wait_settled()
     }
 
     /// Starts the process of a node that has none.
     pub(crate) fn start_node(&mut self, n: usize) -> Result<()> {
-        let place = self.data_dir(n);
-        let RoomNode { node_addresses, program, environment, process } = &mut self.nodes[n];
-        let mut command = match node_addresses.network {
-            Some(holder) => in_network(holder, program),
-            None => Command::new(program),
+        let log = match self.store {
+            Some(kind) => kind.log(self.shards, self.url_file(n)),
+            None => {
+                let tolerate = u16::try_from((self.nodes() - 1) / 2)?;
+                raft_log(self.nodes.iter().map(|node| &node.spec), self.shards, tolerate)
+            }
         };
-        command.envs(environment.iter().cloned());
-        command.arg("--config").arg(place.with_extension("yaml")).arg("--data").arg(&place);
-        command.args([
-            "--irc",
-            &node_addresses.irc.to_string(),
-            "--web",
-            "off",
-            "--admin",
-            &node_addresses.admin.to_string(),
-        ]);
-        command.args([
-            "--name",
-            &node_addresses.name,
-            "--advertise",
-            &node_addresses.peer.to_string(),
-            "--host",
-            &node_addresses.name,
-        ]);
-        let log = File::options().create(true).append(true).open(place.with_extension("log"))?;
-        *process = Some(Process::start_with_log(&mut command, log)?);
+        let node = &mut self.nodes[n];
+        let mut config = NodeConfig { log, feature_level: node.feature_level, ..unlimited() };
+        (config.limits.max_connections, config.chat.history.max_messages) = (18_000, 1_000_000);
+        config.listeners.backups_on_admin = self.serves_backups;
+        let mut command = match node.network {
+            Some(holder) => in_network(holder, &node.program),
+            None => Command::new(&node.program),
+        };
+        command.envs(node.environment.iter().cloned());
+        node.running = Some(Node::start(command, &node.spec.config(&config))?);
         Ok(())
     }
 
     /// Data directory of a node. Its configuration and log output are beside it.
     pub(crate) fn data_dir(&self, n: usize) -> PathBuf {
-        self.directory.path().join(&self.nodes[n].node_addresses.name)
+        self.nodes[n].spec.data.clone()
     }
 
     /// Keeps the files of the room when this value is dropped, and returns their directory.
@@ -251,11 +206,11 @@ impl Room {
     }
 
     pub(crate) fn irc(&self, n: usize) -> SocketAddr {
-        self.nodes[n].node_addresses.irc
+        self.nodes[n].spec.irc
     }
 
     pub(crate) fn admin(&self, n: usize) -> SocketAddr {
-        self.nodes[n].node_addresses.admin
+        self.nodes[n].spec.admin
     }
 
     pub(crate) fn signal(&self, n: usize, signal: Signal) -> Result<()> {
@@ -265,7 +220,7 @@ impl Room {
     /// Kills the node's process with SIGKILL.
     pub(crate) fn kill(&mut self, n: usize) {
         // Dropping the process kills it.
-        self.nodes[n].process = None;
+        self.nodes[n].running = None;
     }
 
     /// Waits until a stopping process has ended, and fails if it ended with an error.
@@ -275,7 +230,7 @@ impl Room {
         if !outcome.success() {
             bail!("{name} was stopped and ended with {outcome}");
         }
-        self.nodes[n].process = None;
+        self.nodes[n].running = None;
         Ok(())
     }
 
@@ -299,48 +254,45 @@ impl Room {
 
     /// Everything that a node has logged, over all its starts.
     pub(crate) fn log_text(&self, n: usize) -> Result<String> {
-        Ok(fs::read_to_string(self.data_dir(n).with_extension("log"))?)
+        Ok(fs::read_to_string(log_file(&self.data_dir(n)))?)
     }
 
     /// How the node's process ended, if it has.
     pub(crate) fn exit_status(&mut self, n: usize) -> Option<ExitStatus> {
-        self.nodes[n].process.as_mut()?.exit_status()
+        self.nodes[n].running.as_mut()?.process.exit_status()
     }
 
     pub(crate) fn name(&self, n: usize) -> &str {
-        &self.nodes[n].node_addresses.name
+        &self.nodes[n].spec.name
     }
 
     pub(crate) fn process(&self, n: usize) -> Result<&Process> {
-        self.nodes[n].process.as_ref().with_context(|| format!("{} does not run", self.name(n)))
+        self.nodes[n]
+            .running
+            .as_ref()
+            .map(|node| &node.process)
+            .with_context(|| format!("{} does not run", self.name(n)))
     }
 
     /// Status of a node, if it answers.
     pub(crate) fn status(&self, n: usize) -> Option<NodeStatus> {
-        status(self.nodes[n].node_addresses.admin)
+        self.client(n).status().ok()
+    }
+
+    fn client(&self, n: usize) -> Admin {
+        Admin::at(self.admin(n))
     }
 
     /// Removes a member from the room: the member of this node or of another.
     pub(crate) fn remove_member(&self, at: usize, member: &str) -> Result<()> {
-        wait_until("a node accepts the removal of a member", || {
-            let (code, _) = http_request(
-                self.nodes[at].node_addresses.admin,
-                "DELETE",
-                &format!("{MEMBERS}{member}"),
-                "",
-            )
-            .ok()?;
-            matches!(code, 200 | 202).then_some(())
-        })
+        Deadline::after(PATIENCE)
+            .retry("a node accepts the removal of a member", || self.client(at).remove_member(member))
     }
 
     /// Makes a node transfer its leaderships. It gets none of them back for half a minute.
     pub(crate) fn transfer_leadership(&self, n: usize) -> Result<()> {
-        wait_until("a node has transferred its leaderships", || {
-            let (code, _) =
-                http_request(self.nodes[n].node_addresses.admin, "POST", TRANSFER_LEADER, "").ok()?;
-            (code == 200).then_some(())
-        })
+        Deadline::after(PATIENCE)
+            .retry("a node has transferred its leaderships", || self.client(n).transfer_leadership())
     }
 
     /// Waits until every node serves. In a stateful room, every node also votes in every shard and has
@@ -399,7 +351,7 @@ impl Room {
     }
 
     fn statuses(&self) -> Option<Vec<NodeStatus>> {
-        self.nodes.iter().map(|node| status(node.node_addresses.admin)).collect()
+        (0..self.nodes()).map(|n| self.status(n)).collect()
     }
 
     /// The node that leads each shard, the directory first, as the leaders themselves report it.
@@ -433,10 +385,10 @@ impl Room {
 
     /// Waits until every shard has another leader than this node, as one of the others reports.
     pub(crate) fn wait_leaders_moved(&self, n: usize) -> Result<()> {
-        let witness = self.nodes[(n + 1) % self.nodes.len()].node_addresses.admin;
+        let witness = (n + 1) % self.nodes();
         let name = self.name(n);
         wait_until("every shard has another leader", || {
-            let cluster = status(witness)?.cluster?;
+            let cluster = self.status(witness)?.cluster?;
             let gone = &cluster.members.iter().find(|member| member.name == name)?.id;
             let moved = |leader: &String| !leader.is_empty() && leader != gone;
             cluster.groups.iter().all(|group| moved(&group.leader)).then_some(())
@@ -454,45 +406,5 @@ impl Room {
             let first = positions(&all[0]);
             all.iter().all(|status| positions(status) == first).then_some(())
         })
-    }
-}
-
-fn status(admin: SocketAddr) -> Option<NodeStatus> {
-    // A node that is down or frozen does not answer.
-    let (_, body) = http_request(admin, "GET", STATUS, "").ok()?;
-    serde_json::from_str(&body).ok()
-}
-
-/// Sends an HTTP request. Returns the status code and the body of the response.
-pub(crate) fn http_request(admin: SocketAddr, method: &str, path: &str, body: &str) -> Result<(u16, String)> {
-    let mut stream = TcpStream::connect_timeout(&admin, REQUEST_TIMEOUT)?;
-    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
-    let length = body.len();
-    write!(
-        stream,
-        "{method} {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
-    )?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("the HTTP response has no header")?;
-    let code = head
-        .split(' ')
-        .nth(1)
-        .and_then(|code| code.parse().ok())
-        .context("the HTTP response has no status code")?;
-    Ok((code, body.to_owned()))
-}
-
-/// Waits until `probe` returns a value. `what` completes the sentence "… until" in the error.
-pub(crate) fn wait_until<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> Result<T> {
-    let end = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(value) = probe() {
-            return Ok(value);
-        }
-        if Instant::now() > end {
-            bail!("timed out after {} s waiting until {what}", TIMEOUT.as_secs());
-        }
-        std::thread::sleep(POLL_INTERVAL);
     }
 }

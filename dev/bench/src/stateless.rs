@@ -7,7 +7,7 @@ use std::{net::SocketAddr, path::PathBuf, process::Command, time::Duration};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use fixtures::StoreServer;
-use harness::reserve;
+use harness::{process::Process, reserve};
 
 use crate::{
     load::{
@@ -16,7 +16,7 @@ use crate::{
         open_loop::{self, Client, Role},
         percentiles,
     },
-    process::{Process, cpu, wait_for},
+    process::cpu,
     room::Room,
     store::{StoreKind, process_ids},
     table::{RoundStats, Row, paired, render},
@@ -125,9 +125,10 @@ fn bare(Subject { store, nodes }: Subject, options: &Options) -> Result<RoundSta
     for address in &addresses {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["bare-relay", "--store", &server.url()]);
-        processes.push(Process::start(command.args(["--listen", &address.to_string()]))?);
+        let mut relay = Process::start(command.args(["--listen", &address.to_string()]))?;
+        relay.wait_until_listening(*address)?;
+        processes.push(relay);
     }
-    addresses.iter().try_for_each(|address| wait_for(*address))?;
     let ids: Vec<_> = processes.iter().map(Process::id).collect();
     measure(&*server, &ids, &addresses, |relay, _| Connection::open(relay), options)
 }

@@ -2,15 +2,18 @@
 
 mod replicated;
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result};
 use clap::ValueEnum;
+use contract::config::{JetStreamLog, LogConfig, StoreLog};
 use fixtures::StoreServer;
 
 pub(crate) use self::replicated::ReplicatedStore;
 use crate::process::{descendants, has_ended};
 
 /// The room's name in its store.
-pub(crate) const ROOM: &str = "lounge";
+const ROOM: &str = "lounge";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum StoreKind {
@@ -21,12 +24,32 @@ pub(crate) enum StoreKind {
 }
 
 impl StoreKind {
-    /// Key of the store in a node's configuration, and its name in commands.
+    /// Name of the store in commands.
     pub(crate) fn key(self) -> &'static str {
         match self {
             Self::Valkey => "valkey",
             Self::Postgres => "postgres",
             Self::JetStream => "jetstream",
+        }
+    }
+
+    /// The log of a node that reads the store's URL from this file.
+    pub(crate) fn log(self, shards: u16, url_file: PathBuf) -> LogConfig {
+        let (room, ca_file) = (ROOM.to_owned(), None);
+        match self {
+            Self::Valkey => LogConfig::Valkey(StoreLog { shards, room, url_file, ca_file }),
+            Self::Postgres => LogConfig::Postgres(StoreLog { shards, room, url_file, ca_file }),
+            Self::JetStream => {
+                let (credentials_file, replicas) = (None, None);
+                LogConfig::JetStream(JetStreamLog {
+                    shards,
+                    room,
+                    url_file,
+                    ca_file,
+                    credentials_file,
+                    replicas,
+                })
+            }
         }
     }
 

@@ -32,6 +32,7 @@ pub struct TestServer {
     // First, so that they end before their directory is removed.
     members: Vec<Member>,
     directory: TempDir,
+    program: PathBuf,
     /// Text at the end of each server's configuration.
     settings: String,
     admin: Admin,
@@ -90,23 +91,34 @@ impl TestServer {
         Self::start_members(members, flushes_always, "", Admin::Anybody)
     }
 
+    /// The same with another program, whose servers always flush.
+    pub fn start_flushing_from(program: &Path, members: usize) -> Self {
+        Self::start_on(program, reserve_all(members), true, "", Admin::Anybody)
+    }
+
     /// Starts a server at this address.
     pub fn start_at(address: SocketAddr) -> Self {
-        Self::start_on(vec![address], false, "", Admin::Anybody)
+        Self::start_on(program::path(), vec![address], false, "", Admin::Anybody)
     }
 
     fn start_members(count: usize, flushes_always: bool, settings: &str, admin: Admin) -> Self {
-        let addresses = (0..count).map(|_| harness::reserve()).collect();
-        Self::start_on(addresses, flushes_always, settings, admin)
+        Self::start_on(program::path(), reserve_all(count), flushes_always, settings, admin)
     }
 
-    fn start_on(addresses: Vec<SocketAddr>, flushes_always: bool, settings: &str, admin: Admin) -> Self {
+    fn start_on(
+        program: &Path,
+        addresses: Vec<SocketAddr>,
+        flushes_always: bool,
+        settings: &str,
+        admin: Admin,
+    ) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let member = |address| Member { address, route: harness::reserve(), process: None };
         let members = addresses.into_iter().map(member).collect();
         let mut server = Self {
             directory,
             members,
+            program: program.to_owned(),
             settings: settings.to_owned(),
             admin,
             flushes_always,
@@ -115,6 +127,10 @@ impl TestServer {
         server.write_url(&server.url());
         server.run();
         server
+    }
+
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.members.iter().map(|member| member.address).collect()
     }
 
     /// Waits until all servers have caught up with the room's stream, so that it survives the loss of any one.
@@ -153,7 +169,7 @@ impl TestServer {
         let config = self.configuration(number);
         let config = self.write(&format!("{number}.conf"), &config);
         let log = fs::File::create(self.directory.path().join("log")).expect("the directory can be written");
-        let mut command = Command::new(program::path());
+        let mut command = Command::new(&self.program);
         self.members[number].process =
             Some(Process::start_with_log(command.arg("--config").arg(config), log).expect("a server"));
     }
@@ -340,6 +356,10 @@ impl StoreSetup for TestServer {
     fn server(&mut self) -> &mut dyn StoreServer {
         self
     }
+}
+
+fn reserve_all(count: usize) -> Vec<SocketAddr> {
+    (0..count).map(|_| harness::reserve()).collect()
 }
 
 /// The number of the server with this name.

@@ -162,12 +162,7 @@ impl<S: Sampled> Room for Shared<S> {
     }
 
     fn restore_backup(&mut self, folder: &Path, settings: &str) {
-        backups::restore(
-            self.program,
-            folder,
-            &self.temp_dir.path().join("restore"),
-            &self.config(settings),
-        );
+        backups::restore(self.program, folder, &self.temp_dir.path().join("restore"), &self.config(settings));
     }
 }
 

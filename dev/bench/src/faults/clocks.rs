@@ -11,9 +11,10 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clients::server_time;
+use harness::wait_until;
 
 use super::env::{FaultEnv, Proof};
-use crate::{load::channel_in_each_shard, room::wait_until};
+use crate::load::channel_in_each_shard;
 
 /// The dynamic linker fills in `$LIB`. The program `faketime` would run the node as its child, out of the reach of
 /// signals.

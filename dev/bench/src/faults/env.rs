@@ -7,12 +7,13 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clients::{flood::flood, random::Random};
+use harness::wait_until;
 use tokio::{runtime::Runtime, task::JoinHandle};
 
 use super::load::{Load, LoadSummary};
 use crate::{
     process::{descriptors, memory},
-    room::{Room, wait_until},
+    room::Room,
 };
 
 /// While a majority works, writers on its nodes are acknowledged again within this time.

@@ -8,6 +8,8 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
+use fixtures::copy_folder;
+use harness::process::run;
 
 /// A file system in memory. It is unmounted when this value is dropped.
 pub(super) struct SmallDisk(PathBuf);
@@ -20,9 +22,7 @@ impl SmallDisk {
             "this scenario mounts a file system and needs mounts of its own: run it as `cargo xtask faults`"
         );
         let size = format!("size={mib}m");
-        let mounted =
-            Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&place).status()?;
-        ensure!(mounted.success(), "cannot mount a small file system");
+        run(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&place), "")?;
         Ok(Self(place))
     }
 
@@ -30,11 +30,8 @@ impl SmallDisk {
     pub(super) fn below(directory: &Path, mib: u32) -> Result<Self> {
         let copy = tempfile::tempdir()?;
         let disk = Self::mount(copy.path().to_owned(), mib)?;
-        let copied =
-            Command::new("cp").arg("--archive").arg(directory.join(".")).arg(copy.path()).status()?;
-        ensure!(copied.success(), "cannot copy {}", directory.display());
-        let bound = Command::new("mount").arg("--bind").arg(copy.path()).arg(directory).status()?;
-        ensure!(bound.success(), "cannot mount a file system on {}", directory.display());
+        copy_folder(&directory.join("."), copy.path());
+        run(Command::new("mount").arg("--bind").arg(copy.path()).arg(directory), "")?;
         drop(disk);
         Ok(Self(directory.to_owned()))
     }
@@ -44,7 +41,7 @@ impl Drop for SmallDisk {
     fn drop(&mut self) {
         // A process may still use it. At the latest it goes with this process, which has mounts of its
         // own.
-        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+        let _ = run(Command::new("umount").arg("--lazy").arg(&self.0), "");
     }
 }
 

@@ -9,8 +9,7 @@ use chat_valkey::test_server::{
     sentinels::{MASTER, TestSentinels},
 };
 use fixtures::StoreServer;
-
-use crate::room::wait_until;
+use harness::wait_until;
 
 /// The servers end when this value is dropped.
 pub(crate) trait ReplicatedStore {

@@ -1,18 +1,18 @@
 //! Faults of disks: they are full, fail, stall or are lost.
 
 use std::{
-    fs,
-    process::Command,
-    thread,
+    fs, thread,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
+use fixtures::copy_folder;
+use harness::wait_until;
 
 use super::{FaultEnv, Proof, strace::Injection};
 use crate::{
     faults::small_disk::{Filler, SmallDisk},
-    room::{Room, wait_until},
+    room::Room,
 };
 
 /// The node with the small disk, in scenarios that need one.
@@ -143,8 +143,7 @@ pub(super) fn disk_old(env: &mut FaultEnv<'_>) -> Result<Proof> {
         Ok(status.shards.iter().map(|shard| shard.index).sum())
     };
     env.room.kill(victim);
-    let copied = Command::new("cp").arg("--archive").arg(&disk).arg(&copy).status()?;
-    ensure!(copied.success(), "cannot copy {}", disk.display());
+    copy_folder(&disk, &copy);
     env.room.start_node(victim)?;
     env.wait_settled()?;
     let in_copy = entries(env)?;

@@ -12,6 +12,7 @@ use anyhow::{Context, Result};
 use clap::{Args, builder::PossibleValuesParser};
 use clients::feature_level::accepts_mode;
 use contract::status::NodeStatus;
+use harness::wait_until;
 
 use self::switch::Switch;
 use super::{
@@ -21,7 +22,7 @@ use super::{
 };
 use crate::{
     failover::{busiest_leader, nodes},
-    room::{Room, wait_until},
+    room::Room,
 };
 
 /// A room whose nodes are connected by a switch.
@@ -145,9 +146,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         options.only.is_empty() || options.only.iter().any(|name| name == scenario.name)
     };
     for scenario in SCENARIOS.iter().filter(wanted) {
-        let room = switch.all_addresses().and_then(|all_addresses| {
+        let room = Room::stateful(&options.run.chat_node, options.nodes, options.run.shards);
+        let room = room.and_then(|mut room| {
             switch.heal()?;
-            Room::at(&options.run.chat_node, all_addresses, options.run.shards)
+            switch.connect(&mut room)?;
+            Ok(room)
         });
         let repeat = format!("--nodes {}", options.nodes);
         runner.run_scenario((scenario.name, scenario.what), &repeat, room, |runner, room, row| {
@@ -167,7 +170,7 @@ fn inject_fault(
 ) -> Result<Proof> {
     let _disk = scenario.small_disk.then(|| disks::small_disk(room)).transpose()?;
     if scenario.starts_with_earlier_version {
-        room.use_earlier_version(options.earlier.as_deref())?;
+        room.use_earlier_version(options.earlier.as_deref());
     }
     room.bootstrap()?;
     runner.under_load(room, switch, row, scenario.inject_fault)

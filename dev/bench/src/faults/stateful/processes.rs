@@ -4,12 +4,10 @@ use std::{thread, time::Instant};
 
 use anyhow::{Result, ensure};
 use chat_state::ids::FeatureLevel;
+use harness::{process::Signal, wait_until};
 
 use super::{super::STOPS, FaultEnv, Proof};
-use crate::{
-    process::{Signal, is_stopped},
-    room::wait_until,
-};
+use crate::process::is_stopped;
 
 pub(super) fn kill_leader(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let end = Instant::now() + env.duration;
@@ -95,7 +93,7 @@ pub(super) fn upgrade(env: &mut FaultEnv<'_>) -> Result<Proof> {
         ensure!(!env.accepts_new_mode(*node)?, "{name} accepts a command that other nodes cannot read");
         env.room.signal(*node, Signal::TERM)?;
         env.room.wait_ended(*node)?;
-        env.room.use_present_version(*node)?;
+        env.room.use_present_version(*node);
         env.room.start_node(*node)?;
         env.wait_settled()?;
     }

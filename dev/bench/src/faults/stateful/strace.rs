@@ -3,8 +3,7 @@
 use std::{fs, path::PathBuf, process::Command};
 
 use anyhow::Result;
-
-use crate::process::{Process, Signal};
+use harness::process::{Process, Signal};
 
 /// Faults in the flushes of a node, from `begin` to `end`.
 pub(super) struct Injection {
@@ -28,7 +27,7 @@ impl Injection {
         if self.tracer.exit_status().is_none() {
             // On SIGTERM, strace detaches from the node before it ends. After SIGKILL it could not.
             self.tracer.signal(Signal::TERM)?;
-            crate::room::wait_until("strace has ended", || self.tracer.exit_status())?;
+            self.tracer.wait(harness::PATIENCE)?;
         }
         Ok(injected_calls(&fs::read_to_string(&self.output)?))
     }

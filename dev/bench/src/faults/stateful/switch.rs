@@ -2,23 +2,15 @@
 //! and drops packets on demand. The bridge is in the network namespace of this process, and
 //! everything ends with this process.
 
-use std::{
-    fs,
-    io::Write,
-    net::SocketAddr,
-    process::{Command, Stdio},
+use std::{fs, process::Command};
+
+use anyhow::{Result, ensure};
+use harness::{
+    process::{Process, run},
+    wait_until,
 };
 
-use anyhow::{Context, Result, bail, ensure};
-
-use crate::{
-    process::{Process, in_network},
-    room::{NodeAddresses, wait_until},
-};
-
-const IRC: u16 = 6667;
-const PEER: u16 = 7000;
-const ADMIN: u16 = 9090;
+use crate::{process::in_network, room::Room};
 
 /// Address of a node on the bridge.
 fn address(n: usize) -> String {
@@ -58,13 +50,12 @@ impl Switch {
         Ok(Self { holders })
     }
 
-    pub(super) fn all_addresses(&self) -> Result<Vec<NodeAddresses>> {
-        let node_addresses = |(n, holder): (usize, &Process)| {
-            let at = |port: u16| -> Result<SocketAddr> { Ok(SocketAddr::new(address(n).parse()?, port)) };
-            let (irc, admin, peer) = (at(IRC)?, at(ADMIN)?, at(PEER)?);
-            Ok(NodeAddresses { name: format!("node-{n}"), irc, admin, peer, network: Some(holder.id()) })
-        };
-        self.holders.iter().enumerate().map(node_addresses).collect()
+    /// Moves the nodes of a room that does not run yet into the networks.
+    pub(super) fn connect(&self, room: &mut Room) -> Result<()> {
+        for (n, holder) in self.holders.iter().enumerate() {
+            room.move_to_network(n, holder.id(), address(n).parse()?);
+        }
+        Ok(())
     }
 
     /// Drops so many percent of the packets from the first node of each pair to the second. All
@@ -116,21 +107,6 @@ fn ensure_own_network() -> Result<()> {
 fn ip(holder: Option<u32>, batch: &str) -> Result<()> {
     let mut command = holder.map_or_else(|| Command::new("ip"), |holder| in_network(holder, "ip"));
     run(command.args(["-batch", "-"]), batch).map(drop)
-}
-
-fn run(command: &mut Command, input: &str) -> Result<String> {
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("cannot start {command:?}"))?;
-    child.stdin.take().context("standard input is not a pipe")?.write_all(input.as_bytes())?;
-    let output = child.wait_with_output()?;
-    if !output.status.success() {
-        bail!("{command:?} failed: {}", String::from_utf8_lossy(&output.stderr).trim());
-    }
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 #[cfg(test)]

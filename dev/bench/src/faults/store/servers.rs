@@ -4,6 +4,7 @@ use std::{thread, time::Instant};
 
 use anyhow::Result;
 use contract::status::NodeState;
+use harness::{process::Signal, wait_until};
 
 use super::{
     super::{
@@ -14,8 +15,7 @@ use super::{
     Link, LinkedStore, SMALL_MIB,
 };
 use crate::{
-    process::{self, Signal, is_stopped},
-    room::wait_until,
+    process::{self, is_stopped},
     store::{ReplicatedStore, process_ids, restart_ended},
 };
 

@@ -17,14 +17,14 @@ use chat_state::{
 
 use crate::{
     log::{CommittedBatch, Delivery, Log, Reason, Request, SubscribeError, Subscriber, SubscriberId},
-    snapshot::{NewChunk, NewSnapshot, Snapshot, SnapshotMeta},
+    snapshot::{NewChunk, NewSnapshot, Snapshot, SnapshotError, SnapshotMeta},
 };
 
 /// Number of channel shards in the tests' rooms.
 pub const SHARDS: u16 = 2;
 
-/// Time without a delivery after which a test fails.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time limit of a whole wait, however many deliveries arrive meanwhile.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Creates the logs for one test.
 pub trait Factory {
@@ -94,26 +94,46 @@ fn subscribe_to_all<L: Log>(log: &L) -> Subscriber {
     log.subscribe(BTreeMap::new()).expect("from the oldest on")
 }
 
-/// The next delivery; panics when none comes in time.
-fn next(subscriber: &mut Subscriber) -> Delivery {
-    let deadline = Instant::now() + DELIVERY_TIMEOUT;
-    loop {
-        if let Some(delivery) = subscriber.try_next() {
-            return delivery;
+/// Passes deliveries to `take` until it returns a value. `what` names the awaited state in the panic after the
+/// deadline.
+#[track_caller]
+pub fn read_until<T>(
+    subscriber: &mut Subscriber,
+    what: &str,
+    mut take: impl FnMut(&Delivery) -> Option<T>,
+) -> T {
+    let (deadline, mut count, mut last) = (Instant::now() + TIMEOUT, 0_u64, None);
+    while Instant::now() < deadline {
+        let Some(delivery) = subscriber.try_next() else {
+            std::thread::sleep(Duration::from_millis(1));
+            continue;
+        };
+        if let Some(value) = take(&delivery) {
+            return value;
         }
-        assert!(Instant::now() < deadline, "nothing was delivered for {DELIVERY_TIMEOUT:?}");
-        std::thread::sleep(Duration::from_millis(1));
+        if let Delivery::Fatal(reason) = &delivery {
+            panic!("the log failed before {what}: {reason}");
+        }
+        (count, last) = (count + 1, Some(delivery));
     }
+    panic!(
+        "timed out waiting until {what}; {count} deliveries came, the last: {:.2000}",
+        format!("{last:?}")
+    );
 }
 
-fn next_batch(subscriber: &mut Subscriber) -> CommittedBatch {
-    loop {
-        match next(subscriber) {
-            Delivery::Committed(batch) => return batch,
-            Delivery::SnapshotWanted { .. } | Delivery::ReadOnly(_) => {}
-            other => panic!("expected entries, got {other:?}"),
-        }
-    }
+/// Saves a snapshot, and waits for the answer.
+#[track_caller]
+pub fn save(log: &impl Log, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
+    in_time("the snapshot is saved or refused", log.save_snapshot(snapshot)).expect("an answer")
+}
+
+/// Runs a future to its end.
+#[track_caller]
+pub(crate) fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    let value = runtime.block_on(async { tokio::time::timeout(TIMEOUT, future).await });
+    value.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
 }
 
 /// Entries that a subscriber received, and the number of producers' requests in them.
@@ -140,9 +160,28 @@ impl Seen {
     }
 
     fn until(&mut self, requests: usize, subscriber: &mut Subscriber) {
-        while self.requests < requests {
-            self.take(&next_batch(subscriber));
+        self.until_complete(&format!("{requests} requests are committed"), subscriber, |seen| {
+            seen.requests >= requests
+        });
+    }
+
+    fn until_complete(
+        &mut self,
+        what: &str,
+        subscriber: &mut Subscriber,
+        is_complete: impl Fn(&Self) -> bool,
+    ) {
+        if is_complete(self) {
+            return;
         }
+        read_until(subscriber, what, |delivery| {
+            match delivery {
+                Delivery::Committed(batch) => self.take(batch),
+                Delivery::SnapshotWanted { .. } | Delivery::ReadOnly(_) => {}
+                other => panic!("expected entries, got {other:?}"),
+            }
+            is_complete(self).then_some(())
+        });
     }
 
     /// Producer and number of each request, in the order of the shard.
@@ -269,11 +308,10 @@ pub fn subscriptions_start_at_any_index<F: Factory>(factory: &mut F) {
         // One more append, so that a subscription at the end gets a delivery too.
         log.append(first.id(), ShardId(2), vec![request(2, 0, "x")]).expect("space in the queue");
         let mut got = Seen::new();
-        while got.entries.get(&ShardId(1)).map_or(0, Vec::len) < (last.0 + 1 - from.0) as usize
-            || !got.entries.contains_key(&ShardId(2))
-        {
-            got.take(&next_batch(&mut subscriber));
-        }
+        got.until_complete("both shards have their entries", &mut subscriber, |got| {
+            got.entries.get(&ShardId(1)).map_or(0, Vec::len) >= (last.0 + 1 - from.0) as usize
+                && got.entries.contains_key(&ShardId(2))
+        });
         let expected = &seen.entries[&ShardId(1)][from.0 as usize - 1..];
         assert_eq!(got.entries.get(&ShardId(1)).map_or(&[][..], Vec::as_slice), expected);
     }
@@ -309,7 +347,7 @@ pub fn slow_subscribers_miss_nothing<F: Factory>(factory: &mut F) {
         new_chunks: Vec::new(),
         place: Vec::new(),
     };
-    log.save_snapshot(new).blocking_recv().expect("an answer").expect("stored");
+    save(&log, new).expect("stored");
     let mut late = Seen::new();
     late.until(REQUESTS as usize, &mut slow);
     assert_eq!(late.entries, seen.entries);
@@ -319,16 +357,10 @@ pub fn slow_subscribers_miss_nothing<F: Factory>(factory: &mut F) {
 }
 
 fn refusal(subscriber: &mut Subscriber) -> (ShardId, Request, Reason) {
-    loop {
-        match next(subscriber) {
-            Delivery::Refused { shard, request, reason } => return (shard, request, reason),
-            Delivery::Committed(_)
-            | Delivery::InDoubt { .. }
-            | Delivery::ReadOnly(_)
-            | Delivery::SnapshotWanted { .. } => {}
-            Delivery::Fatal(reason) => panic!("{reason}"),
-        }
-    }
+    read_until(subscriber, "a request is refused", |delivery| match delivery {
+        Delivery::Refused { shard, request, reason } => Some((*shard, request.clone(), *reason)),
+        _ => None,
+    })
 }
 
 pub fn requests_before_registration_are_refused<F: Factory>(factory: &mut F) {
@@ -347,7 +379,7 @@ pub fn requests_before_registration_are_refused<F: Factory>(factory: &mut F) {
     log.append(first.id(), ShardId::DIRECTORY, vec![registration]).expect("space in the queue");
     // The first delivery of the other subscriber is the registration: refusals go only to the
     // subscriber that appended.
-    match next(&mut other) {
+    match read_until(&mut other, "anything is delivered", |delivery| Some(delivery.clone())) {
         Delivery::Committed(batch) => {
             assert_eq!(batch[0].1.proposals[0].command, command);
             assert_eq!(batch[0].1.proposals[0].producer.sequence, 0);
@@ -386,11 +418,11 @@ pub fn a_snapshot_survives_a_restart<F: Factory>(factory: &mut F) {
         new_chunks: vec![chunk],
         place: Vec::new(),
     };
-    let saved = log.save_snapshot(new.clone()).blocking_recv().expect("an answer").expect("stored");
+    let saved = save(&log, new.clone()).expect("stored");
     assert_eq!((saved.meta, saved.chunks.len()), (meta, 1));
     assert_eq!(log.status().shards[&ShardId(1)].snapshot, at);
     let future = SnapshotMeta { index: Index(1000), ..meta };
-    let refused = log.save_snapshot(NewSnapshot { meta: future, ..new }).blocking_recv().expect("an answer");
+    let refused = save(&log, NewSnapshot { meta: future, ..new });
     assert!(refused.is_err(), "a snapshot beyond the end of the log");
     drop(subscriber);
     factory.close(log);
@@ -425,8 +457,8 @@ pub fn a_full_log_refuses_definitely_and_recovers<F: Factory>(factory: &mut F) {
         appended += 1;
         assert!(appended < 100_000, "the log never filled");
         // Each request is either committed or refused.
-        while kept.len() + refused.len() < appended as usize {
-            match next(&mut subscriber) {
+        read_until(&mut subscriber, "the request has an outcome", |delivery| {
+            match delivery {
                 Delivery::Committed(batch) => {
                     kept.extend(batch.iter().flat_map(|(_, entry)| entry.proposals.iter().map(|p| p.origin)));
                 }
@@ -435,14 +467,16 @@ pub fn a_full_log_refuses_definitely_and_recovers<F: Factory>(factory: &mut F) {
                     refused.push(request.origin);
                 }
                 Delivery::ReadOnly(now) => read_only = now.is_some(),
-                Delivery::InDoubt { .. } | Delivery::SnapshotWanted { .. } => {}
-                Delivery::Fatal(reason) => panic!("{reason}"),
+                _ => {}
             }
-        }
+            (kept.len() + refused.len() >= appended as usize).then_some(())
+        });
     }
     assert!(read_only && log.status().read_only.is_some(), "the subscribers were notified");
     factory.drain();
-    while !matches!(next(&mut subscriber), Delivery::ReadOnly(None)) {}
+    read_until(&mut subscriber, "the log is writable", |delivery| {
+        matches!(delivery, Delivery::ReadOnly(None)).then_some(())
+    });
     append_and_wait(&log, &mut subscriber, ShardId(1), 100_000..100_001);
     // No refused request is in the log, and the stream has no gap.
     let mut again = subscribe_to_all(&log);

@@ -107,13 +107,6 @@ impl Subscriber {
         self.deliveries.is_empty()
     }
 
-    /// The next delivery, for threads without a runtime.
-    #[cfg(test)]
-    pub(crate) fn blocking_next(&mut self) -> Option<Delivery> {
-        let queued = self.deliveries.blocking_recv();
-        self.record_dequeued(queued)
-    }
-
     fn record_dequeued(&self, queued: Option<Queued>) -> Option<Delivery> {
         let Queued { delivery, weight } = queued?;
         let before = self.backlog.bytes.fetch_sub(weight, Ordering::SeqCst);

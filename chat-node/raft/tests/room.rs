@@ -36,6 +36,7 @@ use chat_raft::{
 };
 use chat_state::ids::{Index, Lineage, MemberId, ShardId};
 use contract::status::Membership;
+use fixtures::retry;
 use tempfile::TempDir;
 use tokio::{net::TcpListener, runtime, time};
 
@@ -82,7 +83,7 @@ struct Running {
 static NUMBERS: AtomicU64 = AtomicU64::new(1);
 
 /// Timeout that expires only if something is broken, even on a slow host.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = fixtures::TIMEOUT;
 
 impl TestNode {
     fn new(name: &str, peers: &[String]) -> Self {
@@ -193,9 +194,9 @@ impl TestNode {
         drop((store, control));
         // A process would be gone by now, and its lock and port free.
         let disk = self.disk();
-        while disk.lock().is_err() || std::net::TcpListener::bind(&self.address).is_err() {
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        fixtures::until("the data directory and the port are free", || {
+            disk.lock().is_ok() && std::net::TcpListener::bind(&self.address).is_ok()
+        });
     }
 }
 
@@ -209,14 +210,7 @@ impl Drop for TestNode {
 
 /// Polls `probe` until it returns a value.
 async fn until<T>(what: &str, probe: impl Fn() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    while Instant::now() < deadline {
-        if let Some(found) = probe() {
-            return found;
-        }
-        time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("timed out waiting until {what}");
+    retry(what, async || probe().ok_or("not yet")).await
 }
 
 /// Starts three nodes. The first has bootstrapped the room, and all have joined.
@@ -258,10 +252,7 @@ async fn all_vote(nodes: &[TestNode]) {
 
 /// Transfers the leadership of a node's groups, and retries until others have taken it.
 async fn transfer_leadership(node: &TestNode) {
-    let deadline = Instant::now() + PATIENCE;
-    while let Err(error) = node.control().transfer_leadership().await {
-        assert!(Instant::now() < deadline, "{error}");
-    }
+    retry("others have taken the leadership", async || node.control().transfer_leadership().await).await;
 }
 
 /// Appends a text, and retries until it is acknowledged. The outcome of a failed attempt is
@@ -271,15 +262,8 @@ async fn append(node: &TestNode, text: &str) -> Index {
 }
 
 async fn append_to(node: &TestNode, shard: ShardId, text: &str) -> Index {
-    let deadline = Instant::now() + PATIENCE;
-    while Instant::now() < deadline {
-        if let Ok(index) = node.store().append(shard, text.as_bytes().into()).await {
-            return index;
-        }
-        // Some refusals come at once.
-        time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("{text} was not appended");
+    retry(&format!("{text} is appended"), async || node.store().append(shard, text.as_bytes().into()).await)
+        .await
 }
 
 /// The shard's texts up to `last`, without repetitions.
@@ -292,8 +276,11 @@ async fn read_to(node: &TestNode, last: &str) -> Vec<String> {
 async fn entries_to(node: &TestNode, last: &str) -> Vec<String> {
     let mut reader = node.store().reader(vec![Index(0); 3]);
     let mut texts = Vec::new();
+    let deadline = time::Instant::now() + PATIENCE;
     while texts.last().map(String::as_str) != Some(last) {
-        let entries = time::timeout(PATIENCE, reader.next()).await.expect("in time").expect("read");
+        let entries = time::timeout_at(deadline, reader.next()).await;
+        let entries =
+            entries.unwrap_or_else(|_| panic!("timed out waiting for {last} after {texts:?}")).expect("read");
         let of_shard = entries.into_iter().filter(|entry| entry.shard == SHARD);
         for (StoredEntry { index, payload, .. }, expected) in of_shard.zip(texts.len() as u64 + 1..) {
             assert_eq!(index, Index(expected));
@@ -412,16 +399,14 @@ async fn the_last_remaining_member_cannot_be_removed() {
     }
     let control = nodes[0].control();
     for member in &members[1..] {
-        while control.remove_member(*member).await.is_err() {
-            time::sleep(Duration::from_millis(50)).await;
-        }
+        retry("a member is removed", async || control.remove_member(*member).await).await;
     }
-    let refused = loop {
-        match control.remove_member(members[0]).await {
-            Err(AdminError::Failed(_)) => time::sleep(Duration::from_millis(50)).await,
-            other => break other,
-        }
-    };
+    let refused =
+        retry("the removal has an outcome", async || match control.remove_member(members[0]).await {
+            Err(failure @ AdminError::Failed(_)) => Err(failure),
+            other => Ok(other),
+        })
+        .await;
     assert!(matches!(&refused, Err(AdminError::Refused(_))), "{refused:?}");
     append(&nodes[0], "the room continues").await;
 }

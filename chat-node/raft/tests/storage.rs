@@ -161,7 +161,7 @@ fn write(store: &Store, group: u16, records: Vec<Record>) {
     let (done, written) = mpsc::channel();
     let on_done = Box::new(move |result: io::Result<()>| drop(done.send(result)));
     store.journal.submit(WriteRequest { group, records, done: Some(on_done) });
-    written.recv().expect("an answer").expect("it is written");
+    written.recv_timeout(fixtures::TIMEOUT).expect("an answer").expect("it is written");
 }
 
 async fn read(log: &GroupLog) -> Vec<Entry> {

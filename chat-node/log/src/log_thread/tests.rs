@@ -11,7 +11,7 @@ use chat_state::{
 use super::*;
 use crate::{
     clock::SystemClock,
-    conformance_tests::{self, Factory, Opened, SHARDS},
+    conformance_tests::{self, Factory, Opened, SHARDS, in_time, read_until, save},
     disk::{Disk, FileDisk, memory::MemoryDisk},
     identity::Identity,
     local::{LocalLog, LocalOptions},
@@ -136,7 +136,7 @@ fn detach(n: u64) -> Request {
 }
 
 fn next(subscriber: &mut Subscriber) -> Delivery {
-    subscriber.blocking_next().expect("the log runs")
+    read_until(subscriber, "anything is delivered", |delivery| Some(delivery.clone()))
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn a_failed_sync_acknowledges_nothing_and_is_reported() {
         Delivery::Fatal(reason) => assert!(reason.contains("cannot sync wal-0000000000000001"), "{reason}"),
         other => panic!("{other:?}"),
     }
-    assert!(subscriber.blocking_next().is_none(), "nothing comes after it");
+    assert!(in_time("the subscription ends", subscriber.next()).is_none(), "nothing comes after it");
     log.stop();
     assert_eq!(fatal_reason.lock().expect("a test").as_deref(), log.status().fatal.as_deref());
     let refused = log.append(subscriber.id(), ShardId::DIRECTORY, vec![detach(2)]);
@@ -180,26 +180,29 @@ fn detaching_goes_on_when_the_disk_is_full() {
     while log.status().read_only.is_none() {
         log.append(subscriber.id(), ShardId::DIRECTORY, vec![away(n)]).expect("space in the queue");
         n += 1;
-        while log.status().waiting > 0 {
-            std::thread::yield_now();
-        }
+        in_time("the queue is empty", async {
+            while log.status().waiting > 0 {
+                tokio::task::yield_now().await;
+            }
+        });
         assert!(n < 1000, "the disk never filled");
     }
     log.append(subscriber.id(), ShardId::DIRECTORY, vec![detach(7), away(8)]).expect("space in the queue");
     let (mut detached, mut refused) = (false, false);
-    while !(detached && refused) {
-        match next(&mut subscriber) {
+    read_until(&mut subscriber, "one request is committed and the other refused", |delivery| {
+        match delivery {
             Delivery::Committed(batch) => {
                 let mut proposals = batch.iter().flat_map(|(_, entry)| &entry.proposals);
                 detached |= proposals.any(|proposal| proposal.command == detach(7).command);
             }
             Delivery::Refused { request, reason, .. } => {
-                assert_eq!(reason, Reason::DiskFull);
-                refused |= request == away(8);
+                assert_eq!(*reason, Reason::DiskFull);
+                refused |= *request == away(8);
             }
             _ => {}
         }
-    }
+        (detached && refused).then_some(())
+    });
 }
 
 #[test]
@@ -215,11 +218,12 @@ fn requests_that_arrive_during_a_sync_share_the_next_one() {
     }
     drop(held);
     let (mut batches, mut requests) = (0, 0);
-    while requests < 1000 {
-        let Delivery::Committed(batch) = next(&mut subscriber) else { continue };
+    read_until(&mut subscriber, "all requests are committed", |delivery| {
+        let Delivery::Committed(batch) = delivery else { return None };
         batches += 1;
         requests += batch.iter().map(|(_, entry)| entry.proposals.len()).sum::<usize>();
-    }
+        (requests >= 1000).then_some(())
+    });
     assert!(batches <= 3, "{batches} commits for 1000 requests");
 }
 
@@ -255,6 +259,7 @@ fn a_requested_snapshot_compacts_the_log() {
     };
     let mut last = Index(0);
     let wanted = loop {
+        assert!(last.0 < 100_000, "the log never wants a snapshot");
         log.append(subscriber.id(), ShardId(2), vec![away(1)]).expect("space in the queue");
         match next(&mut subscriber) {
             Delivery::Committed(batch) => last = batch[0].1.index,
@@ -277,7 +282,7 @@ fn a_requested_snapshot_compacts_the_log() {
         new_chunks: Vec::new(),
         place: Vec::new(),
     };
-    log.save_snapshot(new).blocking_recv().expect("an answer").expect("stored");
+    save(&log, new).expect("stored");
     assert!(log.status().bytes < before);
     assert_eq!(log.status().compaction_blocked_by, None);
     let gone = log.subscribe([(ShardId(2), Index(1))].into()).map(|_| ());
@@ -290,9 +295,8 @@ fn a_delivery_wakes_an_async_subscriber() {
     let Opened { log, .. } = start(Arc::new(disk), not_fatal());
     log.set_incarnation(Incarnation(1));
     let mut subscriber = log.subscribe(BTreeMap::new()).expect("subscribed");
-    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let from = subscriber.id();
-    runtime.block_on(async {
+    in_time("the subscriber wakes up", async {
         let append = async {
             tokio::task::yield_now().await;
             log.append(from, ShardId(0), vec![detach(1)]).expect("space in the queue");

@@ -120,7 +120,9 @@ async fn a_member_that_forgot_a_message_helps_nobody_to_lead_without_it() {
     let mut nodes = three_nodes_from(first).await;
     append(&nodes[0], "on all disks").await;
     read_to(&nodes[2], "on all disks").await;
+    let deadline = Instant::now() + PATIENCE;
     while leader(&nodes) != Some(1) {
+        assert!(Instant::now() < deadline, "the second node never leads, but {:?}", leader(&nodes));
         transfer_leadership(&nodes[0]).await;
         transfer_leadership(&nodes[2]).await;
     }

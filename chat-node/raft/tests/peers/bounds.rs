@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use chat_raft::peers::{CallError, PeerOptions, Peers};
 use chat_state::ids::MemberId;
+use fixtures::{in_time, retry};
 use futures::{FutureExt, future};
 use tokio::{net::TcpStream, sync::mpsc};
 
@@ -80,8 +81,8 @@ async fn requests_in_progress_are_bounded() {
     let _second = one.call(TWO, "second".into(), PATIENCE);
     let third = one.call(TWO, "third".into(), PATIENCE).await;
     assert_eq!(third, Err(CallError::Unreachable("too many requests are waiting at the other node".into())));
-    assert_eq!(arrivals.recv().await.expect("arrived"), "first");
-    assert_eq!(arrivals.recv().await.expect("arrived"), "second");
+    assert_eq!(in_time("a request arrives", arrivals.recv()).await.expect("arrived"), "first");
+    assert_eq!(in_time("a request arrives", arrivals.recv()).await.expect("arrived"), "second");
     assert!(arrivals.try_recv().is_err(), "the third request was not processed");
 }
 
@@ -95,12 +96,11 @@ async fn connections_are_bounded() {
     assert!(matches!(error, CallError::Unreachable(_)), "{error}");
     drop(idle);
     // The other node may not have noticed the close yet.
-    let (from, _) = loop {
-        match one.ask(&address, "hello".into(), PATIENCE).await {
-            Ok(answer) => break answer,
-            Err(CallError::Unreachable(_)) => {}
-            Err(other) => panic!("{other}"),
-        }
-    };
+    let (from, _) =
+        retry("the slot is free", async || match one.ask(&address, "hello".into(), PATIENCE).await {
+            Err(error @ CallError::Unreachable(_)) => Err(error),
+            other => Ok(other.expect("answered")),
+        })
+        .await;
     assert_eq!(from, two.member);
 }

@@ -11,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use chat_raft::peers::{CallError, PeerIdentity, serve};
 use chat_state::ids::MemberId;
+use fixtures::{in_time, retry};
 use futures::future;
 use tokio::{
     net::TcpListener,
@@ -55,7 +56,7 @@ async fn requests_take_effect_in_the_order_of_the_calls() {
         assert_eq!(answer.expect("answered"), body);
     }
     for body in expected {
-        assert_eq!(sightings.recv().await, Some(body));
+        assert_eq!(in_time("a request arrives", sightings.recv()).await, Some(body));
     }
 }
 
@@ -111,15 +112,12 @@ async fn a_timed_out_call_says_whether_it_was_sent() {
     // answer, whether the nodes were connected in time or not.
     let first = one.call(TWO, "first".into(), PATIENCE);
     drop(first);
-    loop {
-        match one.call(TWO, "request".into(), short).await {
-            Err(CallError::Unreachable(_)) => {}
-            other => {
-                assert_eq!(other, Err(CallError::TimedOut));
-                break;
-            }
-        }
-    }
+    let sent =
+        retry("a request is sent in time", async || match one.call(TWO, "request".into(), short).await {
+            Err(error @ CallError::Unreachable(_)) => Err(error),
+            other => Ok(other),
+        });
+    assert_eq!(sent.await, Err(CallError::TimedOut));
 }
 
 #[tokio::test]
@@ -140,7 +138,7 @@ async fn a_forgotten_member_is_unreachable() {
     let one = peers(me(1));
     one.set_addresses(TWO, vec![two.address.to_string()]);
     let call = one.call(TWO, "hello".into(), PATIENCE);
-    arrivals.recv().await.expect("arrived");
+    in_time("a request arrives", arrivals.recv()).await.expect("arrived");
     one.forget(TWO);
     assert_eq!(call.await, Err(CallError::Lost("this member was forgotten".into())));
     let error = one.call(TWO, "hello".into(), PATIENCE).await.expect_err("no address");
@@ -170,13 +168,12 @@ async fn the_new_address_of_a_moved_member_is_learned_from_its_call() {
     assert_eq!((from, answer), (MemberId(1), "a question".into()));
 
     // The loss of the old connection may not have been noticed yet.
-    let answer = loop {
-        match one.call(TWO, "after".into(), PATIENCE).await {
-            Err(CallError::Lost(_)) => {}
-            other => break other,
-        }
-    };
-    assert_eq!(answer.expect("answered"), "after");
+    let answer =
+        retry("the new connection is used", async || match one.call(TWO, "after".into(), PATIENCE).await {
+            Err(error @ CallError::Lost(_)) => Err(error),
+            other => Ok(other),
+        });
+    assert_eq!(answer.await.expect("answered"), "after");
 }
 
 #[tokio::test]
@@ -196,17 +193,15 @@ async fn the_next_address_is_tried_when_one_does_not_answer() {
 async fn asking_a_name_skips_the_own_node() {
     // Two addresses with the same port. Whether `localhost` resolves to both depends on the host.
     let names_both = tokio::net::lookup_host("localhost:1").await.expect("resolved").count() == 2;
-    let (listener, four) = loop {
+    let (listener, four) = retry("a port is free at both addresses", async || {
         let (listener, four) = listen().await;
-        if !names_both {
-            break (listener, four);
-        }
-        // The port may be taken at the other address.
-        if let Ok(six) = TcpListener::bind((Ipv6Addr::LOCALHOST, four.port())).await {
+        if names_both {
+            let six = TcpListener::bind((Ipv6Addr::LOCALHOST, four.port())).await?;
             tokio::spawn(serve(six, peers(me(2)), echo));
-            break (listener, four);
         }
-    };
+        Ok::<_, std::io::Error>((listener, four))
+    })
+    .await;
     let one = peers(me(1));
     tokio::spawn(serve(listener, one.clone(), echo));
     let asked = one.ask(&format!("localhost:{}", four.port()), "hello".into(), PATIENCE).await;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use chat_log::backoff::Backoff;
 use chat_raft::peers::{CallError, PeerIdentity, PeerOptions, Peers, serve};
 use chat_state::ids::MemberId;
+use fixtures::{in_time, retry};
 use futures::{FutureExt, future};
 use tokio::sync::{Notify, broadcast::error::TryRecvError, mpsc};
 
@@ -34,12 +35,12 @@ async fn callers_notice_a_lost_process() {
     let mut lost_members = one.lost_members();
     one.set_addresses(TWO, vec![two.address.to_string()]);
     let call = one.call(TWO, "hello".into(), PATIENCE);
-    arrivals.recv().await.expect("arrived");
+    in_time("a request arrives", arrivals.recv()).await.expect("arrived");
     assert!(!one.is_process_gone(TWO).await);
     drop(two);
     let lost = call.await;
     assert!(matches!(lost, Err(CallError::Lost(_))), "{lost:?}");
-    assert_eq!(lost_members.recv().await, Ok(TWO));
+    assert_eq!(in_time("the loss is reported", lost_members.recv()).await, Ok(TWO));
     assert!(one.is_process_gone(TWO).await);
 }
 
@@ -61,9 +62,9 @@ async fn callees_notice_a_lost_process() {
         }
     };
     let two = start_with(other, TWO, echo, background);
-    assert_eq!(answered.recv().await.expect("asked").expect("answered"), "hello");
+    assert_eq!(in_time("the call ends", answered.recv()).await.expect("asked").expect("answered"), "hello");
     drop(two);
-    assert_eq!(lost_members.recv().await, Ok(TWO));
+    assert_eq!(in_time("the loss is reported", lost_members.recv()).await, Ok(TWO));
 }
 
 #[tokio::test]
@@ -94,12 +95,12 @@ async fn a_clean_close_is_not_a_loss() {
             asked.send(answer).expect("the receiver exists");
         };
         let node = start_with(three, MemberId(3), echo, background);
-        answered.recv().await.expect("asked").expect("answered");
+        in_time("the call ends", answered.recv()).await.expect("asked").expect("answered");
         node
     };
     assert_eq!(lost_members.try_recv(), Err(TryRecvError::Empty));
     drop(node);
-    assert_eq!(lost_members.recv().await, Ok(MemberId(3)));
+    assert_eq!(in_time("the loss is reported", lost_members.recv()).await, Ok(MemberId(3)));
 }
 
 /// Short timeouts, since the tests wait for them.
@@ -204,9 +205,7 @@ async fn received_frames_are_read_before_the_silence_timeout_after_a_pause() {
     std::thread::sleep(Duration::from_millis(2500));
     // Wait until the other node has pinged: on a slow host it may have been paused as well.
     let turned = turns.load(Ordering::Relaxed);
-    while turns.load(Ordering::Relaxed) < turned + 3 {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    fixtures::until("the other node runs", || turns.load(Ordering::Relaxed) >= turned + 3);
     tokio::task::yield_now().await;
     release.notify_one();
     assert_eq!(waiting.await.expect("answered"), "wait");
@@ -221,16 +220,13 @@ async fn a_restarted_member_is_reconnected() {
     one.call(TWO, "hello".into(), PATIENCE).await.expect("answered");
     serving.abort();
     let _ = serving.await;
-    while one.call(TWO, "hello".into(), PATIENCE).await.is_ok() {
-        tokio::task::yield_now().await;
-    }
+    retry("calls fail", async || one.call(TWO, "hello".into(), PATIENCE).await.err().ok_or("answered")).await;
     let (listener, _) = listen_at(address).await;
     tokio::spawn(serve(listener, peers(PeerIdentity { name: "second".into(), ..me(2) }), echo));
-    loop {
-        match one.call(TWO, "hello".into(), PATIENCE).await {
-            Ok(answer) => break assert_eq!(answer, "hello"),
-            Err(CallError::Unreachable(_) | CallError::Lost(_)) => tokio::task::yield_now().await,
-            Err(other) => panic!("{other}"),
-        }
-    }
+    let answer =
+        retry("the member is reconnected", async || match one.call(TWO, "hello".into(), PATIENCE).await {
+            Err(error @ (CallError::Unreachable(_) | CallError::Lost(_))) => Err(error),
+            other => Ok(other),
+        });
+    assert_eq!(answer.await.expect("answered"), "hello");
 }

@@ -13,7 +13,7 @@ use chat_state::ids::MemberId;
 use tokio::{net::TcpListener, sync::oneshot};
 
 /// Timeout that expires only if something is broken.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const PATIENCE: Duration = fixtures::TIMEOUT;
 
 pub(crate) fn me(member: u64) -> PeerIdentity {
     PeerIdentity {
@@ -92,7 +92,7 @@ where
             let _ = stopped.await;
         });
     });
-    let address = told.recv().expect("it listens");
+    let address = told.recv_timeout(PATIENCE).expect("it listens");
     Node { address, member, stop: Some(stop), thread: Some(thread) }
 }
 

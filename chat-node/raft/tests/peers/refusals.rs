@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use chat_raft::peers::{CallError, PeerIdentity, Peers, serve};
 use chat_state::ids::MemberId;
+use fixtures::{in_time, retry};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::nodes::{PATIENCE, echo, listen, me, options, peers, start};
@@ -44,13 +45,12 @@ async fn a_node_of_another_cluster_is_refused() {
 
     // The established connection is refused nevertheless.
     two.set_cluster(Some(2));
-    let refused = loop {
-        match one.call(TWO, Bytes::new(), PATIENCE).await {
-            Err(CallError::Refused(reason)) => break reason,
-            Err(CallError::Lost(_)) | Ok(_) => {}
-            other => panic!("{other:?}"),
-        }
-    };
+    let refused = retry("the call is refused", async || match one.call(TWO, Bytes::new(), PATIENCE).await {
+        Err(CallError::Refused(reason)) => Ok(reason),
+        outcome @ (Err(CallError::Lost(_)) | Ok(_)) => Err(outcome),
+        other => panic!("{other:?}"),
+    })
+    .await;
     // Either node may have noticed it first.
     assert!(
         refused.contains("cluster 0000000000000002") && refused.contains("cluster 0000000000000001"),
@@ -58,13 +58,12 @@ async fn a_node_of_another_cluster_is_refused() {
     );
 
     two.set_cluster(Some(1));
-    let echoed = loop {
-        match one.call(TWO, "hello".into(), PATIENCE).await {
-            Err(CallError::Refused(_)) => tokio::task::yield_now().await,
-            other => break other,
-        }
-    };
-    assert_eq!(echoed.expect("both belong to the same cluster"), "hello");
+    let echoed =
+        retry("the call is accepted", async || match one.call(TWO, "hello".into(), PATIENCE).await {
+            Err(error @ CallError::Refused(_)) => Err(error),
+            other => Ok(other),
+        });
+    assert_eq!(echoed.await.expect("both belong to the same cluster"), "hello");
 }
 
 #[tokio::test]
@@ -100,7 +99,7 @@ async fn a_client_that_is_not_a_node_is_refused() {
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("written");
     let mut received = Vec::new();
     stream.shutdown().await.expect("shut");
-    stream.read_to_end(&mut received).await.expect("a goodbye");
+    in_time("the node closes the connection", stream.read_to_end(&mut received)).await.expect("a goodbye");
     let received = String::from_utf8_lossy(&received);
     assert!(
         received.ends_with("this is not the protocol between nodes (frame length 1195725856)"),

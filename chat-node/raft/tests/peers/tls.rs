@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chat_raft::peers::{CallError, Peers, Tls};
 use chat_state::ids::MemberId;
-use fixtures::Authority;
+use fixtures::{Authority, in_time};
 use futures::future;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -71,7 +71,7 @@ async fn nodes_with_the_same_ca_connect() {
     future::join_all(calls).await;
     let mut lost_members = one.lost_members();
     drop(two);
-    assert_eq!(lost_members.recv().await, Ok(TWO));
+    assert_eq!(in_time("the loss is reported", lost_members.recv()).await, Ok(TWO));
 }
 
 async fn refused(one: Option<Tls>, two: Option<Tls>) -> String {

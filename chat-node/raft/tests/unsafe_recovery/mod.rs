@@ -194,7 +194,9 @@ async fn unsafe_recovery_is_refused_on_a_less_complete_member() {
     append(&nodes[2], "message 1").await;
     read_to(&nodes[0], "message 1").await;
     let leads = |node: &TestNode| super::leader(std::slice::from_ref(node)).is_some();
+    let deadline = Instant::now() + PATIENCE;
     while leads(&nodes[0]) {
+        assert!(Instant::now() < deadline, "the first node keeps its leadership");
         transfer_leadership(&nodes[0]).await;
     }
     for mut node in nodes.drain(2..) {
@@ -233,13 +235,11 @@ fn pair(nodes: &[TestNode]) -> Option<(usize, usize)> {
 
 #[tokio::test]
 async fn unsafe_recovery_keeps_shards_that_have_a_quorum() {
-    let (mut nodes, (one, other)) = loop {
+    let (mut nodes, (one, other)) = retry("the shards of a room have different voters", async || {
         let nodes = room(5, 1).await;
-        // In rare cases all shards have the same voters.
-        if let Some(pair) = pair(&nodes) {
-            break (nodes, pair);
-        }
-    };
+        pair(&nodes).map(|pair| (nodes, pair)).ok_or("in rare cases all shards have the same voters")
+    })
+    .await;
     for lost in [one, other] {
         nodes[lost].kill();
         nodes.remove(lost);

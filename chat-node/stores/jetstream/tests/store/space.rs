@@ -7,6 +7,7 @@ use std::{
 
 use chat_jetstream::test_server::TestServer;
 use chat_log::{
+    conformance_tests::{read_until, save},
     log::{Delivery, Log, Reason},
     snapshot::{NewChunk, NewSnapshot, SnapshotMeta},
 };
@@ -39,13 +40,13 @@ fn large_snapshots_are_stored_and_obsolete_ones_removed() {
     for _ in 0..5 {
         node.store_one();
         let new = snapshot(&node, state.clone(), chunk.clone());
-        node.log.save_snapshot(new).blocking_recv().expect("answered").expect("saved");
+        save(&node.log, new).expect("saved");
         sizes.push(server.stream_bytes());
     }
     // Two snapshots are kept, and the chunk that both refer to.
     assert!(sizes[4] < 8 << 20 && sizes[4] > 7 << 20, "{sizes:?}");
     let late = snapshot(&node, Vec::new(), Vec::new());
-    let error = node.log.save_snapshot(late).blocking_recv().expect("answered").expect_err("not newer");
+    let error = save(&node.log, late).expect_err("not newer");
     assert!(error.to_string().contains("is not newer"), "{error}");
     let (opened, _runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     let (loaded, chunks) = &opened.snapshots.of[&SHARD];
@@ -64,15 +65,10 @@ fn the_largest_request_fits_into_a_message() {
     // Counted with 128 bytes besides its text and prefix.
     message.text = "x".repeat((1 << 20) - 128 - message.prefix.len());
     node.log.append(node.subscriber.id(), SHARD, vec![largest]).expect("space in the queue");
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        assert!(Instant::now() < deadline, "the request is not stored");
-        match node.subscriber.try_next() {
-            Some(Delivery::Committed(_)) => return,
-            Some(Delivery::Refused { reason, .. }) => panic!("{reason}"),
-            _ => std::thread::sleep(Duration::from_millis(1)),
-        }
-    }
+    read_until(&mut node.subscriber, "the request is stored", |delivery| match delivery {
+        Delivery::Refused { reason, .. } => panic!("{reason}"),
+        _ => matches!(delivery, Delivery::Committed(_)).then_some(()),
+    });
 }
 
 #[test]
@@ -106,7 +102,7 @@ fn snapshots_make_space_in_a_full_stream() {
             }
             Some(Delivery::SnapshotWanted { shard }) if shard == SHARD => {
                 let new = snapshot(&node, vec![7; 100_000], Vec::new());
-                node.log.save_snapshot(new).blocking_recv().expect("answered").expect("saved");
+                save(&node.log, new).expect("saved");
             }
             Some(Delivery::Fatal(reason)) => panic!("{reason}"),
             Some(_) => {}

@@ -30,7 +30,7 @@ fn save(node: &Node<ValkeyStore>, shard: ShardId, history: &mut Vec<ChunkRef>, n
     let state = b"what a replica holds".to_vec();
     let new = NewSnapshot { meta, state, kept_chunks, new_chunks: new, place: Vec::new() };
     // Refused if the store has it already.
-    if let Ok(saved) = node.log.save_snapshot(new).blocking_recv().expect("answered")
+    if let Ok(saved) = chat_log::conformance_tests::save(&node.log, new)
         && shard == ShardId(1)
     {
         *history = saved.chunks;

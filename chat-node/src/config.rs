@@ -1,4 +1,6 @@
 //! The configuration of a node: the file, the flags that override it, and the rules for both.
+//!
+//! `rules.rs` checks the ranges, and `file_watch.rs` notices changes for a reload.
 
 use std::{
     fs,

@@ -4,6 +4,10 @@
 //! ([`worker`]). Another thread accepts connections and answers HTTP ([`listeners::acceptor`]). The log has
 //! its own thread, and one thread writes snapshots ([`worker::snapshots`]). The main thread answers probes
 //! ([`admin`]) and supervises the others ([`startup::node`]).
+//!
+//! `cli.rs` has the flags and subcommands, `config.rs` reads the file, and `logging.rs` sets up the node's
+//! own log. `accounts/mod.rs` and `certificates/mod.rs` load what administrators provide. `backup/mod.rs` and
+//! `check.rs` are the commands `backup`, `restore` and `check`.
 
 mod accounts;
 mod admin;

@@ -12,6 +12,13 @@
 //!
 //! The tests in `plan` run random sequences of user actions and failures against the model of
 //! Kubernetes in `testing`, and check that the room settles after each.
+//!
+//! Beside the stages:
+//! - The process: flags (`cli.rs`), startup (`run.rs`), leader election (`lease.rs`), probes (`health.rs`),
+//!   `metrics.rs`, retries (`backoff.rs`).
+//! - Decisions across rooms and time: turns in an upgrade (`upgrades.rs`), sizes by the time of the week
+//!   (`schedule.rs`), how often changing numbers reach the status (`counters.rs`).
+//! - Kubernetes: labels and names (`names.rs`), why a pod is stuck (`pods.rs`), `jobs.rs`, `quantity.rs`.
 
 pub mod api;
 pub mod apply;

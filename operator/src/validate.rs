@@ -1,5 +1,9 @@
 //! Second stage: turns spec and observed state into a typed [`Room`], or into the errors that its
 //! author has to fix. Pure.
+//!
+//! Parts of the spec have their own files: `listeners.rs`, `chat.rs`, `autoscaling.rs`, `backup.rs`,
+//! `pod_template.rs`. `node_config.rs` makes the nodes' configuration, `other_versions.rs` checks nodes of
+//! another version, and `restarts.rs` decides whether a change restarts the nodes.
 
 mod autoscaling;
 mod backup;

@@ -5,6 +5,10 @@
 //!
 //! Sources: the Modern IRC Client Protocol (modern.ircdocs.horse), the IRCv3 specifications
 //! (ircv3.net), RFC 2812.
+//!
+//! `framer.rs` finds the ends of lines, `line.rs` and `tags.rs` parse them, and `write.rs` writes them.
+//! `name.rs` has the rules for nicks and channel names, `casemap.rs` compares them, and `mask.rs` matches
+//! bans. The lists are `capability.rs`, `numeric.rs` and `isupport.rs`.
 
 pub mod capability;
 pub mod casemap;

@@ -17,6 +17,18 @@
 //!
 //! A node that followed only a part of the room would need such a model. Events contain enough for
 //! it.
+//!
+//! Imports run downwards in this list:
+//! - `background_jobs/mod.rs`: proposals that no client asks for.
+//! - `commands/mod.rs`: runs a client's lines in order.
+//! - `delivery/mod.rs`: turns events into lines.
+//! - `registration/mod.rs`, `resume/mod.rs`, `sign_in/mod.rs`: how a connection gets a session, continues
+//!   one, and signs in.
+//! - `request.rs` and `reply/mod.rs`: who asks, with the label of the replies; numerics, and the wording of
+//!   `reply/refusals.rs`.
+//! - `worker/mod.rs`: [`Worker`] and the data that it holds.
+//! - `connection/mod.rs`, `lines/mod.rs`, `replicas.rs`, `close.rs`, `limits.rs`: a connection's state and
+//!   rate limit, lines with their tags, the room's state, close codes, fixed limits.
 
 mod background_jobs;
 mod close;

@@ -1,5 +1,8 @@
 //! The admin port: probes, metrics and status. It runs on the main thread, away from the workers,
 //! so that it answers even under load.
+//!
+//! The routes are here. `metrics.rs` has the metrics, `shared_state.rs` status, health and reloads, and
+//! `control_api.rs` the operator's requests.
 
 pub(crate) mod control_api;
 pub(crate) mod flushes;

@@ -1,6 +1,11 @@
 //! Binds all listeners of a node before anything else, so that a port in use is reported at once.
 //! Until the node can serve clients, their connections are refused, and they try another node
 //! instead of waiting.
+//!
+//! - Accepting: the thread (`acceptor.rs`), IRC (`tcp.rs`), limits per node and address (`admission.rs`).
+//! - HTTP: limits of requests (`http.rs`), `https.rs`, the web client with its headers and the WebSocket
+//!   handshake (`web.rs`), pages of other sites (`origin.rs`).
+//! - Proxies: `trusted_proxies.rs`, `proxy_protocol.rs`, `forwarded.rs`.
 
 pub(crate) mod acceptor;
 pub(crate) mod admission;

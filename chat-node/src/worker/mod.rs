@@ -5,6 +5,10 @@
 //! costs a thousand writes but no additional wake-ups, and a connection costs no more than the
 //! state of its socket. Everything that becomes ready together is read, appended to the log and
 //! written together.
+//!
+//! `pool.rs` assigns connections to workers. `connections.rs` reads and writes each `socket.rs`, over
+//! `transport.rs` (TLS) and `websocket.rs`. `stats.rs` has the counters and histograms. `password_hasher.rs`
+//! and `snapshots.rs` are threads for slow work.
 
 mod connections;
 pub(crate) mod job_runner;

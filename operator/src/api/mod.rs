@@ -4,6 +4,11 @@
 //! reads it. Constants that never depend on the cluster are defaults of the schema, so that
 //! `kubectl get -o yaml` shows the values in force; `replicas` has no default, because other
 //! programs own it.
+//!
+//! `spec.rs` is the top level, with a file for each part: `mode.rs`, `node.rs` with `resources.rs`,
+//! `network.rs`, `chat.rs`, `autoscaling.rs`, `backup.rs`, `pod_template.rs`. `status.rs` is the status, and
+//! `experiment.rs` the other resource. `validation_rules.rs` has the rules across fields, and `crd.rs` the
+//! columns of `kubectl get`.
 
 mod autoscaling;
 mod backup;

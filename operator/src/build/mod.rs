@@ -1,4 +1,8 @@
 //! Pure builders for the objects of a room, one file per kind.
+//!
+//! Both workloads (`deployment.rs`, `stateful_set.rs`) get their pods from `node_pod.rs`, with `security.rs`,
+//! `volumes.rs` and the user's `pod_overrides.rs`. `store/mod.rs` builds the managed Valkey, and
+//! `backup/mod.rs` the Jobs.
 
 pub mod backup;
 mod certificate_secret;

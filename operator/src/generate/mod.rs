@@ -1,5 +1,9 @@
 //! `operator generate`: generates files of the repository from the code. They are committed and
 //! checked for drift.
+//!
+//! `install.rs` writes the plain manifests, `rbac.rs` the permissions, `examples.rs` the example rooms,
+//! `values_schema.rs` the schema of the chart's values, and `configuration.rs` the reference of the node's
+//! file.
 
 mod configuration;
 mod examples;

@@ -4,6 +4,10 @@
 //! not hold before they are created, because a foreign object of that name must not be changed. It
 //! reads the volumes and Kubernetes nodes that pods wait for. It reads the events of a workload
 //! whose pods are not created, and the pods of Jobs that take or restore a backup.
+//!
+//! `caches.rs` has the watches. Other files find objects that exist already (`adoption.rs`), what admission
+//! policies change (`mutations.rs`), foreign `autoscalers.rs`, an `other_operator.rs`, and why Kubernetes
+//! creates no pods (`refused_pods.rs`).
 
 pub(crate) mod adoption;
 mod autoscalers;

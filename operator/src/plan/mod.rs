@@ -2,6 +2,12 @@
 //!
 //! A plan writes an object only if it differs from the existing one, and takes at most one
 //! disruptive step.
+//!
+//! - Every room: whether an object differs (`difference.rs`), configuration reloads (`settings.rs`), the
+//!   Service's traffic policy (`exposure.rs`), moving clients (`rebalance.rs`), `backup.rs`, `upgrade.rs`.
+//! - Stateless rooms: `scale.rs`.
+//! - Stateful rooms: `bootstrap.rs`, `membership.rs`, `rollout.rs`, `storage.rs`, `restored_volumes.rs`,
+//!   volumes on lost Kubernetes nodes (`stranded.rs`), `unsafe_recovery.rs`.
 
 pub mod backup;
 pub mod bootstrap;

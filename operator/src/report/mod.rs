@@ -1,5 +1,10 @@
 //! Fifth stage: reports to the user. Writes the status only if it changed, and publishes an event
 //! when a condition turns.
+//!
+//! `status.rs` assembles the status from `conditions.rs` and `guarantees.rs`; `events.rs` publishes the
+//! events, and `steps.rs` words the steps of a plan for both. The other files report one subject each:
+//! `nodes.rs`, the `store.rs`, `volumes.rs`, `backup.rs`, the last `failover.rs`, spare capacity
+//! (`places.rs`), a stateful room that waits (`stateful.rs`).
 
 mod backup;
 pub mod condition_types;

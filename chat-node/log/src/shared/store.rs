@@ -1,7 +1,16 @@
 //! The trait that a shared store implements to hold a log. One implementation per kind of store.
 //!
-//! A new kind also needs its place in `LogConfig` (`chat-node/contract/src/config.rs`), in
-//! `chat-node/src/startup/open.rs`, and in `operator/src/api/mode.rs`.
+//! A new kind of store needs:
+//! 1. A crate in `chat-node/stores` that implements [`Store`] and [`Reader`]; `postgres` is the shortest
+//!    example. `opening.rs` reads URL and certificates, and reloads them.
+//! 2. A test server with the traits of `dev/fixtures/src/store_server.rs`. `store_tests::run_all` runs the
+//!    tests that every store must pass, and `on_every_store!` in `chat-node/tests/server/store.rs` those of
+//!    whole nodes.
+//! 3. `LogConfig` in `chat-node/contract/src/config.rs`, ranges in `chat-node/contract/src/ranges.rs`, and an
+//!    arm each in `chat-node/src/startup/open.rs` and `chat-node/src/startup/node.rs`.
+//! 4. `Store` in `operator/src/api/mode.rs` and `operator/src/validate.rs`, and an example in
+//!    `operator/src/generate/examples.rs`; then `cargo xtask generate`.
+//! 5. A page in the manual, and a row in `docs/formats.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

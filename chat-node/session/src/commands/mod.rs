@@ -3,6 +3,12 @@
 //! Commands take effect in the order in which they were sent. Messages may be in flight in the log
 //! together. Every other command, and a message behind one, waits until everything before it has
 //! been answered. A reply therefore always reflects the client's earlier commands.
+//!
+//! `input.rs` queues the lines, `table.rs` lists every command, and `timers.rs` has the timeouts of
+//! connections. A file for each topic carries the commands out: `channel.rs`, `message.rs`, `mode.rs`,
+//! `moderate.rs`, `history.rs`, `users.rs` with WHOIS, `who.rs`, `list.rs`, `monitor.rs`, `read_marker.rs`,
+//! `account.rs` with NickServ, `channel_service.rs` with ChanServ, `server_operator.rs`, `session.rs` with
+//! NICK and QUIT, `server.rs` with MOTD.
 
 mod account;
 mod channel;

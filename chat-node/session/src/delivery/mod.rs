@@ -1,5 +1,9 @@
 //! Delivery of committed entries: applies them and sends lines to every affected connection of this
 //! worker.
+//!
+//! `sessions.rs`, `users.rs` and `accounts.rs` have the events of the directory, `channels.rs` those of
+//! channel shards. `audience.rs` decides who hears of members, and `fan_out.rs` sends one line to many
+//! connections.
 
 mod accounts;
 pub(crate) mod audience;

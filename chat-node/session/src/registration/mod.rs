@@ -1,4 +1,7 @@
 //! Registration of a connection: CAP, then NICK, USER and PASS, or RESUME in place of these three.
+//!
+//! `capabilities.rs` negotiates, `opening.rs` asks the directory for the session, and `welcome.rs` sends the
+//! first lines with ISUPPORT.
 
 mod capabilities;
 mod early_account;

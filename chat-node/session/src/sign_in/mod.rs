@@ -1,4 +1,7 @@
 //! Signing in and out, with passwords, certificates and tokens.
+//!
+//! `sasl.rs` has the mechanisms, `accounts.rs` passwords, `identity_tokens.rs` identity providers,
+//! `devices.rs` staying signed in, and `limits.rs` the limits on failed attempts.
 
 pub(crate) mod accounts;
 pub(crate) mod devices;

@@ -1,5 +1,11 @@
 //! Shards 1..=S: the channels whose names hash to the shard, and the direct messages of the users
 //! whose home shard it is.
+//!
+//! - Channels: lists, invitations and who may do what (`channel.rs`), `membership.rs`, `modes.rs`,
+//!   `flood_limits.rs`, `declared.rs` channels, `registrations.rs`, members whose lost connection is not
+//!   announced yet (`absences.rs`).
+//! - Messages: `messages.rs` and their repetitions, the history of one `conversation.rs`, and how much
+//!   `history.rs` is kept.
 
 mod absences;
 mod apply;

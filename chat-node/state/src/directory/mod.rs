@@ -1,4 +1,9 @@
 //! Shard 0, the directory: users, their sessions, and the nodes to which the sessions are attached.
+//!
+//! - Presence: `users.rs`, `sessions.rs`, how many may stay `detached.rs`, `nodes.rs`.
+//! - Accounts: `accounts.rs`, `identities.rs` of a provider, `devices.rs`, users without a client
+//!   (`absent_users.rs`), `mailboxes.rs`, `read_markers.rs`.
+//! - Moderation: `server_operators.rs`, `server_bans.rs`, `hidden_hosts.rs`.
 
 mod absent_users;
 mod accounts;

@@ -11,6 +11,9 @@
 //!
 //! Snapshots, the number of shards and the leader are messages of the same stream, so that a restore
 //! or a loss of its end can never separate them from the entries.
+//!
+//! `credentials.rs` parses the URL, `stream.rs` has the stream's settings and decides whether a server can
+//! hold a log, and `names.rs` has the subjects. `store.rs` appends and `reader.rs` reads.
 
 mod api;
 mod connection;

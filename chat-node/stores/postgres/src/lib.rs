@@ -14,6 +14,10 @@
 //! another connection. The table `run` is unlogged: PostgreSQL empties it after a crash, on a
 //! promoted standby and in a restored backup, which is when the end of the log may have been lost.
 //! Appends need its row, and whoever writes a new one begins a new lineage.
+//!
+//! `endpoint.rs` parses the URL, `connection.rs` decides whether a server can hold a log, and `promise.rs`
+//! what it promises. `schema.rs` has the tables, `store.rs` appends and `reader.rs` reads. Long statements
+//! are in the folder `sql`.
 
 mod connection;
 mod connections;

@@ -3,6 +3,10 @@
 //! Lua scripts on the server assign dense indexes and the server's time to entries, refuse appends
 //! of another lineage, and activate a snapshot and trim the stream in one step. [`ValkeyStore`]
 //! implements [`Store`](chat_log::shared::store::Store), which `chat-log` runs on a thread.
+//!
+//! `url.rs`, `primary.rs` and `sentinel.rs` find the server, `server.rs` decides whether it can hold a log,
+//! and `durability.rs` and `replication.rs` what it promises. `store.rs` appends and `reader.rs` reads, with
+//! `keys.rs` and the Lua `scripts.rs`.
 
 mod connections;
 mod credentials;

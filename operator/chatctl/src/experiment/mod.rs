@@ -1,4 +1,10 @@
 //! Runs an experiment: every arm gets the same load, one after the other, in a room of its own.
+//!
+//! - Input: the manifest (`file.rs`), and the number of clients over time (`load.rs`).
+//! - A run: one `arm.rs`, its clients (`population.rs`), its autoscaler (`scaling.rs`, the emulated
+//!   `hpa.rs`), and the search for what one node serves (`calibrate.rs`).
+//! - Where it runs: `local_room.rs` with `cpu_limit.rs`, `cluster_room.rs` with `job.rs`, or `simulation.rs`.
+//! - Output: `results.rs`, their summary (`table.rs`), `charts.rs`, and the HTML file (`report.rs`).
 
 mod admin;
 mod arm;

@@ -8,7 +8,7 @@ use std::{env, error::Error, fs, iter, time::Duration};
 use chat_trust::Trust;
 use contract::config;
 use reqwest::{
-    NoProxy, Proxy, RequestBuilder, StatusCode,
+    NoProxy, Proxy, RequestBuilder, StatusCode, Url,
     header::{AUTHORIZATION, CONTENT_TYPE},
     redirect::Policy,
 };
@@ -116,10 +116,24 @@ impl Client {
 /// The proxy that the environment names, except for the hosts in `NO_PROXY`.
 fn proxy(variable: impl Fn(&str) -> Option<String>) -> Option<Proxy> {
     let urls = PROXY_VARIABLES.into_iter().filter_map(&variable);
-    let proxy = urls.filter(|url| !url.starts_with("socks")).find_map(|url| Proxy::all(url).ok())?;
+    let proxy = urls.filter(|url| !url.starts_with("socks")).find(|url| Proxy::all(url).is_ok())?;
     let exceptions = variable("NO_PROXY").or_else(|| variable("no_proxy")).unwrap_or_default();
-    // reqwest knows `*.example.org` only as `.example.org`.
-    Some(proxy.no_proxy(NoProxy::from_string(&exceptions.replace("*.", "."))))
+    let names_and_networks = NoProxy::from_string(&exceptions);
+    let unless_wildcard = move |url: &Url| {
+        let host = url.host_str().unwrap_or_default();
+        (!exceptions.split(',').any(|pattern| wildcard_matches(pattern, host))).then(|| proxy.clone())
+    };
+    Some(Proxy::custom(unless_wildcard).no_proxy(names_and_networks))
+}
+
+/// Whether `host` matches an exception that reqwest does not know: `*.example.org`, `10.*` or `10.`.
+fn wildcard_matches(pattern: &str, host: &str) -> bool {
+    let pattern = pattern.trim().to_ascii_lowercase();
+    match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
+        (Some(end), _) => host.ends_with(end),
+        (_, Some(start)) => host.starts_with(start),
+        _ => pattern.ends_with('.') && host.starts_with(&pattern),
+    }
 }
 
 /// The innermost cause, which reqwest's own text leaves out, and what helps.
@@ -217,13 +231,18 @@ mod tests {
         let (provider, proxy_url) = (server(), server());
         for name in PROXY_VARIABLES {
             // Only a proxy gets the whole URL.
-            for (exceptions, target) in [("", provider.as_str()), ("*.example.org,127.0.0.1", "")] {
+            let proxied = ["", "*.example.org,10.*,10."].map(|exceptions| (exceptions, provider.as_str()));
+            let direct = ["a.example, 127.0.0.1", "127.0.0.0/8", "127.*", "127.0.", "*.0.1", "*"];
+            for (exceptions, target) in proxied.into_iter().chain(direct.map(|exceptions| (exceptions, ""))) {
                 let environment = [(name, proxy_url.as_str()), ("NO_PROXY", exceptions)];
                 let proxy = proxy(|wanted| {
                     environment.iter().find(|(name, _)| *name == wanted).map(|(_, value)| (*value).to_owned())
                 });
                 let request: String = Client { proxy, ..client() }.get(&format!("{provider}/echo")).unwrap();
-                assert!(request.starts_with(&format!("GET {target}/echo ")), "{name}: {request}");
+                assert!(
+                    request.starts_with(&format!("GET {target}/echo ")),
+                    "{name}, {exceptions}: {request}"
+                );
             }
         }
     }

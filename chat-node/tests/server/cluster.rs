@@ -3,7 +3,6 @@
 use std::{
     fs, io,
     net::{SocketAddr, TcpStream},
-    path::Path,
 };
 
 use contract::status::{Durability, Membership, NodeState, NodeStatus};
@@ -13,10 +12,8 @@ use crate::{
     client::{Client, tag},
     node::{NO_RATE_LIMIT, Node, Starting, admin, eventually, program, temp_dir},
     room::{Room, join, status},
+    store::{RESUMABLE, resume, token},
 };
-
-const RESUMABLE: &str =
-    "message-tags batch echo-message server-time draft/chathistory chatroom.dev/id chatroom.dev/resume";
 
 /// Asks a node to remove a member; returns the status code.
 fn remove(node: SocketAddr, member: &str) -> u16 {
@@ -41,15 +38,6 @@ fn exchange_message(clients: &mut [Client], from: usize, text: &str) {
     }
 }
 
-fn resume(node: &Node, token: &str, seen: &str) -> Client {
-    let mut client = Client::tcp(node);
-    client.send("CAP LS 302");
-    client.send(&format!("CAP REQ :{RESUMABLE}"));
-    client.send(&format!("RESUME {token} {seen}"));
-    client.send("CAP END");
-    client
-}
-
 #[test]
 fn no_message_is_lost_when_a_leader_is_killed() {
     let room = Room::new(3);
@@ -71,7 +59,7 @@ fn no_message_is_lost_when_a_leader_is_killed() {
         let mut bob = node(&nodes, one).register("bob", "message-tags echo-message");
         let mut cyd = node(&nodes, two).register("cyd", "message-tags echo-message");
         let mut ann = node(&nodes, victim).register("ann", RESUMABLE);
-        let token = ann.wait("RESUME TOKEN ").rsplit(' ').next().expect("a token").to_owned();
+        let token = token(&mut ann);
         for client in [&mut bob, &mut cyd, &mut ann] {
             client.join("#lounge");
         }
@@ -88,7 +76,7 @@ fn no_message_is_lost_when_a_leader_is_killed() {
             bob.wait(&format!(":missed {n}."));
             cyd.wait(&format!(":missed {n}."));
         }
-        let mut ann = resume(nodes[two].as_ref().expect("it runs"), &token, &seen);
+        let mut ann = resume(nodes[two].as_ref().expect("it runs"), &token, &[&seen]);
         ann.wait("RESUME SUCCESS ann");
         for n in 0..50 {
             ann.wait(&format!(":missed {n}."));
@@ -236,7 +224,7 @@ fn unsafe_recovery_from_one_node_reports_lost_messages() {
     let mut nodes = room.run();
     let mut bob = join(&nodes[0], "bob");
     let mut ann = Client::tcp(&nodes[1]).register("ann", RESUMABLE);
-    let token = ann.wait("RESUME TOKEN ").rsplit(' ').next().expect("a token").to_owned();
+    let token = token(&mut ann);
     ann.join("#lounge");
     ann.send("PRIVMSG #lounge :kept");
     bob.wait(":kept");
@@ -265,7 +253,7 @@ fn unsafe_recovery_from_one_node_reports_lost_messages() {
     run_reported_command(&output_text);
 
     let alone = alone.ready();
-    let mut ann = resume(&alone, &token, &lost);
+    let mut ann = resume(&alone, &token, &[&lost]);
     ann.wait("RESUME SUCCESS ann");
     ann.wait("RESUME GAP #lounge ");
     ann.wait("BATCH -");
@@ -309,7 +297,7 @@ fn incomplete_raft_configuration_is_rejected() {
         let output_text = refused(yaml, arguments);
         assert!(output_text.contains(expected), "{yaml} {arguments:?}: {output_text}");
     }
-    assert!(Path::new(dir.path()).exists());
+    assert!(dir.path().exists());
 }
 
 #[test]

@@ -64,6 +64,8 @@ pub(crate) struct Socket {
     is_broken: bool,
     /// The client has sent everything, and some of its lines still wait in the session layer.
     pub(crate) has_ended: bool,
+    /// Code of the close frame that the client's input has called for. It is sent once the waiting lines are done.
+    due_code: Option<u16>,
     pub(crate) closing: Option<Closing>,
     pub(crate) permit: Permit,
 }
@@ -121,6 +123,7 @@ impl Socket {
             hung_up: false,
             is_broken: false,
             has_ended: false,
+            due_code: None,
             closing: None,
             permit,
         }
@@ -267,7 +270,7 @@ impl Socket {
             if core.disconnect(id, &reason, now) {
                 self.finish(code, &reason, now);
             } else {
-                self.has_ended = true;
+                (self.has_ended, self.due_code) = (true, Some(code));
             }
         }
     }
@@ -277,7 +280,7 @@ impl Socket {
     pub(crate) fn finish(&mut self, code: u16, reason: &str, now: Now) {
         if self.closing.is_none() {
             if self.framing != Framing::Tcp {
-                let frame = websocket::close(code, reason);
+                let frame = websocket::close(self.due_code.unwrap_or(code), reason);
                 self.tail.extend_from_slice(&frame);
             }
             self.end(now);

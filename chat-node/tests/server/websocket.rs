@@ -93,6 +93,10 @@ fn violations_end_the_connection_with_their_code() {
         ("not UTF-8", frame(0x81, b"\xff\xff"), 1007),
     ]
     .into_iter()
+    // Alone, and behind a command that is still under way.
+    .flat_map(|(what, bytes, code)| {
+        [(what, [frame(0x81, b"JOIN #a"), bytes.clone()].concat(), code), (what, bytes, code)]
+    })
     .enumerate()
     {
         let mut client = Client::websocket(&node, TEXT).register(&format!("ws{n}"), "");

@@ -73,10 +73,17 @@ impl WorkerThread {
             self.ready_to_write.push(id);
         }
         if event.is_readable() || event.is_read_closed() || event.is_error() {
-            if let Some(socket) = self.socket(id) {
-                socket.hung_up |= event.is_read_closed() || event.is_error();
+            if event.is_read_closed() || event.is_error() {
+                self.on_hang_up(id);
             }
             self.read_in_turn(id, now);
+        }
+    }
+
+    fn on_hang_up(&mut self, id: ConnectionId) {
+        if let Some(socket) = self.socket(id) {
+            socket.hung_up = true;
+            self.core.hung_up(id);
         }
     }
 
@@ -197,7 +204,7 @@ impl WorkerThread {
             self.remove(id);
         } else if !socket.hung_up {
             // The kernel may still have lines of the client: only a read ends the connection.
-            socket.hung_up = true;
+            self.on_hang_up(id);
             self.ready_to_read.push(id);
         }
     }

@@ -41,6 +41,7 @@
 //! | `@upgrade` | the same, and the node supports its highest feature level |
 //! | `@drain` | drains the node |
 //! | `@keep <number>` | sends clients to other nodes until so many are left that can move |
+//! | `@hang-up <name>` | reports that this client has closed its connection, whose end is not read yet |
 //! | `@too-long <name>` | reports that a line of this client was dropped because of its length |
 //!
 //! `@register` with the capability `chatroom.dev/resume` captures the resume token as

@@ -76,6 +76,8 @@ pub(crate) struct Connection {
 
     /// Lines that wait to be run.
     pub(crate) input: VecDeque<Box<[u8]>>,
+    /// The client sends no further lines. Those that it has sent may not have been read yet.
+    pub(crate) has_hung_up: bool,
     /// Set when the client has left, and its commands are not finished.
     pub(crate) left_because: Option<String>,
     pub(crate) input_bytes: usize,
@@ -130,6 +132,7 @@ impl Connection {
             dirty: false,
             has_ended: false,
             input: VecDeque::new(),
+            has_hung_up: false,
             left_because: None,
             input_bytes: 0,
             paused: false,
@@ -186,7 +189,7 @@ impl Connection {
 
     /// Whether the client is still there and has not been sent away. One that has left would not repeat its commands.
     pub(crate) fn may_be_sent_away(&self) -> bool {
-        !self.is_closed() && !self.is_drained && self.left_because.is_none()
+        !self.is_closed() && !self.is_drained && !self.has_hung_up
     }
 
     /// Whether commands of the client wait or are under way. A sign-in is none: it has no effect without the client.

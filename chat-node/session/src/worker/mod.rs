@@ -149,8 +149,14 @@ impl Worker {
             self.detach(id, reason);
             return true;
         }
+        connection.has_hung_up = true;
         connection.left_because.get_or_insert_with(|| reason.to_owned());
         false
+    }
+
+    /// The client will send nothing more, but some of its lines may not have been read yet.
+    pub fn hung_up(&mut self, id: ConnectionId) {
+        self.connections.get_mut(id).has_hung_up = true;
     }
 
     /// The client has closed its connection, or is about to, and will not read what is written now.

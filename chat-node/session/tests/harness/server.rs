@@ -220,6 +220,7 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
             }
             "drain" => room.drain(),
             "keep" => room.move_clients(number()? as usize),
+            "hang-up" => room.worker.hung_up(id(client.ok_or("there is no such client")?)),
             "too-long" => room.send_too_long(id(client.ok_or("there is no such client")?)),
             _ => return Err("unknown step".into()),
         }

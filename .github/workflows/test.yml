@@ -24,6 +24,8 @@ jobs:
       # A runner promises only 14 GB, and kubelet evicts pods from a disk that is almost full.
       - name: Free disk space
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet /usr/share/swift /opt/hostedtoolcache/CodeQL
+      # The tests of a full disk mount one in a user namespace, which Ubuntu forbids by default.
+      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: rustup toolchain install
       - run: cargo xtask test
 

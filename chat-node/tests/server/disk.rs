@@ -10,19 +10,21 @@ use crate::{
 };
 
 /// A command that runs the node with a small file system at `data_dir`, in a mount namespace that
-/// ends with the process. `None` if this process may not create mount namespaces.
-fn on_small_disk(data_dir: &Path, megabytes: u32) -> Option<Command> {
-    if harness::process::run(Command::new("unshare").args(["--mount", "true"]), "").is_err() {
-        return None;
-    }
+/// ends with the process. An ordinary user gets it within a user namespace.
+fn on_small_disk(data_dir: &Path, megabytes: u32) -> Command {
+    let namespaces = [&["--mount"][..], &["--map-root-user", "--mount"]]
+        .into_iter()
+        .find(|flags| harness::process::run(Command::new("unshare").args(*flags).arg("true"), "").is_ok())
+        .expect("this test mounts a small disk: run it as root, or allow unprivileged user namespaces");
     fs::create_dir_all(data_dir).expect("a directory");
     let mut command = Command::new("unshare");
     command
-        .args(["--mount", "sh", "-c"])
+        .args(namespaces)
+        .args(["sh", "-c"])
         .arg(format!("mount -t tmpfs -o size={megabytes}m tmpfs \"$0\" && exec \"$@\""))
         .arg(data_dir)
         .arg(program().get_program());
-    Some(command)
+    command
 }
 
 #[test]
@@ -39,11 +41,7 @@ fn a_small_disk_recovers_as_well() {
 fn fill_and_free(megabytes: u32) {
     let data = temp_dir();
     let data_dir = data.path().join("node");
-    let Some(command) = on_small_disk(&data_dir, megabytes) else {
-        eprintln!("skipped: this process may not create mount namespaces");
-        return;
-    };
-    let node = Node::spawn(command, &data_dir, NO_RATE_LIMIT);
+    let node = Node::spawn(on_small_disk(&data_dir, megabytes), &data_dir, NO_RATE_LIMIT);
     let mut client =
         Client::tcp(&node).register("client", "message-tags echo-message batch draft/chathistory");
     client.join("#lounge");

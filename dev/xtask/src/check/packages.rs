@@ -40,6 +40,8 @@ const RUST_TESTS: [(&[&str], &str, &str); 7] = [
     (&["busybox-static"], "tests of images", "package(devcluster) & test(/^images::/)"),
 ];
 
+const FULL_DISK_TESTS: &str = "binary(server) & test(/^disk::/)";
+
 /// Asks for root if a package is missing, before other output can hide the question.
 pub(super) fn ask_for_root(full: bool) {
     let missing = missing(full);
@@ -84,11 +86,23 @@ pub(super) fn run_with(
     if are_there_for(parts, title, packages) { parts.run(title, limit, part) } else { Ok(()) }
 }
 
-/// Lets `cargo nextest run` run those of the `chosen` tests whose packages are there.
+/// Lets `cargo nextest run` run those of the `chosen` tests that this host can run.
 pub(super) fn possible_tests(parts: &Parts, nextest: Step, chosen: &str) -> Step {
     let impossible = RUST_TESTS.iter().filter(|(packages, tests, _)| !are_there_for(parts, tests, packages));
-    let filterset = impossible.fold(format!("({chosen})"), |set, (.., tests)| format!("{set} - ({tests})"));
+    let impossible =
+        impossible.map(|(.., tests)| *tests).chain((!may_mount(parts)).then_some(FULL_DISK_TESTS));
+    let filterset = impossible.fold(format!("({chosen})"), |set, tests| format!("{set} - ({tests})"));
     nextest.args(["--filterset", &filterset])
+}
+
+/// Whether a test can mount a small disk in a namespace of its own. If not, notes that those tests are left out.
+fn may_mount(parts: &Parts) -> bool {
+    let flags: &[&str] = if root::is_root() { &["--mount"] } else { &["--map-root-user", "--mount"] };
+    let may_mount = Step::new("unshare").args(flags).args(["true"]).output().is_ok();
+    if !may_mount {
+        parts.leave_out("tests of a full disk", "they mount one. Allow unprivileged user namespaces");
+    }
+    may_mount
 }
 
 /// The package with the server of a store, or with its compiler.

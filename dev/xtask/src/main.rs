@@ -82,7 +82,7 @@ fn run(verb: Verb) -> Result<()> {
     match verb {
         Verb::Up(options) => up::up(&options),
         Verb::Down => up::down(),
-        Verb::Images(options) => images::run(&options),
+        Verb::Images(options) => parts::with_limit(parts::LONG, || images::run(&options)),
         Verb::Test(options) => check::test(&options),
         Verb::Faults(arguments) => faults::run(&arguments),
         Verb::Fuzz(options) => fuzz::run(&options),

@@ -33,9 +33,17 @@ pub(crate) fn in_background() -> bool {
     IN_BACKGROUND.get()
 }
 
-/// Time limit for each command of the part that this thread runs; `None` outside of a part.
+/// Time limit for each command that this thread runs. Commands whose duration the user chooses have none.
 pub(crate) fn limit() -> Option<Duration> {
     LIMIT.get()
+}
+
+/// Runs `work`, and ends each of its commands at the `limit`.
+pub(crate) fn with_limit<T>(limit: Duration, work: impl FnOnce() -> T) -> T {
+    let outer = LIMIT.replace(Some(limit));
+    let outcome = work();
+    LIMIT.set(outer);
+    outcome
 }
 
 /// Runs both, and returns their results. An error of the first one matters more.
@@ -71,9 +79,7 @@ impl Parts {
         }
         heading(title);
         let start = Instant::now();
-        let outer = LIMIT.replace(Some(limit));
-        let outcome = part();
-        LIMIT.set(outer);
+        let outcome = with_limit(limit, part);
         let took = start.elapsed();
         self.durations.lock().expect("no part panics").push((title.to_owned(), took));
         outcome.map_err(|error| {

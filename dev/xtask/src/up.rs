@@ -9,6 +9,7 @@ use crate::{
     images::{self, Tag},
     install::{self, Target},
     load::KubernetesNodes,
+    parts::{LONG, with_limit},
     push,
     step::{Step, heading},
 };
@@ -48,7 +49,7 @@ pub(crate) struct Options {
 
 pub(crate) fn up(options: &Options) -> Result<()> {
     let (target, images) = match &options.context {
-        Some(context) => use_existing_cluster(context, options)?,
+        Some(context) => with_limit(LONG, || use_existing_cluster(context, options))?,
         None => start_devcluster(options.nodes, options.release)?,
     };
     install::operator(&target, &images)?;

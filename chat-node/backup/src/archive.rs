@@ -61,9 +61,9 @@ pub enum Shard {
 pub enum ReadError {
     #[error("is not a backup of a room: it does not begin with {MANIFEST}")]
     Foreign,
-    #[error("has format {0}, but this program reads format {FORMAT}: use a newer version")]
+    #[error("has format {0}, but this binary reads format {FORMAT}: use a newer version")]
     Format(u32),
-    #[error("needs a newer version of this program: {0}")]
+    #[error("needs a newer version of this binary: {0}")]
     Newer(RestoreError),
     #[error("is damaged or incomplete: {0}")]
     Damaged(String),

@@ -35,7 +35,7 @@ pub enum RecordError {
     Standalone(#[from] DecodeError),
     #[error("{0}")]
     Unreadable(postcard::Error),
-    #[error("unknown record tag {0:#04x}. Start the version of the program that wrote it, or a newer one")]
+    #[error("unknown record tag {0:#04x}. Start the version of the binary that wrote it, or a newer one")]
     Unknown(u8),
     #[error("the record is empty")]
     Empty,

@@ -26,7 +26,7 @@ pub(crate) fn registry(shared_state: Arc<SharedState>) -> Registry {
     let mut registry = Registry::default();
     let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
     let build = Info::new(vec![("version", env!("CARGO_PKG_VERSION")), ("profile", profile)]);
-    registry.register(BUILD, "Version of the program", build);
+    registry.register(BUILD, "Version of the binary", build);
     registry.register_collector(Box::new(NodeCollector(shared_state)));
     registry
 }

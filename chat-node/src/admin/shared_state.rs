@@ -92,7 +92,7 @@ impl SharedState {
         descriptors::raise_limit(config.limits.max_connections);
         self.admission.set_limits(config.limits.max_connections, config.limits.max_connections_per_address);
         self.worker_pool.broadcast(|| WorkerCommand::Reconfigure(Arc::clone(&config)));
-        tracing::info!(revision = config.revision, "took over the changed configuration file");
+        tracing::info!(revision = config.revision, "reloaded the changed configuration file");
         self.config.send_replace(config);
         self.changed();
     }

@@ -161,7 +161,7 @@ pub(crate) enum WorkerError {
     )]
     DeclaredDead,
     #[error(
-        "the room's log has reached feature level {found}, but this program only supports {}: start a newer \
+        "the room's log has reached feature level {found}, but this binary only supports {}: start a newer \
          version",
         FeatureLevel::SUPPORTED.0
     )]

@@ -87,11 +87,11 @@ const VERSION: u8 = 2;
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum DecodeError {
     #[error(
-        "the log has an entry in format {found}, but this program reads format {VERSION}: start a newer version"
+        "the log has an entry in format {found}, but this binary reads format {VERSION}: start a newer version"
     )]
     Version { found: u8 },
     #[error(
-        "the log has an entry that this program cannot read ({0}): start the version that wrote it, or a newer one"
+        "the log has an entry that this binary cannot read ({0}): start the version that wrote it, or a newer one"
     )]
     Unreadable(postcard::Error),
     #[error("the log has an empty entry")]

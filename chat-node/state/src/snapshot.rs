@@ -23,16 +23,14 @@ pub(crate) enum Content {
 pub enum RestoreError {
     #[error("the snapshot is empty: remove it and let the node get the state from another node")]
     Empty,
-    #[error(
-        "the snapshot has format {found}, but this program reads format {VERSION}: start a newer version"
-    )]
+    #[error("the snapshot has format {found}, but this binary reads format {VERSION}: start a newer version")]
     Version { found: u8 },
     #[error("the snapshot has content of kind {found}, but kind {wanted} is needed")]
     Content { found: u8, wanted: u8 },
     #[error("the snapshot cannot be read ({0}): remove it and let the node get the state from another node")]
     Unreadable(postcard::Error),
     #[error(
-        "the snapshot has feature level {found}, but this program supports only up to {}: start a newer version",
+        "the snapshot has feature level {found}, but this binary supports only up to {}: start a newer version",
         FeatureLevel::SUPPORTED.0
     )]
     Level { found: u16 },

@@ -157,8 +157,8 @@ fn check(
     })?;
     if room.format != FORMAT {
         return Err(OpenError::Unusable(format!(
-            "the stream {} at {address} holds this room in format {}, but this program uses format {FORMAT}. Start the \
-             version of the program that wrote it",
+            "the stream {} at {address} holds this room in format {}, but this binary uses format {FORMAT}. Start the \
+             version of the binary that wrote it",
             connections.names.stream, room.format
         )));
     }

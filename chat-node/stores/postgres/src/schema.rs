@@ -127,8 +127,8 @@ impl Schema {
         let newest = Format::Second as i32;
         if !(Format::First as i32..=newest).contains(&format) {
             return unusable(format!(
-                "the database at {address} holds this room in format {format}, but this program knows formats up to \
-                 {newest}. Start the version of the program that wrote it"
+                "the database at {address} holds this room in format {format}, but this binary knows formats up to \
+                 {newest}. Start the version of the binary that wrote it"
             ));
         }
         if found != i32::from(shards) {

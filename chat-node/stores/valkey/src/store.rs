@@ -102,8 +102,8 @@ impl ValkeyStore {
             }
             if !matches!(field(0).parse(), Ok(FORMAT | FORMAT_WITH_PIECES)) {
                 return Err(OpenError::Unusable(format!(
-                    "the store at {address} holds this room in format {}, but this program knows formats up to \
-                     {FORMAT_WITH_PIECES}. Start the version of the program that wrote it",
+                    "the store at {address} holds this room in format {}, but this binary knows formats up to \
+                     {FORMAT_WITH_PIECES}. Start the version of the binary that wrote it",
                     field(0)
                 )));
             }

@@ -74,13 +74,13 @@ pub(crate) fn files(results: &Results) -> Result<[(&'static str, String); 3]> {
 pub(crate) fn chat_node(given: Option<&Path>) -> Result<PathBuf> {
     if let Some(given) = given {
         if !given.is_file() {
-            bail!("--chat-node: there is no program {}", given.display());
+            bail!("--chat-node: there is no binary {}", given.display());
         }
         return Ok(given.canonicalize()?);
     }
     let beside = Some(env::current_exe()?.with_file_name("chat-node")).filter(|program| program.is_file());
     beside.or_else(|| find_program("chat-node")).context(
-        "there is no program chat-node beside chatctl or in the PATH: build it with `cargo build --release --package \
+        "there is no binary chat-node beside chatctl or in the PATH: build it with `cargo build --release --package \
          chat-node`, or name it with --chat-node",
     )
 }

@@ -232,7 +232,7 @@ fn unusable_databases_are_refused_with_a_reason() {
     is_refused(at(format!("redis://{address}")), "Write postgresql://USER");
     let url = server.url();
     server.execute("UPDATE chatroom_lounge.room SET format = 3");
-    is_refused(at(url.clone()), "in format 3, but this program knows formats up to 2");
+    is_refused(at(url.clone()), "in format 3, but this binary knows formats up to 2");
     server.execute("UPDATE chatroom_lounge.room SET format = 1, name = 'theirs'");
     is_refused(at(url.clone()), "holds the room \"theirs\"");
     server.execute("DELETE FROM chatroom_lounge.room");

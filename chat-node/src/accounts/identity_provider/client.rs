@@ -27,8 +27,24 @@ const PROXY_VARIABLES: [&str; 6] =
 pub(super) struct Client {
     tls: ClientConfig,
     is_https_only: bool,
-    proxy: Option<Proxy>,
+    proxy: Option<ProxyWithExceptions>,
     timeout: Duration,
+}
+
+struct ProxyWithExceptions {
+    /// Knows the names and networks among the exceptions.
+    proxy: Proxy,
+    /// The value of `NO_PROXY`.
+    exceptions: String,
+}
+
+impl ProxyWithExceptions {
+    fn for_url(&self, url: &str) -> Option<Proxy> {
+        let url = Url::parse(url).ok()?;
+        let host = url.host_str()?;
+        (!self.exceptions.split(',').any(|pattern| wildcard_matches(pattern, host)))
+            .then(|| self.proxy.clone())
+    }
 }
 
 impl Client {
@@ -91,7 +107,7 @@ impl Client {
             .redirect(redirects)
             .referer(false)
             .timeout(self.timeout);
-        let client = match self.proxy.clone() {
+        let client = match self.proxy.as_ref().and_then(|proxy| proxy.for_url(url)) {
             Some(proxy) => client.proxy(proxy),
             None => client.no_proxy(),
         };
@@ -114,16 +130,11 @@ impl Client {
 }
 
 /// The proxy that the environment names, except for the hosts in `NO_PROXY`.
-fn proxy(variable: impl Fn(&str) -> Option<String>) -> Option<Proxy> {
+fn proxy(variable: impl Fn(&str) -> Option<String>) -> Option<ProxyWithExceptions> {
     let urls = PROXY_VARIABLES.into_iter().filter_map(&variable);
-    let proxy = urls.filter(|url| !url.starts_with("socks")).find(|url| Proxy::all(url).is_ok())?;
+    let proxy = urls.filter(|url| !url.starts_with("socks")).find_map(|url| Proxy::all(url).ok())?;
     let exceptions = variable("NO_PROXY").or_else(|| variable("no_proxy")).unwrap_or_default();
-    let names_and_networks = NoProxy::from_string(&exceptions);
-    let unless_wildcard = move |url: &Url| {
-        let host = url.host_str().unwrap_or_default();
-        (!exceptions.split(',').any(|pattern| wildcard_matches(pattern, host))).then(|| proxy.clone())
-    };
-    Some(Proxy::custom(unless_wildcard).no_proxy(names_and_networks))
+    Some(ProxyWithExceptions { proxy: proxy.no_proxy(NoProxy::from_string(&exceptions)), exceptions })
 }
 
 /// Whether `host` matches an exception that reqwest does not know: `*.example.org`, `10.*` or `10.`.

@@ -170,6 +170,12 @@ impl Connections {
         let Options { connect_within, answer_within, .. } = self.options;
         let connection =
             Connection::open((endpoint, epoch), text.as_deref(), connect_within, answer_within).await?;
+        // A reload meanwhile has found no connection to close. The reader would keep this one, and appends refuse it.
+        if !self.endpoint.is_current(epoch) {
+            let reason =
+                format!("the URL or CA of the NATS servers at {} has just changed", connection.address);
+            return Err(OpenError::Unavailable(reason));
+        }
         let connection = Arc::new(connection);
         let mut state = self.state();
         state.credentials = credentials;

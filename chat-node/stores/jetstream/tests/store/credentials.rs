@@ -1,13 +1,17 @@
 //! Tests how nodes sign in, and that they notice new passwords and credentials files.
 
-use std::{fmt::Write as _, net::SocketAddr};
+use std::{fmt::Write as _, net::SocketAddr, sync::mpsc, thread, time::Duration};
 
 use chat_jetstream::{
     Options,
     test_server::{Admin, TestServer},
 };
 use chat_log::log::Reason;
-use fixtures::{PATIENCE, StoreServer, until};
+use fixtures::{
+    PATIENCE, StoreServer,
+    relay::{self, unchanged},
+    replace_file, until,
+};
 use nkeys::{KeyPair, KeyPairType};
 use serde_json::{Value, json};
 
@@ -152,5 +156,24 @@ fn a_credentials_file_signs_in_and_is_reloaded() {
     node.wait_until_read_only(Some(Reason::StoreUnreachable));
     server.write("credentials", &credentials);
     node.wait_until_read_only(None);
+    node.store_one();
+}
+
+#[test]
+fn a_url_that_changes_while_the_node_connects_is_used() {
+    let server = TestServer::start();
+    let mut node = node(server.options(1), 1);
+    node.store_one();
+    let (address, url_file, url) = (server.address(), server.url_file(), server.url());
+    let (connecting, is_connecting) = mpsc::channel();
+    let slow = move || {
+        replace_file(url_file.clone(), &url);
+        // Some heartbeats, each of which reads the file.
+        thread::sleep(Duration::from_millis(700));
+        let _ = connecting.send(());
+        address
+    };
+    server.write_url(&server.url_at(relay::start(harness::reserve(), slow, unchanged, unchanged)));
+    is_connecting.recv_timeout(PATIENCE).expect("the node follows the URL");
     node.store_one();
 }

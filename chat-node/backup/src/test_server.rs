@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    net::SocketAddr,
+    net::{SocketAddr, UdpSocket},
     path::Path,
     process::Command,
     time::Duration,
@@ -29,6 +29,29 @@ pub struct TestServer {
     _process: Process,
     address: SocketAddr,
     _directory: TempDir,
+    _grpc_ports: [GrpcPort; 4],
+}
+
+/// The gRPC port of a part of SeaweedFS. It names a Unix socket in /tmp, so it must be unique on this host, and not
+/// only at one address. A UDP socket keeps the number from other tests.
+struct GrpcPort {
+    part: &'static str,
+    number: u16,
+    _mark: UdpSocket,
+}
+
+impl GrpcPort {
+    fn of(part: &'static str) -> Self {
+        let mark = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+        Self { part, number: mark.local_addr().expect("bound").port(), _mark: mark }
+    }
+}
+
+impl Drop for GrpcPort {
+    fn drop(&mut self) {
+        // The server may have ended before it created the socket.
+        let _ = fs::remove_file(format!("/tmp/seaweedfs-{}-grpc-{}.sock", self.part, self.number));
+    }
 }
 
 impl TestServer {
@@ -47,7 +70,8 @@ impl TestServer {
         let identities = [identity(ACCESS_KEY, "Admin"), identity(WRITE_ONLY_ACCESS_KEY, "Write")];
         fs::write(path("s3.json"), serde_json::json!({"identities": identities}).to_string())
             .expect("written");
-        let [master, master_grpc] = [(); 2].map(|()| harness::reserve());
+        let master = harness::reserve();
+        let grpc_ports = ["master", "volume", "filer", "s3"].map(GrpcPort::of);
         let program = find_program(PROGRAM);
         let mut command = Command::new(
             program.expect("`weed` in PATH: `cargo xtask test` installs SeaweedFS from conda-forge"),
@@ -69,10 +93,9 @@ impl TestServer {
         for (flag, value) in [("ip", master.ip()), ("ip.bind", master.ip()), ("s3.ip.bind", address.ip())] {
             command.arg(format!("-{flag}={value}"));
         }
-        let others = ["volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"];
-        let ports = [("master.port", master), ("master.port.grpc", master_grpc), ("s3.port", address)];
-        for (flag, address) in ports.into_iter().chain(others.map(|flag| (flag, harness::reserve()))) {
-            command.arg(format!("-{flag}={}", address.port()));
+        let addresses = [master, harness::reserve(), harness::reserve(), address];
+        for (GrpcPort { part, number, .. }, address) in grpc_ports.iter().zip(addresses) {
+            command.args([format!("-{part}.port={}", address.port()), format!("-{part}.port.grpc={number}")]);
         }
         if let Some((certificate, key)) = tls {
             command
@@ -81,12 +104,12 @@ impl TestServer {
         }
         let log = File::create(path("log")).expect("created");
         let process = Process::start_with_log(&mut command, log).expect("a server");
-        let master = format!("{master}.{}", master_grpc.port());
+        let master = format!("{master}.{}", grpc_ports[0].number);
         let has_bucket = || std::net::TcpStream::connect(address).ok().filter(|_| create_bucket(&master));
         if let Err(error) = Deadline::after(PATIENCE).until("SeaweedFS has a bucket", has_bucket) {
             panic!("{error}:\n{}", fs::read_to_string(path("log")).unwrap_or_default());
         }
-        Self { _process: process, address, _directory: directory }
+        Self { _process: process, address, _directory: directory, _grpc_ports: grpc_ports }
     }
 
     pub fn address(&self) -> SocketAddr {

@@ -1,6 +1,6 @@
 //! Tests how nodes sign in, and that they notice new passwords and credentials files.
 
-use std::{fmt::Write as _, net::SocketAddr, sync::mpsc, thread, time::Duration};
+use std::{cell::Cell, fmt::Write as _, net::SocketAddr, sync::mpsc, thread, time::Duration};
 
 use chat_jetstream::{
     Options,
@@ -166,7 +166,12 @@ fn a_url_that_changes_while_the_node_connects_is_used() {
     node.store_one();
     let (address, url_file, url) = (server.address(), server.url_file(), server.url());
     let (connecting, is_connecting) = mpsc::channel();
+    let (nobody, is_first) = (harness::reserve(), Cell::new(true));
     let slow = move || {
+        // The first attempt fails, as while a server restarts.
+        if is_first.replace(false) {
+            return nobody;
+        }
         replace_file(url_file.clone(), &url);
         // Some heartbeats, each of which reads the file.
         thread::sleep(Duration::from_millis(700));

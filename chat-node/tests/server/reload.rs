@@ -22,7 +22,7 @@ fn wait_for_topic(client: &mut Client) {
 }
 
 #[test]
-fn running_node_takes_over_channels_and_limits() {
+fn running_node_reloads_channels_and_limits() {
     let dir = temp_dir();
     let data = dir.path().join("node");
     let node = Node::start_with(&data, NO_RATE_LIMIT);
@@ -41,7 +41,7 @@ fn running_node_takes_over_channels_and_limits() {
 
     fs::write(data.with_extension("yaml"), limits("maxConnections: 1")).expect("written");
     eventually("the node has read the limit", || {
-        (node.log_output().matches("took over").count() == 2).then_some(())
+        (node.log_output().matches("reloaded").count() == 2).then_some(())
     });
     let mut bob = Client::tcp(&node);
     bob.send("NICK bob");

@@ -8,7 +8,7 @@ use tokio::time::{Duration, sleep};
 
 use super::{WITHIN, World, disruption::Disruption, group, multi_node_room, scale::spread_clients};
 use crate::{
-    room::{Log, node_of},
+    room::{Log, Room, node_of},
     scenarios::fault::kill,
 };
 
@@ -28,14 +28,16 @@ pub(in crate::scenarios) async fn pods_are_killed(world: &mut World) -> Result<S
     let mut killed = BTreeSet::new();
     let one_by_one = world.multi_node_room.log == Log::Replicated;
     for number in 0..if one_by_one { KILLS_ONE_BY_ONE } else { KILLS } {
-        let pods = multi_node_room(world).pods().await?;
-        let ready = |pod: &&serde_json::Value| {
-            pod["status"]["containerStatuses"][0]["ready"] == true
-                && pod["metadata"]["deletionTimestamp"].is_null()
+        // On a busy host, pods take longer to return than the kills to follow each other.
+        let room = multi_node_room(world);
+        let two_are_ready = || async {
+            let count = ready_pods(&room).await?.len();
+            Ok(if count >= 2 { Ok(()) } else { Err(format!("{count} are ready")) })
         };
-        let ready: Vec<_> = pods.iter().filter(ready).collect();
+        world.cluster.until("two pods are ready", WITHIN, two_are_ready).await?;
+        let ready = ready_pods(&room).await?;
         ensure!(!ready.is_empty(), "no pod is ready");
-        let pod = ready[random.below(ready.len())];
+        let pod = &ready[random.below(ready.len())];
         let text = |key: &str| pod["metadata"][key].as_str().unwrap_or_default().to_owned();
         if number % 2 == 0 {
             kill(&text("uid"), "chat-node")?;
@@ -57,6 +59,15 @@ pub(in crate::scenarios) async fn pods_are_killed(world: &mut World) -> Result<S
     let found = disruption.end_with(world, "random pods are killed", killed).await?;
     spread_clients(world).await?;
     Ok(format!("seed {seed}; {found}"))
+}
+
+async fn ready_pods(room: &Room<'_>) -> Result<Vec<serde_json::Value>> {
+    let mut pods = room.pods().await?;
+    pods.retain(|pod| {
+        pod["status"]["containerStatuses"][0]["ready"] == true
+            && pod["metadata"]["deletionTimestamp"].is_null()
+    });
+    Ok(pods)
 }
 
 /// A Kubernetes node with clients on it but without the store, and the room's pods on it.

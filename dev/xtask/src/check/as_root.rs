@@ -2,9 +2,9 @@
 //!
 //! `devcluster` and `e2e` run as the user, and call sudo themselves.
 
-use std::{env, ffi::OsStr, time::Duration};
+use std::{ffi::OsStr, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use host::root;
 
 use super::tools::Tools;
@@ -48,7 +48,8 @@ pub(super) fn store_faults(parts: &Parts, tools: &Tools, store: &str) -> Result<
 /// Runs the end-to-end program with these additional arguments in a new cluster, then removes that.
 pub(super) fn end_to_end<S: AsRef<OsStr>>(tools: &Tools, programs: &Programs, arguments: &[S]) -> Result<()> {
     let store = requirements::store()?;
-    let xtask = env::current_exe().context("cannot find the path of this program")?;
+    // Not the path of this process: the build of the tests has replaced its file.
+    let xtask = build::program("xtask");
     // The scenarios begin with an empty cluster. A run that was killed has left its own, as does `xtask up`.
     devcluster(&["down"])?;
     let ran = tools

@@ -9,7 +9,7 @@ const MAPPING: &str = "keys with values, such as `key: value`";
 pub struct Mistake {
     /// Path of the key, such as `chat.channels[0].name`, or `the file`.
     pub key: String,
-    /// What is wrong with it, and what to write instead.
+    /// The mistake, and its remedy.
     pub reason: String,
     pub line: Option<u64>,
 }

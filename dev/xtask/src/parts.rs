@@ -62,7 +62,7 @@ pub(crate) fn side_by_side<A, B: Send>(
     })
 }
 
-/// What has become of the parts so far.
+/// The outcomes of the parts so far.
 #[derive(Default)]
 pub(crate) struct Parts {
     durations: Mutex<Vec<(String, Duration)>>,

@@ -64,7 +64,7 @@ fn when(day: u32, visit: u32) -> String {
     format!("day {day}, visit {visit}")
 }
 
-/// What these people said in turn on every visit.
+/// The messages that these people exchanged on every visit.
 fn on_every_visit(speakers: &[&str]) -> Vec<String> {
     let visits = DAYS.into_iter().flat_map(|day| VISITS.map(|visit| when(day, visit)));
     visits.flat_map(|when| speakers.iter().map(move |speaker| format!("{speaker}, {when}"))).collect()

@@ -89,7 +89,7 @@ struct Run<'a> {
     sent: AtomicU32,
 }
 
-/// What a client has received.
+/// The deliveries to one client.
 #[derive(Clone)]
 struct Received {
     /// By writer.

@@ -1,4 +1,4 @@
-//! What the user of the new machine types, and what must hold afterwards.
+//! The commands that the user of the new machine types, and the checks after each.
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;

@@ -7,11 +7,8 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clients::{endpoints::Endpoints, group::ClientGroup};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::timeout,
-};
+use harness::admin::{Admin, Method};
+use tokio::task::spawn_blocking;
 
 use super::{
     Programs, World,
@@ -78,23 +75,16 @@ pub(super) async fn operator_waits_for_the_crd(world: &mut World) -> Result<Stri
     Ok(String::new())
 }
 
-/// The response of the operator's `/readyz`, headers and body.
+/// Status and text of the operator's `/readyz`.
 async fn operator_readiness(cluster: &Cluster) -> Result<String> {
     let pods = cluster
         .json(&["get", "pods", "--namespace", OPERATOR_NAMESPACE, "--selector", OPERATOR_PODS])
         .await?;
     let address =
         pods["items"][0]["status"]["podIP"].as_str().context("the operator's pod has no address yet")?;
-    let request = async {
-        let mut stream = TcpStream::connect((address, 8080)).await?;
-        stream.write_all(b"GET /readyz HTTP/1.0\r\nHost: operator\r\n\r\n").await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        Ok(answer)
-    };
-    timeout(Duration::from_secs(5), request)
-        .await
-        .context("the operator's /readyz did not answer within 5 s")?
+    let admin = Admin::at(SocketAddr::new(address.parse()?, 8080));
+    let (status, text) = spawn_blocking(move || admin.request(Method::GET, "/readyz", "")).await??;
+    Ok(format!("{status}: {text}"))
 }
 
 pub(super) async fn operator_is_installed_by_helm(world: &mut World) -> Result<String> {

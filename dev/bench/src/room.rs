@@ -141,6 +141,11 @@ impl Room {
         }
     }
 
+    /// The feature level at which the node holds the log, if it does.
+    pub(crate) fn held_level(&self, n: usize) -> Option<u16> {
+        self.nodes[n].feature_level
+    }
+
     /// Makes the node run the present version from its next start on.
     pub(crate) fn use_present_version(&mut self, n: usize) {
         self.nodes[n].feature_level = None;

@@ -66,7 +66,7 @@ impl FaultEnv<'_> {
         levels.map(|status| status.feature_level).max().context("no node reports a feature level")
     }
 
-    /// Whether a node accepts a channel mode that is new in the present version.
+    /// Whether a node accepts a channel mode that the first version did not have.
     pub(super) fn accepts_new_mode(&mut self, node: usize) -> Result<bool> {
         let name = format!("modest{}", self.random.below(usize::MAX));
         self.runtime.block_on(accepts_mode(self.room.irc(node), &name, 'C'))

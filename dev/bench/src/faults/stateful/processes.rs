@@ -79,18 +79,26 @@ pub(super) fn freeze_leader(env: &mut FaultEnv<'_>) -> Result<Proof> {
     })
 }
 
+/// The feature level of the mode that `accepts_new_mode` tries.
+const NEW_MODE_SINCE: u16 = 2;
+
 /// Until the last node runs the newer program, the log holds nothing that the others cannot read.
 pub(super) fn upgrade(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let supported = FeatureLevel::SUPPORTED.0;
     let nodes = env.others(&[]);
     env.affected.extend(&nodes);
+    // An earlier release may support any level, also the present one.
+    let earlier = env.room.held_level(nodes[0]).map_or_else(|| env.level(), Ok)?;
     for node in &nodes {
         let name = env.room.name(*node).to_owned();
         ensure!(
-            env.level()? < supported,
+            env.level()? <= earlier,
             "the feature level rose while {name} ran a program that does not support it"
         );
-        ensure!(!env.accepts_new_mode(*node)?, "{name} accepts a command that other nodes cannot read");
+        ensure!(
+            earlier >= NEW_MODE_SINCE || !env.accepts_new_mode(*node)?,
+            "{name} accepts a command that other nodes cannot read"
+        );
         env.room.signal(*node, Signal::TERM)?;
         env.room.wait_ended(*node)?;
         env.room.use_present_version(*node);
@@ -101,5 +109,5 @@ pub(super) fn upgrade(env: &mut FaultEnv<'_>) -> Result<Proof> {
     wait_until("the room accepts the new channel mode", || {
         env.accepts_new_mode(nodes[0]).ok()?.then_some(())
     })?;
-    Ok(Proof::Seen(format!("{} nodes upgraded, then the feature level rose to {supported}", nodes.len())))
+    Ok(Proof::Seen(format!("{} nodes upgraded, from feature level {earlier} to {supported}", nodes.len())))
 }

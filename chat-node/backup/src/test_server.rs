@@ -21,8 +21,6 @@ pub const WRITE_ONLY_ACCESS_KEY: &str = "drop-box";
 pub const SECRET_KEY: &str = "only-for-tests";
 
 const PROGRAM: &str = "weed";
-/// Time for the server to start, even on a slow host.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A server with one empty bucket. Dropping this value removes it.
 pub struct TestServer {
@@ -106,7 +104,7 @@ impl TestServer {
         let process = Process::start_with_log(&mut command, log).expect("a server");
         let master = format!("{master}.{}", grpc_ports[0].number);
         let has_bucket = || std::net::TcpStream::connect(address).ok().filter(|_| create_bucket(&master));
-        if let Err(error) = Deadline::after(PATIENCE).until("SeaweedFS has a bucket", has_bucket) {
+        if let Err(error) = Deadline::after(fixtures::TIMEOUT).until("SeaweedFS has a bucket", has_bucket) {
             panic!("{error}:\n{}", fs::read_to_string(path("log")).unwrap_or_default());
         }
         Self { _process: process, address, _directory: directory, _grpc_ports: grpc_ports }

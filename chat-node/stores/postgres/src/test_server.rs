@@ -3,7 +3,6 @@
 use std::{
     env,
     fs::{self, File, Permissions},
-    io,
     net::SocketAddr,
     os::unix::{
         fs::{PermissionsExt, chown},
@@ -17,6 +16,7 @@ use std::{
 use chat_log::shared::opening::{OpenError, Opened};
 use fixtures::{PATIENCE, StoreServer, StoreSetup, copy_folder, in_time, run, until};
 use harness::process::{self, Process, find_program};
+use host::root::is_root;
 use rustix::process::getuid;
 use tempfile::TempDir;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
@@ -251,15 +251,6 @@ fn owned_directory() -> TempDir {
     directory
 }
 
-/// Whether this process runs as root, as which no server starts.
-pub fn is_root() -> bool {
-    getuid().is_root()
-}
-
-fn as_user(command: &mut Command) -> &mut Command {
-    if is_root() { command.uid(NOBODY).gid(NOBODY) } else { command }
-}
-
 /// A program of PostgreSQL. Debian keeps them out of PATH, in a folder for each version.
 fn program(name: &str) -> Command {
     let mut installed = installed().into_iter().map(|version| version.join("bin").join(name));
@@ -267,7 +258,9 @@ fn program(name: &str) -> Command {
     let program =
         found.unwrap_or_else(|| panic!("{name} of PostgreSQL; on Debian: apt-get install postgresql"));
     let mut command = Command::new(program);
-    as_user(&mut command);
+    if is_root() {
+        command.uid(NOBODY).gid(NOBODY);
+    }
     // A directory that the user may enter.
     command.current_dir("/");
     command
@@ -275,9 +268,8 @@ fn program(name: &str) -> Command {
 
 /// The installed versions, the newest first.
 fn installed() -> Vec<PathBuf> {
-    let folders = fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
-    let mut folders: Vec<_> =
-        folders.filter_map(|folder| io::Result::ok(folder).map(|one| one.path())).collect();
+    let folders = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let mut folders: Vec<_> = folders.map(|folder| folder.path()).collect();
     let number = |folder: &PathBuf| folder.file_name()?.to_str()?.parse::<u32>().ok();
     folders.sort_by_key(|folder| std::cmp::Reverse(number(folder)));
     folders

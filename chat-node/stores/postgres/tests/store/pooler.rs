@@ -45,7 +45,7 @@ impl Pooler {
         let program = Some(PathBuf::from("/usr/sbin/pgbouncer")).filter(|program| program.exists());
         let program = program.or_else(|| find_program("pgbouncer"));
         let mut command = Command::new(program.expect("pgbouncer; on Debian: apt-get install pgbouncer"));
-        if chat_postgres::test_server::is_root() {
+        if host::root::is_root() {
             // It refuses to run as root.
             command.uid(65_534).gid(65_534);
         }

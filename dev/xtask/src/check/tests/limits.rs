@@ -1,6 +1,6 @@
 //! Nothing in a run waits for ever.
 
-use std::{env, fs, process::Command, time::Duration};
+use std::{fs, process::Command, time::Duration};
 
 use super::{TemporaryCrate, workspace};
 use crate::{
@@ -10,11 +10,9 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(1);
 
+/// Needs cargo-nextest, which `cargo xtask test` installs: the limit is one of its settings.
 #[test]
 fn a_test_that_hangs_fails_with_its_name() {
-    if env::var_os("NEXTEST").is_none() {
-        return eprintln!("skipped: the limit is that of cargo-nextest, with which `cargo xtask test` runs");
-    }
     // It ends at last, or this test would hang as well without a limit.
     let library =
         TemporaryCrate::new("#[test] fn hangs() { std::thread::sleep(std::time::Duration::from_secs(60)) }");

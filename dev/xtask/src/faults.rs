@@ -28,7 +28,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         return bench::help(&[command, "--help"]);
     }
     root::obtain(FOR_FAULTS)?;
-    requirements::for_faults()?;
+    requirements::install_missing(&requirements::FOR_FAULTS)?;
     if has_store {
         // The servers of the stores are among the requirements of the tests.
         requirements::ensure(false)?;
@@ -57,16 +57,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 /// A round of the tests for one kind of store, with programs that are built already. The short one needs
 /// no root: its faults are signals and connections. The full one has all scenarios.
 pub(crate) fn round(store: &str, full: bool) -> Step {
+    let command = ["store-faults", "--store", store];
     if full {
-        store_faults(in_namespaces(&[]), store).args(["--seconds", "60"])
+        in_namespaces(&[]).args(command).args(["--seconds", "60"])
     } else {
         let short = ["--only", "kill-store", "--only", "cut", "--seconds", "4"];
-        store_faults(Step::new(build::program("bench")), store).args(short)
+        Step::new(build::program("bench")).args(command).args(short)
     }
-}
-
-fn store_faults(bench: Step, store: &str) -> Step {
-    bench.args(["store-faults", "--store", store])
 }
 
 fn in_namespaces(more: &[&str]) -> Step {

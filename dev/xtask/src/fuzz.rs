@@ -33,7 +33,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     for target in &options.target {
         ensure!(known.contains(target), "there is no target {target}. Choose from: {}", known.join(", "));
     }
-    requirements::ensure_program((&["c++"], "g++"))?;
+    requirements::install_missing(&[(&["c++"], "g++")])?;
     heading("the fuzzer");
     Step::cargo()
         .args(["build", "--quiet", "--workspace", "--bin", "fuzzer", "--features", "fuzz/libfuzzer"])

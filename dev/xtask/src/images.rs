@@ -72,7 +72,7 @@ impl Platform {
             return Ok(build);
         }
         let compiler = self.cross_compiler();
-        requirements::ensure_program(compiler)?;
+        requirements::install_missing(&[compiler])?;
         Ok(build.env(&linker, compiler.0[0]))
     }
 }

@@ -2,7 +2,7 @@
 
 mod progress;
 
-use std::{ffi::OsString, fs};
+use std::fs;
 
 use anyhow::{Context, Result};
 
@@ -32,14 +32,6 @@ impl Target {
     }
 
     fn step(&self, program: &str, context_flag: &str) -> Step {
-        // `Command` looks a program up in our PATH, not in the one that it passes on.
-        let path = self.environment.iter().find(|(name, _)| name == "PATH").map(|(_, path)| path.as_str());
-        let program = path
-            .into_iter()
-            .flat_map(|path| path.split(':'))
-            .map(|folder| std::path::Path::new(folder).join(program))
-            .find(|file| file.is_file())
-            .map_or_else(|| OsString::from(program), std::path::PathBuf::into_os_string);
         let mut step = Step::new(program);
         for (name, value) in &self.environment {
             step = step.env(name, value);

@@ -95,7 +95,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if options.command.is_empty() && Path::new(CLUSTER).exists() {
         bail!("a development cluster is running on this host. Remove it: cargo xtask down");
     }
-    requirements::ensure_program((&["debootstrap"], "debootstrap"))?;
+    requirements::install_missing(&[(&["debootstrap"], "debootstrap")])?;
 
     let start = Instant::now();
     let afterwards = if options.keep || options.kept { Afterwards::Keep } else { Afterwards::Remove };

@@ -1,4 +1,4 @@
-//! Who owns the checkout. Commands run as that user, and ask for root through [`host::root`].
+//! The owner of the checkout. Commands run as that user, and ask for root through [`host::root`].
 
 use std::{env, fs, os::unix::fs::MetadataExt, path::PathBuf};
 

@@ -48,7 +48,7 @@ const FAKETIME: Program = (&["faketime"], "faketime");
 pub(crate) const FOR_FULL: [Program; 2] = [(&["docker-registry"], "docker-registry"), FAKETIME];
 
 /// Programs for injecting faults.
-const FOR_FAULTS: [Program; 5] = [
+pub(crate) const FOR_FAULTS: [Program; 5] = [
     (&["ip"], "iproute2"),
     (&["nft"], "nftables"),
     (&["strace"], "strace"),
@@ -69,13 +69,14 @@ const POSTGRES: &[&str] = &[
     "/usr/lib/postgresql/18/bin/postgres",
 ];
 
-/// Installs missing programs where that is possible. Otherwise fails with the command to type.
+/// Installs the missing programs of the tests.
 pub(crate) fn ensure(full: bool) -> Result<()> {
     install_missing(&NEEDED)?;
     if full { install_missing(&FOR_FULL) } else { Ok(()) }
 }
 
-fn install_missing(needed: &[Program]) -> Result<()> {
+/// Installs missing programs where that is possible. Otherwise fails with the command to type.
+pub(crate) fn install_missing(needed: &[Program]) -> Result<()> {
     let packages = missing(needed);
     if packages.is_empty() {
         return Ok(());
@@ -86,16 +87,6 @@ fn install_missing(needed: &[Program]) -> Result<()> {
         [] => Ok(()),
         ref still => bail!("{} was installed, but its programs are not in PATH", still.join(" ")),
     }
-}
-
-/// Does the same for the programs that `faults` needs.
-pub(crate) fn for_faults() -> Result<()> {
-    install_missing(&FOR_FAULTS)
-}
-
-/// Installs a program that only one command needs, if it is missing.
-pub(crate) fn ensure_program(program: Program) -> Result<()> {
-    install_missing(&[program])
 }
 
 /// Path of the server of Valkey or Redis, which is installed if necessary. Stores in the

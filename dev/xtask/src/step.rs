@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use host::root;
 
 use crate::{parts, watchdog::watch};
@@ -118,9 +118,7 @@ impl Step {
         } else {
             watch(self.0.spawn().with_context(cannot_start)?, &text, |mut child| Ok(child.wait()?))?
         };
-        if !status.success() {
-            bail!("`{text}` failed ({status})");
-        }
+        ensure!(status.success(), "`{text}` failed ({status})");
         let seconds = start.elapsed().as_secs();
         if seconds >= 10 {
             eprintln!("    took {seconds} s");
@@ -142,9 +140,7 @@ impl Step {
             writeln!(file, "{line}")?;
         }
         let status = child.wait()?;
-        if !status.success() {
-            bail!("`{text}` failed ({status})");
-        }
+        ensure!(status.success(), "`{text}` failed ({status})");
         eprintln!("\nThe results are in {}.", path.display());
         Ok(())
     }
@@ -155,9 +151,7 @@ impl Step {
         let child =
             self.0.stdout(Stdio::piped()).spawn().with_context(|| format!("cannot start `{text}`"))?;
         let output = watch(child, &text, |child| Ok(child.wait_with_output()?))?;
-        if !output.status.success() {
-            bail!("`{text}` failed ({})", output.status);
-        }
+        ensure!(output.status.success(), "`{text}` failed ({})", output.status);
         String::from_utf8(output.stdout).with_context(|| format!("`{text}` wrote output that is not UTF-8"))
     }
 

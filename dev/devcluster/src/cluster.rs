@@ -168,12 +168,6 @@ impl Cluster {
         self.options
     }
 
-    /// The administrator's kubeconfig file.
-    #[must_use]
-    pub fn kubeconfig(&self) -> PathBuf {
-        kubeconfig()
-    }
-
     /// The directory with kubectl, helm and ctr, for `PATH`.
     #[must_use]
     pub fn path(&self) -> PathBuf {
@@ -250,9 +244,7 @@ impl Cluster {
     pub fn power_on(&self, node: usize) -> Result<()> {
         let _lock = Lock::acquire()?;
         self.known_node(node)?;
-        let lan = machine::running(&self.cgroups, LAN)
-            .context("the cluster's network is down; run: devcluster up")?;
-        self.ensure_node(lan, node)
+        self.ensure_node(self.lan()?, node)
     }
 
     /// An `nsenter` command to which the caller adds a program and its arguments. The program sees
@@ -413,9 +405,11 @@ impl Cluster {
     fn set_link(&self, node: usize, up: bool) -> Result<()> {
         let _lock = Lock::acquire()?;
         let name = self.running_node(node)?;
-        let lan = machine::running(&self.cgroups, LAN)
-            .context("the cluster's network is down; run: devcluster up")?;
-        network::set_link(lan, &name, up)
+        network::set_link(self.lan()?, &name, up)
+    }
+
+    fn lan(&self) -> Result<i32> {
+        machine::running(&self.cgroups, LAN).context("the cluster's network is down; run: devcluster up")
     }
 
     fn known_node(&self, node: usize) -> Result<String> {

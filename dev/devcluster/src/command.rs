@@ -351,7 +351,7 @@ fn up(options: Options, supplies: &Supplies) -> Result<()> {
          \n  kubectl get pods -A\
          \n  devcluster down                 # stop and remove the cluster",
         cluster.nodes(),
-        cluster.kubeconfig().display(),
+        kubeconfig().display(),
     );
     Ok(())
 }

@@ -2,6 +2,8 @@
 //! cluster recovers each time and is removed completely at the end.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -89,8 +91,8 @@ impl SelfTest {
             ensure!(log.contains("serving"), "unexpected log of {pod}: {log:?}");
         }
         for index in 0..self.cluster.nodes() {
-            let url = format!("http://{}:{NODE_PORT}/", IpFamily::default().node_addresses(index)[0]);
-            fetch(&url).context("the host cannot reach a NodePort")?;
+            let address = SocketAddr::new(IpFamily::default().node_addresses(index)[0], NODE_PORT);
+            fetch(address).context("the host cannot reach a NodePort")?;
         }
         self.exec("store-0", "echo kept > /data/file")?;
         self.until("metrics of pods", || self.kubectl(&["top", "pods"]).map(drop))
@@ -126,8 +128,9 @@ impl SelfTest {
             self.exec(&pod, ask)
                 .with_context(|| format!("{pod} cannot connect although the policy allows it"))?;
         }
+        let store = self.kubectl(&["get", "pod", "store-0", "-o", "jsonpath={.status.podIP}"])?;
         ensure!(
-            fetch_pod(&self.pod_address("store-0")?).is_err(),
+            fetch(SocketAddr::new(store.parse()?, 8080)).is_err(),
             "the host can connect to store-0 although the policy does not allow it"
         );
         self.cluster.kubectl_with_input(&["apply", "-f", "-"], EGRESS_POLICY)?;
@@ -277,10 +280,6 @@ impl SelfTest {
         Ok(names.split_whitespace().map(str::to_owned).collect())
     }
 
-    fn pod_address(&self, pod: &str) -> Result<String> {
-        self.kubectl(&["get", "pod", pod, "-o", "jsonpath={.status.podIP}"])
-    }
-
     fn exec(&self, pod: &str, command: &str) -> Result<String> {
         self.kubectl(&["exec", pod, "--", "sh", "-c", command])
     }
@@ -303,31 +302,23 @@ impl SelfTest {
     }
 }
 
-fn fetch_pod(address: &str) -> Result<String> {
-    fetch(&format!("http://{address}:8080/"))
-}
-
 /// Fetches a page from the host. Tries a few times, since the nodes learn of a new Service a moment
 /// later.
-fn fetch(url: &str) -> Result<String> {
-    use std::io::{Read as _, Write as _};
-    let rest = url.strip_prefix("http://").context("the URL must start with http://")?;
-    let (authority, path) = rest.split_once('/').context("the URL must have a path")?;
-    let address = authority.parse().with_context(|| format!("{authority} is not an address"))?;
+fn fetch(address: SocketAddr) -> Result<()> {
     let mut last = None;
     for _ in 0..3 {
-        match std::net::TcpStream::connect_timeout(&address, Duration::from_secs(1)) {
+        match TcpStream::connect_timeout(&address, Duration::from_secs(1)) {
             Ok(mut stream) => {
                 stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-                write!(stream, "GET /{path} HTTP/1.0\r\nHost: {authority}\r\n\r\n")?;
+                write!(stream, "GET / HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
                 let mut text = String::new();
                 stream.read_to_string(&mut text)?;
-                ensure!(text.contains(" 200 "), "unexpected answer of {url}: {text:?}");
-                return Ok(text);
+                ensure!(text.contains(" 200 "), "unexpected answer of http://{address}/: {text:?}");
+                return Ok(());
             }
             Err(error) => last = Some(error),
         }
         thread::sleep(Duration::from_millis(300));
     }
-    bail!("{url} does not answer: {last:?}")
+    bail!("http://{address}/ does not answer: {last:?}")
 }

@@ -102,13 +102,8 @@ impl Capabilities {
         Self((1 << Capability::ALL.len()) - 1)
     }
 
-    /// The set as a number. The numbers change from one version to another, so use [`Self::names`]
-    /// in anything that is stored.
-    pub const fn bits(self) -> u32 {
-        self.0
-    }
-
-    /// The set for a number from [`Self::bits`]. Bits that stand for no capability are dropped.
+    /// The set for a number, without the bits that stand for no capability. The numbers change from one version
+    /// to another, so use [`Self::names`] in anything that is stored.
     pub const fn from_bits(bits: u32) -> Self {
         Self(bits & Self::all().0)
     }

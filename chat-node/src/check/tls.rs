@@ -7,15 +7,10 @@ use std::{
     sync::Arc,
 };
 
+use chat_trust::Verification;
 use rustls::{
-    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme,
-    StreamOwned,
-    client::{
-        WebPkiServerVerifier,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    },
-    crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature},
-    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    ClientConfig, ClientConnection, Error, StreamOwned,
+    pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 
 use super::{CheckError, is_timeout};
@@ -45,14 +40,7 @@ impl Trust {
         let Ok(parsed) = ServerName::try_from(name.to_owned()) else {
             return Err(CheckError::Name { name: name.to_owned() });
         };
-        let provider = Arc::new(ring::default_provider());
-        let verifier = Verifier::new(tls.trust.as_deref(), &provider)?;
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("the provider has the versions that are safe")
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_no_client_auth();
+        let config = client_config(tls.trust.as_deref())?;
         Ok(Self { config: Arc::new(config), name: parsed, server: server.to_owned() })
     }
 
@@ -81,29 +69,14 @@ impl Trust {
 }
 
 /// Trusts the given certificates themselves, and everything that their authorities signed.
-#[derive(Debug)]
-struct Verifier {
-    given: Vec<CertificateDer<'static>>,
-    /// `None` if none of the given certificates can be that of an authority.
-    authorities: Option<Arc<WebPkiServerVerifier>>,
-    provider: Arc<CryptoProvider>,
-}
-
-impl Verifier {
-    fn new(trust: Option<&Path>, provider: &Arc<CryptoProvider>) -> Result<Self, CheckError> {
-        let given = trust.map(read).transpose()?.unwrap_or_default();
-        let roots =
-            if trust.is_some() { chat_trust::Trust::Only(&given) } else { chat_trust::Trust::System }.roots();
-        match trust {
-            Some(file) if given.is_empty() => {
-                return Err(CheckError::NoCertificates { file: file.to_owned() });
-            }
-            None if roots.is_empty() => return Err(CheckError::NoSystemCertificates),
-            _ => {}
-        }
-        let authorities =
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build().ok();
-        Ok(Self { given, authorities, provider: Arc::clone(provider) })
+fn client_config(trust: Option<&Path>) -> Result<ClientConfig, CheckError> {
+    let given = trust.map(read).transpose()?.unwrap_or_default();
+    let roots =
+        if trust.is_some() { chat_trust::Trust::Only(&given) } else { chat_trust::Trust::System }.roots();
+    match trust {
+        Some(file) if given.is_empty() => Err(CheckError::NoCertificates { file: file.to_owned() }),
+        None if roots.is_empty() => Err(CheckError::NoSystemCertificates),
+        _ => Ok(Verification::FullUnlessKnown.client_config(given, roots)),
     }
 }
 
@@ -113,45 +86,4 @@ fn read(file: &Path) -> Result<Vec<CertificateDer<'static>>, CheckError> {
     CertificateDer::pem_slice_iter(&pem)
         .collect::<Result<_, _>>()
         .map_err(|error| unreadable(io::Error::new(io::ErrorKind::InvalidData, error)))
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if self.given.iter().any(|given| given == end_entity) {
-            return Ok(ServerCertVerified::assertion());
-        }
-        let Some(authorities) = &self.authorities else { return Err(CertificateError::UnknownIssuer.into()) };
-        authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signed, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
 }

@@ -9,6 +9,10 @@
 //! | the node that sends a backup | [`Trust::Only`] | no TLS |
 //!
 //! The bundled CAs are Mozilla's, as of the build. The node's image has no CAs of a system.
+//!
+//! `verifier.rs` is for servers whose own certificate may be given instead of a CA, or whose name need not match.
+
+mod verifier;
 
 use std::sync::Arc;
 
@@ -17,6 +21,8 @@ use rustls::{
     client::WantsClientCert,
     pki_types::{CertificateDer, pem::PemObject},
 };
+
+pub use verifier::Verification;
 
 /// A policy for choosing CAs.
 #[derive(Clone, Copy, Debug)]

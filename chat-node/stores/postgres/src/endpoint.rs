@@ -3,12 +3,13 @@
 use std::{fmt::Write as _, path::Path, str::FromStr};
 
 use chat_log::shared::opening::{CredentialFiles, Credentials, OpenError};
+use chat_trust::Verification;
 use tokio_postgres::{
     Config,
     config::{Host, SslMode},
 };
 
-use crate::tls::{self, Verification};
+use crate::tls;
 
 /// The server to connect to, and how.
 #[derive(Clone)]

@@ -12,7 +12,7 @@ use std::{
 };
 
 use chat_protocol::{Capability, Line};
-use rustls::{CertificateError, ClientConnection, StreamOwned};
+use rustls::CertificateError;
 
 pub(crate) use tls::Tls;
 use tls::Trust;
@@ -130,63 +130,28 @@ fn msgid(line: &str) -> Option<String> {
     tags.split(';').find_map(|tag| tag.strip_prefix("msgid=")).map(str::to_owned)
 }
 
-enum Stream {
-    Clear(TcpStream),
-    Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
-}
+/// A connection with or without TLS.
+trait Stream: Read + Write {}
 
-impl Stream {
-    /// Limits the next operation to the remaining time.
-    fn set_timeouts(&self, end: Instant) -> io::Result<()> {
-        let socket = match self {
-            Self::Clear(socket) => socket,
-            Self::Tls(stream) => stream.get_ref(),
-        };
-        set_timeouts(socket, end)
-    }
-}
-
-impl Read for Stream {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Clear(socket) => socket.read(bytes),
-            Self::Tls(stream) => stream.read(bytes),
-        }
-    }
-}
-
-impl Write for Stream {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Clear(socket) => socket.write(bytes),
-            Self::Tls(stream) => stream.write(bytes),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        match self {
-            Self::Clear(socket) => socket.flush(),
-            Self::Tls(stream) => stream.flush(),
-        }
-    }
-}
+impl<T: Read + Write> Stream for T {}
 
 struct Guest {
-    reader: BufReader<Stream>,
+    reader: BufReader<Box<dyn Stream>>,
+    /// Another handle of the stream's socket, for its timeouts.
+    socket: TcpStream,
     end: Instant,
 }
 
 impl Guest {
     fn connect(check: &Check, trust: Option<&Trust>, end: Instant) -> Result<Self, CheckError> {
         let socket = Self::socket(check, end)?;
-        let stream = match trust {
-            Some(trust) => {
-                set_timeouts(&socket, end).map_err(|source| step_error("connecting", source))?;
-                Stream::Tls(Box::new(trust.handshake(socket)?))
-            }
-            None => Stream::Clear(socket),
+        let clear = set_timeouts(&socket, end).and_then(|()| socket.try_clone());
+        let clear = clear.map_err(|source| step_error("connecting", source))?;
+        let stream: Box<dyn Stream> = match trust {
+            Some(trust) => Box::new(trust.handshake(clear)?),
+            None => Box::new(clear),
         };
-        Ok(Self { reader: BufReader::new(stream), end })
+        Ok(Self { reader: BufReader::new(stream), socket, end })
     }
 
     fn socket(check: &Check, end: Instant) -> Result<TcpStream, CheckError> {
@@ -234,8 +199,7 @@ impl Guest {
     fn send(&mut self, line: &str) -> Result<(), CheckError> {
         let step = "sending";
         let stream = self.reader.get_mut();
-        let sent = stream
-            .set_timeouts(self.end)
+        let sent = set_timeouts(&self.socket, self.end)
             .and_then(|()| stream.write_all(format!("{line}\r\n").as_bytes()))
             .and_then(|()| stream.flush());
         sent.map_err(|source| step_error(step, source))
@@ -274,7 +238,7 @@ impl Guest {
             if self.end <= Instant::now() {
                 return Err(CheckError::Timeout { step });
             }
-            self.reader.get_ref().set_timeouts(self.end).map_err(|source| step_error(step, source))?;
+            set_timeouts(&self.socket, self.end).map_err(|source| step_error(step, source))?;
             let available = self.reader.fill_buf().map_err(|source| step_error(step, source))?;
             if available.is_empty() {
                 return Err(CheckError::Closed { step });
@@ -299,6 +263,7 @@ fn left(end: Instant) -> Duration {
     end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1))
 }
 
+/// Limits the next operation to the remaining time.
 fn set_timeouts(socket: &TcpStream, end: Instant) -> io::Result<()> {
     socket.set_read_timeout(Some(left(end)))?;
     socket.set_write_timeout(Some(left(end)))

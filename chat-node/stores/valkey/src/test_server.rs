@@ -54,22 +54,21 @@ impl TestServer {
         Some(connection)
     }
 
+    /// Sends a command that must succeed, on a connection of its own.
+    pub fn execute<T: redis::FromRedisValue>(&self, command: &str, arguments: &[&str]) -> T {
+        let answer =
+            redis::cmd(command).arg(arguments).query(&mut self.client().expect("the server answers"));
+        answer.unwrap_or_else(|error| panic!("{command} {arguments:?}: {error}"))
+    }
+
     pub fn set(&self, name: &str, value: &str) {
-        let mut connection = self.client().expect("the server answers");
-        let () = redis::cmd("CONFIG")
-            .arg("SET")
-            .arg(name)
-            .arg(value)
-            .query(&mut connection)
-            .expect("a setting of the server");
+        let () = self.execute("CONFIG", &["SET", name, value]);
     }
 
     /// A setting of the server.
     pub fn setting(&self, name: &str) -> String {
-        let mut connection = self.client().expect("the server answers");
-        let pair: (String, String) =
-            redis::cmd("CONFIG").arg("GET").arg(name).query(&mut connection).expect("a setting");
-        pair.1
+        let (_, value): (String, String) = self.execute("CONFIG", &["GET", name]);
+        value
     }
 
     /// A line of the server's INFO.
@@ -91,18 +90,13 @@ impl TestServer {
 
     /// Writes all data to the file `dump.rdb` in [`Self::directory`].
     pub fn save(&self) {
-        let mut connection = self.client().expect("the server answers");
-        let () = redis::cmd("SAVE").query(&mut connection).expect("the file is written");
+        let () = self.execute("SAVE", &[]);
     }
 
     /// Makes this server a replica.
     pub fn follow(&self, primary: &Self) {
-        let mut connection = self.client().expect("the server answers");
-        let () = redis::cmd("REPLICAOF")
-            .arg(primary.address.ip().to_string())
-            .arg(primary.address.port())
-            .query(&mut connection)
-            .expect("it becomes a replica");
+        let (ip, port) = (primary.address.ip().to_string(), primary.address.port().to_string());
+        let () = self.execute("REPLICAOF", &[&ip, &port]);
     }
 
     /// Waits until this replica has all data that its primary has by now.
@@ -117,8 +111,7 @@ impl TestServer {
     /// Makes this replica a primary with all data that the present primary has by now.
     pub fn replace(&self, primary: &Self) {
         self.wait_for_data(primary);
-        let mut connection = self.client().expect("the server answers");
-        let () = redis::cmd("REPLICAOF").arg("NO").arg("ONE").query(&mut connection).expect("promoted");
+        let () = self.execute("REPLICAOF", &["NO", "ONE"]);
     }
 
     pub fn delete_keys(&self, pattern: &str) {

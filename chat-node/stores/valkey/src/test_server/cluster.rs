@@ -68,17 +68,10 @@ impl TestCluster {
             if keys.is_empty() {
                 return true;
             }
-            let mut connection = from.client().expect("the server answers");
-            let _: String = redis::cmd("MIGRATE")
-                .arg(to.address().ip().to_string())
-                .arg(to.address().port())
-                .arg("")
-                .arg(0)
-                .arg(60_000)
-                .arg("KEYS")
-                .arg(keys)
-                .query(&mut connection)
-                .expect("the keys move");
+            let (ip, port) = (to.address().ip().to_string(), to.address().port().to_string());
+            let mut arguments = vec![ip.as_str(), &port, "", "0", "60000", "KEYS"];
+            arguments.extend(keys.iter().map(String::as_str));
+            let _: String = from.execute("MIGRATE", &arguments);
             false
         });
         for node in [to, from] {
@@ -136,6 +129,5 @@ fn meet(one: &TestServer, other: &TestServer) {
 }
 
 fn command<T: redis::FromRedisValue>(node: &TestServer, arguments: &[&str]) -> T {
-    let mut connection = node.client().expect("the server answers");
-    redis::cmd("CLUSTER").arg(arguments).query(&mut connection).expect("the node obeys")
+    node.execute("CLUSTER", arguments)
 }

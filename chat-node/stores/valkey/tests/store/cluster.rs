@@ -48,9 +48,7 @@ fn a_room_is_in_one_slot_and_follows_it_to_another_node() {
     let mut node = node(other.options(3));
     node.store_one();
     node.save_snapshot();
-    let keys = |node: &TestServer| -> usize {
-        redis::cmd("DBSIZE").query(&mut node.client().expect("a connection")).expect("a number")
-    };
+    let keys = |node: &TestServer| node.execute::<usize>("DBSIZE", &[]);
     assert!(keys(owner) > 4 && keys(other) == 0);
     cluster.move_room(owner, other);
     node.store_one();

@@ -61,11 +61,8 @@ fn nodes_leave_a_primary_that_the_sentinels_have_replaced() {
     node.store_one();
     replica.replace(&primary);
     sentinels.redirect(&replica);
-    let clients = |server: &TestServer| -> String {
-        let mut connection = server.client().expect("a connection");
-        redis::cmd("CLIENT").arg("LIST").query(&mut connection).expect("a list")
-    };
-    until("the node reads from the new primary", || clients(&replica).contains("cmd=xread"));
+    let clients = || replica.execute::<String>("CLIENT", &["LIST"]);
+    until("the node reads from the new primary", || clients().contains("cmd=xread"));
     node.store_one();
 }
 

@@ -68,7 +68,7 @@ fn registered<L: Log>(log: &L) {
 }
 
 /// A request that the tests can identify: its producer, and a counter `n` of that producer.
-fn request(producer: u64, n: u32, text: &str) -> Request {
+pub fn request(producer: u64, n: u32, text: &str) -> Request {
     let message = Message {
         kind: MessageKind::Privmsg,
         prefix: "ann!a@host".into(),
@@ -340,13 +340,7 @@ pub fn slow_subscribers_miss_nothing<F: Factory>(factory: &mut F) {
     // A snapshot does not remove entries that a subscriber has not received yet.
     let index = seen.last(ShardId(1));
     let meta = SnapshotMeta { shard: ShardId(1), lineage: Lineage(0), index, position: Position(1) };
-    let new = NewSnapshot {
-        meta,
-        state: Vec::new(),
-        kept_chunks: Vec::new(),
-        new_chunks: Vec::new(),
-        place: Vec::new(),
-    };
+    let new = NewSnapshot::new(meta, Vec::new());
     save(&log, new).expect("stored");
     let mut late = Seen::new();
     late.until(REQUESTS as usize, &mut slow);

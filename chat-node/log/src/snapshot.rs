@@ -71,6 +71,13 @@ pub struct NewSnapshot {
     pub place: Vec<u8>,
 }
 
+impl NewSnapshot {
+    /// A snapshot without chunks, for which the index is enough as a place.
+    pub fn new(meta: SnapshotMeta, state: Vec<u8>) -> Self {
+        Self { meta, state, kept_chunks: Vec::new(), new_chunks: Vec::new(), place: Vec::new() }
+    }
+}
+
 /// A stored snapshot. [`SnapshotStore::read_chunk`] reads the contents of its chunks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {

@@ -199,13 +199,8 @@ fn a_log_that_differs_from_the_snapshot_is_dropped() {
         let disk = bootstrapped([vec![], vec![text("a"), text("b"), text("c")]]);
         let place = LastIncluded { last, membership: StoredMembership::default() };
         let (index, position) = (Index(last.index), Position(0));
-        let snapshot = NewSnapshot {
-            meta: SnapshotMeta { shard: ShardId(1), lineage: Lineage(0), index, position },
-            state: Vec::new(),
-            kept_chunks: Vec::new(),
-            new_chunks: Vec::new(),
-            place: place.encode(),
-        };
+        let meta = SnapshotMeta { shard: ShardId(1), lineage: Lineage(0), index, position };
+        let snapshot = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };
         SnapshotStore::new(Arc::new(disk.clone())).save(&snapshot).expect("saved");
         // Twice: what the first start changed must be readable.
         for _ in 0..2 {

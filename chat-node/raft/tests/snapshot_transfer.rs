@@ -108,18 +108,9 @@ async fn an_older_snapshot_does_not_replace_a_newer_one() {
 async fn a_slow_disk_receives_a_large_state() {
     let leader = store();
     let place = LastIncluded { last: log_id(3, 11), membership: StoredMembership::default() };
-    let new = NewSnapshot {
-        meta: SnapshotMeta {
-            shard: SHARD,
-            lineage: Lineage::default(),
-            index: Index(10),
-            position: Position(10),
-        },
-        state: vec![0; 100_000_000],
-        kept_chunks: Vec::new(),
-        new_chunks: Vec::new(),
-        place: place.encode(),
-    };
+    let meta =
+        SnapshotMeta { shard: SHARD, lineage: Lineage::default(), index: Index(10), position: Position(10) };
+    let new = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, vec![0; 100_000_000]) };
     leader.save(&new).expect("saved");
     let call = |request: &Request, timeout: Duration| {
         let (answer, bytes) = match request {
@@ -167,13 +158,8 @@ async fn a_received_snapshot_stays_whole_while_the_node_saves_its_own() {
         save_meanwhile(move || {
             let place = LastIncluded { last: log_id(3, 16), membership: StoredMembership::default() };
             let (index, position) = (Index(15), Position(15));
-            let new = NewSnapshot {
-                meta: SnapshotMeta { shard: SHARD, lineage: Lineage::default(), index, position },
-                state: Vec::new(),
-                kept_chunks: Vec::new(),
-                new_chunks: Vec::new(),
-                place: place.encode(),
-            };
+            let meta = SnapshotMeta { shard: SHARD, lineage: Lineage::default(), index, position };
+            let new = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };
             // It may come too late, and then is not needed.
             let _ = FOLLOWER.get().expect("it receives").save(&new);
         });

@@ -66,13 +66,7 @@ impl PendingSnapshot {
     /// `stored` are the chunks of the shard's previous snapshot.
     pub(crate) fn encode(&self, stored: &[ChunkRef]) -> NewSnapshot {
         match &self.state {
-            PendingState::Directory(directory) => NewSnapshot {
-                meta: self.meta,
-                state: directory.encode_state(),
-                kept_chunks: Vec::new(),
-                new_chunks: Vec::new(),
-                place: Vec::new(),
-            },
+            PendingState::Directory(directory) => NewSnapshot::new(self.meta, directory.encode_state()),
             PendingState::Channels(channels) => with_history(self.meta, channels, stored),
         }
     }

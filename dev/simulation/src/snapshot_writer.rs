@@ -67,13 +67,8 @@ pub(crate) fn take_snapshot(
     if shard.is_directory() {
         let directory = worker.directory();
         let (index, position) = (directory.index(), directory.position());
-        return (index > covered).then(|| NewSnapshot {
-            meta: SnapshotMeta { shard, lineage: directory.lineage(), index, position },
-            state: directory.encode_state(),
-            kept_chunks: Vec::new(),
-            new_chunks: Vec::new(),
-            place: Vec::new(),
-        });
+        let meta = SnapshotMeta { shard, lineage: directory.lineage(), index, position };
+        return (index > covered).then(|| NewSnapshot::new(meta, directory.encode_state()));
     }
     let channels = &worker.channels()[usize::from(shard.0) - 1];
     let (index, position) = (channels.index(), channels.position());

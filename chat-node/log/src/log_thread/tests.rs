@@ -275,13 +275,7 @@ fn a_requested_snapshot_compacts_the_log() {
         index: last,
         position: Position(1),
     };
-    let new = NewSnapshot {
-        meta,
-        state: vec![1],
-        kept_chunks: Vec::new(),
-        new_chunks: Vec::new(),
-        place: Vec::new(),
-    };
+    let new = NewSnapshot::new(meta, vec![1]);
     save(&log, new).expect("stored");
     assert!(log.status().bytes < before);
     assert_eq!(log.status().compaction_blocked_by, None);

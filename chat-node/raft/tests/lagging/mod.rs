@@ -20,13 +20,8 @@ async fn append_and_save(nodes: &[TestNode], text: &str) {
     for node in &nodes[..2] {
         let has_it = || (of_shard(node, |group| group.state_machine.extent().last) >= index).then_some(());
         until("the node has the entry", has_it).await;
-        let snapshot = NewSnapshot {
-            meta: SnapshotMeta { shard: SHARD, lineage: Lineage(0), index, position: Position(index.0) },
-            state: Vec::new(),
-            kept_chunks: Vec::new(),
-            new_chunks: Vec::new(),
-            place: Vec::new(),
-        };
+        let meta = SnapshotMeta { shard: SHARD, lineage: Lineage(0), index, position: Position(index.0) };
+        let snapshot = NewSnapshot::new(meta, Vec::new());
         node.store().save(&snapshot).await.expect("saved");
     }
 }

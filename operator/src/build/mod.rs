@@ -1,7 +1,7 @@
 //! Pure builders for the objects of a room, one file per kind.
 //!
-//! Both workloads (`deployment.rs`, `stateful_set.rs`) get their pods from `node_pod.rs`, with `security.rs`,
-//! `volumes.rs` and the user's `pod_overrides.rs`. `store/mod.rs` builds the managed Valkey, and
+//! Both workloads (`deployment.rs`, `stateful_set.rs`) get their pods from `node_pod.rs`, with `env.rs`,
+//! `security.rs`, `volumes.rs` and the user's `pod_overrides.rs`. `store/mod.rs` builds the managed Valkey, and
 //! `backup/mod.rs` the Jobs.
 
 pub mod backup;
@@ -10,6 +10,7 @@ mod client_service;
 mod config_map;
 mod deployment;
 mod disruption_budget;
+pub(crate) mod env;
 mod metadata;
 pub(crate) mod network_policy;
 mod node_pod;

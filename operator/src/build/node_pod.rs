@@ -3,10 +3,9 @@
 use contract::{ports, process, status};
 use k8s_openapi::{
     api::core::v1::{
-        Affinity, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, Lifecycle, LifecycleHandler,
-        ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe,
-        ResourceRequirements, SleepAction, Toleration, TopologySpreadConstraint, Volume, VolumeMount,
-        WeightedPodAffinityTerm,
+        Affinity, Container, ContainerPort, EnvVar, HTTPGetAction, Lifecycle, LifecycleHandler,
+        PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, SleepAction,
+        Toleration, TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
     },
     apimachinery::pkg::{
         apis::meta::v1::{LabelSelector, LabelSelectorRequirement, ObjectMeta},
@@ -16,7 +15,7 @@ use k8s_openapi::{
 
 use super::{
     ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, CONTROL_DIRECTORY, IDENTITY_PROVIDER_CA_FILE, IRCS_DIRECTORY,
-    PEER_DIRECTORY, STORE_CA_FILE, STORE_CREDENTIALS_FILE, STORE_URL_FILE, WEBS_DIRECTORY, metadata,
+    PEER_DIRECTORY, STORE_CA_FILE, STORE_CREDENTIALS_FILE, STORE_URL_FILE, WEBS_DIRECTORY, env, metadata,
     pod_overrides, security, store, volumes,
 };
 use crate::{
@@ -313,8 +312,7 @@ fn own_hook(room: &Room) -> Option<&LifecycleHandler> {
 /// Environment variables of a node.
 pub(super) fn environment(room: &Room) -> Vec<EnvVar> {
     // The file has IPv4 addresses, because earlier versions read it, too.
-    let any_address =
-        EnvVar { name: process::ANY_ADDRESS_VARIABLE.into(), value: Some("::".into()), ..EnvVar::default() };
+    let any_address = env::value(process::ANY_ADDRESS_VARIABLE, "::");
     let identity = room.stateful().map(|_| identity(room)).into_iter().flatten();
     identity.chain(room.uses_ipv6.then_some(any_address)).collect()
 }
@@ -322,25 +320,13 @@ pub(super) fn environment(room: &Room) -> Vec<EnvVar> {
 /// Environment variables that differ between the nodes: name, address, and what fails together with
 /// the node. The zone is empty if the pods do not have the label.
 fn identity(room: &Room) -> Vec<EnvVar> {
-    let value =
-        |name: &str, value: String| EnvVar { name: name.into(), value: Some(value), ..EnvVar::default() };
-    let field = |name: &str, path: &str| EnvVar {
-        name: name.into(),
-        value_from: Some(EnvVarSource {
-            field_ref: Some(ObjectFieldSelector { field_path: path.into(), api_version: None }),
-            ..EnvVarSource::default()
-        }),
-        ..EnvVar::default()
-    };
     let service = format!("{}.{}.svc", names::peer_service(&room.name), room.namespace);
+    let address = format!("$({}).{service}:{}", process::NAME_VARIABLE, ports::PEER);
     vec![
-        field(process::NAME_VARIABLE, "metadata.name"),
-        value(
-            process::ADVERTISE_VARIABLE,
-            format!("$({}).{service}:{}", process::NAME_VARIABLE, ports::PEER),
-        ),
-        field(process::HOST_VARIABLE, "spec.nodeName"),
-        field(process::ZONE_VARIABLE, &format!("metadata.labels['{}']", names::ZONE_LABEL)),
+        env::field(process::NAME_VARIABLE, "metadata.name"),
+        env::value(process::ADVERTISE_VARIABLE, &address),
+        env::field(process::HOST_VARIABLE, "spec.nodeName"),
+        env::field(process::ZONE_VARIABLE, &format!("metadata.labels['{}']", names::ZONE_LABEL)),
     ]
 }
 

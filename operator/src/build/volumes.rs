@@ -17,35 +17,27 @@ const SECRET_MODE: i32 = 0o440;
 /// Volume with one key of a Secret as a file. The whole directory is mounted, so that a new value
 /// reaches a running pod.
 pub(super) fn secret_key(volume: &str, secret: &str, key: &str, file: &str) -> Volume {
-    secret_items(volume, secret, vec![item(key, file)])
+    secret_items(volume, secret, Some(vec![item(key, file)]))
 }
 
 /// Volume with keys of a Secret as files of the same names, mounted as for [`secret_key`]. A pod
 /// does not start before all of the keys exist.
 pub(super) fn secret_keys(volume: &str, secret: &str, keys: &[&str]) -> Volume {
-    secret_items(volume, secret, keys.iter().map(|key| item(key, key)).collect())
-}
-
-fn secret_items(volume: &str, secret: &str, items: Vec<KeyToPath>) -> Volume {
-    Volume {
-        name: volume.into(),
-        secret: Some(SecretVolumeSource {
-            secret_name: Some(secret.into()),
-            default_mode: Some(SECRET_MODE),
-            items: Some(items),
-            ..SecretVolumeSource::default()
-        }),
-        ..Volume::default()
-    }
+    secret_items(volume, secret, Some(keys.iter().map(|key| item(key, key)).collect()))
 }
 
 /// Volume with all keys of a Secret as files, mounted as for [`secret_key`].
 pub(super) fn secret(volume: &str, secret: &str) -> Volume {
+    secret_items(volume, secret, None)
+}
+
+fn secret_items(volume: &str, secret: &str, items: Option<Vec<KeyToPath>>) -> Volume {
     Volume {
         name: volume.into(),
         secret: Some(SecretVolumeSource {
             secret_name: Some(secret.into()),
             default_mode: Some(SECRET_MODE),
+            items,
             ..SecretVolumeSource::default()
         }),
         ..Volume::default()
@@ -54,27 +46,17 @@ pub(super) fn secret(volume: &str, secret: &str) -> Volume {
 
 /// Volume with one key of a ConfigMap as a file.
 pub(super) fn config_map_key(volume: &str, config_map: &str, key: &str, file: &str) -> Volume {
-    Volume {
-        name: volume.into(),
-        config_map: Some(ConfigMapVolumeSource {
-            name: config_map.into(),
-            items: Some(vec![item(key, file)]),
-            ..ConfigMapVolumeSource::default()
-        }),
-        ..Volume::default()
-    }
+    config_map_items(volume, config_map, Some(vec![item(key, file)]))
 }
 
 /// Volume with all keys of a ConfigMap as files.
 pub(super) fn config_map(volume: &str, config_map: &str) -> Volume {
-    Volume {
-        name: volume.into(),
-        config_map: Some(ConfigMapVolumeSource {
-            name: config_map.into(),
-            ..ConfigMapVolumeSource::default()
-        }),
-        ..Volume::default()
-    }
+    config_map_items(volume, config_map, None)
+}
+
+fn config_map_items(volume: &str, config_map: &str, items: Option<Vec<KeyToPath>>) -> Volume {
+    let source = ConfigMapVolumeSource { name: config_map.into(), items, ..ConfigMapVolumeSource::default() };
+    Volume { name: volume.into(), config_map: Some(source), ..Volume::default() }
 }
 
 pub(super) fn claim(volume: &str, claim: &str) -> Volume {

@@ -7,8 +7,7 @@ use k8s_openapi::{
     api::{
         batch::v1::{Job, JobSpec},
         core::v1::{
-            Container, EnvVar, EnvVarSource, LocalObjectReference, ObjectFieldSelector, PodSpec,
-            PodTemplateSpec, ResourceRequirements, ServiceAccount,
+            Container, LocalObjectReference, PodSpec, PodTemplateSpec, ResourceRequirements, ServiceAccount,
         },
         networking::v1::{NetworkPolicy, NetworkPolicySpec},
         rbac::v1::{RoleBinding, RoleRef, Subject},
@@ -21,6 +20,7 @@ use serde_json::Value;
 use crate::{
     api::{ChatExperiment, Resources},
     build::{
+        env,
         network_policy::{to_any_tcp_port, to_name_servers},
         security,
     },
@@ -103,32 +103,16 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
     let name = experiment.name_any();
     let generation = experiment.metadata.generation.unwrap_or_default();
     let job_name = names::experiment_job(&name, generation);
-    let value = |name: &str, value: &str| EnvVar {
-        name: name.into(),
-        value: Some(value.into()),
-        ..EnvVar::default()
-    };
-    let namespace = EnvVar {
-        name: "POD_NAMESPACE".into(),
-        value_from: Some(EnvVarSource {
-            field_ref: Some(ObjectFieldSelector {
-                field_path: "metadata.namespace".into(),
-                api_version: None,
-            }),
-            ..EnvVarSource::default()
-        }),
-        ..EnvVar::default()
-    };
     let container = Container {
         name: "chatctl".into(),
         image: Some(image.into()),
         command: Some(vec!["/chatctl".into()]),
         args: Some(vec!["experiment".into(), "job".into()]),
         env: Some(vec![
-            value("EXPERIMENT", &name),
-            value("JOB", &job_name),
-            value("GENERATION", &generation.to_string()),
-            namespace,
+            env::value("EXPERIMENT", &name),
+            env::value("JOB", &job_name),
+            env::value("GENERATION", &generation.to_string()),
+            env::field("POD_NAMESPACE", "metadata.namespace"),
         ]),
         resources: Some(resources(experiment)),
         security_context: Some(security::of_container()),

@@ -45,175 +45,143 @@ pub(super) fn rooms() -> Vec<(&'static str, &'static str, Value)> {
     ]
 }
 
+fn room(name: &str, spec: &Value) -> Value {
+    json!({"apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom", "metadata": {"name": name}, "spec": spec})
+}
+
 fn lounge() -> Value {
-    json!({
-        "apiVersion": "chatroom.dev/v1alpha1",
-        "kind": "ChatRoom",
-        "metadata": {"name": "lounge"},
-        // Without `replicas`, so that applying it again does not undo `kubectl scale`.
-        "spec": {
-            "mode": {"stateful": {"tolerate": {"nodeFailures": 1}}},
-            "chat": {
-                "motd": "Welcome to the lounge.",
-                "channels": [{"name": "#lounge", "topic": "Come in, sit down."}],
-            },
+    // Without `replicas`, so that applying it again does not undo `kubectl scale`.
+    let spec = json!({
+        "mode": {"stateful": {"tolerate": {"nodeFailures": 1}}},
+        "chat": {
+            "motd": "Welcome to the lounge.",
+            "channels": [{"name": "#lounge", "topic": "Come in, sit down."}],
         },
-    })
+    });
+    room("lounge", &spec)
 }
 
 fn backed_up() -> Value {
-    json!({
-        "apiVersion": "chatroom.dev/v1alpha1",
-        "kind": "ChatRoom",
-        "metadata": {"name": "archive"},
-        "spec": {
-            "mode": {"stateful": {}},
-            "chat": {"channels": [{"name": "#archive"}]},
-            "backup": {
-                "schedule": "0 3 * * *",
-                "keep": 14,
-                "to": {"s3": {"bucket": "chat-backups", "region": "eu-central-1", "secretName": "chat-backups"}},
-            },
+    let spec = json!({
+        "mode": {"stateful": {}},
+        "chat": {"channels": [{"name": "#archive"}]},
+        "backup": {
+            "schedule": "0 3 * * *",
+            "keep": 14,
+            "to": {"s3": {"bucket": "chat-backups", "region": "eu-central-1", "secretName": "chat-backups"}},
         },
-    })
+    });
+    room("archive", &spec)
 }
 
 fn stateful() -> Value {
-    json!({
-        "apiVersion": "chatroom.dev/v1alpha1",
-        "kind": "ChatRoom",
-        "metadata": {"name": "forum"},
-        "spec": {
-            "replicas": 5,
-            "mode": {"stateful": {"tolerate": {"nodeFailures": 2}, "storage": {"size": "1Gi"}}},
-            "chat": {
-                "motd": "Welcome to the forum.",
-                "channels": [{"name": "#forum", "topic": "A majority remembers."}],
-            },
+    let spec = json!({
+        "replicas": 5,
+        "mode": {"stateful": {"tolerate": {"nodeFailures": 2}, "storage": {"size": "1Gi"}}},
+        "chat": {
+            "motd": "Welcome to the forum.",
+            "channels": [{"name": "#forum", "topic": "A majority remembers."}],
         },
-    })
+    });
+    room("forum", &spec)
 }
 
 fn stateless() -> Value {
-    json!({
-        "apiVersion": "chatroom.dev/v1alpha1",
-        "kind": "ChatRoom",
-        "metadata": {"name": "plaza"},
-        "spec": {
-            "replicas": 3,
-            "mode": {"stateless": {"store": {"managed": {}}}},
-            "chat": {
-                "motd": "Welcome to the plaza.",
-                "channels": [{"name": "#plaza", "topic": "Any node will do."}],
-            },
+    let spec = json!({
+        "replicas": 3,
+        "mode": {"stateless": {"store": {"managed": {}}}},
+        "chat": {
+            "motd": "Welcome to the plaza.",
+            "channels": [{"name": "#plaza", "topic": "Any node will do."}],
         },
-    })
+    });
+    room("plaza", &spec)
 }
 
 fn autoscaled() -> Value {
-    json!({
-        "apiVersion": "chatroom.dev/v1alpha1",
-        "kind": "ChatRoom",
-        "metadata": {"name": "arena"},
-        "spec": {
-            "autoscaling": {"minReplicas": 2, "maxReplicas": 20, "connectionsPerNode": 5000, "headroomPercent": 20},
-            "mode": {"stateless": {"store": {"managed": {}}}},
-            "chat": {
-                "motd": "Welcome to the arena.",
-                "channels": [{"name": "#arena", "topic": "There is room for everybody."}],
-            },
+    let spec = json!({
+        "autoscaling": {"minReplicas": 2, "maxReplicas": 20, "connectionsPerNode": 5000, "headroomPercent": 20},
+        "mode": {"stateless": {"store": {"managed": {}}}},
+        "chat": {
+            "motd": "Welcome to the arena.",
+            "channels": [{"name": "#arena", "topic": "There is room for everybody."}],
         },
-    })
+    });
+    room("arena", &spec)
 }
 
 fn shared_store() -> Value {
-    json!({
-        "apiVersion": "chatroom.dev/v1alpha1",
-        "kind": "ChatRoom",
-        "metadata": {"name": "market"},
-        "spec": {
-            "replicas": 3,
-            "mode": {"stateless": {"shards": 8, "store": {"valkey": {
-                "urlFrom": {"secretKeyRef": {"name": "market-store", "key": "url"}},
-                "caFrom": {"configMapKeyRef": {"name": "market-store-ca", "key": "ca.crt"}},
-            }}}},
-            "node": {"resources": {
-                "requests": {"cpu": "200m", "memory": "128Mi"},
-                "limits": {"memory": "512Mi"},
-            }},
-            "chat": {"channels": [{"name": "#market", "topic": "Buy and sell"}]},
-        },
-    })
+    let spec = json!({
+        "replicas": 3,
+        "mode": {"stateless": {"shards": 8, "store": {"valkey": {
+            "urlFrom": {"secretKeyRef": {"name": "market-store", "key": "url"}},
+            "caFrom": {"configMapKeyRef": {"name": "market-store-ca", "key": "ca.crt"}},
+        }}}},
+        "node": {"resources": {
+            "requests": {"cpu": "200m", "memory": "128Mi"},
+            "limits": {"memory": "512Mi"},
+        }},
+        "chat": {"channels": [{"name": "#market", "topic": "Buy and sell"}]},
+    });
+    room("market", &spec)
 }
 
 fn postgres() -> Value {
-    json!({
-        "apiVersion": "chatroom.dev/v1alpha1",
-        "kind": "ChatRoom",
-        "metadata": {"name": "forum"},
-        "spec": {
-            "replicas": 2,
-            "mode": {"stateless": {"store": {"postgres": {
-                "urlFrom": {"secretKeyRef": {"name": "forum-db-app", "key": "uri"}},
-                "caFrom": {"secretKeyRef": {"name": "forum-db-ca", "key": "ca.crt"}},
-            }}}},
-            "chat": {"channels": [{"name": "#forum", "topic": "Questions and answers"}]},
-        },
-    })
+    let spec = json!({
+        "replicas": 2,
+        "mode": {"stateless": {"store": {"postgres": {
+            "urlFrom": {"secretKeyRef": {"name": "forum-db-app", "key": "uri"}},
+            "caFrom": {"secretKeyRef": {"name": "forum-db-ca", "key": "ca.crt"}},
+        }}}},
+        "chat": {"channels": [{"name": "#forum", "topic": "Questions and answers"}]},
+    });
+    room("forum", &spec)
 }
 
 fn jetstream() -> Value {
-    json!({
-        "apiVersion": "chatroom.dev/v1alpha1",
-        "kind": "ChatRoom",
-        "metadata": {"name": "harbor"},
-        "spec": {
-            "replicas": 2,
-            "mode": {"stateless": {"store": {"jetstream": {
-                "urlFrom": {"secretKeyRef": {"name": "harbor-nats", "key": "url"}},
-                "replicas": 3,
-            }}}},
-            "chat": {"channels": [{"name": "#harbor", "topic": "Ships and weather"}]},
-        },
-    })
+    let spec = json!({
+        "replicas": 2,
+        "mode": {"stateless": {"store": {"jetstream": {
+            "urlFrom": {"secretKeyRef": {"name": "harbor-nats", "key": "url"}},
+            "replicas": 3,
+        }}}},
+        "chat": {"channels": [{"name": "#harbor", "topic": "Ships and weather"}]},
+    });
+    room("harbor", &spec)
 }
 
 fn team() -> Value {
-    json!({
-        "apiVersion": "chatroom.dev/v1alpha1",
-        "kind": "ChatRoom",
-        "metadata": {"name": "team"},
-        "spec": {
-            "replicas": 1,
-            "mode": {"stateful": {
-                "shards": 8,
-                "tolerate": {"nodeFailures": 0},
-                "storage": {"size": "2Gi", "retain": "Delete"},
-            }},
-            "node": {
-                "workers": 2,
-                "resources": {
-                    "requests": {"cpu": "200m", "memory": "128Mi"},
-                    "limits": {"memory": "512Mi"},
-                },
-                "maxConnections": 5_000,
-                "resumeWindow": "15m",
-                "logFormat": "json",
+    let spec = json!({
+        "replicas": 1,
+        "mode": {"stateful": {
+            "shards": 8,
+            "tolerate": {"nodeFailures": 0},
+            "storage": {"size": "2Gi", "retain": "Delete"},
+        }},
+        "node": {
+            "workers": 2,
+            "resources": {
+                "requests": {"cpu": "200m", "memory": "128Mi"},
+                "limits": {"memory": "512Mi"},
             },
-            "chat": {
-                "motd": "The team's room.\nBe kind.",
-                "channels": [
-                    {"name": "#general", "topic": "Everything"},
-                    {"name": "#incidents", "topic": "What is broken"},
-                ],
-                "history": {"maxAge": "30d", "maxMessages": 50_000},
-                "limits": {"nickLength": 20, "channelsPerUser": 50},
-            },
-            "listeners": {
-                "irc": {"port": 6667},
-                "web": {"port": 80, "allowedOrigins": ["https://chat.example.org"]},
-            },
-            "service": {"type": "NodePort"},
+            "maxConnections": 5_000,
+            "resumeWindow": "15m",
+            "logFormat": "json",
         },
-    })
+        "chat": {
+            "motd": "The team's room.\nBe kind.",
+            "channels": [
+                {"name": "#general", "topic": "Everything"},
+                {"name": "#incidents", "topic": "What is broken"},
+            ],
+            "history": {"maxAge": "30d", "maxMessages": 50_000},
+            "limits": {"nickLength": 20, "channelsPerUser": 50},
+        },
+        "listeners": {
+            "irc": {"port": 6667},
+            "web": {"port": 80, "allowedOrigins": ["https://chat.example.org"]},
+        },
+        "service": {"type": "NodePort"},
+    });
+    room("team", &spec)
 }

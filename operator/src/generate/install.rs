@@ -5,9 +5,8 @@ use k8s_openapi::{
         apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy},
         coordination::v1::Lease,
         core::v1::{
-            Capabilities, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, Namespace,
-            ObjectFieldSelector, PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ResourceRequirements,
-            SeccompProfile, SecurityContext, ServiceAccount,
+            Container, ContainerPort, EnvVar, HTTPGetAction, Namespace, PodSecurityContext, PodSpec,
+            PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile, ServiceAccount,
         },
         rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject},
     },
@@ -20,7 +19,11 @@ use k8s_openapi::{
 use serde_json::Value;
 
 use super::rbac;
-use crate::{api, names};
+use crate::{
+    api,
+    build::{env, security},
+    names,
+};
 
 /// The project has no registry: build the images and tag them with these names, or edit the
 /// generated file.
@@ -62,7 +65,7 @@ pub(super) fn objects() -> anyhow::Result<Vec<Value>> {
 /// Returns the objects of an operator for rooms in its own namespace only.
 pub(super) fn namespaced_objects() -> anyhow::Result<Vec<Value>> {
     // The pod's own namespace, since kustomize may move all objects to another one.
-    let watched = field(WATCH_VARIABLE, "metadata.namespace");
+    let watched = env::field(WATCH_VARIABLE, "metadata.namespace");
     Ok([common()?, for_rooms_in(NAMESPACE)?, control()?, vec![json(&deployment(Some(watched)))?]].concat())
 }
 
@@ -72,7 +75,7 @@ pub(super) fn single_namespace_objects() -> anyhow::Result<Vec<Value>> {
         metadata: ObjectMeta { name: Some(ROOMS_NAMESPACE.into()), ..ObjectMeta::default() },
         ..Namespace::default()
     })?];
-    let operator = vec![json(&deployment(Some(value(WATCH_VARIABLE, ROOMS_NAMESPACE))))?];
+    let operator = vec![json(&deployment(Some(env::value(WATCH_VARIABLE, ROOMS_NAMESPACE))))?];
     Ok([common()?, rooms, for_rooms_in(ROOMS_NAMESPACE)?, control()?, operator].concat())
 }
 
@@ -216,12 +219,7 @@ fn pod(watched: Option<EnvVar>) -> PodSpec {
                 limits: Some([("memory".into(), Quantity("128Mi".into()))].into()),
                 claims: None,
             }),
-            security_context: Some(SecurityContext {
-                allow_privilege_escalation: Some(false),
-                read_only_root_filesystem: Some(true),
-                capabilities: Some(Capabilities { drop: Some(vec!["ALL".into()]), add: None }),
-                ..SecurityContext::default()
-            }),
+            security_context: Some(security::of_container()),
             ..Container::default()
         }],
         ..PodSpec::default()
@@ -230,25 +228,12 @@ fn pod(watched: Option<EnvVar>) -> PodSpec {
 
 fn environment() -> [EnvVar; 5] {
     [
-        field("POD_NAME", "metadata.name"),
-        field("POD_NAMESPACE", "metadata.namespace"),
-        value("DEFAULT_NODE_IMAGE", NODE_IMAGE),
-        value("STORE_IMAGE", names::STORE_IMAGE),
-        value("EXPERIMENT_IMAGE", OPERATOR_IMAGE),
+        env::field("POD_NAME", "metadata.name"),
+        env::field("POD_NAMESPACE", "metadata.namespace"),
+        env::value("DEFAULT_NODE_IMAGE", NODE_IMAGE),
+        env::value("STORE_IMAGE", names::STORE_IMAGE),
+        env::value("EXPERIMENT_IMAGE", OPERATOR_IMAGE),
     ]
-}
-
-fn value(name: &str, value: &str) -> EnvVar {
-    EnvVar { name: name.into(), value: Some(value.into()), ..EnvVar::default() }
-}
-
-fn field(name: &str, path: &str) -> EnvVar {
-    let field_ref = Some(ObjectFieldSelector { field_path: path.into(), api_version: None });
-    EnvVar {
-        name: name.into(),
-        value_from: Some(EnvVarSource { field_ref, ..EnvVarSource::default() }),
-        ..EnvVar::default()
-    }
 }
 
 fn probe(path: &str) -> Probe {

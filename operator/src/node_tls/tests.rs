@@ -49,15 +49,19 @@ fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
     CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().unwrap()
 }
 
+fn roots(authorities: Vec<CertificateDer<'static>>) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    for authority in authorities {
+        roots.add(authority).unwrap();
+    }
+    roots
+}
+
 /// Accepts TLS connections with the configuration of a node.
 pub(crate) fn acceptor(files: &NodeFiles) -> TlsAcceptor {
     let provider = Arc::new(default_provider());
-    let mut clients = RootCertStore::empty();
-    for authority in certificates(&files.authorities) {
-        clients.add(authority).unwrap();
-    }
-    let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(clients), Arc::clone(&provider)).build();
+    let clients = Arc::new(roots(certificates(&files.authorities)));
+    let verifier = WebPkiClientVerifier::builder_with_provider(clients, Arc::clone(&provider)).build();
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -175,21 +179,22 @@ async fn certificates_of_another_room_are_rejected() {
 /// Returns a connector that trusts one room's nodes and presents another room's certificate.
 fn mixed(trusts: &Authority, presents: &Authority, now: Timestamp) -> TlsConnector {
     let identity = presents.client_identity(presents.window(now));
-    client(trusts, vec![identity.certificate], identity.key, now)
+    client(vec![authority_of(trusts, now)], vec![identity.certificate], identity.key)
+}
+
+fn authority_of(room: &Authority, now: Timestamp) -> CertificateDer<'static> {
+    room.client_identity(room.window(now)).authority
 }
 
 fn client(
-    trusts: &Authority,
+    authorities: Vec<CertificateDer<'static>>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-    now: Timestamp,
 ) -> TlsConnector {
-    let mut trusted = RootCertStore::empty();
-    trusted.add(trusts.client_identity(trusts.window(now)).authority).unwrap();
     let config = rustls::ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
-        .with_root_certificates(trusted)
+        .with_root_certificates(roots(authorities))
         .with_client_auth_cert(chain, key);
     TlsConnector::from(Arc::new(config.unwrap()))
 }
@@ -199,7 +204,7 @@ async fn node_certificate_is_rejected_by_other_control_ports() {
     let now = Timestamp::now();
     let files = lounge().node_files(now);
     let key = PrivateKeyDer::from_pem_slice(files.key.as_bytes()).unwrap();
-    let node = client(&lounge(), certificates(&files.certificate), key, now);
+    let node = client(vec![authority_of(&lounge(), now)], certificates(&files.certificate), key);
     let error = exchange(&files, node).await.unwrap_err();
     assert!(error.contains("the node"), "{error}");
 }
@@ -207,7 +212,7 @@ async fn node_certificate_is_rejected_by_other_control_ports() {
 /// Connects to other nodes with the configuration of a node.
 fn peer_connector(files: &NodeFiles) -> TlsConnector {
     let key = PrivateKeyDer::from_pem_slice(files.key.as_bytes()).unwrap();
-    client_of(&files.authorities, certificates(&files.certificate), key)
+    client(certificates(&files.authorities), certificates(&files.certificate), key)
 }
 
 /// Connects one node to another.
@@ -240,28 +245,11 @@ async fn peer_port_accepts_only_peer_certificates_of_the_room() {
     connect_peers(&other, &files).await.expect_err("a node of another room connects");
     connect_peers(&files, &other).await.expect_err("a node connects to one of another room");
     let identity = lounge().client_identity(lounge().window(now));
-    let operator = client_of(&files.authorities, vec![identity.certificate], identity.key);
+    let operator = client(certificates(&files.authorities), vec![identity.certificate], identity.key);
     let error = exchange_as(contract::config::PEER_NAME, &files, operator).await.unwrap_err();
     assert!(error.contains("the node"), "{error}");
     // A control port rejects a node's certificate for peers, too.
     let error = exchange(&lounge().node_files(now), peer_connector(&files)).await.unwrap_err();
     assert!(error.contains("UnknownIssuer") || error.contains("the node"), "{error}");
     assert_ne!(files.key, lounge().node_files(now).key);
-}
-
-fn client_of(
-    authorities: &str,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-) -> TlsConnector {
-    let mut trusted = RootCertStore::empty();
-    for authority in certificates(authorities) {
-        trusted.add(authority).unwrap();
-    }
-    let config = rustls::ClientConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(trusted)
-        .with_client_auth_cert(chain, key);
-    TlsConnector::from(Arc::new(config.unwrap()))
 }

@@ -3,62 +3,40 @@
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream},
     process::Command,
-    sync::Arc,
 };
 
 use contract::process::ANY_ADDRESS_VARIABLE;
-use rustls::ClientConfig;
 use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
 };
-use tempfile::TempDir;
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, program, temp_dir},
-    pki::{self, Authority, Mount, client_config},
+    node::{NO_RATE_LIMIT, program},
+    pki,
+    tls::{Fixture, NAME},
 };
-
-const NAME: &str = "chat.test";
 
 const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
-/// A node whose address for IRC over TLS is set by its configuration file.
-struct Fixture {
-    _data: TempDir,
-    node: Node,
-    trusting: Arc<ClientConfig>,
-}
-
-impl Fixture {
-    fn new(command: Command, address: &str) -> Self {
-        let data = temp_dir();
-        let authority = Authority::default();
-        let keys = Mount::new(data.path().join("secret"), &authority.issue(NAME)).keys();
-        let yaml = format!(
+/// Starts a node whose address for IRC over TLS is set by its configuration file.
+fn start(command: Command, address: &str) -> Fixture {
+    Fixture::spawn(command, 2090, |keys| {
+        format!(
             "{NO_RATE_LIMIT}hideAddresses: false\nlisteners: {{ircs: {{address: '{address}', {keys}}}}}\n"
-        );
-        let node = Node::spawn(command, &data.path().join("node"), &yaml);
-        Self { _data: data, node, trusting: client_config(&authority.certificate, None) }
-    }
-
-    fn listener(&self) -> SocketAddr {
-        self.node.address("ircs")
-    }
-
-    fn accepts(&self, ip: IpAddr) -> bool {
-        TcpStream::connect((ip, self.listener().port())).is_ok()
-    }
-
-    /// The host that other users see for a client of this address.
-    fn host(&self, ip: IpAddr) -> String {
-        let stream = pki::connect(SocketAddr::new(ip, self.listener().port()), &self.trusting, NAME);
-        host(&mut Client::tls(stream).register("somebody", ""))
-    }
+        )
+    })
 }
 
-/// The client's own host, as WHOIS shows it.
-fn host(client: &mut Client) -> String {
+/// The port of the node's listener at this address.
+fn at(fixture: &Fixture, ip: IpAddr) -> SocketAddr {
+    SocketAddr::new(ip, fixture.node.address("ircs").port())
+}
+
+/// The host that WHOIS shows for a client of this address.
+fn host(fixture: &Fixture, ip: IpAddr) -> String {
+    let mut client =
+        Client::tls(pki::connect(at(fixture, ip), &fixture.trusting, NAME)).register("somebody", "");
     client.send("WHOIS somebody");
     let line = client.wait(" 311 ");
     line.split(' ').nth(5).expect("nick, user name, host").to_owned()
@@ -66,13 +44,13 @@ fn host(client: &mut Client) -> String {
 
 #[test]
 fn any_address_of_ipv4_is_widened_by_the_environment_alone() {
-    let fixture = Fixture::new(program(), "0.0.0.0:0");
-    assert_eq!(LOOPBACK.map(|ip| fixture.accepts(ip)), [true, false]);
+    let fixture = start(program(), "0.0.0.0:0");
+    assert_eq!(LOOPBACK.map(|ip| TcpStream::connect(at(&fixture, ip)).is_ok()), [true, false]);
 
     let mut command = program();
     command.env(ANY_ADDRESS_VARIABLE, "::");
-    let fixture = Fixture::new(command, "0.0.0.0:0");
-    assert_eq!(LOOPBACK.map(|ip| fixture.host(ip)), ["127.0.0.1", "0::1"]);
+    let fixture = start(command, "0.0.0.0:0");
+    assert_eq!(LOOPBACK.map(|ip| host(&fixture, ip)), ["127.0.0.1", "0::1"]);
 }
 
 #[test]
@@ -80,11 +58,11 @@ fn a_kernel_without_ipv6_serves_ipv4() {
     // The filter is that of the thread and of all processes that it starts.
     let fixture = std::thread::spawn(|| {
         refuse_ipv6_sockets();
-        Fixture::new(program(), "[::]:0")
+        start(program(), "[::]:0")
     });
     let fixture = fixture.join().expect("the node starts");
-    assert_eq!(fixture.listener().ip(), IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    assert_eq!(fixture.host(LOOPBACK[0]), "127.0.0.1");
+    assert_eq!(fixture.node.address("ircs").ip(), IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    assert_eq!(host(&fixture, LOOPBACK[0]), "127.0.0.1");
 }
 
 /// Lets `socket` fail for IPv6 in this thread, as on a kernel that was started with

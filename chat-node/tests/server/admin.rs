@@ -7,16 +7,12 @@ use harness::admin::Method;
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, admin, eventually, program, temp_dir},
+    node::{NO_RATE_LIMIT, Node, admin, eventually, program, temp_dir, until},
 };
 
 #[test]
 fn status_reports_state_and_counts() {
-    let data = temp_dir();
-    let node = Node::start_with(
-        &data.path().join("node"),
-        &format!("log: {{local: {{shards: 2}}}}\nrevision: 7\n{NO_RATE_LIMIT}"),
-    );
+    let node = Node::temporary_with(&format!("log: {{local: {{shards: 2}}}}\nrevision: 7\n{NO_RATE_LIMIT}"));
     let mut client = Client::registered(&node, "counted");
     client.join("#lounge");
     let status =
@@ -34,20 +30,18 @@ fn status_reports_state_and_counts() {
 
 #[test]
 fn a_status_watch_streams_changes() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let watch = admin(node.admin).send(Method::GET, "/v1/status?watch", "").expect("an answer");
     let mut lines = BufReader::new(watch).lines().map(|line| line.expect("a line"));
     let mut next = || serde_json::from_str::<NodeStatus>(&lines.next().expect("endless")).expect("a status");
     assert_eq!(next().users, 0);
     let _client = Client::registered(&node, "watched");
-    eventually("the watch reports the new user", || (next().users == 1).then_some(()));
+    until("the watch reports the new user", || next().users == 1);
 }
 
 #[test]
 fn metrics_count_messages_and_deliveries() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut speaker = Client::tcp(&node).register("speaker", "echo-message");
     let mut listeners: Vec<_> = (0..3).map(|n| Client::registered(&node, &format!("listener{n}"))).collect();
     for client in listeners.iter_mut().chain([&mut speaker]) {
@@ -57,9 +51,7 @@ fn metrics_count_messages_and_deliveries() {
         speaker.send(&format!("PRIVMSG #lounge :{n}"));
         speaker.wait(&format!(":{n}"));
     }
-    eventually("the metric counts all messages", || {
-        (node.metric("chat_messages_total") == 10.0).then_some(())
-    });
+    node.wait_for_metric("chat_messages_total", 10.0);
     assert!(node.metric("chat_deliveries_total") >= 30.0);
     assert_eq!(node.metric("chat_acknowledge_seconds_count"), 10.0);
     assert!(node.metric("chat_log_flush_seconds_count") > 0.0);

@@ -1,6 +1,6 @@
 //! Backup and restore: from a snapshot of one node's volume, and from a backup of the store.
 
-mod commands;
+pub(crate) mod commands;
 mod object_store;
 
 use std::{
@@ -16,7 +16,7 @@ use crate::{
     client::{Client, tag},
     cluster::{run_reported_command, run_rescue_command},
     community,
-    node::{Node, Starting, eventually, temp_dir},
+    node::{Node, Signal, Starting, eventually, temp_dir, until},
     room::{Room, join, status},
     store::{self, RESUMABLE, resume, stream, token},
 };
@@ -29,10 +29,10 @@ impl Snapshot {
     fn take(node: &Node, data: &Path) -> Self {
         let copy = temp_dir();
         let pid = node.pid().to_string();
-        node.signal("-STOP");
-        eventually("every thread of the node is stopped", || all_threads_stopped(&pid).then_some(()));
+        node.signal(Signal::STOP);
+        until("every thread of the node is stopped", || all_threads_stopped(&pid));
         copy_folder(data, &copy.path().join("data"));
-        node.signal("-CONT");
+        node.signal(Signal::CONT);
         Self(copy)
     }
 
@@ -134,7 +134,7 @@ fn a_room_of_three_nodes_continues_from_a_snapshot_of_one() {
         shards.into_iter().map(|shard| shard.position).collect::<Vec<_>>()
     };
     let (ann, snapshot) = Witness::of(&nodes[0], || {
-        eventually("the node has everything", || (positions(0) == positions(1)).then_some(()));
+        until("the node has everything", || positions(0) == positions(1));
         Snapshot::take(&nodes[1], &room.node_specs[1].data)
     });
     nodes.into_iter().for_each(Node::kill);

@@ -333,8 +333,7 @@ pub(crate) fn tag<'a>(line: &'a str, name: &str) -> Option<&'a str> {
 #[test]
 #[should_panic(expected = r#"waiting for a line with any of ["never said"]"#)]
 fn a_wait_ends_although_pings_keep_coming() {
-    let data = crate::node::temp_dir();
-    let node = Node::start_with(&data.path().join("node"), "limits: {pingAfter: 1s, pongWithin: 10m}");
+    let node = Node::temporary_with("limits: {pingAfter: 1s, pongWithin: 10m}");
     let mut client = Client::registered(&node, "ann");
     client.timeout = Duration::from_secs(3);
     client.wait("never said");

@@ -10,7 +10,7 @@ use harness::admin::Method;
 
 use crate::{
     client::{Client, tag},
-    node::{NO_RATE_LIMIT, Node, Starting, admin, eventually, program, temp_dir},
+    node::{NO_RATE_LIMIT, Node, Starting, admin, eventually, program, temp_dir, until},
     room::{Room, join, status},
     store::{RESUMABLE, resume, token},
 };
@@ -166,7 +166,7 @@ fn a_leaving_voter_stays_while_quorum_needs_it() {
     nodes.pop().expect("the third").kill();
     let (admin, leaving) = (room.node_specs[0].admin, room.node_specs[1].admin);
     let id = status(leaving).expect("a status").member;
-    eventually("the node accepts the removal", || matches!(remove(admin, &id), 200 | 202).then_some(()));
+    until("the node accepts the removal", || matches!(remove(admin, &id), 200 | 202));
     eventually("the member is leaving", || {
         status(leaving)?.cluster.filter(|cluster| cluster.membership == Membership::Leaving)
     });

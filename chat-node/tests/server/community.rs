@@ -3,7 +3,7 @@
 
 use crate::{
     client::Client,
-    node::{Node, eventually},
+    node::{Node, Signal, until},
     room::Room,
     store,
 };
@@ -70,17 +70,17 @@ fn a_rollout_and_a_lost_node_leave_a_stateful_room_whole() {
     let mut nodes = room.run();
     found(&nodes[0]);
     for (n, node) in nodes.iter_mut().enumerate() {
-        node.terminate();
+        node.signal(Signal::TERM);
         assert!(node.wait().success());
         *node = room.start(n).ready();
         is_whole(node);
     }
     nodes.remove(0).kill();
     // The others may have to elect new leaders first.
-    eventually("the room accepts writes", || {
+    until("the room accepts writes", || {
         let mut client = Client::tcp(&nodes[0]);
         client.send("NICK early\r\nUSER test 0 * :A test");
-        client.wait_any(&[" 001 ", "READ_ONLY"]).contains(" 001 ").then_some(())
+        client.wait_any(&[" 001 ", "READ_ONLY"]).contains(" 001 ")
     });
     is_whole(&nodes[0]);
 }
@@ -92,7 +92,7 @@ fn a_rollout_leaves_a_stateless_room_whole() {
     found(&node);
     for _ in 0..2 {
         let next = room.node();
-        node.terminate();
+        node.signal(Signal::TERM);
         assert!(node.wait().success());
         node = next;
         is_whole(&node);

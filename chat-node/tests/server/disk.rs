@@ -6,7 +6,7 @@ use contract::status::NodeState;
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, eventually, program, temp_dir},
+    node::{NO_RATE_LIMIT, Node, eventually, program, temp_dir, until},
 };
 
 /// A command that runs the node with a small file system at `data_dir`, in a mount namespace that
@@ -89,11 +89,11 @@ fn fill_and_free(megabytes: u32) {
     client.wait(" 366 ");
 
     fs::remove_file(&filler).expect("removed");
-    eventually("the node serves again", || (node.status().state == NodeState::Serving).then_some(()));
+    until("the node serves again", || node.status().state == NodeState::Serving);
     // A refused client tries again until its message is stored.
-    eventually("a message is stored again", || {
+    until("a message is stored again", || {
         client.send("PRIVMSG #lounge :after");
         let answer = client.wait_any(&[":after", "READ_ONLY"]);
-        (!answer.contains("READ_ONLY")).then_some(())
+        !answer.contains("READ_ONLY")
     });
 }

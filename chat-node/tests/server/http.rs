@@ -2,13 +2,12 @@
 
 use crate::{
     client::{Client, End},
-    node::{Node, http, temp_dir},
+    node::{Node, http},
 };
 
 #[test]
 fn the_page_and_its_parts_are_served_strictly() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let get = |path: &str, extra: &str| {
         http(node.web, &format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n{extra}\r\n"))
     };
@@ -31,8 +30,7 @@ fn the_page_and_its_parts_are_served_strictly() {
 
 #[test]
 fn a_page_of_another_origin_cannot_open_a_websocket() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let (status, _, body) = http(
         node.web,
         "GET /irc HTTP/1.1\r\nHost: chat.example\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
@@ -45,8 +43,7 @@ fn a_page_of_another_origin_cannot_open_a_websocket() {
 
 #[test]
 fn a_web_request_to_the_irc_port_ends_there() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut client = Client::tcp(&node);
     client.send_raw(b"POST / HTTP/1.1\r\nHost: a\r\n\r\nNICK evil\r\nUSER a 0 * :b\r\nJOIN #x\r\n");
     let (lines, end) = client.rest();

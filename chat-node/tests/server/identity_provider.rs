@@ -24,7 +24,7 @@ use rustls::{
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, eventually, temp_dir},
+    node::{NO_RATE_LIMIT, Node, temp_dir, until},
     pki::{Authority, Pair},
 };
 
@@ -185,17 +185,16 @@ fn people_sign_in_with_tokens_of_an_identity_provider() {
 
     // The provider signs with a new key from now on.
     provider.keys.lock().expect("not poisoned").push(new_key());
-    eventually("the node knows the new key", || {
+    until("the node knows the new key", || {
         let (_, reply) = sign_in(&node, &provider.token("2", "ben", 300));
-        reply.contains(" 900 ").then_some(())
+        reply.contains(" 900 ")
     });
 }
 
 #[test]
 fn without_its_identity_provider_a_node_serves_others() {
-    let data = temp_dir();
     let oidc = "accounts: {oidc: {issuer: 'http://127.0.0.1:9', clientId: chat}}\n";
-    let node = Node::start_with(&data.path().join("node"), &format!("{NO_RATE_LIMIT}{oidc}"));
+    let node = Node::temporary_with(&format!("{NO_RATE_LIMIT}{oidc}"));
     Client::tcp(&node).register("ann", "");
     let (_, reply) =
         sign_in(&node, &Provider::start(&Authority::default().issue("localhost")).token("1", "ann", 300));

@@ -6,14 +6,13 @@ use std::process::Command;
 
 use crate::{
     client::Client,
-    node::{Node, eventually, temp_dir},
+    node::{Node, Signal, eventually, until},
     store::{RESUMABLE, resume, token},
 };
 
 #[test]
 fn one_liners_of_build_servers_arrive_every_time() {
-    let data = temp_dir();
-    let node = Node::start_with(&data.path().join("node"), "");
+    let node = Node::temporary_with("");
     let mut bob = Client::registered(&node, "bob");
     bob.join("#builds");
     let port = node.irc.port();
@@ -32,8 +31,7 @@ fn one_liners_of_build_servers_arrive_every_time() {
 
 #[test]
 fn nobody_resumes_for_somebody_who_has_gone() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut ann = Client::tcp(&node).register("ann", RESUMABLE);
     let token = token(&mut ann);
     drop(ann);
@@ -43,18 +41,17 @@ fn nobody_resumes_for_somebody_who_has_gone() {
         std::thread::sleep(std::time::Duration::from_millis(300));
         (position() == before).then_some(before)
     });
-    node.signal("-STOP");
+    node.signal(Signal::STOP);
     (0..50).for_each(|_| drop(resume(&node, &token, &[])));
-    node.signal("-CONT");
-    eventually("the node notices", || (node.metric("chat_left_early_total") >= 50.0).then_some(()));
+    node.signal(Signal::CONT);
+    until("the node notices", || node.metric("chat_left_early_total") >= 50.0);
     assert_eq!(position(), before, "nothing was written for them");
     resume(&node, &token, &[]).wait("RESUME SUCCESS ann");
 }
 
 #[test]
 fn who_never_read_the_token_gets_the_nick_back() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut bob = Client::registered(&node, "bob");
     bob.send("MONITOR + ann");
     bob.wait(" 731 ");

@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::{
     client::{Client, End, tag},
-    node::{NO_RATE_LIMIT, Node, eventually, http, temp_dir},
+    node::{NO_RATE_LIMIT, Node, Signal, http, temp_dir, until},
 };
 
 const RESUMABLE: &str =
@@ -25,13 +25,12 @@ fn history(client: &mut Client, channel: &str) -> Vec<String> {
 
 #[test]
 fn a_drain_disconnects_clients_and_exits_with_zero() {
-    let data = temp_dir();
-    let mut node = Node::start(&data.path().join("node"));
+    let mut node = Node::temporary();
     let mut plain = Client::registered(&node, "plain");
     let mut resumable = Client::tcp(&node).register("resumable", RESUMABLE);
     resumable.wait("RESUME TOKEN");
     let mut web = Client::websocket(&node, "text.ircv3.net").register("web", "");
-    node.terminate();
+    node.signal(Signal::TERM);
 
     let (lines, _) = plain.rest();
     assert!(lines.iter().any(|line| line.starts_with("ERROR") && line.contains("reconnect")), "{lines:?}");
@@ -43,18 +42,14 @@ fn a_drain_disconnects_clients_and_exits_with_zero() {
 
 #[test]
 fn a_draining_node_refuses_clients_and_is_not_ready() {
-    let data = temp_dir();
-    let mut node =
-        Node::start_with(&data.path().join("node"), &format!("drainDeadline: 10m\n{NO_RATE_LIMIT}"));
+    let mut node = Node::temporary_with(&format!("drainDeadline: 10m\n{NO_RATE_LIMIT}"));
     // With a long deadline the node disconnects 50 clients a second, so it drains for a minute
     // unless they leave.
     raise_descriptor_limit();
     let many: Vec<_> = (0..3_000).map(|_| TcpStream::connect(node.irc).expect("connected")).collect();
-    eventually("the node has accepted all connections", || {
-        (node.metric("chat_connections{kind=\"tcp\"}") == 3_000.0).then_some(())
-    });
-    node.terminate();
-    eventually("the node is draining", || (node.ask("/readyz").0 == 503).then_some(()));
+    node.wait_for_metric("chat_connections{kind=\"tcp\"}", 3_000.0);
+    node.signal(Signal::TERM);
+    until("the node is draining", || node.ask("/readyz").0 == 503);
     let status = node.status();
     assert_eq!(status.state, NodeState::Draining);
     assert!(!status.reason.is_empty());
@@ -73,11 +68,9 @@ fn raise_descriptor_limit() {
 
 #[test]
 fn a_drain_ends_at_its_deadline() {
-    let data = temp_dir();
-    let mut node =
-        Node::start_with(&data.path().join("node"), &format!("drainDeadline: 1s\n{NO_RATE_LIMIT}"));
+    let mut node = Node::temporary_with(&format!("drainDeadline: 1s\n{NO_RATE_LIMIT}"));
     let _stays: Vec<_> = (0..200).map(|n| Client::registered(&node, &format!("s{n}"))).collect();
-    node.terminate();
+    node.signal(Signal::TERM);
     assert_eq!(node.wait().code(), Some(0), "{}", node.log_output());
 }
 
@@ -153,7 +146,7 @@ fn a_stopped_node_restarts_from_snapshots() {
         client.wait(&format!(":round {round}"));
         client.send("QUIT :bye");
         client.rest();
-        node.terminate();
+        node.signal(Signal::TERM);
         assert_eq!(node.wait().code(), Some(0));
         let snapshots = std::fs::read_dir(&data_dir).expect("a directory").filter(|file| {
             file.as_ref().is_ok_and(|file| file.file_name().to_string_lossy().starts_with("snapshot-"))

@@ -4,14 +4,13 @@ use socket2::SockRef;
 
 use crate::{
     client::{Client, End},
-    node::{Node, eventually, http, limits, temp_dir},
+    node::{Node, eventually, http, limits, until},
     store::{RESUMABLE, resume, token},
 };
 
 #[test]
 fn a_full_node_refuses_clients_until_one_leaves() {
-    let data = temp_dir();
-    let node = Node::start_with(&data.path().join("node"), &limits("maxConnections: 2"));
+    let node = Node::temporary_with(&limits("maxConnections: 2"));
     let first = Client::registered(&node, "first");
     let _second = Client::registered(&node, "second");
     // The last place is for clients that return, which this one may be.
@@ -46,8 +45,7 @@ fn a_full_node_refuses_clients_until_one_leaves() {
 
 #[test]
 fn a_client_that_lost_its_connection_returns_to_a_full_node() {
-    let data = temp_dir();
-    let node = Node::start_with(&data.path().join("node"), &limits("maxConnections: 1"));
+    let node = Node::temporary_with(&limits("maxConnections: 1"));
     let mut ann = Client::tcp(&node).register("ann", RESUMABLE);
     let token = token(&mut ann);
     ann.join("#lounge");
@@ -67,8 +65,7 @@ fn a_client_that_lost_its_connection_returns_to_a_full_node() {
 
 #[test]
 fn an_over_long_line_is_refused_and_the_next_is_processed() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut client = Client::registered(&node, "long");
     client.send(&format!("PRIVMSG #x :{}", "x".repeat(50_000)));
     client.wait(" 417 ");
@@ -78,9 +75,7 @@ fn an_over_long_line_is_refused_and_the_next_is_processed() {
 
 #[test]
 fn a_flood_ends_the_connection() {
-    let data = temp_dir();
-    let node =
-        Node::start_with(&data.path().join("node"), "limits: {maxWaitingInput: 8192, registration: 10m}");
+    let node = Node::temporary_with("limits: {maxWaitingInput: 8192, registration: 10m}");
     let mut client = Client::registered(&node, "flood");
     let mut writer = client.stream().try_clone().expect("cloned");
     let flood = std::thread::spawn(move || {
@@ -94,21 +89,23 @@ fn a_flood_ends_the_connection() {
     let (lines, _) = client.rest();
     assert!(lines.iter().any(|line| line.contains("Excess Flood")), "{:?}", lines.last());
     flood.join().expect("it ends");
-    eventually("the metric counts the closed connection", || {
-        (node.metric("chat_connections_closed_total{reason=\"excess_flood\"}") == 1.0).then_some(())
-    });
+    node.wait_for_metric("chat_connections_closed_total{reason=\"excess_flood\"}", 1.0);
 }
 
 #[test]
 fn a_slow_reader_is_closed_without_affecting_others() {
-    let data = temp_dir();
-    let node = Node::start_with(&data.path().join("node"), &limits("maxWaitingOutput: 65536"));
+    let node = Node::temporary_with(&limits("maxWaitingOutput: 65536"));
     let mut slow = Client::registered(&node, "slow");
     SockRef::from(&*slow.stream()).set_recv_buffer_size(4096).expect("set");
+    is_closed_for_reading_slowly(&node, slow);
+}
+
+/// The client's nick is `slow`.
+pub(crate) fn is_closed_for_reading_slowly(node: &Node, mut slow: Client) {
     slow.join("#lounge");
-    let mut speaker = Client::tcp(&node).register("speaker", "echo-message");
+    let mut speaker = Client::tcp(node).register("speaker", "echo-message");
     speaker.join("#lounge");
-    let mut quick = Client::registered(&node, "quick");
+    let mut quick = Client::registered(node, "quick");
     quick.join("#lounge");
     let text = "x".repeat(400);
     let mut sent = 0_u32;
@@ -122,16 +119,15 @@ fn a_slow_reader_is_closed_without_affecting_others() {
         speaker.wait(&format!(":{sent} "));
         quick.wait(&format!(":{sent} "));
     }
-    eventually("the slow reader has left the channel", || {
+    until("the slow reader has left the channel", || {
         quick.send("NAMES #lounge");
-        (!quick.wait(" 353 ").contains("slow")).then_some(())
+        !quick.wait(" 353 ").contains("slow")
     });
 }
 
 #[test]
 fn a_late_reader_gets_everything_in_order() {
-    let data = temp_dir();
-    let node = Node::start_with(&data.path().join("node"), &limits("maxWaitingOutput: 67108864"));
+    let node = Node::temporary_with(&limits("maxWaitingOutput: 67108864"));
     let mut late = Client::registered(&node, "late");
     SockRef::from(&*late.stream()).set_recv_buffer_size(64 * 1024).expect("set");
     reads_a_flood_late(&node, late);
@@ -158,17 +154,14 @@ pub(crate) fn reads_a_flood_late(node: &Node, mut late: Client) {
 
 #[test]
 fn an_immediate_hangup_is_detected() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     for n in 0..20 {
         // The last bytes and the end of the connection arrive together.
         let mut client = Client::tcp(&node);
         client.send(&format!("NICK brief{n}"));
         drop(client);
     }
-    eventually("all connections are closed", || {
-        (node.metric("chat_connections{kind=\"tcp\"}") == 0.0).then_some(())
-    });
+    node.wait_for_metric("chat_connections{kind=\"tcp\"}", 0.0);
     assert_eq!(
         node.metric("chat_connections_closed_total{reason=\"timeout\"}"),
         0.0,
@@ -178,8 +171,7 @@ fn an_immediate_hangup_is_detected() {
 
 #[test]
 fn an_unregistered_connection_times_out() {
-    let data = temp_dir();
-    let node = Node::start_with(&data.path().join("node"), "limits: {registration: 1s}");
+    let node = Node::temporary_with("limits: {registration: 1s}");
     let mut client = Client::tcp(&node);
     client.send("NICK half");
     let (lines, end) = client.rest();

@@ -2,13 +2,12 @@
 
 use crate::{
     client::{Client, tag},
-    node::{NO_RATE_LIMIT, Node, temp_dir},
+    node::{NO_RATE_LIMIT, Node},
 };
 
 #[test]
 fn tcp_text_and_binary_websockets_talk_to_each_other() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut tcp = Client::registered(&node, "tcp");
     let mut text = Client::websocket(&node, "text.ircv3.net").register("text", "");
     let mut binary = Client::websocket(&node, "binary.ircv3.net").register("binary", "");
@@ -28,8 +27,7 @@ fn tcp_text_and_binary_websockets_talk_to_each_other() {
 
 #[test]
 fn clients_of_different_workers_talk_to_each_other() {
-    let data = temp_dir();
-    let node = Node::start_with(&data.path().join("node"), &format!("workers: 3\n{NO_RATE_LIMIT}"));
+    let node = Node::temporary_with(&format!("workers: 3\n{NO_RATE_LIMIT}"));
     // Connections are assigned to workers in turn: with six clients every worker has two.
     let mut clients: Vec<_> = (0..6).map(|n| Client::registered(&node, &format!("client{n}"))).collect();
     for client in &mut clients {
@@ -50,8 +48,7 @@ fn clients_of_different_workers_talk_to_each_other() {
 #[test]
 fn everybody_sees_the_same_order() {
     const EACH: usize = 200;
-    let data = temp_dir();
-    let node = Node::start_with(&data.path().join("node"), &format!("workers: 2\n{NO_RATE_LIMIT}"));
+    let node = Node::temporary_with(&format!("workers: 2\n{NO_RATE_LIMIT}"));
     let capabilities = "message-tags echo-message";
     let mut clients: Vec<_> =
         (0..4).map(|n| Client::tcp(&node).register(&format!("client{n}"), capabilities)).collect();
@@ -83,8 +80,7 @@ fn everybody_sees_the_same_order() {
 
 #[test]
 fn half_a_line_and_many_lines_at_once_are_both_lines() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut client = Client::tcp(&node);
     for part in ["NI", "CK pieces\r", "\nUSER a 0 * :b\r\nPING one\nPING two\r\n\r\n"] {
         client.send_raw(part.as_bytes());

@@ -8,11 +8,9 @@ use std::{
 };
 
 use contract::{config::NodeConfig, status::NodeStatus};
-pub(crate) use fixtures::{TIMEOUT, eventually};
-use harness::{
-    admin::{Admin, Method},
-    process::Signal,
-};
+pub(crate) use fixtures::{TIMEOUT, eventually, until};
+use harness::admin::{Admin, Method};
+pub(crate) use harness::process::Signal;
 use tempfile::TempDir;
 
 /// Default configuration of a node under test: no rate limit, and timeouts that are not exceeded on
@@ -66,7 +64,7 @@ impl Starting {
             self.log_output().split_inclusive('\n').find(is_ready).map(str::to_owned)
         });
         let [irc, web, admin] = ["irc", "web", "admin"].map(|name| address(&ready, name));
-        Node { started: self, ready, irc, web, admin }
+        Node { started: self, ready, irc, web, admin, _directory: None }
     }
 }
 
@@ -88,9 +86,23 @@ pub(crate) struct Node {
     pub(crate) irc: SocketAddr,
     pub(crate) web: SocketAddr,
     pub(crate) admin: SocketAddr,
+    // Last, so that the process ends before it is removed.
+    _directory: Option<TempDir>,
 }
 
 impl Node {
+    /// Starts a node whose data ends with it.
+    pub(crate) fn temporary() -> Self {
+        Self::temporary_with(NO_RATE_LIMIT)
+    }
+
+    /// `yaml` as for [`Starting::new`].
+    pub(crate) fn temporary_with(yaml: &str) -> Self {
+        let directory = temp_dir();
+        let node = Self::start_with(&directory.path().join("node"), yaml);
+        Self { _directory: Some(directory), ..node }
+    }
+
     pub(crate) fn start(data: &Path) -> Self {
         Self::start_with(data, NO_RATE_LIMIT)
     }
@@ -118,18 +130,7 @@ impl Node {
         self.started.log_output()
     }
 
-    pub(crate) fn terminate(&self) {
-        self.signal("-TERM");
-    }
-
-    /// Sends a signal, as `kill` names it.
-    pub(crate) fn signal(&self, name: &str) {
-        let signal = match name {
-            "-TERM" => Signal::TERM,
-            "-STOP" => Signal::STOP,
-            "-CONT" => Signal::CONT,
-            _ => panic!("no test sends {name} yet"),
-        };
+    pub(crate) fn signal(&self, signal: Signal) {
         self.started.0.process.signal(signal).expect("our child");
     }
 
@@ -157,6 +158,11 @@ impl Node {
         let text = admin(self.admin).metrics().expect("the metrics");
         let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         line.unwrap_or_else(|| panic!("there is no metric {name} in\n{text}")).parse().expect("a number")
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_for_metric(&self, name: &str, value: f64) {
+        until(&format!("{name} is {value}"), || self.metric(name) == value);
     }
 }
 

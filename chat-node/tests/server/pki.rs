@@ -66,10 +66,7 @@ impl Mount {
 /// Configuration of a client that trusts this authority, and presents its own certificate if it has
 /// one.
 pub(crate) fn client_config(authority: &str, own: Option<&Pair>) -> Arc<ClientConfig> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("versions")
-        .with_root_certificates(roots(authority));
+    let builder = chat_trust::client_config(roots(authority));
     Arc::new(match own {
         None => builder.with_no_client_auth(),
         Some(Pair { certificate, key }) => {

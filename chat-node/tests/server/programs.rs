@@ -16,7 +16,7 @@ use harness::process::Process;
 
 use crate::{
     client::{Client, tag},
-    node::{Node, eventually, temp_dir},
+    node::{Node, temp_dir, until},
     room, store,
 };
 
@@ -119,9 +119,7 @@ fn talk(witness: &mut Client, irssi: &mut Running, dir: &Path, nth: usize) {
     let (ann, ben) = (dir.join("irssi/log"), dir.join("weechat/log"));
     // Others do not see this if the room has not noticed yet that the connection was lost.
     let joined = |log: &Path, nick: &str| {
-        eventually(&format!("{nick} joins"), || {
-            (count(log, &[&format!("{nick} ["), "#lounge"]) >= nth).then_some(())
-        });
+        until(&format!("{nick} joins"), || count(log, &[&format!("{nick} ["), "#lounge"]) >= nth);
     };
     joined(&ann, "ann");
     joined(&ben, "ben");
@@ -131,17 +129,15 @@ fn talk(witness: &mut Client, irssi: &mut Running, dir: &Path, nth: usize) {
     tell_weechat(&dir.join("weechat"), "/msg -server chat #lounge hello from weechat");
     let line = witness.wait("PRIVMSG #lounge :hello from weechat");
     assert_eq!(tag(&line, "account"), Some("ben"));
-    eventually("the bot answers", || {
+    until("the bot answers", || {
         witness.send("PRIVMSG #lounge :!ping");
         thread::sleep(Duration::from_secs(1));
-        [&ann, &ben].iter().all(|log| count(log, &["pong"]) >= nth).then_some(())
+        [&ann, &ben].iter().all(|log| count(log, &["pong"]) >= nth)
     });
     let line = witness.wait("PRIVMSG #lounge :pong");
     assert_eq!(tag(&line, "account"), Some("bot"));
     for nick in ["ann", "ben", "bot"] {
-        eventually(&format!("{nick} is in all channels"), || {
-            (channels_of(witness, nick) == channels().len()).then_some(())
-        });
+        until(&format!("{nick} is in all channels"), || channels_of(witness, nick) == channels().len());
     }
 }
 

@@ -9,11 +9,10 @@ use std::{
 
 use proxy_protocol_rs::{HeaderBuilder, SslClientFlags, SslInfo};
 use socket2::{Domain, Socket, Type};
-use tempfile::TempDir;
 
 use crate::{
     client::{Client, End},
-    node::{ANY_PORT, Node, eventually, limits, temp_dir},
+    node::{ANY_PORT, Node, eventually, limits, temp_dir, until},
     pki::{self, Authority, Mount, client_config},
 };
 
@@ -21,12 +20,9 @@ const TRUSTED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const OTHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
 
 /// A node that trusts the proxy [`TRUSTED`], and allows one connection for each address.
-fn node(listeners: &str) -> (TempDir, Node) {
-    let data = temp_dir();
+fn node(listeners: &str) -> Node {
     let limits = limits("maxConnectionsPerAddress: 1");
-    let yaml = format!("{limits}listeners: {{trustedProxies: [{TRUSTED}/32]{listeners}}}\n");
-    let node = Node::start_with(&data.path().join("node"), &yaml);
-    (data, node)
+    Node::temporary_with(&format!("{limits}listeners: {{trustedProxies: [{TRUSTED}/32]{listeners}}}\n"))
 }
 
 /// Connects from this address of the host.
@@ -65,7 +61,7 @@ fn whois(client: &mut Client, nick: &str) -> (String, bool) {
 
 #[test]
 fn the_proxy_protocol_names_irc_clients() {
-    let (_data, node) = node("");
+    let node = node("");
     let headers = [
         ("one", version_1("192.0.2.1:4711"), "192.0.2.1", false),
         ("two", version_1("[2001:db8::2]:4711"), "2001:db8::2", false),
@@ -90,7 +86,7 @@ fn the_proxy_protocol_names_irc_clients() {
 
 #[test]
 fn a_header_may_arrive_in_pieces() {
-    let (_data, node) = node("");
+    let node = node("");
     for (nick, header) in [("one", version_1("192.0.2.1:1")), ("two", version_2("192.0.2.2:1").build())] {
         let mut stream = connect(TRUSTED, node.irc);
         stream.set_nodelay(true).expect("set");
@@ -105,7 +101,7 @@ fn a_header_may_arrive_in_pieces() {
 
 #[test]
 fn limits_and_bans_are_those_of_the_named_client() {
-    let (_data, node) = node("");
+    let node = node("");
     let connect = |client| Client::plain(connect_with(TRUSTED, node.irc, &version_1(client)));
     let mut first = connect("192.0.2.1:1").register("first", "");
     first.join("#lounge");
@@ -122,7 +118,7 @@ fn limits_and_bans_are_those_of_the_named_client() {
 
 #[test]
 fn gateways_name_their_clients_by_webirc() {
-    let (_data, node) = node("");
+    let node = node("");
     let connect = |from| {
         Client::plain(connect_with(from, node.irc, b"WEBIRC secret kiwi client.example 192.0.2.1\r\n"))
     };
@@ -136,7 +132,7 @@ fn gateways_name_their_clients_by_webirc() {
 
 #[test]
 fn only_trusted_proxies_are_believed() {
-    let (_data, node) = node("");
+    let node = node("");
     // To the node, it is an unknown command.
     let stream = connect_with(OTHER, node.irc, &version_1("192.0.2.1:1"));
     let mut client = Client::plain(stream).register("one", "");
@@ -150,7 +146,7 @@ fn only_trusted_proxies_are_believed() {
 #[test]
 fn an_invalid_header_closes_the_connection_and_names_the_proxy() {
     for header in [&b"PROXY TCP4 nobody 192.0.2.1 1 1\r\n"[..], b"PROXY TCP4 192.0.2.1"] {
-        let (_data, node) = node("");
+        let node = node("");
         let (lines, end) = Client::plain(connect_with(TRUSTED, node.irc, header)).rest();
         assert_eq!((lines, end), (Vec::new(), End::Closed));
         let warning = eventually("the log names the proxy", || {
@@ -162,7 +158,7 @@ fn an_invalid_header_closes_the_connection_and_names_the_proxy() {
 
 #[test]
 fn http_headers_name_web_clients() {
-    let (_data, node) = node("");
+    let node = node("");
     let connect = |headers: &[_]| Client::websocket_with(connect(TRUSTED, node.web), headers);
     let headers = [("x-forwarded-for", "203.0.113.9, 192.0.2.1"), ("x-forwarded-proto", "https")];
     let mut first = connect(&headers).expect("accepted").register("first", "");
@@ -175,9 +171,9 @@ fn http_headers_name_web_clients() {
     assert_eq!(whois(&mut direct, "direct"), (TRUSTED.to_string(), false));
 
     assert_eq!(connect(&[("x-forwarded-for", "nobody")]).err(), Some(400));
-    eventually("the log names the proxy", || {
+    until("the log names the proxy", || {
         let log = node.log_output();
-        log.lines().any(|line| line.contains("WARN") && line.contains("proxy=127.0.0.2")).then_some(())
+        log.lines().any(|line| line.contains("WARN") && line.contains("proxy=127.0.0.2"))
     });
 }
 
@@ -188,7 +184,7 @@ fn the_header_comes_before_tls() {
     let authority = Authority::default();
     let keys = Mount::new(keys.path().join("secret"), &authority.issue(NAME)).keys();
     let address = format!("address: '{ANY_PORT}', {keys}");
-    let (_data, node) = node(&format!(", ircs: {{{address}}}, webs: {{{address}}}"));
+    let node = node(&format!(", ircs: {{{address}}}, webs: {{{address}}}"));
     let trusting = client_config(&authority.certificate, None);
     let secure = |listener, client| {
         let stream = connect_with(TRUSTED, node.address(listener), &version_1(client));
@@ -203,7 +199,7 @@ fn the_header_comes_before_tls() {
 
 #[test]
 fn the_page_connects_behind_a_proxy_that_names_its_host() {
-    let (_data, node) = node("");
+    let node = node("");
     let status = |from, headers: &str| {
         let request = format!(
             "GET /irc HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
@@ -216,9 +212,9 @@ fn the_page_connects_behind_a_proxy_that_names_its_host() {
         String::from_utf8_lossy(&head[9..]).into_owned()
     };
     assert_eq!(status(TRUSTED, "Host: 10.0.0.5:8080"), "403");
-    eventually("the log names origin and remedy", || {
+    until("the log names origin and remedy", || {
         let log = node.log_output();
-        (log.contains("https://chat.example") && log.contains("allowedOrigins")).then_some(())
+        log.contains("https://chat.example") && log.contains("allowedOrigins")
     });
     assert_eq!(status(TRUSTED, "Host: chat.example:443"), "101");
     assert_eq!(status(TRUSTED, "Host: 10.0.0.5:8080\r\nX-Forwarded-Host: chat.example"), "101");

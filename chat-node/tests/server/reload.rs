@@ -4,20 +4,20 @@ use std::fs;
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, eventually, http, limits, temp_dir},
+    node::{NO_RATE_LIMIT, Node, http, limits, temp_dir, until},
 };
 
 const NEWS: &str = "chat: {channels: [{name: '#news', topic: Fresh}]}\n";
 
 fn wait_for_log(node: &Node, words: &str) {
-    eventually(&format!("the node logs {words:?}"), || node.log_output().contains(words).then_some(()));
+    until(&format!("the node logs {words:?}"), || node.log_output().contains(words));
 }
 
 /// Asks until the channel `#news` has its declared topic.
 fn wait_for_topic(client: &mut Client) {
-    eventually("the channel has its topic", || {
+    until("the channel has its topic", || {
         client.send("TOPIC #news");
-        client.wait_any(&[" 332 ", " 331 ", " 403 ", " 442 "]).ends_with("Fresh").then_some(())
+        client.wait_any(&[" 332 ", " 331 ", " 403 ", " 442 "]).ends_with("Fresh")
     });
 }
 
@@ -40,9 +40,7 @@ fn running_node_reloads_channels_and_limits() {
     alice.wait("FAIL REGISTER");
 
     fs::write(data.with_extension("yaml"), limits("maxConnections: 1")).expect("written");
-    eventually("the node has read the limit", || {
-        (node.log_output().matches("reloaded").count() == 2).then_some(())
-    });
+    until("the node has read the limit", || node.log_output().matches("reloaded").count() == 2);
     let mut bob = Client::tcp(&node);
     bob.send("NICK bob");
     bob.send("USER bob 0 * :Bob");

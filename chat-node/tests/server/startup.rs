@@ -106,8 +106,7 @@ fn check_waits_for_a_server_that_is_about_to_listen() {
 
 #[test]
 fn check_reports_its_steps() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let output = run(&["check", &node.irc.to_string(), "--channel", "#check-me", "--timeout", "120"]);
     let output_text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{}", error(&output));

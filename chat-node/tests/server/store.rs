@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::{
     client::{Client, tag},
-    node::{ANY_PORT, NO_RATE_LIMIT, Node, Starting, TIMEOUT, eventually, program, temp_dir},
+    node::{ANY_PORT, NO_RATE_LIMIT, Node, Signal, Starting, TIMEOUT, eventually, program, temp_dir, until},
 };
 
 pub(crate) const RESUMABLE: &str =
@@ -203,7 +203,7 @@ fn a_store_restart_loses_nothing_and_keeps_connections<S: Store>() {
     ann.wait("READ_ONLY");
     room.server.run();
     for node in [&one, &two] {
-        eventually("both nodes serve again", || (node.status().state == NodeState::Serving).then_some(()));
+        until("both nodes serve again", || node.status().state == NodeState::Serving);
     }
     ann.send("PRIVMSG #lounge :after");
     ann.wait(":after");
@@ -218,8 +218,8 @@ fn a_node_that_starts_before_its_store_waits_for_it<S: Store>() {
     let temp_dir = temp_dir();
     let admin = ANY_PORT.parse().expect("an address");
     let node = Starting::new(program(), &temp_dir.path().join("node"), &room.config(), admin);
-    eventually("the node logs that it waits for the store", || {
-        node.log_output().contains("waiting for the store").then_some(())
+    until("the node logs that it waits for the store", || {
+        node.log_output().contains("waiting for the store")
     });
     room.server.run();
     let node = node.ready();
@@ -308,11 +308,11 @@ fn a_nick_is_released_after_its_node_died<S: Store>() {
     keeper.wait("ann!");
     one.kill();
     // The nick stays in use until the other node declares this one dead.
-    eventually("the nick is released", || {
+    until("the nick is released", || {
         let mut again = Client::tcp(&two);
         again.send("NICK ann");
         again.send("USER test 0 * :A test");
-        (!again.wait_any(&[" 001 ", " 433 "]).contains(" 433 ")).then_some(())
+        !again.wait_any(&[" 001 ", " 433 "]).contains(" 433 ")
     });
     let lines = keeper.wait("QUIT");
     assert!(lines.contains("ann!"), "{lines}");
@@ -327,9 +327,9 @@ fn a_node_declared_dead_exits_and_its_clients_resume_elsewhere<S: Store>() {
     ann.send("PRIVMSG #lounge :here");
     let seen = ann.wait(":here");
     let seen = tag(&seen, "msgid").expect("a msgid").to_owned();
-    one.signal("-STOP");
-    eventually("its sessions are detached", || (two.status().detached == 1).then_some(()));
-    one.signal("-CONT");
+    one.signal(Signal::STOP);
+    until("its sessions are detached", || two.status().detached == 1);
+    one.signal(Signal::CONT);
     let ended = one.wait();
     assert!(!ended.success());
     assert!(one.log_output().contains("declared this one dead"), "{}", one.log_output());
@@ -349,7 +349,7 @@ fn a_drained_node_exits_at_once_and_clients_resume_elsewhere<S: Store>() {
     let token = token(&mut ann);
     ann.join("#lounge");
     bob.wait("ann!");
-    one.terminate();
+    one.signal(Signal::TERM);
     // With a single client there is no need to spread the reconnects over time.
     ann.wait("RECONNECT * 0");
     assert!(one.wait().success());
@@ -372,13 +372,13 @@ fn a_resume_continues_after_a_store_restart<S: Store>() {
     let before = tag(&ann.wait(":before"), "msgid").expect("a msgid").to_owned();
     room.server.kill();
     room.server.run();
-    eventually("the node serves again", || (one.status().state == NodeState::Serving).then_some(()));
+    until("the node serves again", || one.status().state == NodeState::Serving);
     let mut bob = Client::registered(&one, "bob");
     bob.join("#lounge");
-    eventually("a message is stored again", || {
+    until("a message is stored again", || {
         bob.send("PRIVMSG #lounge :missed");
         bob.send("PING 1");
-        (!bob.wait_any(&["READ_ONLY", "PONG"]).contains("READ_ONLY")).then_some(())
+        !bob.wait_any(&["READ_ONLY", "PONG"]).contains("READ_ONLY")
     });
     let mut again = resume(&one, &token, &[&before]);
     again.wait("RESUME SUCCESS ann");
@@ -405,7 +405,7 @@ fn a_resume_reports_a_gap_after_a_store_restore<S: Store>() {
     room.server.kill();
     let backup = room.server.back_up();
     room.server.run();
-    eventually("the node serves again", || (one.status().state == NodeState::Serving).then_some(()));
+    until("the node serves again", || one.status().state == NodeState::Serving);
     let mut lost = String::new();
     for n in 0..10 {
         ann.send(&format!("PRIVMSG #lounge :lost {n}."));
@@ -425,7 +425,7 @@ fn a_resume_reports_a_gap_after_a_store_restore<S: Store>() {
     let mut ann = resume(&two, &token, &[&lost]);
     ann.wait("RESUME SUCCESS ann");
     ann.wait("RESUME GAP #lounge ");
-    eventually("the loss is counted", || (two.metric("chat_resumes_after_loss_total") == 1.0).then_some(()));
+    two.wait_for_metric("chat_resumes_after_loss_total", 1.0);
     ann.wait("BATCH -");
     ann.wait(" JOIN #lounge");
     // The history has the stored messages, without the lost ones.

@@ -5,6 +5,7 @@ use std::{
     fs,
     io::{Read, Write},
     path::Path,
+    process::Command,
     sync::Arc,
     time::Instant,
 };
@@ -13,42 +14,47 @@ use rustls::ClientConfig;
 use tempfile::TempDir;
 
 use crate::{
+    backup::commands::outcome,
     client::{Client, End},
-    node::{ANY_PORT, NO_RATE_LIMIT, Node, TIMEOUT, eventually, http, program, temp_dir},
+    node::{ANY_PORT, NO_RATE_LIMIT, Node, TIMEOUT, eventually, http, program, temp_dir, until},
     pki::{self, Authority, Mount, Pair, client_config, https},
 };
 
-const NAME: &str = "chat.test";
+pub(crate) const NAME: &str = "chat.test";
 
 /// A node with plain and TLS listeners, its certificate, and a client configuration that trusts it.
-struct Fixture {
-    data: TempDir,
+pub(crate) struct Fixture {
+    pub(crate) node: Node,
+    pub(crate) trusting: Arc<ClientConfig>,
     authority: Authority,
     mount: Mount,
-    node: Node,
-    trusting: Arc<ClientConfig>,
+    data: TempDir,
 }
 
 impl Fixture {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::with(2090, "")
     }
 
     /// `more` has further keys of `listeners.ircs`.
     fn with(until_year: i32, more: &str) -> Self {
+        Self::spawn(program(), until_year, |keys| {
+            let listener = format!("address: '{ANY_PORT}', {keys}");
+            format!("{NO_RATE_LIMIT}listeners:\n  ircs: {{{listener}{more}}}\n  webs: {{{listener}}}\n")
+        })
+    }
+
+    /// `yaml` makes the configuration from [`Mount::keys`].
+    pub(crate) fn spawn(command: Command, until_year: i32, yaml: impl FnOnce(&str) -> String) -> Self {
         let data = temp_dir();
         let authority = Authority::default();
         let mount = Mount::new(data.path().join("secret"), &authority.issue_until(NAME, until_year));
-        let keys = mount.keys();
-        let yaml = format!(
-            "{NO_RATE_LIMIT}listeners:\n  ircs: {{address: '{ANY_PORT}', {keys}{more}}}\n  webs: {{address: '{ANY_PORT}', {keys}}}\n"
-        );
-        let node = Node::start_with(&data.path().join("node"), &yaml);
+        let node = Node::spawn(command, &data.path().join("node"), &yaml(&mount.keys()));
         let trusting = client_config(&authority.certificate, None);
-        Self { data, authority, mount, node, trusting }
+        Self { node, trusting, authority, mount, data }
     }
 
-    fn stream(&self, listener: &str) -> pki::Secure {
+    pub(crate) fn stream(&self, listener: &str) -> pki::Secure {
         pki::connect(self.node.address(listener), &self.trusting, NAME)
     }
 
@@ -69,17 +75,8 @@ impl Fixture {
 /// Runs `chat-node check` against the TLS listener with these arguments; returns its output, or its
 /// errors if it fails.
 fn check(fixture: &Fixture, arguments: &[&str]) -> Result<String, String> {
-    let output = fixtures::output(
-        program()
-            .args(["check", &fixture.node.address("ircs").to_string(), "--timeout", "120"])
-            .args(arguments),
-    );
-    let output_text = String::from_utf8_lossy(&output.stdout).into_owned();
-    if output.status.success() {
-        Ok(output_text)
-    } else {
-        Err(String::from_utf8_lossy(&output.stderr).into_owned())
-    }
+    let address = fixture.node.address("ircs").to_string();
+    outcome(program().args(["check", &address, "--timeout", "120"]).args(arguments))
 }
 
 #[test]
@@ -196,9 +193,7 @@ fn plaintext_on_a_tls_port_is_explained() {
     stream.write_all(b"GET / HTTP/1.1\r\n").expect("sent");
     let (lines, _) = Client::tls(stream).rest();
     assert!(lines.len() == 1 && lines[0].contains("not a web server"), "{lines:?}");
-    eventually("all connections are closed", || {
-        (fixture.node.metric("chat_connections{kind=\"tcp\"}") == 0.0).then_some(())
-    });
+    fixture.node.wait_for_metric("chat_connections{kind=\"tcp\"}", 0.0);
 }
 
 #[test]
@@ -262,9 +257,7 @@ fn a_rotated_certificate_is_used_without_disconnects() {
     let next = fixture.authority.issue_until(NAME, 2080);
     fixture.mount.swap(&next);
     for listener in ["ircs", "webs"] {
-        eventually("new connections get the new certificate", || {
-            (fixture.shown(listener) != before).then_some(())
-        });
+        until("new connections get the new certificate", || fixture.shown(listener) != before);
         assert_eq!(fixture.not_after(listener), 3_471_292_800.0);
     }
     client.send("PING still");
@@ -290,12 +283,11 @@ fn a_broken_certificate_is_reported_and_the_old_one_stays() {
     });
     assert_eq!(fixture.shown("ircs"), before);
     fs::remove_file(fixture.mount.file("tls.crt")).expect("removed");
-    eventually("the node logs the missing file", || {
+    until("the node logs the missing file", || {
         let output_text = fixture.node.log_output();
         output_text
             .lines()
             .any(|line| line.contains("listeners.ircs.certificateFile") && line.contains("No such file"))
-            .then_some(())
     });
     assert_eq!(fixture.shown("ircs"), before);
     fs::write(fixture.mount.file("tls.crt"), &fixture.authority.issue(NAME).certificate).expect("written");
@@ -303,9 +295,7 @@ fn a_broken_certificate_is_reported_and_the_old_one_stays() {
     fixture.mount.swap(&fixture.authority.issue(NAME));
     fs::remove_file(fixture.mount.file("tls.crt")).expect("removed");
     std::os::unix::fs::symlink("..data/tls.crt", fixture.mount.file("tls.crt")).expect("linked");
-    eventually("new connections get the repaired certificate", || {
-        (fixture.shown("ircs") != before).then_some(())
-    });
+    until("new connections get the repaired certificate", || fixture.shown("ircs") != before);
 }
 
 #[test]

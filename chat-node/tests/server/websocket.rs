@@ -10,7 +10,7 @@ use tungstenite::{
 
 use crate::{
     client::{Client, End},
-    node::{Node, eventually, temp_dir},
+    node::{Node, eventually},
 };
 
 const TEXT: &str = "text.ircv3.net";
@@ -36,8 +36,7 @@ fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
 
 #[test]
 fn pings_are_answered_between_messages() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut client = Client::websocket(&node, TEXT).register("ws", "");
     client.socket().send(Message::Ping("are you there?".into())).expect("sent");
     let payload =
@@ -53,8 +52,7 @@ fn pings_are_answered_between_messages() {
 
 #[test]
 fn a_message_may_come_in_fragments_with_a_ping_between() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut client = Client::websocket(&node, TEXT).register("ws", "");
     for (payload, code, last) in
         [("PING ", OpCode::Data(Data::Text), false), ("frag", OpCode::Data(Data::Continue), false)]
@@ -71,8 +69,7 @@ fn a_message_may_come_in_fragments_with_a_ping_between() {
 
 #[test]
 fn a_line_that_is_too_long_is_dropped_and_the_next_is_processed() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut client = Client::websocket(&node, TEXT).register("ws", "");
     client.send(&"x".repeat(20_000));
     client.wait(" 417 ");
@@ -82,8 +79,7 @@ fn a_line_that_is_too_long_is_dropped_and_the_next_is_processed() {
 
 #[test]
 fn violations_end_the_connection_with_their_code() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     for (n, (what, bytes, code)) in [
         ("too big", frame(0x81, &vec![b'x'; 100_000]), 1009),
         ("not masked", vec![0x81, 2, b'h', b'i'], 1002),
@@ -110,16 +106,13 @@ fn violations_end_the_connection_with_their_code() {
         }
         // The node must not keep the connection.
         client.stream().shutdown(std::net::Shutdown::Both).ok();
-        crate::node::eventually("the connection is closed", || {
-            (node.metric("chat_connections{kind=\"websocket\"}") == 0.0).then_some(())
-        });
+        node.wait_for_metric("chat_connections{kind=\"websocket\"}", 0.0);
     }
 }
 
 #[test]
 fn closing_is_answered() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut client = Client::websocket(&node, TEXT).register("ws", "");
     client.send_raw(&frame(0x88, &[0x0f, 0xa0]));
     assert_eq!(client.rest().1, End::Code(4000, "Connection closed".to_owned()));
@@ -127,8 +120,7 @@ fn closing_is_answered() {
 
 #[test]
 fn quit_closes_normally() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     let mut client = Client::websocket(&node, TEXT).register("ws", "");
     client.send("QUIT :bye");
     let (lines, end) = client.rest();

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use super::{Witness, say};
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, Starting, eventually, program, temp_dir},
+    node::{NO_RATE_LIMIT, Node, Signal, Starting, eventually, program, temp_dir, until},
     pki::{Authority, Mount},
     room::{Room, join, status},
     store::{RoomOn, Store},
@@ -25,7 +25,7 @@ const ON_ADMIN: &str = "listeners: {backupsOnAdmin: true}\n";
 pub(super) const LOCAL: &str = "log: {local: {shards: 2}}\n";
 
 /// The output of a command: to stdout if it succeeded, otherwise to stderr.
-pub(super) fn outcome(command: &mut Command) -> Result<String, String> {
+pub(crate) fn outcome(command: &mut Command) -> Result<String, String> {
     let output = fixtures::output(command);
     let text = |bytes| String::from_utf8(bytes).expect("text");
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
@@ -128,10 +128,10 @@ fn every_member_gets_what_the_first_one_was_restored_with() {
     outcome(command.args(["--name", "lounge-0", "--advertise", "lounge-0:1"])).expect("restored");
     let mut nodes = new.run();
     nodes.remove(0).kill();
-    eventually("the others have taken over", || {
+    until("the others have taken over", || {
         let mut client = Client::tcp(&nodes[1]);
         client.send("NICK early\r\nUSER test 0 * :A test");
-        client.wait_any(&[" 001 ", "READ_ONLY"]).contains(" 001 ").then_some(())
+        client.wait_any(&[" 001 ", "READ_ONLY"]).contains(" 001 ")
     });
     ann.resumes(&nodes[1]);
 }
@@ -201,7 +201,7 @@ fn an_interrupted_restore_is_repeated_and_never_served() {
     outcome(&mut restore(&first, &data, &room.config())).expect("restored");
     room.server.delete_keys("chatroom:{lounge/0}:*");
     let node = Starting::new(program(), &data.with_file_name("node"), &room.config(), harness::reserve());
-    eventually("the node waits", || node.log_output().contains("only a part of a backup").then_some(()));
+    until("the node waits", || node.log_output().contains("only a part of a backup"));
     fails_with(&mut restore(&second, &data, &room.config()), &["another backup"]);
     outcome(&mut restore(&first, &data, &room.config())).expect("restored");
     ann.resumes(&node.ready());
@@ -285,7 +285,7 @@ fn a_member_that_is_behind_catches_up_before_it_sends_a_backup() {
     room.shared.listeners.backups_on_admin = true;
     let (nodes, folder) = (room.run(), temp_dir());
     let mut writer = join(&nodes[0], "writer");
-    nodes[2].signal("-STOP");
+    nodes[2].signal(Signal::STOP);
     let tags = format!("@+filler={}", "x".repeat(4000));
     // In rounds, since the echoes would overflow the writer's queue.
     for round in 0..40 {
@@ -298,7 +298,7 @@ fn a_member_that_is_behind_catches_up_before_it_sends_a_backup() {
     let mut command = backup(&nodes[2], folder.path());
     let taking = thread::spawn(move || outcome(&mut command));
     thread::sleep(Duration::from_millis(300));
-    nodes[2].signal("-CONT");
+    nodes[2].signal(Signal::CONT);
     taking.join().unwrap().expect("a backup");
 
     let mut content = Vec::new();

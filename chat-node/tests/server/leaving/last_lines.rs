@@ -10,11 +10,11 @@ use socket2::SockRef;
 
 use crate::{
     client::Client,
-    node::{ANY_PORT, NO_RATE_LIMIT, Node, eventually, temp_dir},
-    pki::{self, Authority, Mount, client_config},
+    node::{Node, Signal, until},
+    pki,
+    tls::{Fixture, NAME},
 };
 
-const NAME: &str = "chat.test";
 const PROTOCOL: &str = "text.ircv3.net";
 
 #[derive(Clone, Copy, Debug)]
@@ -63,21 +63,16 @@ fn over_secure_websocket() {
 }
 
 fn every_order(transport: Transport, ends: &[End]) {
-    let data = temp_dir();
-    let authority = Authority::default();
-    let keys = Mount::new(data.path().join("secret"), &authority.issue_until(NAME, 2090)).keys();
-    let listener = format!("{{address: '{ANY_PORT}', {keys}}}");
-    let yaml = format!("{NO_RATE_LIMIT}listeners: {{ircs: {listener}, webs: {listener}}}\n");
-    let node = Node::start_with(&data.path().join("node"), &yaml);
-    let trusting = client_config(&authority.certificate, None);
-    let mut bob = Client::registered(&node, "bob");
+    let fixture = Fixture::new();
+    let Fixture { node, trusting, .. } = &fixture;
+    let mut bob = Client::registered(node, "bob");
     bob.join("#builds");
     for start in [Start::Unregistered, Start::Joined] {
         for &end in ends {
             // One, two and three reads.
             for messages in [1, 6, 11] {
                 let nick = format!("{start:?}{end:?}{messages}");
-                write_and_leave(&node, connect(&node, transport, &trusting), &nick, start, messages, end);
+                write_and_leave(node, connect(node, transport, trusting), &nick, start, messages, end);
                 let sent: Vec<_> = (0..messages).map(|n| format!("build {n}")).collect();
                 assert_eq!(texts_until_quit(&mut bob), sent, "{nick}");
             }
@@ -113,17 +108,17 @@ fn write_and_leave(node: &Node, mut client: Client, nick: &str, start: Start, me
     for n in 0..messages {
         lines.extend([format!("@padding={padding} PING {n}"), format!("PRIVMSG #builds :build {n}")]);
     }
-    node.signal("-STOP");
+    node.signal(Signal::STOP);
     lines.iter().for_each(|line| client.send(line));
     if let End::Goodbye = end {
         client.say_goodbye();
     }
-    eventually("the node's kernel has all bytes", || is_acknowledged(client.stream()).then_some(()));
+    until("the node's kernel has all bytes", || is_acknowledged(client.stream()));
     if let End::Reset | End::Goodbye = end {
         SockRef::from(&*client.stream()).set_linger(Some(Duration::ZERO)).expect("set");
     }
     drop(client);
-    node.signal("-CONT");
+    node.signal(Signal::CONT);
 }
 
 /// Whether the peer's kernel has acknowledged everything. A reset discards the rest.

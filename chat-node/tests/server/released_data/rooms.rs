@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::{backups, files};
 use crate::{
-    node::{NO_RATE_LIMIT, Node, Starting, temp_dir},
+    node::{NO_RATE_LIMIT, Node, Signal, Starting, temp_dir},
     room::{self, config_with},
 };
 
@@ -60,7 +60,7 @@ pub(super) trait Room {
 }
 
 pub(super) fn stop(nodes: &mut Vec<Node>) {
-    nodes.iter().for_each(Node::terminate);
+    nodes.iter().for_each(|node| node.signal(Signal::TERM));
     for mut node in nodes.drain(..) {
         assert!(node.wait().success(), "{}", node.log_output());
     }

@@ -2,8 +2,8 @@
 
 use std::{
     fs,
-    io::{self, Read, Write},
-    net::{SocketAddr, TcpStream},
+    io::{self, Write},
+    net::SocketAddr,
     path::Path,
     thread,
     time::Duration,
@@ -35,7 +35,7 @@ use super::{
     rooms::{Program, Room, SHARDS, stop},
 };
 use crate::{
-    node::{NO_RATE_LIMIT, Node, eventually, temp_dir},
+    node::{NO_RATE_LIMIT, Node, temp_dir, until},
     store::Store,
 };
 
@@ -110,7 +110,7 @@ impl<S: Sampled> Shared<S> {
             // Stop right after the snapshot: the store keeps all entries after it, and those should
             // be few.
             let before = self.server.snapshots();
-            fixtures::until("the store has a new snapshot", || {
+            until("the store has a new snapshot", || {
                 let is_new = self.server.snapshots() != before;
                 if !is_new {
                     bot.run([&*same]);
@@ -139,8 +139,8 @@ impl<S: Sampled> Room for Shared<S> {
         self.grow();
         let before = self.server.snapshots();
         self.nodes.remove(0).kill();
-        eventually("the other node writes snapshots", || {
-            self.server.snapshots().iter().zip(before).all(|(now, before)| *now > before).then_some(())
+        until("the other node writes snapshots", || {
+            self.server.snapshots().iter().zip(before).all(|(now, before)| *now > before)
         });
         stop(&mut self.nodes);
         // After a restart the store may have lost data, so the next nodes open a new lineage.
@@ -166,37 +166,21 @@ impl<S: Sampled> Room for Shared<S> {
     }
 }
 
-/// Sends commands to the server, one per line; returns all answers.
-fn execute(server: &Valkey, commands: &str) -> String {
-    let mut connection = TcpStream::connect(server.address()).expect("the server answers");
-    connection.set_read_timeout(Some(fixtures::TIMEOUT)).expect("set");
-    connection.write_all(format!("{commands}\r\nQUIT\r\n").as_bytes()).expect("sent");
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).expect("text");
-    answer
-}
-
 impl Sampled for Valkey {
     /// Such a snapshot is in pieces.
     const LARGE_STATE_BYTES: usize = 4 << 20;
 
     fn snapshots(&self) -> [u64; SHARDS as usize] {
-        [1, 2].map(|shard| {
-            let answer = execute(self, &format!("HGET chatroom:{{lounge/{shard}}}:head snapshot"));
-            answer.lines().nth(1).and_then(|index| index.parse().ok()).expect("a number")
-        })
+        [1, 2].map(|shard| self.execute("HGET", &[&format!("chatroom:{{lounge/{shard}}}:head"), "snapshot"]))
     }
 
     /// As the commands that recreate the keys, compressed: the large state is nearly all padding.
     fn save(&self, sample: &Path) {
         self.set("aof-use-rdb-preamble", "no");
-        execute(self, "BGREWRITEAOF");
-        eventually("the server has written its data", || {
-            let state = execute(self, "INFO persistence");
-            let done = ["aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"]
-                .iter()
-                .all(|part| state.contains(part));
-            done.then_some(())
+        let _: String = self.execute("BGREWRITEAOF", &[]);
+        until("the server has written its data", || {
+            let state: String = self.execute("INFO", &["persistence"]);
+            state.contains("aof_rewrite_in_progress:0") && state.contains("aof_rewrite_scheduled:0")
         });
         let mut files = fs::read_dir(self.data()).expect("the server's files");
         let base = files.find_map(|file| {
@@ -298,13 +282,8 @@ async fn begin(server: &JetStream, time_ms: u64) {
             channels.apply(&entry, |_, _| {});
             (channels.position(), channels.encode_state())
         };
-        let snapshot = NewSnapshot {
-            meta: SnapshotMeta { shard, lineage, index, position },
-            state,
-            kept_chunks: Vec::new(),
-            new_chunks: Vec::new(),
-            place: Vec::new(),
-        };
+        let meta = SnapshotMeta { shard, lineage, index, position };
+        let snapshot = NewSnapshot::new(meta, state);
         store.save(&snapshot).await.expect("the first snapshot");
     }
     reading.abort();

@@ -5,21 +5,20 @@ use released::name_lists;
 
 use crate::{
     client::Client,
-    node::{Node, eventually, temp_dir},
+    node::{Node, until},
 };
 
 #[test]
 fn capabilities_tokens_and_commands_are_still_there() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     // A new room offers the modes of its feature level once every shard has reached it.
-    eventually("the room reaches its feature level", || {
+    until("the room reaches its feature level", || {
         let mut client = Client::tcp(&node);
         client.send("NICK early\r\nUSER early 0 * :Early");
         let tokens = client.wait(" 005 early ");
         client.send("QUIT");
         client.rest();
-        tokens.contains(",CRimnst ").then_some(())
+        tokens.contains(",CRimnst ")
     });
     let mut client = Client::tcp(&node);
     client.send("CAP LS 302");

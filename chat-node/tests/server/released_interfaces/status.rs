@@ -15,7 +15,7 @@ use released::{
 use serde_json::Value;
 
 use crate::{
-    node::{Node, admin, program, temp_dir},
+    node::{Node, Signal, admin, program, temp_dir},
     pki::{Authority, Mount},
 };
 
@@ -44,8 +44,7 @@ fn status(node: &Node) -> Value {
 
 #[test]
 fn a_lone_node_answers_as_in_every_release() {
-    let data = temp_dir();
-    let node = Node::start(&data.path().join("node"));
+    let node = Node::temporary();
     check("lone", &status(&node));
     let pages = [
         ("GET", "/livez"),
@@ -66,9 +65,8 @@ fn a_lone_node_answers_as_in_every_release() {
 fn a_node_sends_backups_as_in_every_release() {
     let mut codes = String::new();
     for on_admin in [false, true] {
-        let data = temp_dir();
         let yaml = format!("listeners: {{backupsOnAdmin: {on_admin}}}\n");
-        let node = Node::start_with(&data.path().join("node"), &yaml);
+        let node = Node::temporary_with(&yaml);
         for method in ["GET", "POST"] {
             let code = code(node.admin, method, "/v1/backup", "");
             codes += &format!("backupsOnAdmin={on_admin} {method} /v1/backup -> {code}\n");
@@ -88,8 +86,7 @@ fn a_node_over_a_store_answers_as_in_every_release() {
 /// An earlier operator treats a node as unreachable if its status has an unknown value.
 #[test]
 fn operators_of_every_release_know_all_values_of_a_status() {
-    let data = temp_dir();
-    let status = status(&Node::start(&data.path().join("node")));
+    let status = status(&Node::temporary());
     let cluster = |membership: String| serde_json::json!({"id": "", "membership": membership, "members": [], "groups": []});
     let values = variant_names::<NodeState>().into_iter().map(|name| ("state", name.into()));
     let values =
@@ -134,9 +131,8 @@ fn metrics_keep_their_names_types_and_labels() {
 
 #[test]
 fn exit_codes_stay_as_they_are() {
-    let data = temp_dir();
-    let mut node = Node::start(&data.path().join("node"));
-    node.terminate();
+    let mut node = Node::temporary();
+    node.signal(Signal::TERM);
     let mut codes = format!("stopped by TERM -> {}\n", node.wait().code().expect("it was not killed"));
     // Closes every connection at once, as a server that is not a chat node may do.
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");

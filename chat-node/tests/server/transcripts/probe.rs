@@ -6,7 +6,7 @@ use chat_state::ids::channel_shard;
 
 use crate::{
     client::Client,
-    node::{Node, eventually},
+    node::{Node, until},
 };
 
 /// The rooms of transcripts have this number of channel shards.
@@ -69,9 +69,9 @@ impl Probes {
     pub(super) fn wait_until_alone(&mut self) {
         let alone = format!("There are 0 users and {} invisible", self.clients.len());
         for client in &mut self.clients {
-            eventually(&format!("LUSERS says: {alone}"), || {
+            until(&format!("LUSERS says: {alone}"), || {
                 client.send("LUSERS");
-                client.wait(" 251 ").contains(&alone).then_some(())
+                client.wait(" 251 ").contains(&alone)
             });
         }
     }
@@ -79,7 +79,7 @@ impl Probes {
     /// Waits until the room has this account with this password, or has it no more.
     pub(super) fn wait_for_account(&mut self, name: &str, password: &str) {
         let probe = &mut self.clients[0];
-        eventually(&format!("the room has the change of the account {name}"), || {
+        until(&format!("the room has the change of the account {name}"), || {
             let is_done = if password.is_empty() {
                 probe.send(&format!("NICKSERV INFO {name}"));
                 probe.wait_any(&["was registered at", "There is no account"]).contains("no account")
@@ -91,7 +91,7 @@ impl Probes {
                 // After ten wrong passwords, the node would refuse the right one, too.
                 thread::sleep(Duration::from_millis(700));
             }
-            is_done.then_some(())
+            is_done
         });
     }
 }

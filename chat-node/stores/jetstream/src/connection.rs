@@ -213,13 +213,7 @@ impl Connection {
         subject: &str,
         payload: Bytes,
     ) -> Result<Message, ApiError> {
-        let mut attempts = FuturesUnordered::new();
-        loop {
-            attempts.push(self.request(subject, None, payload.clone()));
-            if let Ok(Some(answer)) = tokio::time::timeout(REPEAT_AFTER, attempts.next()).await {
-                return answer;
-            }
-        }
+        repeatedly(|| self.request(subject, None, payload.clone())).await
     }
 
     /// Sends a message without waiting for anything.
@@ -234,6 +228,17 @@ impl Connection {
 
     pub(crate) fn new_inbox(&self) -> String {
         self.client.new_inbox()
+    }
+}
+
+/// Begins another attempt beside those that get no answer, and returns the first outcome.
+pub(crate) async fn repeatedly<F: Future>(mut attempt: impl FnMut() -> F) -> F::Output {
+    let mut attempts = FuturesUnordered::new();
+    loop {
+        attempts.push(attempt());
+        if let Ok(Some(outcome)) = tokio::time::timeout(REPEAT_AFTER, attempts.next()).await {
+            return outcome;
+        }
     }
 }
 

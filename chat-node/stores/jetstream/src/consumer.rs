@@ -8,7 +8,10 @@ use futures::{FutureExt, StreamExt};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::{connection::Connection, error::ApiError};
+use crate::{
+    connection::{Connection, repeatedly},
+    error::ApiError,
+};
 
 /// Interval at which the server reports that it has nothing new.
 const IDLE_HEARTBEAT: Duration = Duration::from_secs(1);
@@ -45,6 +48,18 @@ impl Consumer {
     /// Reads the messages whose subjects match, from this sequence on. Without their payloads if
     /// `headers_only`.
     pub(crate) async fn open(
+        connection: &Connection,
+        stream: &str,
+        filter: &str,
+        first: u64,
+        headers_only: bool,
+    ) -> Result<Self, ApiError> {
+        // A cluster places a consumer on any server, for minutes also on one that was killed, and then nobody
+        // answers. Each attempt has its own inbox, so that the servers forget the spare consumers.
+        repeatedly(|| Self::create(connection, stream, filter, first, headers_only)).await
+    }
+
+    async fn create(
         connection: &Connection,
         stream: &str,
         filter: &str,

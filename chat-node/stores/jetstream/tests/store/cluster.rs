@@ -66,6 +66,20 @@ fn requests_have_one_outcome_when_the_leader_is_killed() {
     });
 }
 
+/// For minutes the servers go on placing a third of the new consumers on one that was killed.
+#[test]
+fn nodes_start_while_a_server_is_dead() {
+    let mut servers = TestServer::start_cluster();
+    let options = Options { answer_within: Duration::from_secs(30), ..servers.options(1) };
+    until("the stream is created", || open(options.clone()).is_ok());
+    servers.wait_until_replicated();
+    servers.kill_leader();
+    until("the servers have their leaders again", || open(options.clone()).is_ok());
+    for _ in 0..20 {
+        assert_eq!(open(options.clone()).err().map(|error| error.to_string()), None);
+    }
+}
+
 #[test]
 fn a_stream_has_three_replicas_unless_another_number_is_configured() {
     let servers = TestServer::start_cluster();

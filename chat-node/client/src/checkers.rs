@@ -22,6 +22,19 @@ pub fn check(records: &[Record], history: &[SeenMessage]) -> Vec<String> {
     violations
 }
 
+/// The records without the messages that a full history has dropped. A history is full from `full_at` messages on;
+/// a shorter one excuses nothing.
+pub fn without_dropped(mut records: Vec<Record>, history: &[SeenMessage], full_at: usize) -> Vec<Record> {
+    let position = |msgid: &str| MsgidPosition::of(msgid).map(|msgid| msgid.position);
+    let Some(oldest) = history.first().filter(|_| history.len() >= full_at) else { return records };
+    let is_dropped = |msgid: &str| position(msgid).is_some_and(|at| Some(at) < position(&oldest.msgid));
+    for record in &mut records {
+        record.acknowledged.retain(|_, msgid| !is_dropped(msgid));
+        record.sessions.iter_mut().for_each(|session| session.retain(|seen| !is_dropped(&seen.msgid)));
+    }
+    records
+}
+
 /// C2: history is in the order of one shard's positions, and each position occurs once. A lineage
 /// may only be followed by a higher one, which a store opens when it lost its state.
 fn check_positions(history: &[SeenMessage], violations: &mut Vec<String>) {
@@ -215,6 +228,18 @@ mod tests {
         let history = [seen(3, "a")];
         let violations = check(&[record(&[(1, "a", 3), (2, "b", 5)], &history)], &history);
         assert!(violations.iter().any(|line| line.starts_with("C1")), "{violations:?}");
+    }
+
+    #[test]
+    fn only_a_full_history_may_lack_messages_and_only_the_oldest() {
+        let said = [seen(3, "a"), seen(5, "b"), seen(6, "c")];
+        let record = record(&[(1, "a", 3), (2, "b", 5), (3, "c", 6)], &said);
+        let violations = |history: &[SeenMessage], full_at| {
+            check(&without_dropped(vec![record.clone()], history, full_at), history).len()
+        };
+        assert_eq!(violations(&said[1..], 2), 0);
+        assert_eq!(violations(&said[1..], 3), 2);
+        assert_eq!(violations(&[seen(3, "a"), seen(6, "c")], 2), 2);
     }
 
     #[test]

@@ -20,6 +20,10 @@ use crate::{
 /// Time limit for the first acknowledgements of new clients.
 const FIRST_PROGRESS_WITHIN: Duration = Duration::from_secs(30);
 
+/// A channel keeps 8 MiB, which are more than this number of the clients' messages. Eleven writers send them in a
+/// quarter of an hour.
+const FULL_HISTORY: usize = 30_000;
+
 /// Maximum number of violations in an error message.
 const MAX_SHOWN: usize = 20;
 
@@ -157,10 +161,11 @@ impl ClientGroup {
             }
         };
         // Clients that have just reconnected may not have received the last messages yet.
-        let mut violations = checkers::check(&self.records(), &history);
+        let records = || checkers::without_dropped(self.records(), &history, FULL_HISTORY);
+        let mut violations = checkers::check(&records(), &history);
         while !violations.is_empty() && Instant::now() < deadline {
             sleep(Duration::from_millis(500)).await;
-            violations = checkers::check(&self.records(), &history);
+            violations = checkers::check(&records(), &history);
         }
         if !violations.is_empty() {
             let first =

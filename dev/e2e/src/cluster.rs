@@ -255,9 +255,7 @@ impl Cluster {
 
     /// Starts a program with the cluster's kubeconfig and `PATH`; dropping the result kills it.
     pub fn spawn(&self, program: &str, args: &[&str]) -> Result<Child> {
-        let found =
-            env::split_paths(&self.path).map(|folder| folder.join(program)).find(|file| file.is_file());
-        let mut command = Command::new(found.unwrap_or_else(|| PathBuf::from(program)));
+        let mut command = Command::new(program);
         command.args(args).env("PATH", &self.path).env("KUBECONFIG", &self.kubeconfig);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         command.spawn().with_context(|| format!("cannot start `{program} {}`", args.join(" ")))

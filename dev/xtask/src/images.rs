@@ -63,10 +63,7 @@ impl Platform {
     fn cargo_build(self) -> Result<Step> {
         let target = self.target();
         check_standard_library(target)?;
-        let build = Step::cargo()
-            .args(["build", "--target", target])
-            // Lints are for the tests; a linter's compiler may lack the target.
-            .env("RUSTC_WORKSPACE_WRAPPER", "");
+        let build = Step::cargo().args(["build", "--target", target]);
         let linker = format!("CARGO_TARGET_{}_LINKER", target.replace('-', "_").to_uppercase());
         if target.starts_with(ARCH) || env::var_os(&linker).is_some() {
             return Ok(build);

@@ -6,6 +6,9 @@ use chat_simulation::{Counts, run};
 /// Environment variable with the number of seeds to run.
 const SEEDS: &str = "SIMULATION_SEEDS";
 
+/// Seeds that every run has. In 213, snapshots replace the last entry that a node had read before it was cut off.
+const RARE: [u64; 1] = [213];
+
 fn seeds() -> u64 {
     match std::env::var(SEEDS) {
         Ok(count) => count.parse().unwrap_or_else(|_| panic!("{SEEDS}={count} is not a whole number")),
@@ -16,15 +19,17 @@ fn seeds() -> u64 {
 #[test]
 fn no_seed_violates_an_invariant() {
     let mut all = Counts::default();
-    for seed in 0..seeds() {
+    let mut violations = Vec::new();
+    for seed in (0..seeds()).chain(RARE) {
         let report = run(seed, false);
-        if let Some(violation) = &report.violation {
-            panic!(
-                "seed {seed}: {violation}\nreplay it with: cargo run -p chat-simulation -- --seed {seed} --trace"
-            );
-        }
+        violations.extend(report.violation.map(|violation| format!("seed {seed}: {violation}\n")));
         all += report.counts;
     }
+    assert!(
+        violations.is_empty(),
+        "{}replay one with: cargo run -p chat-simulation -- --seed N --trace",
+        violations.concat()
+    );
     let counts = [
         all.crashes,
         all.acknowledged,

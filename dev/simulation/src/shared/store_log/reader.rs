@@ -106,6 +106,8 @@ impl StoreNodeLog {
             if *index == Index(0) {
                 continue;
             }
+            // Snapshots may have replaced it while the node was cut off.
+            self.has_missed_entries |= store.has_removed_behind(shard, Index(index.0 - 1));
             let found = store.entry_at(shard, *index, env, reference)?;
             match (found, &known) {
                 (Some(found), None) => *known = Some(found),

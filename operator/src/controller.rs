@@ -26,7 +26,7 @@ use crate::{
     names::{self, room_key},
     nodes::NodeView,
     observe::{Caches, Observed, OtherOperator, StoredRoom, managed_by_another, observe},
-    plan::{StatefulView, plan, settings, upgrade},
+    plan::{StatefulView, plan, settings, storage, upgrade},
     reason::ReasonAndMessage,
     report::{
         condition_types::{self, ConditionStatus, RoomCondition},
@@ -50,6 +50,8 @@ const REQUEUE_FOREIGN_OBJECTS: Duration = Duration::from_secs(15);
 const REQUEUE_KUBERNETES_NODES: Duration = Duration::from_secs(15);
 /// Requeue delay while Kubernetes creates no pods. Events are not watched.
 const REQUEUE_REFUSED_PODS: Duration = Duration::from_secs(15);
+/// Requeue delay while a new claim is left to the scheduler, which may never write it.
+const REQUEUE_NEW_CLAIMS: Duration = Duration::from_secs(15);
 /// Requeue delay while a backup is taken or restored. The pods that do so are not watched.
 const REQUEUE_JOBS: Duration = Duration::from_secs(5);
 /// Requeue delay after a node rejected a request, which is then sent again.
@@ -162,6 +164,8 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     let foreign_objects = (!observed.foreign_objects.is_empty()).then_some(REQUEUE_FOREIGN_OBJECTS);
     let kubernetes_nodes = (!observed.volume_hosts.is_empty()).then_some(REQUEUE_KUBERNETES_NODES);
     let refused_pods = (!observed.refused_pods.is_empty()).then_some(REQUEUE_REFUSED_PODS);
+    let is_new = |claim: &Arc<_>| storage::awaits_scheduler(claim, now);
+    let new_claims = observed.claims.iter().any(is_new).then_some(REQUEUE_NEW_CLAIMS);
     let jobs = observed.backups.is_running().then_some(REQUEUE_JOBS);
     let again = (!was_accepted).then_some(REQUEUE_REJECTED_REQUEST);
     let rebalancing = is_rebalancing.then_some(REQUEUE_REBALANCING);
@@ -172,6 +176,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         foreign_objects,
         kubernetes_nodes,
         refused_pods,
+        new_claims,
         jobs,
         turn,
         again,

@@ -185,8 +185,8 @@ const FIRST_REPLICAS: i32 = 1;
 
 /// Plans the changes of a room. `view` is the view of a stateful room.
 pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, now: Timestamp) -> Plan {
-    let set_claim_owners = storage::set_claim_owners(room, view, observed);
-    let protect_claims = storage::unprotected_claims(observed);
+    let set_claim_owners = storage::set_claim_owners(room, view, observed, now);
+    let protect_claims = storage::unprotected_claims(observed, now);
     if room.paused || !observed.terminating.is_empty() || view.is_some_and(StatefulView::must_not_start) {
         // Volumes that are to be retained must be safe even if the room is deleted now.
         let step = set_claim_owners.filter(|step| matches!(step, Step::SetClaimOwners { keep: true, .. }));

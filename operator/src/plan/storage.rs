@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod},
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::OwnerReference},
@@ -13,6 +14,17 @@ use kube::ResourceExt;
 
 use super::{ClaimAnnotations, ClaimOwners, RecreateReason, StatefulView, Step, Target, rollout};
 use crate::{api::Retain, names, observe::Observed, quantity, validate::Room};
+
+/// Time for which a new claim is left to the scheduler. After it, the pod probably cannot be placed.
+const SCHEDULED_WITHIN: SignedDuration = SignedDuration::from_secs(30);
+
+/// Whether the scheduler may be about to write the claim. Another write would make it drop its choice for the pod and
+/// place the next pod as if there were none: two nodes could end up on one Kubernetes node, and their volumes with them.
+pub fn awaits_scheduler(claim: &PersistentVolumeClaim, now: Timestamp) -> bool {
+    let is_placed =
+        capacity(claim).is_some() || claim.annotations().contains_key(names::SELECTED_NODE_ANNOTATION);
+    !is_placed && claim.metadata.creation_timestamp.as_ref().is_some_and(|at| now < at.0 + SCHEDULED_WITHIN)
+}
 
 /// Volume size for the claim template. It stays the same as long as the StatefulSet exists.
 pub(super) fn template_size(room: &Room, observed: &Observed) -> Option<Quantity> {
@@ -70,14 +82,14 @@ fn withdrawal(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<Step> {
 
 /// Returns the claims that lack annotations against pruning, each with those. The claim template cannot carry them: it
 /// must stay the same for operators of all versions.
-pub(super) fn unprotected_claims(observed: &Observed) -> Vec<ClaimAnnotations> {
+pub(super) fn unprotected_claims(observed: &Observed, now: Timestamp) -> Vec<ClaimAnnotations> {
     let unprotected = |claim: &Arc<PersistentVolumeClaim>| {
         let all = names::KEEP_CLAIM_ANNOTATIONS.into_iter();
         let missing: BTreeMap<_, _> =
             all.filter(|(key, _)| !claim.annotations().contains_key(*key)).collect();
         (!missing.is_empty()).then(|| ClaimAnnotations { claim: Target::of(claim.as_ref()), missing })
     };
-    observed.claims.iter().filter_map(unprotected).collect()
+    observed.claims.iter().filter(|claim| !awaits_scheduler(claim, now)).filter_map(unprotected).collect()
 }
 
 /// Returns the claim of a running pod if somebody has deleted it. Kubernetes keeps the volume until the pod stops.
@@ -94,6 +106,7 @@ pub(super) fn set_claim_owners(
     room: &Room,
     view: Option<&StatefulView<'_>>,
     observed: &Observed,
+    now: Timestamp,
 ) -> Option<Step> {
     let view = view?;
     let keep = room.volume()?.retain == Retain::Retain;
@@ -103,7 +116,9 @@ pub(super) fn set_claim_owners(
         let is_owned = owners.iter().any(|found| found.uid == owner.uid);
         match (is_owned, keep) {
             (true, true) => owners.retain(|found| found.uid != owner.uid),
-            (false, false) if holds_room(claim, room, view) => owners.push(owner.clone()),
+            (false, false) if holds_room(claim, room, view) && !awaits_scheduler(claim, now) => {
+                owners.push(owner.clone());
+            }
             _ => return None,
         }
         Some(ClaimOwners { claim: Target::of(claim.as_ref()), owners })

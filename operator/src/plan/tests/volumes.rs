@@ -1,12 +1,15 @@
-//! Mistakes with volumes: a size that is too large, and a claim that is deleted.
+//! New claims, and mistakes with volumes: a size that is too large, and a claim that is deleted.
 
 use std::sync::Arc;
 
+use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
 use super::{size, started};
 use crate::{
+    api::{Mode, Retain},
+    names,
     plan::storage,
     report::condition_types::{self, find},
     testing::{Model, NOW, stateful_room},
@@ -14,6 +17,35 @@ use crate::{
 
 fn requests(model: &Model) -> Vec<&str> {
     model.observed.claims.iter().map(|claim| storage::requested(claim).unwrap().0.as_str()).collect()
+}
+
+#[test]
+fn new_claims_are_written_after_the_scheduler_or_if_it_does_not_come() {
+    let mut model = Model::new(stateful_room(3, 1));
+    model.edit(|spec| {
+        if let Mode::Stateful(stateful) = &mut spec.mode {
+            stateful.storage.retain = Retain::Delete;
+        }
+    });
+    model.settle();
+    for claim in model.observed.claims.iter_mut().map(Arc::make_mut) {
+        (claim.status, claim.metadata.annotations, claim.metadata.owner_references) = (None, None, None);
+        claim.metadata.creation_timestamp = Some(Time(model.now));
+    }
+    // Whether each is protected against pruning, and whether it is owned.
+    let written = |model: &mut Model| {
+        model.reconcile();
+        let claims = model.observed.claims.iter();
+        let protected =
+            claims.clone().map(|claim| claim.annotations().contains_key(names::KEEP_CLAIM_ANNOTATIONS[0].0));
+        protected.zip(claims.map(|claim| !claim.owner_references().is_empty())).collect::<Vec<_>>()
+    };
+    assert_eq!(written(&mut model), [(false, false); 3]);
+    let placed = Arc::make_mut(&mut model.observed.claims[0]).annotations_mut();
+    placed.insert(names::SELECTED_NODE_ANNOTATION.into(), "host-0".into());
+    assert_eq!(written(&mut model), [(true, true), (false, false), (false, false)]);
+    model.now += SignedDuration::from_secs(30);
+    assert_eq!(written(&mut model), [(true, true); 3]);
 }
 
 #[test]

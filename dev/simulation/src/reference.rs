@@ -118,6 +118,14 @@ impl ReferenceReplica {
         opened.is_some_and(|event| event.kind == EventKind::MailboxOpened { user })
     }
 
+    /// Whether another connection of the user's account has taken its nick, which ends the user.
+    pub(crate) fn has_lost_nick_to_owner(&self, username: &str) -> bool {
+        self.events(ShardId::DIRECTORY).iter().any(|event| {
+            matches!(&event.kind, EventKind::Closing { user, reason, .. }
+                if Some(*user) == self.user(username) && reason.contains("owner of the nick"))
+        })
+    }
+
     /// Whether the user is leaving or has left.
     pub(crate) fn is_leaving(&self, username: &str) -> bool {
         self.user(username).is_some_and(|user| self.directory.user(user).is_none())

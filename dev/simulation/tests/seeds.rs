@@ -7,7 +7,8 @@ use chat_simulation::{Counts, run};
 const SEEDS: &str = "SIMULATION_SEEDS";
 
 /// Seeds that every run has. In 213, snapshots replace the last entry that a node had read before it was cut off.
-const RARE: [u64; 1] = [213];
+/// In 1137, a late NICK of a client's former connection ends its present one.
+const RARE: [u64; 2] = [213, 1137];
 
 fn seeds() -> u64 {
     match std::env::var(SEEDS) {

@@ -308,8 +308,9 @@ impl Client {
             }
             ("RESUME", "INVALID_TOKEN") => {
                 let since = env.now_ms().saturating_sub(self.cut_at_ms);
+                let is_displaced = reference.has_lost_nick_to_owner(&self.session().username);
                 ensure!(
-                    since >= self.resume_window_ms || reference.has_lost(),
+                    since >= self.resume_window_ms || reference.has_lost() || is_displaced,
                     Identity,
                     "the session must stay for {} ms but is gone after {since} ms",
                     self.resume_window_ms

@@ -6,9 +6,9 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::{size, started};
+use super::{size, started, stateful};
 use crate::{
-    api::{Mode, Retain},
+    api::Retain,
     names,
     plan::storage,
     report::condition_types::{self, find},
@@ -22,11 +22,7 @@ fn requests(model: &Model) -> Vec<&str> {
 #[test]
 fn new_claims_are_written_after_the_scheduler_or_if_it_does_not_come() {
     let mut model = Model::new(stateful_room(3, 1));
-    model.edit(|spec| {
-        if let Mode::Stateful(stateful) = &mut spec.mode {
-            stateful.storage.retain = Retain::Delete;
-        }
-    });
+    stateful(&mut model, |stateful| stateful.storage.retain = Retain::Delete);
     model.settle();
     for claim in model.observed.claims.iter_mut().map(Arc::make_mut) {
         (claim.status, claim.metadata.annotations, claim.metadata.owner_references) = (None, None, None);

@@ -52,8 +52,10 @@ pub enum Track {
 /// Tracks that can run without the others, after [`Track::SetUp`]. All of them together take over an hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Stage {
-    /// The tracks that run side by side.
+    /// A room of one node, rooms that a team changes, and backups.
     Rooms,
+    /// A stateless and a stateful room of several nodes.
+    MultiNode,
     /// A thousand rooms, and other autoscalers.
     Scale,
     /// Scenarios that install the product in other ways.
@@ -70,7 +72,8 @@ impl Track {
             Self::SetUp => true,
             Self::Scale => stage == Stage::Scale,
             Self::Last => stage == Stage::Installations,
-            _ => stage == Stage::Rooms,
+            Self::Plaza | Self::Forum => stage == Stage::MultiNode,
+            Self::Lounge | Self::Others | Self::Team | Self::Backups => stage == Stage::Rooms,
         }
     }
 

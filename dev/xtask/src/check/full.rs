@@ -41,8 +41,10 @@ pub(super) enum Part {
     Postgres,
     /// All faults of JetStream as the store of a room.
     Jetstream,
-    /// In the newest Kubernetes: all scenarios in which rooms are used, changed and broken.
+    /// In the newest Kubernetes: a room of one node, rooms that a team changes, and backups.
     Rooms,
+    /// In the newest Kubernetes: rooms of several nodes are used, changed and broken.
+    MultiNode,
     /// In the newest Kubernetes: a thousand rooms, and other autoscalers.
     Scale,
     /// In the newest Kubernetes: installations, upgrades and restores.
@@ -76,6 +78,7 @@ pub(super) fn run(parts: &Parts, chosen: &[Part]) -> Result<()> {
         Part::Postgres => store_faults(parts, "postgres"),
         Part::Jetstream => store_faults(parts, "jetstream"),
         Part::Rooms => in_newest_cluster(parts, "rooms"),
+        Part::MultiNode => in_newest_cluster(parts, "multi-node"),
         Part::Scale => in_newest_cluster(parts, "scale"),
         Part::Installations => in_newest_cluster(parts, "installations"),
         Part::Prebuilt => in_other_clusters(parts, &[["--kubernetes", "prebuilt"], ["--ip-family", "ipv6"]]),

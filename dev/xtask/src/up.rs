@@ -27,7 +27,7 @@ pub(crate) struct Options {
     /// Kubernetes nodes of the development cluster.
     #[arg(long, default_value_t = 3, conflicts_with = "context")]
     nodes: u8,
-    /// Run optimised programs, as they are shipped, for measurements. They take minutes longer to
+    /// Run optimised binaries, as they are shipped, for measurements. They take minutes longer to
     /// build.
     #[arg(long, conflicts_with = "context")]
     release: bool,
@@ -59,7 +59,7 @@ pub(crate) fn up(options: &Options) -> Result<()> {
 
 fn start_devcluster(nodes: u8, release: bool) -> Result<(Target, Images)> {
     root::obtain(FOR_A_CLUSTER).map_err(|error| anyhow!("{error}.\n\n{WITHOUT_ROOT}"))?;
-    heading("the project's programs");
+    heading("the project's binaries");
     if !release {
         eprintln!(
             "    quickly compiled, hardly optimised: an idle node takes twice the processor time of a shipped one. To \

@@ -199,7 +199,7 @@ pub(crate) fn warnings(results: &Results) -> Vec<String> {
     let stops = results.runs.iter().find(|run| run.conditions.as_ref().is_some_and(|of| of.were_kills_stops));
     let stops = stops.map(|run| {
         format!(
-            "The nodes of the arm {} were stopped in order, not killed: that needs chat-node 0.3.0.",
+            "The nodes of the arm {} were shut down gracefully, not killed: that needs chat-node 0.3.0.",
             run.arm
         )
     });

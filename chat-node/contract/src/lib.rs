@@ -3,6 +3,11 @@
 //!
 //! Types, constants and wording only. The operator writes [`config::NodeConfig`] into a ConfigMap and reads
 //! [`status::NodeStatus`]; the node does the opposite. Neither binary depends on anything else of the other.
+//!
+//! - The file: `config.rs`, with `chat.rs`, `listeners.rs`, `connection_limits.rs`, `ports.rs` and the
+//!   `ranges.rs` of its numbers.
+//! - Reading it: `text.rs`, `duration.rs`, `known_keys.rs`, and `yaml.rs`, which explains mistakes.
+//! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `feature_level.rs`, `backup.rs`.
 
 pub mod backup;
 mod chat;

@@ -2,6 +2,9 @@
 //! of the admin port, and waits that end.
 //!
 //! `chatctl` ships with this crate, so it returns errors and depends on no store crate and nothing in `dev`.
+//!
+//! - `process.rs`: children that end with their owner, such as a `node.rs` or `valkey.rs` server.
+//! - `address.rs`: their loopback addresses. `admin.rs`: a client of the admin port. `wait.rs`: deadlines.
 
 mod address;
 #[cfg(feature = "nodes")]

@@ -1,5 +1,8 @@
 //! The identity provider (OpenID Connect) with whose tokens people sign in. Requests to it block, so a thread
 //! of its own verifies the tokens.
+//!
+//! - `provider.rs`: its keys and addresses. `client.rs`: HTTP requests to it.
+//! - `token.rs` and `signatures.rs` verify tokens; `sign_in.rs` gets one for the web client.
 
 use std::{
     io,

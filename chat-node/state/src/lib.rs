@@ -9,6 +9,11 @@
 //!
 //! States contain ordered maps only: the order of a hash map, and with it the bytes, could differ
 //! between nodes.
+//!
+//! - Input: `entry.rs`, `command.rs`, `settings.rs`. Output: `event.rs`, `outcome.rs`.
+//! - The machines: `directory/mod.rs`, `channels/mod.rs`, and what they share: `common.rs`, `producers.rs`,
+//!   `clock.rs`, `names.rs`, `ids.rs`.
+//! - Resume: `replay.rs`, `replay_buffer.rs`, `nick_history.rs`.
 
 pub mod channels;
 mod clock;

@@ -1,6 +1,11 @@
 //! Benchmarks. Each command prints one table, in which only ratios between rows mean anything:
 //! rounds are interleaved, every row has the same payload, rate and sockets, and a run fails if it
 //! loses or duplicates a message.
+//!
+//! - Commands: `backup.rs`, `commit.rs`, `crowd.rs`, `failover.rs`, `faults/mod.rs`, `idle.rs`,
+//!   `stateless.rs`.
+//! - What they start: `room.rs`, `store.rs`, and for comparison `bare.rs`, `etcd.rs`, `nats.rs`.
+//! - How they measure: `load/mod.rs`, `process.rs`, `table.rs`.
 
 mod backup;
 mod bare;

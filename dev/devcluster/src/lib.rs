@@ -13,6 +13,11 @@
 //! Cluster::stop()
 //! # }
 //! ```
+//!
+//! - Commands: `command.rs`, `cluster.rs`, `status.rs`, `self_test.rs`.
+//! - What it runs: `programs.rs`, `images.rs`, `supplies.rs`, `addons.rs`.
+//! - Machines: `machine.rs`, `cgroup.rs`, `network.rs`, `control_plane.rs`, `node.rs`, `pki.rs`.
+//! - In place of add-ons: `agent.rs`, with `policy.rs` and `volumes.rs`.
 
 mod addons;
 mod agent;

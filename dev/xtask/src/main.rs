@@ -2,6 +2,10 @@
 //!
 //! This program has almost no dependencies, so that it starts at once. It builds the heavy programs
 //! and calls them.
+//!
+//! - Commands: `up.rs`, `check.rs`, `images.rs`, `bench.rs`, `faults.rs`, `fuzz.rs`, `new_machine.rs`.
+//! - Getting the product into a cluster: `build.rs`, `load.rs`, `push.rs`, `install.rs`.
+//! - Running others: `step.rs`, `parts.rs`, `watchdog.rs`, `privileges.rs`, `requirements.rs`.
 
 mod bench;
 mod build;

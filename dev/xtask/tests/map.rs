@@ -35,7 +35,10 @@ fn the_paths_in_the_map_exist() {
 fn the_files_in_the_heads_of_modules_exist() {
     let mut missing = Vec::new();
     let mut named = 0;
-    for file in ["operator", "chat-node"].iter().flat_map(|part| sources(&root().join(part))) {
+    for file in ["operator", "chat-node", "dev/bench", "dev/devcluster", "dev/xtask"]
+        .iter()
+        .flat_map(|part| sources(&root().join(part)))
+    {
         let text = read(&file);
         let head: String = text.lines().take_while(|line| line.starts_with("//!")).collect();
         let places = [root(), file.with_file_name(""), file.with_extension("")];

@@ -1,5 +1,7 @@
 //! Monitors the status of the chat nodes and sends them requests. Each running pod has its own
 //! monitoring task, which the pod watch starts and stops.
+//!
+//! `endpoint.rs`: how to reach a node. `status_stream.rs`: the monitoring task. `request.rs`: requests.
 
 mod endpoint;
 mod request;

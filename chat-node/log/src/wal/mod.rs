@@ -14,6 +14,9 @@
 //!
 //! After a failed sync the log is unusable: what reached the disk is unknown, and another sync
 //! would not tell. After a full disk the log continues: nothing of the refused batch remains.
+//!
+//! - On disk: `format.rs`, `segment.rs`.
+//! - Opening and reading: `recover.rs`, the state of the `groups.rs`, `read.rs`, `error.rs`.
 
 use std::{collections::VecDeque, io, sync::Arc};
 

@@ -3,6 +3,10 @@
 //!
 //! Own code instead of gRPC, because `tonic` does not report when a connection is lost, which
 //! starts a fast election here.
+//!
+//! - Calling: `address_book.rs`, `dial.rs`, `call_queue.rs`. Answering: `serve.rs`.
+//! - Both sides: `stream.rs` (TLS), `hello.rs`, `frame.rs`, and `connection.rs`, which detects silence.
+//! - `net.rs`: the host's network, or a simulated one.
 
 mod address_book;
 mod call_queue;

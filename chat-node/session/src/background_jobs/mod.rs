@@ -11,6 +11,9 @@
 //!
 //! Each request names the state that it was derived from, such as a generation or an incarnation.
 //! A late request therefore has no effect, and two leaders at a time do no harm.
+//!
+//! - The jobs: `channels.rs`, `users.rs`, `timeouts.rs`, `copies.rs` of direct messages.
+//! - `requests.rs`: makes each request once, and again only if it had no effect.
 
 mod channels;
 mod copies;

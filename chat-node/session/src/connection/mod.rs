@@ -1,4 +1,7 @@
 //! State of one connection: its phase, pending commands, and queued input and output.
+//!
+//! - Its parts: `registration.rs`, `credential_check.rs`, `pending.rs`, `rate_limit.rs`.
+//! - `table.rs`: all connections of a worker.
 
 pub(crate) mod credential_check;
 pub(crate) mod pending;

@@ -1,5 +1,8 @@
 //! Resume: attaches a session to a new connection and replays everything that the client missed,
 //! exactly once.
+//!
+//! - `gaps.rs`: what can no longer be replayed. `consistent_cut.rs`: where logs that lost their ends agree.
+//! - `relocation.rs` sends clients to other nodes; `leaving.rs` chooses them, and the pace.
 
 pub(crate) mod consistent_cut;
 pub(crate) mod gaps;

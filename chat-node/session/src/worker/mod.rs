@@ -1,5 +1,9 @@
 //! The core of a worker thread without its I/O: a replica of every shard, and the connections it
 //! serves.
+//!
+//! - Entries: `reorder_buffer.rs` orders them across shards; `monitors.rs` and `recent.rs` follow people.
+//! - Crowds: `newcomers.rs` paces registrations, `allowance.rs` lines about members.
+//! - For the I/O layer: `outbox.rs`, `passwords.rs`, `token_job.rs`.
 
 pub(crate) mod allowance;
 pub(crate) mod monitors;

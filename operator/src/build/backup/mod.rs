@@ -1,4 +1,7 @@
 //! The objects that take a room's backups, and those that restore one. Their pods run the nodes' image.
+//!
+//! - `cron_job.rs` takes backups, `restore.rs` restores one; both run `pod.rs`.
+//! - Their network: `service.rs`, `network_policy.rs`.
 
 mod cron_job;
 mod network_policy;

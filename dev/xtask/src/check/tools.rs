@@ -114,7 +114,10 @@ impl Tools {
     /// `cargo nextest run`, which ends a test at its time limit and prints its name.
     pub(super) fn nextest(&self, compiler: Compiler) -> Result<Step> {
         let run = ["nextest", "run", "--cargo-quiet", "--config-file", ".config/nextest.toml"];
-        Ok(self.add_to(compiler.cargo()?)?.args(run))
+        let nextest = self.add_to(compiler.cargo()?)?.args(run);
+        // It prints through its progress bar, and a terminal that cannot show the bar would get no failures either.
+        let shows_bars = env::var_os("TERM").is_some_and(|terminal| terminal != "dumb");
+        Ok(if shows_bars { nextest } else { nextest.env("NEXTEST_HIDE_PROGRESS_BAR", "1") })
     }
 
     /// Otherwise the first test of JetStream would compile it, within the time limit of a test.

@@ -5,6 +5,7 @@ use std::io;
 use chat_protocol::{Framed, LineFramer};
 use chat_session::{CloseCode, ConnectionId, Framing, Now, Worker};
 use mio::net::TcpStream;
+use socket2::SockRef;
 
 use crate::{
     listeners::admission::Permit,
@@ -23,6 +24,9 @@ const FLUSH_MS: u64 = 5_000;
 const LINGER_MS: u64 = 2_000;
 /// Maximum size of unsent pongs for a client that does not read them; further pongs are dropped.
 const MAX_TAIL_BYTES: usize = 1024;
+/// Number of writes at the start of a connection after which the kernel is told to keep acknowledging at once.
+/// Enough for a handshake, the welcome and the replies to a short script.
+const QUICK_ACK_WRITES: u8 = 8;
 /// First byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 /// Reply to a client that connects to a TLS port without TLS.
@@ -62,6 +66,8 @@ pub(crate) struct Socket {
     pub(crate) hung_up: bool,
     /// A write has failed. Output is dropped from then on, and input is read to its end.
     is_broken: bool,
+    /// How many of [`QUICK_ACK_WRITES`] are left.
+    quick_ack_writes: u8,
     /// The client has sent everything, and some of its lines still wait in the session layer.
     pub(crate) has_ended: bool,
     /// Code of the close frame that the client's input has called for. It is sent once the waiting lines are done.
@@ -122,6 +128,7 @@ impl Socket {
             unread: false,
             hung_up: false,
             is_broken: false,
+            quick_ack_writes: QUICK_ACK_WRITES,
             has_ended: false,
             due_code: None,
             closing: None,
@@ -320,8 +327,20 @@ impl Socket {
         if result == WriteResult::Gone {
             self.is_broken = true;
             core.consume(id, core.output(id).len());
+        } else {
+            self.keep_acknowledging();
         }
         result
+    }
+
+    /// After a quick reply, Linux delays its acknowledgements by 40 ms. The kernel of a script that writes line by
+    /// line would keep the last line for that long, and discard it when the script closes with unread replies.
+    fn keep_acknowledging(&mut self) {
+        if let Some(left) = self.quick_ack_writes.checked_sub(1) {
+            self.quick_ack_writes = left;
+            // A broken socket shows in the next read or write.
+            let _ = SockRef::from(self.stream()).set_tcp_quickack(true);
+        }
     }
 
     fn send(&mut self, id: ConnectionId, core: &mut Worker, now: Now) -> WriteResult {

@@ -2,11 +2,11 @@
 
 mod last_lines;
 
-use std::process::Command;
+use std::{io::Write, net::TcpStream, process::Command};
 
 use crate::{
     client::Client,
-    node::{Node, Signal, eventually, until},
+    node::{Node, Signal, TIMEOUT, eventually, until},
     store::{RESUMABLE, resume, token},
 };
 
@@ -23,9 +23,35 @@ fn one_liners_of_build_servers_arrive_every_time() {
         let lines = format!(
             "NICK ci{n}\\r\\nUSER ci 0 * :ci\\r\\nJOIN #builds\\r\\nPRIVMSG #builds :build {n}\\r\\n"
         );
-        let line = format!("printf '{lines}{end}' {way}");
+        // One write. Bash's own printf writes line by line, and its kernel may discard the last one.
+        let line = format!("env printf '{lines}{end}' {way}");
         fixtures::output(Command::new("bash").args(["-c", &line]));
         bob.wait(&format!("PRIVMSG #builds :build {n}"));
+    }
+}
+
+/// The client's kernel keeps a line until the one before is acknowledged (Nagle's algorithm), and discards it if
+/// the client closes with unread replies.
+#[test]
+fn a_script_that_writes_line_by_line_after_the_welcome_is_heard() {
+    let node = Node::temporary_with("workers: 1");
+    let mut bob = Client::registered(&node, "bob");
+    bob.join("#builds");
+    for n in 0..5 {
+        let mut script = TcpStream::connect(node.irc).expect("the node listens");
+        script.set_read_timeout(Some(TIMEOUT)).expect("set");
+        script.write_all(format!("NICK ci{n}\r\nUSER ci 0 * :ci\r\n").as_bytes()).expect("sent");
+        script.peek(&mut [0]).expect("the welcome");
+        // The only worker answers this in a later turn, so it is done with the script's socket.
+        bob.send("PING later");
+        bob.wait("PONG");
+        node.signal(Signal::STOP);
+        for line in ["JOIN #builds\r\n", &format!("PRIVMSG #builds :build {n}\r\n")] {
+            script.write_all(line.as_bytes()).expect("sent");
+        }
+        drop(script);
+        node.signal(Signal::CONT);
+        assert_eq!(last_lines::texts_until_quit(&mut bob), [format!("build {n}")]);
     }
 }
 

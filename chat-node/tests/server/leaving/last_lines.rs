@@ -134,7 +134,7 @@ fn is_acknowledged(stream: &TcpStream) -> bool {
     })
 }
 
-fn texts_until_quit(reader: &mut Client) -> Vec<String> {
+pub(super) fn texts_until_quit(reader: &mut Client) -> Vec<String> {
     let lines = reader.read_until("a QUIT", |line| line.contains(" QUIT "));
     lines.iter().filter_map(|line| Some(line.split_once(" PRIVMSG #builds :")?.1.to_owned())).collect()
 }

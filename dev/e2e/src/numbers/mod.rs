@@ -28,7 +28,6 @@ pub async fn measure(world: &mut World) -> Result<String> {
     );
     describe_host(&mut page);
     images(&mut page, world)?;
-    restart(&mut page, world).await?;
     crate::scenarios::install(world).await?;
     rooms(&mut page, world).await?;
     world.cluster.kubectl(&["delete", "namespace", NAMESPACE, "--wait", "--timeout=120s"]).await?;
@@ -82,23 +81,6 @@ pub fn mib(bytes: u64) -> String {
 
 fn seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
-}
-
-/// Stops and starts the cluster, with everything built already.
-async fn restart(page: &mut String, world: &World) -> Result<()> {
-    let cluster = &world.cluster;
-    let start = Instant::now();
-    cluster.devcluster(&["down"]).await?;
-    row(page, "cluster, `down`", &seconds(start.elapsed()));
-    let start = Instant::now();
-    cluster.devcluster(&["up", "--nodes", &cluster.nodes.to_string()]).await?;
-    let nodes = cluster.nodes;
-    row(
-        page,
-        &format!("cluster, `up` warm: {nodes} Kubernetes nodes, DNS, storage"),
-        &seconds(start.elapsed()),
-    );
-    Ok(())
 }
 
 async fn rooms(page: &mut String, world: &World) -> Result<()> {

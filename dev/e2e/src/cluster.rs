@@ -77,9 +77,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Adds metrics-server, which may have to be compiled.
+    /// Adds metrics-server, which may have to be compiled, and waits until it answers.
     pub async fn add_metrics_server(&self) -> Result<()> {
-        self.devcluster_within(&["metrics"], Duration::from_secs(1200)).await.map(drop)
+        self.devcluster_within(&["metrics"], Duration::from_secs(1200)).await?;
+        self.wait_for_all_apis().await
     }
 
     pub async fn devcluster(&self, args: &[&str]) -> Result<String> {

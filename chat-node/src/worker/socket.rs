@@ -5,12 +5,11 @@ use std::io;
 use chat_protocol::{Framed, LineFramer};
 use chat_session::{CloseCode, ConnectionId, Framing, Now, Worker};
 use mio::net::TcpStream;
-use socket2::SockRef;
 
 use crate::{
     listeners::admission::Permit,
     worker::{
-        transport::{Transport, TransportError},
+        transport::{Transport, TransportError, acknowledge_now},
         websocket::{self, Decoder, Received},
     },
 };
@@ -338,8 +337,7 @@ impl Socket {
     fn keep_acknowledging(&mut self) {
         if let Some(left) = self.quick_ack_writes.checked_sub(1) {
             self.quick_ack_writes = left;
-            // A broken socket shows in the next read or write.
-            let _ = SockRef::from(self.stream()).set_tcp_quickack(true);
+            acknowledge_now(self.stream());
         }
     }
 

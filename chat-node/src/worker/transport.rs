@@ -90,6 +90,7 @@ impl Transport {
             let opening = tls.is_handshaking();
             let processed = tls.process_new_packets();
             if opening && !tls.is_handshaking() {
+                // The client's last handshake message gets no reply.
                 acknowledge_now(&self.stream);
                 let shown = tls.peer_certificates().and_then(|chain| chain.first());
                 self.certificate = shown.map(|certificate| Fingerprint(Sha256::digest(certificate).into()));
@@ -137,10 +138,9 @@ impl Transport {
     }
 }
 
-/// Acknowledges received data immediately. The client's last handshake message gets no reply, and
-/// many clients only send their first line once it has been acknowledged (Nagle's algorithm). The
-/// kernel would delay that by 40 ms.
-fn acknowledge_now(stream: &TcpStream) {
+/// Acknowledges received data immediately. Many clients only send a line once their previous bytes
+/// have been acknowledged (Nagle's algorithm). The kernel would delay that by 40 ms.
+pub(super) fn acknowledge_now(stream: &TcpStream) {
     // If this fails, the line arrives a little later.
     let _ = SockRef::from(stream).set_tcp_quickack(true);
 }

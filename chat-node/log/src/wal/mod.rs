@@ -144,6 +144,8 @@ pub struct Wal {
     marked: bool,
     /// See [`Self::compact`].
     is_active_segment_old: bool,
+    /// As of the last call of it. A purge record raises the number in `groups` before that call.
+    directory_compacted: u64,
     broken: bool,
 }
 
@@ -190,6 +192,7 @@ impl Wal {
             options,
             segments,
             file,
+            directory_compacted: groups.0.get(&DIRECTORY).map_or(0, |group| group.compacted),
             groups,
             retain_from: u64::MAX,
             marked: recovered.marked,
@@ -318,9 +321,13 @@ impl Wal {
     /// The directory gets a snapshot at regular times. The second one within a segment ends that segment, which in a
     /// quiet room would keep erased text for years.
     pub fn compact(&mut self, group: u16, index: u64) -> Result<(), WalError> {
-        let first = self.active().entries.get(&group).filter(|_| group == DIRECTORY).map(|range| range.first);
+        if group == DIRECTORY {
+            let first = self.active().entries.get(&group).map(|range| range.first);
+            self.is_active_segment_old |=
+                first.is_some_and(|first| (first..index).contains(&self.directory_compacted));
+            self.directory_compacted = self.directory_compacted.max(index);
+        }
         let group = self.groups.0.entry(group).or_default();
-        self.is_active_segment_old |= first.is_some_and(|first| (first..index).contains(&group.compacted));
         group.compacted = group.compacted.max(index);
         group.last = group.last.max(index);
         self.remove_compacted()

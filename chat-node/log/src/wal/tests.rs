@@ -467,6 +467,11 @@ fn an_unfinished_log_is_created_again() {
 
 #[test]
 fn text_leaves_a_quiet_log_after_two_snapshots_of_the_directory() {
+    assert_eq!(text_after_each_snapshot(false), [true, true, false]);
+    assert_eq!(text_after_each_snapshot(true), [true, true, false], "with the records of Raft");
+}
+
+fn text_after_each_snapshot(has_purges: bool) -> Vec<bool> {
     let disk = MemoryDisk::new();
     let options = WalOptions { segment_bytes: 64 << 10, disk_reserve_bytes: 0, ..WalOptions::new(1) };
     let (mut wal, _) = Wal::open(Arc::new(disk.clone()), options, Expect::Nothing).expect("opened");
@@ -476,11 +481,14 @@ fn text_leaves_a_quiet_log_after_two_snapshots_of_the_directory() {
         batch.push(0, Kind::Entry, 0, index, |_| {});
         batch
             .push(1, Kind::Entry, 0, index, |out| out.extend(if index == 1 { b"secret" } else { b"public" }));
+        for group in (0..2).filter(|_| has_purges) {
+            batch.push(group, Kind::Purge, 0, index, |_| {});
+        }
         wal.append(&mut batch, Space::Ordinary).expect("appended");
         [0, 1].into_iter().for_each(|group| wal.compact(group, index).expect("compacted"));
         let mut files =
             disk.list().expect("listed").into_iter().map(|file| disk.read(&file.name).expect("read"));
         has_text.push(files.any(|bytes| bytes.windows(6).any(|found| found == b"secret")));
     }
-    assert_eq!(has_text, [true, true, false]);
+    has_text
 }

@@ -6,7 +6,7 @@
 //! ([`admin`]) and supervises the others ([`startup::node`]).
 //!
 //! `cli.rs` has the flags and subcommands, `config.rs` reads the file, and `logging.rs` sets up the node's
-//! own log. `accounts/mod.rs` and `certificates/mod.rs` load what administrators provide. `backup/mod.rs` and
+//! own log. `memory/mod.rs` keeps it within its limit. `accounts/mod.rs` and `certificates/mod.rs` load what administrators provide. `backup/mod.rs` and
 //! `check.rs` are the commands `backup`, `backups`, `restore` and `check`.
 
 mod accounts;
@@ -22,4 +22,7 @@ mod startup;
 pub mod fuzz_targets;
 mod listeners;
 mod logging;
+mod memory;
 mod worker;
+
+pub use memory::allocator::configure as configure_allocator;

@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{deletion::PendingDeletions, history_size::HistorySize};
 
+/// The reason of a node that is read-only although its log would accept writes.
+pub const OUT_OF_MEMORY: &str = "this node is out of memory: an administrator should raise its memory limit";
+
 /// 200 while the node's event loops and its storage thread are running; says nothing about quorum.
 pub const LIVEZ: &str = "/livez";
 /// 200 when clients can join and talk on this node; otherwise 503 with a reason in the body.

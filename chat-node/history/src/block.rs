@@ -1,10 +1,6 @@
 //! A block: a few hundred messages, compressed. Values of one kind stand together, which compresses better.
 
-use std::{
-    collections::HashMap,
-    io::{Read, Write},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
 use chat_state::{
     channels::history::{ConversationKey, Record},
@@ -12,11 +8,13 @@ use chat_state::{
     event::{Event, EventKind},
     ids::{AccountNumber, Position, SessionId, ShardId, UserId},
 };
-use flate2::{Compression, bufread::DeflateDecoder, write::DeflateEncoder};
 use serde::{Deserialize, Serialize};
+use zstd::bulk::Compressor;
 
 /// A wrong length must not take all memory.
-const MAX_BYTES: u64 = 4 << 20;
+const MAX_BYTES: usize = 4 << 20;
+/// Higher levels save little in blocks of this size, and every message is compressed several times.
+const LEVEL: i32 = 1;
 
 /// A message with its conversation.
 pub(crate) type Row = (ConversationKey, Record);
@@ -55,7 +53,11 @@ pub(crate) fn size(record: &Record) -> usize {
     message.text.len() + message.tags.len() + 16
 }
 
-pub(crate) fn encode(rows: &[Row]) -> Vec<u8> {
+pub(crate) fn compressor() -> Compressor<'static> {
+    Compressor::new(LEVEL).expect("the level exists")
+}
+
+pub(crate) fn encode(rows: &[Row], compressor: &mut Compressor<'_>) -> Vec<u8> {
     let (mut columns, mut texts, mut envelopes) = (Columns::default(), String::new(), HashMap::new());
     let small = |count: usize| u32::try_from(count).expect("a block is small");
     let mut last = [0; 3];
@@ -82,17 +84,14 @@ pub(crate) fn encode(rows: &[Row]) -> Vec<u8> {
         texts.extend([&*message.tags, &message.text]);
     }
     let columns = postcard::to_allocvec(&columns).expect("writing to memory does not fail");
-    let mut encoder = DeflateEncoder::new(Vec::new(), Compression::new(2));
-    // The flush gives the text codes of its own.
-    let written = encoder.write_all(&columns).and_then(|()| encoder.flush());
-    let written = written.and_then(|()| encoder.write_all(texts.as_bytes())).and_then(|()| encoder.finish());
-    written.expect("writing to memory does not fail")
+    // In a frame of its own, the text has codes of its own.
+    let frames = [&columns, texts.as_bytes()].map(|bytes| compressor.compress(bytes));
+    frames.map(|frame| frame.expect("writing to memory does not fail")).concat()
 }
 
 /// The events have what a reader is shown, and no more.
 pub(crate) fn decode(shard: ShardId, compressed: &[u8]) -> Option<Vec<Row>> {
-    let mut bytes = Vec::with_capacity(4 * compressed.len());
-    DeflateDecoder::new(compressed).take(MAX_BYTES).read_to_end(&mut bytes).ok()?;
+    let bytes = zstd::bulk::decompress(compressed, MAX_BYTES).ok()?;
     let (columns, texts): (Columns, _) = postcard::take_from_bytes(&bytes).ok()?;
     let mut texts = str::from_utf8(texts).ok()?;
     let mut next_text = |length: u32| {

@@ -1,7 +1,11 @@
 //! Writes a segment from messages in their order. It holds one chunk in memory.
 
 use chat_log::snapshot::{ChunkRef, NewChunk};
-use chat_state::{channels::history::Retention, ids::Position};
+use chat_state::{
+    channels::{self, history::Retention},
+    ids::Position,
+};
+use zstd::bulk::Compressor;
 
 use crate::{
     block::{self, Row},
@@ -14,6 +18,7 @@ const MAX_SAMPLES: usize = 32;
 pub(crate) struct SegmentBuilder {
     options: Options,
     segment: Segment,
+    compressor: Compressor<'static>,
     rows: Vec<Row>,
     row_bytes: usize,
     /// The chunk so far, with the positions of its messages.
@@ -38,6 +43,7 @@ impl SegmentBuilder {
                 filtered_ms,
                 samples: Vec::new(),
             },
+            compressor: block::compressor(),
             rows: Vec::new(),
             row_bytes: 0,
             bytes: Vec::new(),
@@ -96,7 +102,8 @@ impl SegmentBuilder {
 
     fn end_block(&mut self) {
         let Some(extent) = self.rows.iter().map(Extent::of).reduce(Extent::followed_by) else { return };
-        self.blocks.push(Block { slice: Slice::append(&mut self.bytes, &block::encode(&self.rows)), extent });
+        let block = block::encode(&self.rows, &mut self.compressor);
+        self.blocks.push(Block { slice: Slice::append(&mut self.bytes, &block), extent });
         self.rows.clear();
         self.row_bytes = 0;
     }
@@ -112,4 +119,21 @@ impl SegmentBuilder {
         self.segment.chunks.push(Chunk { file: store(NewChunk { first, last, bytes })?, index, extent });
         Ok(())
     }
+}
+
+/// Writes the messages after a position, which the snapshot has in memory, as a segment.
+pub(crate) fn write_tail<E>(
+    snapshot: &channels::Snapshot,
+    retention: &Retention,
+    after: Position,
+    options: Options,
+    mut store: impl FnMut(NewChunk) -> Result<ChunkRef, E>,
+) -> Result<Segment, E> {
+    let mut builder = SegmentBuilder::new(after, snapshot.position(), retention, options);
+    for (key, record) in snapshot.tail() {
+        if record.at > after && retention.keeps(key, &record.stamp()) {
+            builder.push((key, record.clone()), &mut store)?;
+        }
+    }
+    builder.finish(store)
 }

@@ -9,7 +9,10 @@ use chat_log::{
 use chat_state::ids::{Index, Lineage, Position, ShardId};
 use serde::{Deserialize, Serialize};
 
-use crate::segment::{Segment, verify_chunk};
+use crate::{
+    segment::{Segment, verify_chunk},
+    store::HistoryError,
+};
 
 /// The version of catalogs, segments and blocks.
 const FORMAT: u8 = 1;
@@ -50,6 +53,15 @@ impl Catalog {
             kept_chunks: self.files(),
             new_chunks: vec![self.encode()],
             ..NewSnapshot::new(meta, state)
+        }
+    }
+
+    /// Fails if a replica has dropped messages up to `seen` which this catalog lacks.
+    pub fn check_reaches(&self, shard: ShardId, seen: Position) -> Result<(), HistoryError> {
+        if self.through < seen {
+            Err(HistoryError::Lost { shard, found: self.through, seen })
+        } else {
+            Ok(())
         }
     }
 

@@ -9,11 +9,10 @@ use chat_state::{
 };
 
 use crate::{
-    builder::SegmentBuilder,
+    builder::write_tail,
     catalog::Catalog,
     plan::Options,
-    segment::Segment,
-    store::{HistoryError, SegmentStore, TRIES},
+    store::{SegmentStore, TRIES},
 };
 
 /// Gives `out` the chunks with the messages of a snapshot, and returns their catalog. It may not list all of them: if a
@@ -28,9 +27,7 @@ pub fn export(
     let (mut done, mut tries) = (Position(0), 0);
     'segments: loop {
         let catalog = store.catalog(shard);
-        if catalog.through < stored {
-            return Err(io::Error::other(HistoryError::Lost { shard, found: catalog.through, seen: stored }));
-        }
+        catalog.check_reaches(shard, stored).map_err(io::Error::other)?;
         let Some(segment) = catalog.between(done, stored).next().filter(|_| done < stored) else { break };
         for file in segment.chunks.iter().map(|chunk| chunk.file) {
             match store.read_chunk(shard, file) {
@@ -49,21 +46,4 @@ pub fn export(
         out(&chunk).map(|()| chunk.reference())
     })?);
     Ok(exported)
-}
-
-/// Writes the messages after a position, which the snapshot has in memory, as a segment.
-pub(crate) fn write_tail<E>(
-    snapshot: &channels::Snapshot,
-    retention: &Retention,
-    after: Position,
-    options: Options,
-    mut store: impl FnMut(NewChunk) -> Result<chat_log::snapshot::ChunkRef, E>,
-) -> Result<Segment, E> {
-    let mut builder = SegmentBuilder::new(after, snapshot.position(), retention, options);
-    for (key, record) in snapshot.tail() {
-        if record.at > after && retention.keeps(key, &record.stamp()) {
-            builder.push((key, record.clone()), &mut store)?;
-        }
-    }
-    builder.finish(store)
 }

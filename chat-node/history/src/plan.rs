@@ -71,6 +71,10 @@ pub(crate) fn largest_segment(retention: &Retention, options: Options) -> u64 {
 
 /// Whether it may have text that was deleted or has expired. A large one waits, so that many erasures share a rewrite.
 fn needs_purge(segment: &Segment, retention: &Retention, options: Options) -> bool {
+    #[cfg(feature = "mutations")]
+    if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ErasedTextStays) {
+        return false;
+    }
     let has_expired = segment.extent().is_some_and(|extent| extent.oldest_ms < retention.expired_before_ms());
     let age = Duration::from_millis(retention.time_ms.abs_diff(segment.filtered_ms));
     (has_expired || segment.filtered_at < retention.deleted_at)

@@ -19,10 +19,10 @@ use chat_state::{
 };
 
 use crate::{
+    builder::write_tail,
     catalog::Catalog,
     compaction::Compaction,
     early,
-    export::write_tail,
     plan::{self, Due, Options},
     segment::Segment,
     store::{HistoryError, SegmentStore},
@@ -142,13 +142,15 @@ impl SnapshotWriter {
         if base.index >= meta.index {
             return Ok(None);
         }
-        if base.through < channels.stored_through() {
-            return Err(HistoryError::Lost { shard, found: base.through, seen: channels.stored_through() });
-        }
+        base.check_reaches(shard, channels.stored_through())?;
         let mut draft = self.take_draft(shard, base, retention);
         let written = self.extend(shard, &mut draft, channels);
         let prepared = written.map(|()| {
             let mut new = draft.catalog.snapshot(meta, channels.encode_state());
+            #[cfg(feature = "mutations")]
+            if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::StaleCatalogSaved) {
+                draft.missing.extend(draft.catalog.files());
+            }
             draft.missing.retain(|file| is_missing(&self.store, shard, file));
             new.kept_chunks.retain(|file| !draft.missing.contains(file));
             new.kept_chunks.extend(
@@ -171,6 +173,12 @@ impl SnapshotWriter {
 
     /// The draft on this base. One on another base is given up.
     fn take_draft(&mut self, shard: ShardId, base: Arc<Catalog>, retention: Arc<Retention>) -> Draft {
+        #[cfg(feature = "mutations")]
+        if let Some(draft) = self.drafts.get_mut(&shard).filter(|_| {
+            chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::StaleCatalogSaved)
+        }) {
+            draft.base = Arc::clone(&base);
+        }
         let draft = self
             .drafts
             .remove(&shard)

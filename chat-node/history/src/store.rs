@@ -285,9 +285,7 @@ impl Segments for SegmentStore {
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<(), HistoryError> {
         let (shard, catalog) = (scan.shard, self.catalog(scan.shard));
-        if let Some(seen) = scan.spans.last().map(|span| *span.end()).filter(|seen| *seen > catalog.through) {
-            return Err(HistoryError::Lost { shard, found: catalog.through, seen });
-        }
+        catalog.check_reaches(shard, scan.spans.last().map_or(Position(0), |span| *span.end()))?;
         for segment in in_order(&catalog.segments, scan.direction) {
             if !scan.spans.iter().any(|span| *span.end() > segment.after && *span.start() <= segment.through)
             {
@@ -298,8 +296,14 @@ impl Segments for SegmentStore {
                 let own = |record: &Record| {
                     if segment.has(record.at) { visit(record) } else { ControlFlow::Continue(()) }
                 };
-                if self.scan_chunk(scan, chunk, own).map_err(HistoryError::of(shard, chunk.file))?.is_break()
+                let scanned = self.scan_chunk(scan, chunk, own);
+                #[cfg(feature = "mutations")]
+                if scanned.is_err()
+                    && chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ReadErrorEndsPage)
                 {
+                    return Ok(());
+                }
+                if scanned.map_err(HistoryError::of(shard, chunk.file))?.is_break() {
                     return Ok(());
                 }
             }

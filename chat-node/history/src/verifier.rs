@@ -19,10 +19,19 @@ impl Verifier {
         let next = all.find(|next| Some(*next) > self.last);
         self.last = next;
         let (shard, file) = next?;
-        if let Err(error) = store.read_chunk(shard, file) {
-            // A store that is away is reported elsewhere.
-            let _ = store.was_replaced(&error);
-        }
+        verify(store, shard, file);
         Some(file.bytes)
+    }
+
+    /// Verifies the chunks that could not be sent to another node.
+    pub fn verify_suspects(store: &SegmentStore) {
+        store.chunks.take_suspects().into_iter().for_each(|(shard, file)| verify(store, shard, file));
+    }
+}
+
+fn verify(store: &SegmentStore, shard: ShardId, file: ChunkRef) {
+    if let Err(error) = store.read_chunk(shard, file) {
+        // A store that is away is reported elsewhere.
+        let _ = store.was_replaced(&error);
     }
 }

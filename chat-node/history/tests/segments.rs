@@ -3,7 +3,7 @@
 #[path = "../../state/tests/room/mod.rs"]
 mod room;
 
-use std::{collections::BTreeSet, io::Read, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use chat_history::{
     HistoryError, MemoryLimits, Options, PendingSnapshot, SegmentStore, SnapshotWriter, Verifier,
@@ -71,10 +71,8 @@ impl Node {
         let mut all = Vec::new();
         for file in self.disk.list().expect("listed") {
             let bytes = self.disk.read(&file.name).expect("read");
-            let mut rest = &bytes[..];
-            while flate2::bufread::DeflateDecoder::new(&mut rest).read_to_end(&mut all).is_ok()
-                && !rest.is_empty()
-            {}
+            // The index at the end of a chunk is no frame, and ends the decoding with an error.
+            drop(zstd::stream::copy_decode(&bytes[..], &mut all));
             all.extend(bytes);
         }
         all.windows(text.len()).any(|found| found == text.as_bytes())

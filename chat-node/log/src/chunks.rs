@@ -1,6 +1,6 @@
 //! Access to single chunks of history, wherever the snapshots that list them are stored.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use chat_state::ids::ShardId;
 use tokio::runtime::Handle;
@@ -42,6 +42,11 @@ pub trait Chunks: Send + Sync {
     /// False if it is known that so much would leave no space for snapshots.
     fn has_space_for(&self, _bytes: u64) -> bool {
         true
+    }
+
+    /// The chunks that could not be sent to another node since the last call.
+    fn take_suspects(&self) -> BTreeSet<(ShardId, ChunkRef)> {
+        BTreeSet::new()
     }
 
     /// No snapshot will list this chunk. A store leaves it to expire: another node may have written the same one.

@@ -102,13 +102,24 @@ impl RecoveryPoint {
 
     /// Restores the state of all shards.
     pub fn restore(&self) -> Result<RestoredState, RecoverError> {
-        let directory = match self.snapshot(ShardId::DIRECTORY) {
-            None => Directory::new(self.lineage),
-            Some(snapshot) => Directory::restore(&snapshot.state)
-                .map_err(|source| RecoverError::Restore { shard: ShardId::DIRECTORY, source })?,
-        };
-        let channels = (1..=self.shards).map(|n| self.channel_shard(ShardId(n))).collect::<Result<_, _>>()?;
-        Ok(RestoredState { directory, channels })
+        let channels = (1..=self.shards).map(|n| self.channel_shard(ShardId(n)));
+        Ok(RestoredState { directory: self.directory()?, channels: channels.collect::<Result<_, _>>()? })
+    }
+
+    /// The same, but each snapshot leaves memory as soon as its shard is restored.
+    pub fn into_state(mut self) -> Result<RestoredState, RecoverError> {
+        let directory = self.directory()?;
+        let channels = (1..=self.shards).map(|n| {
+            self.snapshots.remove(&ShardId(n - 1));
+            self.channel_shard(ShardId(n))
+        });
+        Ok(RestoredState { directory, channels: channels.collect::<Result<_, _>>()? })
+    }
+
+    fn directory(&self) -> Result<Directory, RecoverError> {
+        let shard = ShardId::DIRECTORY;
+        let Some(snapshot) = self.snapshot(shard) else { return Ok(Directory::new(self.lineage)) };
+        Directory::restore(&snapshot.state).map_err(|source| RecoverError::Restore { shard, source })
     }
 
     fn channel_shard(&self, shard: ShardId) -> Result<ChannelShard, RecoverError> {

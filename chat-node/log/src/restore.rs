@@ -198,7 +198,7 @@ pub async fn write_store<S: Store + ChunkStore>(
             }
         }
         for snapshot in lacking() {
-            store.save(snapshot).await?;
+            store.save(snapshot.clone()).await?;
         }
         Ok(())
     };

@@ -158,6 +158,7 @@ pub enum SnapshotError {
 pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
     shards: Arc<Mutex<BTreeMap<ShardId, Arc<Mutex<Expected>>>>>,
+    suspects: Arc<Mutex<BTreeSet<(ShardId, ChunkRef)>>>,
 }
 
 /// The chunks of a snapshot that another node is sending. They stay, although no snapshot here refers to them yet.
@@ -179,7 +180,7 @@ pub struct Loaded {
 
 impl SnapshotStore {
     pub fn new(disk: Arc<dyn Disk>) -> Self {
-        Self { disk, shards: Arc::default() }
+        Self { disk, shards: Arc::default(), suspects: Arc::default() }
     }
 
     fn expected(&self, shard: ShardId) -> Arc<Mutex<Expected>> {
@@ -209,18 +210,20 @@ impl SnapshotStore {
 
     fn save_next_to(&self, new: &NewSnapshot, expected: &Expected) -> Result<Snapshot, SnapshotError> {
         let shard = new.meta.shard;
-        if let Some(present) = self.indexes(shard)?.first().filter(|present| **present >= new.meta.index) {
+        // Once: a long history has thousands of files.
+        let files = self.files()?;
+        if let Some(present) = indexes(&files, shard).first().filter(|present| **present >= new.meta.index) {
             return Err(SnapshotError::NotNewer { shard, given: new.meta.index, present: *present });
         }
         let mut chunks = new.kept_chunks.clone();
-        self.check_chunks(shard, &new.kept_chunks)?;
+        check_chunks(&files, shard, &new.kept_chunks)?;
         for chunk in &new.new_chunks {
             chunks.push(self.write_chunk(shard, chunk)?);
         }
         chunks.sort();
-        let bytes = format::encode(&new.meta, &chunks, &new.place, &new.state);
-        self.write(shard, &format::snapshot_name(shard, new.meta.index), &bytes)?;
-        self.remove_unneeded(shard, expected)?;
+        let start = format::encode_start(&new.meta, &chunks, &new.place, &new.state);
+        self.write(shard, &format::snapshot_name(shard, new.meta.index), &[&start, &new.state])?;
+        self.remove_unneeded(shard, &files, &chunks, expected)?;
         Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, place: new.place.clone() })
     }
 
@@ -233,10 +236,9 @@ impl SnapshotStore {
 
     /// The chunks that are not on the disk with their full length.
     pub fn absent(&self, shard: ShardId, chunks: &[ChunkRef]) -> Result<Vec<ChunkRef>, SnapshotError> {
-        let files = self.disk.list().map_err(|source| io_error("list", "the data directory", source))?;
-        let lengths: BTreeMap<_, _> = files.into_iter().map(|file| (file.name, file.length)).collect();
+        let files = self.files()?;
         let is_absent =
-            |chunk: &&ChunkRef| lengths.get(&format::chunk_name(shard, chunk)) != Some(&chunk.bytes);
+            |chunk: &&ChunkRef| files.get(&format::chunk_name(shard, chunk)) != Some(&chunk.bytes);
         Ok(chunks.iter().filter(is_absent).copied().collect())
     }
 
@@ -275,7 +277,7 @@ impl SnapshotStore {
     /// Loads the newest undamaged snapshot of a shard; `None` when the shard has none.
     pub fn load(&self, shard: ShardId) -> Result<Option<Loaded>, SnapshotError> {
         let mut skipped_snapshots = Vec::new();
-        for index in self.indexes(shard)? {
+        for index in indexes(&self.files()?, shard) {
             match self.load_at(shard, index) {
                 Ok(snapshot) => return Ok(Some(Loaded { snapshot, skipped_snapshots })),
                 Err(error @ SnapshotError::Io { .. }) => return Err(error),
@@ -291,7 +293,7 @@ impl SnapshotStore {
     /// Removes the snapshots that are newer than the one in use: all of them are damaged, and the
     /// log covers their entries.
     pub fn remove_newer(&self, shard: ShardId, used: Index) -> Result<(), SnapshotError> {
-        for index in self.indexes(shard)?.into_iter().filter(|index| *index > used) {
+        for index in indexes(&self.files()?, shard).into_iter().filter(|index| *index > used) {
             self.remove(&format::snapshot_name(shard, index))?;
         }
         Ok(())
@@ -309,7 +311,7 @@ impl SnapshotStore {
 
     /// Rejects snapshots in a data directory that has no identity and so should have none.
     pub fn reject_foreign_snapshots(&self) -> Result<(), SnapshotError> {
-        match self.names()?.into_iter().find(|name| format::parse_snapshot_name(name).is_some()) {
+        match self.files()?.into_keys().find(|name| format::parse_snapshot_name(name).is_some()) {
             None => Ok(()),
             Some(file) => Err(SnapshotError::MissingIdentity { file }),
         }
@@ -317,23 +319,10 @@ impl SnapshotStore {
 
     /// Removes the temporary files of an interrupted save.
     pub fn remove_leftovers(&self) -> Result<(), SnapshotError> {
-        for name in self.names()?.iter().filter(|name| format::is_temporary(name)) {
+        for name in self.files()?.keys().filter(|name| format::is_temporary(name)) {
             self.remove(name)?;
         }
         Ok(())
-    }
-
-    /// Indexes of a shard's snapshots, newest first.
-    fn indexes(&self, shard: ShardId) -> Result<Vec<Index>, SnapshotError> {
-        let names = self.names()?;
-        let mut indexes: Vec<_> = names
-            .iter()
-            .filter_map(|name| format::parse_snapshot_name(name))
-            .filter(|(of, _)| *of == shard)
-            .map(|(_, index)| index)
-            .collect();
-        indexes.sort_by(|a, b| b.cmp(a));
-        Ok(indexes)
     }
 
     fn load_at(&self, shard: ShardId, index: Index) -> Result<Snapshot, SnapshotError> {
@@ -347,22 +336,12 @@ impl SnapshotStore {
         match snapshot.chunks.first().filter(|first| first.is_catalog()) {
             // The previous snapshot has a catalog of its own. Other damage can be repaired in a running node.
             Some(catalog) => {
-                self.check_chunks(shard, &[*catalog])?;
+                check_chunks(&self.files()?, shard, &[*catalog])?;
                 self.read_chunk(shard, catalog)?;
             }
-            None => self.check_chunks(shard, &snapshot.chunks)?,
+            None => check_chunks(&self.files()?, shard, &snapshot.chunks)?,
         }
         Ok(snapshot)
-    }
-
-    /// Checksums are only verified when a chunk is read.
-    fn check_chunks(&self, shard: ShardId, chunks: &[ChunkRef]) -> Result<(), SnapshotError> {
-        let Some(absent) = self.absent(shard, chunks)?.pop() else { return Ok(()) };
-        let file = format::chunk_name(shard, &absent);
-        if self.names()?.contains(&file) {
-            return Err(SnapshotError::Damaged { file, what: "its length is wrong" });
-        }
-        Err(SnapshotError::UnknownChunk { file })
     }
 
     fn write_chunk(&self, shard: ShardId, chunk: &NewChunk) -> Result<ChunkRef, SnapshotError> {
@@ -370,14 +349,14 @@ impl SnapshotStore {
         // The name identifies the contents. An existing file was left by an interrupted save; it
         // was complete when it got its name, but may have been corrupted since.
         if self.read_chunk(shard, &written).is_err() {
-            self.write(shard, &format::chunk_name(shard, &written), &chunk.bytes)?;
+            self.write(shard, &format::chunk_name(shard, &written), &[&chunk.bytes])?;
         }
         Ok(written)
     }
 
     /// Writes a file atomically: it exists completely or not at all.
-    fn write(&self, shard: ShardId, name: &str, bytes: &[u8]) -> Result<(), SnapshotError> {
-        self.write_as(shard, &format::temporary_name(name), name, bytes)
+    fn write(&self, shard: ShardId, name: &str, parts: &[&[u8]]) -> Result<(), SnapshotError> {
+        self.write_as(shard, &format::temporary_name(name), name, parts)
     }
 
     fn write_as(
@@ -385,9 +364,9 @@ impl SnapshotStore {
         shard: ShardId,
         temporary: &str,
         name: &str,
-        bytes: &[u8],
+        parts: &[&[u8]],
     ) -> Result<(), SnapshotError> {
-        match self.try_write(temporary, name, bytes) {
+        match self.try_write(temporary, name, parts) {
             Ok(()) => Ok(()),
             Err(source) => {
                 // Best effort: a leftover is removed at the next start or before the next attempt.
@@ -400,59 +379,87 @@ impl SnapshotStore {
         }
     }
 
-    fn try_write(&self, temporary: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
+    fn try_write(&self, temporary: &str, name: &str, parts: &[&[u8]]) -> io::Result<()> {
         match self.disk.remove(temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
         let mut file = self.disk.create(temporary)?;
-        let mut offset = 0;
-        for piece in bytes.chunks(PIECE_BYTES) {
-            file.write_at(offset, piece)?;
-            file.sync_data()?;
-            offset += piece.len() as u64;
+        let (mut offset, mut synced) = (0, 0);
+        for piece in parts.iter().flat_map(|part| part.chunks(PIECE_BYTES)) {
+            if offset - synced >= PIECE_BYTES {
+                file.sync_data()?;
+                synced = offset;
+            }
+            file.write_at(offset as u64, piece)?;
+            offset += piece.len();
         }
-        if bytes.is_empty() {
-            file.sync_data()?;
-        }
+        file.sync_data()?;
         self.disk.rename(temporary, name)?;
         self.disk.sync_dir()
     }
 
-    /// Removes old snapshots, and the chunks that neither the kept ones nor an expected one refers to.
-    fn remove_unneeded(&self, shard: ShardId, expected: &Expected) -> Result<(), SnapshotError> {
-        let indexes = self.indexes(shard)?;
-        let (kept, old) = indexes.split_at(indexes.len().min(SNAPSHOTS_PER_SHARD));
+    /// Of the `files` from before a new snapshot with these chunks: removes old snapshots, and the chunks that neither
+    /// the kept ones nor an expected one refers to.
+    fn remove_unneeded(
+        &self,
+        shard: ShardId,
+        files: &Files,
+        chunks: &[ChunkRef],
+        expected: &Expected,
+    ) -> Result<(), SnapshotError> {
+        let indexes = indexes(files, shard);
+        let (kept, old) = indexes.split_at(indexes.len().min(SNAPSHOTS_PER_SHARD - 1));
         for index in old {
             self.remove(&format::snapshot_name(shard, *index))?;
         }
-        // If a snapshot cannot be decoded it might refer to any chunk, so none is removed.
-        let mut referenced = BTreeSet::new();
-        for index in kept {
-            let file = format::snapshot_name(shard, *index);
-            let bytes = self.disk.read(&file).map_err(|source| io_error("read", &file, source))?;
-            let Ok(snapshot) = format::decode(&bytes) else { return Ok(()) };
-            referenced.extend(snapshot.chunks.iter().map(|chunk| format::chunk_name(shard, chunk)));
+        let mut referenced = chunks.to_vec();
+        for file in kept.iter().map(|index| format::snapshot_name(shard, *index)) {
+            let read = |bytes: u64| self.read_range(&file, 0..bytes.min(files[&file])).ok();
+            // A snapshot that cannot be decoded might refer to any chunk, so none is removed.
+            let Some(listed) = format::chunks_of(read) else { return Ok(()) };
+            referenced.extend(listed);
         }
-        for name in self.names()? {
-            if format::is_chunk_of(&name, shard)
-                && !referenced.contains(&name)
-                && !expected.files.contains(&name)
-            {
-                self.remove(&name)?;
-            }
-        }
-        Ok(())
+        let referenced: BTreeSet<_> =
+            referenced.iter().map(|chunk| format::chunk_name(shard, chunk)).collect();
+        let is_needed = |name: &String| referenced.contains(name) || expected.files.contains(name);
+        let mut unneeded = files.keys().filter(|name| format::is_chunk_of(name, shard) && !is_needed(name));
+        unneeded.try_for_each(|name| self.remove(name))
     }
 
     fn remove(&self, name: &str) -> Result<(), SnapshotError> {
-        self.disk.remove(name).map_err(|source| io_error("remove", name, source))
+        match self.disk.remove(name) {
+            // A compaction that fails removes its own chunks.
+            Err(source) if source.kind() != io::ErrorKind::NotFound => Err(io_error("remove", name, source)),
+            _ => Ok(()),
+        }
     }
 
-    fn names(&self) -> Result<Vec<String>, SnapshotError> {
+    fn files(&self) -> Result<Files, SnapshotError> {
         let files = self.disk.list().map_err(|source| io_error("list", "the data directory", source))?;
-        Ok(files.into_iter().map(|file| file.name).collect())
+        Ok(files.into_iter().map(|file| (file.name, file.length)).collect())
     }
+}
+
+/// The lengths of the files in the data directory.
+type Files = BTreeMap<String, u64>;
+
+/// Indexes of a shard's snapshots, newest first.
+fn indexes(files: &Files, shard: ShardId) -> Vec<Index> {
+    let snapshots = files.keys().rev().filter_map(|name| format::parse_snapshot_name(name));
+    snapshots.filter(|(of, _)| *of == shard).map(|(_, index)| index).collect()
+}
+
+/// Checksums are only verified when a chunk is read.
+fn check_chunks(files: &Files, shard: ShardId, chunks: &[ChunkRef]) -> Result<(), SnapshotError> {
+    chunks.iter().try_for_each(|chunk| {
+        let file = format::chunk_name(shard, chunk);
+        match files.get(&file) {
+            Some(length) if *length == chunk.bytes => Ok(()),
+            Some(_) => Err(SnapshotError::Damaged { file, what: "its length is wrong" }),
+            None => Err(SnapshotError::UnknownChunk { file }),
+        }
+    })
 }
 
 fn io_error(action: &'static str, file: &str, source: io::Error) -> SnapshotError {

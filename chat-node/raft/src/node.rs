@@ -88,6 +88,8 @@ pub struct Settings {
     pub node: PeerNode,
     pub clock: Arc<dyn Clock>,
     pub threads: Arc<dyn Threads>,
+    /// No entries are kept for a member that lacks more, in all shards together: they are in memory.
+    pub lag_limit_bytes: usize,
 }
 
 pub struct Node {

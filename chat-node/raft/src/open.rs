@@ -73,6 +73,7 @@ pub struct Options {
     pub peers: Vec<String>,
     pub wal: WalOptions,
     pub peer_options: PeerOptions,
+    pub lag_limit_bytes: usize,
 }
 
 /// I/O, clock and randomness; the simulation injects its own.
@@ -279,6 +280,7 @@ impl Startup<'_> {
             node: self.options.node.clone(),
             clock: Arc::clone(&self.environment.clock),
             threads: Arc::clone(&self.environment.threads),
+            lag_limit_bytes: self.options.lag_limit_bytes,
         };
         let on_fatal = Arc::clone(&self.environment.on_fatal);
         let on_fatal: OnFatal = Box::new(move |reason: &str| report_fatal(&on_fatal, reason));

@@ -18,9 +18,8 @@ use crate::{
     types::LogId,
 };
 
-/// Nothing is kept for a member that lacks more, in all shards together: the entries are in memory.
-const LAG_LIMIT_BYTES: usize = 64 << 20;
-/// Nor for longer without any progress: a single entry keeps all later files of the write-ahead log.
+/// Nothing is kept for a member that makes no progress for so long: a single entry keeps all later files of the
+/// write-ahead log.
 const STANDSTILL_LIMIT: Duration = Duration::from_secs(30);
 
 /// The purges that are not complete.
@@ -108,7 +107,7 @@ impl Node {
         };
         let can_catch_up = |lengths: &Vec<u64>| {
             let lacks = |(group, length): (&Group, &u64)| group.log.inspect(|log| log.bytes_from(*length));
-            self.groups.iter().zip(lengths).map(lacks).sum::<usize>() <= LAG_LIMIT_BYTES
+            self.groups.iter().zip(lengths).map(lacks).sum::<usize>() <= self.settings.lag_limit_bytes
         };
         let answering = self.unsafe_recovery.reachable_members(self.now());
         answering.into_iter().map(lengths).filter(can_catch_up).collect()

@@ -76,7 +76,8 @@ where
         // The newest first: they are the next that a compaction replaces.
         wanted.sort_by_key(|chunk| std::cmp::Reverse(chunk.last));
         for chunk in wanted {
-            let bytes = read(threads, store, move |store| store.read_chunk(shard, &chunk)).await?;
+            let bytes = read(threads, store, move |store| store.read_chunk(shard, &chunk)).await;
+            let bytes = bytes.inspect_err(|_| store.suspect(shard, chunk))?;
             pieces(Some(chunk), &bytes).await?;
         }
     }

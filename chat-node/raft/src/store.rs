@@ -81,7 +81,7 @@ impl Store for RaftStore {
     }
 
     /// Saves a snapshot. Each node stores its own, next to its own log.
-    async fn save(&self, snapshot: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
+    async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
         let shard = snapshot.meta.shard;
         let given = snapshot.meta.index;
         let group = self.node.group(shard).ok_or(SnapshotError::Stopped)?;
@@ -92,7 +92,7 @@ impl Store for RaftStore {
         let Some(place) = group.state_machine.last_included_at(given) else {
             return Err(SnapshotError::NotNewer { shard, given, present: extent.snapshot });
         };
-        let new = NewSnapshot { place: place.encode(), ..snapshot.clone() };
+        let new = NewSnapshot { place: place.encode(), ..snapshot };
         let store = self.node.snapshots.clone();
         let saved = threads::run(&*self.node.settings.threads, move || store.save(&new)).await;
         let saved = saved.unwrap_or(Err(SnapshotError::Stopped))?;

@@ -126,6 +126,7 @@ impl TestNode {
             peers: self.peers.clone(),
             wal: WalOptions { segment_bytes: 1 << 20, ..WalOptions::new(0) },
             peer_options: PeerOptions::default(),
+            lag_limit_bytes: 64 << 20,
         };
         let environment = Environment {
             disk: Arc::new(StallingDisk {

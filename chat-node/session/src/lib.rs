@@ -58,6 +58,7 @@ pub use types::{
 };
 pub use worker::{
     StopReason, Worker,
+    backlog::MemoryPressure,
     history_job::{HistoryJob, ReadHistory},
     newcomers::Newcomers,
     passwords::{HashedPassword, PasswordJob, derived_salt, password_keys},

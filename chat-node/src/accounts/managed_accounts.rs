@@ -28,6 +28,8 @@ use crate::{accounts::password_text, worker::password_hasher::ITERATIONS};
 
 /// Time between checks of the directory.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// With thousands of files it is longer, so that reading them takes about a percent of a core.
+const POLL_TIME_PER_FILE: Duration = Duration::from_millis(1);
 /// Time for which a change must last: an editor empties a file before it writes it.
 const SETTLES_WITHIN: Duration = Duration::from_millis(200);
 /// Number of unusable entries that the status and the log name.
@@ -115,18 +117,20 @@ pub(crate) fn watch(directory: Option<PathBuf>, network: String) -> io::Result<m
                 if read(&directory) != found {
                     continue;
                 }
-                let hash = |(name, entry): (String, Result<Vec<Secret>, Problem>)| {
-                    let entry = entry.map(|lines| credentials(&lines, salt(&network, &name)));
-                    (name, entry)
+                let hash = |(name, entry): (&String, &Result<Vec<Secret>, Problem>)| {
+                    let entry = entry.as_ref().map(|lines| credentials(lines, salt(&network, name)));
+                    (name.clone(), entry.map_err(Problem::clone))
                 };
-                let hashed = found.clone().map(|files| files.into_iter().map(hash).collect());
+                let hashed =
+                    found.as_ref().map(|files| files.iter().map(hash).collect()).map_err(String::clone);
                 if sender.send(Reading(Some(hashed))).is_err() {
                     return;
                 }
                 log(&directory, &found);
                 applied = Some(found);
             }
-            thread::sleep(POLL_INTERVAL);
+            let files = applied.iter().flatten().map(BTreeMap::len).sum::<usize>();
+            thread::sleep(POLL_INTERVAL.max(POLL_TIME_PER_FILE * u32::try_from(files).unwrap_or(u32::MAX)));
         }
     })?;
     Ok(readings)
@@ -224,8 +228,9 @@ fn read_entry(account: &str, file: &Path) -> Result<Vec<Secret>, Problem> {
 fn parse(bytes: &[u8]) -> Result<Vec<Secret>, &'static str> {
     let text = contract::text::decode(bytes).filter(|text| text.len() <= MAX_FILE_BYTES);
     let text = text.ok_or("it must be text of at most 4096 bytes")?;
-    let lines =
+    let mut lines =
         text.lines().filter(|line| !line.trim().is_empty()).map(secret).collect::<Result<Vec<_>, _>>()?;
+    lines.shrink_to_fit();
     let passwords = lines.iter().filter(|line| !matches!(line, Secret::Certificate(_))).count();
     if passwords > 1 { Err("it has several lines with a password: keep one of them") } else { Ok(lines) }
 }

@@ -162,7 +162,7 @@ impl Collector for NodeCollector {
         single(
             &mut encoder,
             (READ_ONLY, "1 while the node refuses writes", MetricType::Gauge),
-            &ConstGauge::new(i64::from(log.read_only.is_some())),
+            &ConstGauge::new(i64::from(log.read_only.is_some() || shared_state.overload().is_some())),
         )?;
         family(
             &mut encoder,

@@ -147,7 +147,7 @@ impl SharedState {
     pub(crate) fn status(&self) -> NodeStatus {
         let (phase, state_summary) = self.published.lock().clone();
         let log = self.log.status();
-        let (state, reason) = state(phase, self.read_only(&log));
+        let (state, reason) = state(phase, self.read_only(&log).or(self.overload().map(str::to_owned)));
         let connections = self.worker_pool.connections();
         NodeStatus {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -203,6 +203,12 @@ impl SharedState {
             Some(reason) => Some(reason.to_string()),
             None => still().then(|| "the log will accept requests again in a moment".to_owned()),
         }
+    }
+
+    /// Why messages are refused although the log would take them. The node stays ready: all nodes may be overloaded at
+    /// once, and the rollout that gives them more memory waits for ready ones.
+    pub(crate) fn overload(&self) -> Option<&'static str> {
+        self.worker_pool.workers().iter().find_map(|worker| worker.stats.overload())
     }
 
     /// The component that is permanently stuck; `None` if none is.

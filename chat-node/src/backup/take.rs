@@ -148,8 +148,9 @@ fn store(
     if let Some(recipients) = recipients {
         file = recipients.encrypt(file)?;
     }
+    // Most of a large backup is compressed already.
     let mut copy =
-        Copied { input: answer, out: GzEncoder::new(file, Compression::default()), write_error: None };
+        Copied { input: answer, out: GzEncoder::new(file, Compression::fast()), write_error: None };
     let read = archive::read(&mut copy, drop, |_, _| Ok(()));
     if let Some(error) = copy.write_error {
         return Err(FolderError::from(error).into());

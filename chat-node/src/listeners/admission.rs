@@ -15,6 +15,7 @@ use std::{
 };
 
 use chat_protocol::name::network_of;
+use chat_session::MemoryPressure;
 
 /// Longest wait for a turn to log in. Most clients give up after ten seconds or more, and a client that gives up
 /// has waited in vain.
@@ -25,6 +26,9 @@ const OVERRUN_FOR: Duration = Duration::from_secs(3);
 
 /// One more connection for each of so many is admitted, if its client resumes a session.
 const PLACES_PER_RETURNING: u32 = 10;
+
+/// So many connections take little memory, and are admitted even when it is low.
+const FEW: u32 = 200;
 
 /// Number of places for clients that return to a full node.
 pub(crate) fn places_for_returning(max: u32) -> u32 {
@@ -43,6 +47,9 @@ struct Open {
     max: u32,
     max_per_address: u32,
     total: u32,
+    /// The connections when memory became low. The memory of those that leave serves others.
+    affordable: Option<u32>,
+    is_out_of_memory: bool,
     /// Connections per [`network_of`], except for loopback addresses.
     by_address: HashMap<IpAddr, u32>,
     draining: bool,
@@ -54,6 +61,7 @@ struct Open {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
     NodeFull,
+    LowMemory,
     AddressFull,
     Draining,
     /// More clients are connecting than the node can serve soon. This one should return after so many seconds.
@@ -73,13 +81,14 @@ pub(crate) struct Permit {
 }
 
 impl Refusal {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::NodeFull, Self::AddressFull, Self::Draining, Self::Busy { seconds: 0 }];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::NodeFull, Self::AddressFull, Self::Draining, Self::Busy { seconds: 0 }, Self::LowMemory];
 
     /// The message for the user.
     pub(crate) fn text(self) -> Cow<'static, str> {
         match self {
             Self::NodeFull => "This server is full, try again later".into(),
+            Self::LowMemory => "This server is low on memory, try again later".into(),
             Self::AddressFull => "Too many connections from your address".into(),
             Self::Draining => "This server is being stopped, please reconnect".into(),
             Self::Busy { seconds } => {
@@ -99,6 +108,7 @@ impl Refusal {
             Self::AddressFull => 1,
             Self::Draining => 2,
             Self::Busy { .. } => 3,
+            Self::LowMemory => 4,
         }
     }
 
@@ -109,6 +119,7 @@ impl Refusal {
             Self::AddressFull => "address_full",
             Self::Draining => "draining",
             Self::Busy { .. } => "busy",
+            Self::LowMemory => "low_memory",
         }
     }
 }
@@ -125,6 +136,13 @@ impl Admission {
         (open.max, open.max_per_address) = (max, max_per_address);
     }
 
+    pub(crate) fn set_memory_pressure(&self, pressure: MemoryPressure) {
+        let mut open = self.open();
+        let affordable = open.affordable.unwrap_or(open.total.max(FEW));
+        open.affordable = (pressure != MemoryPressure::Low).then_some(affordable);
+        open.is_out_of_memory = pressure == MemoryPressure::Critical;
+    }
+
     /// Requests a permit for a connection whose client is not known yet, and would wait for so long.
     pub(crate) fn admit(self: &Arc<Self>, wait: Duration) -> Result<Permit, Refusal> {
         let mut open = self.open();
@@ -136,12 +154,13 @@ impl Admission {
             let spread = self.refused(Refusal::Busy { seconds: 0 }) % wait.as_secs();
             return Err(self.refuse(Refusal::Busy { seconds: wait.as_secs() + spread }));
         }
-        let must_resume = open.total >= open.max;
+        let max = if open.is_out_of_memory { 0 } else { open.max.min(open.affordable.unwrap_or(u32::MAX)) };
+        let must_resume = open.total >= max;
         if must_resume {
             open.last_full = Some(Instant::now());
         }
-        if open.total >= open.max.saturating_add(places_for_returning(open.max)) {
-            return Err(self.refuse(Refusal::NodeFull));
+        if open.total >= max.saturating_add(places_for_returning(max)) {
+            return Err(self.refuse(if max < open.max { Refusal::LowMemory } else { Refusal::NodeFull }));
         }
         open.total += 1;
         Ok(Permit { admission: Arc::clone(self), must_resume, address: None })
@@ -234,6 +253,24 @@ mod tests {
         let _third = admit(&admission, address(1)).expect("room again");
         assert_eq!((admission.refused(Refusal::AddressFull), admission.open().total), (1, 3));
         assert!(!admission.is_overrun(), "the node itself has room");
+    }
+
+    #[test]
+    fn while_memory_is_low_a_client_gets_only_the_place_of_another() {
+        let (admission, local) = (Admission::new(1_000, 1), IpAddr::from([127, 0, 0, 1]));
+        let mut permits: Vec<_> = (0..300).map(|_| admit(&admission, local).expect("room")).collect();
+        admission.set_memory_pressure(MemoryPressure::High);
+        let returning: Vec<_> = (0..30).map(|_| admit(&admission, local).expect("a tenth more")).collect();
+        assert!(returning.iter().all(|permit| permit.must_resume));
+        assert_eq!(admit(&admission, local).expect_err("no more"), Refusal::LowMemory);
+        drop(returning);
+        assert!(admission.is_overrun(), "the room needs more nodes");
+        permits.pop();
+        assert!(!admit(&admission, local).expect("a free place").must_resume);
+        admission.set_memory_pressure(MemoryPressure::Critical);
+        assert_eq!(admit(&admission, local).expect_err("none"), Refusal::LowMemory);
+        admission.set_memory_pressure(MemoryPressure::Low);
+        permits.extend((0..2).map(|_| admit(&admission, local).expect("room")));
     }
 
     #[test]

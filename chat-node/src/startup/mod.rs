@@ -7,7 +7,6 @@
 mod consistent_cut;
 pub(crate) mod descriptors;
 pub(crate) mod drain;
-pub(crate) mod memory;
 pub(crate) mod node;
 pub(crate) mod open;
 pub(crate) mod session_config;

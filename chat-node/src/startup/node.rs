@@ -3,14 +3,14 @@
 
 use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
 
-use chat_history::{Options, SegmentStore, SnapshotWriter};
+use chat_history::{SegmentStore, SnapshotWriter};
 use chat_log::{
     clock::{Clock, SystemClock},
     identity::IdentityError,
     local::OpenError,
     log::{Log, SubscribeError},
     log_thread::OnFatal,
-    recovery_point::{RecoverError, RestoredState},
+    recovery_point::{RecoverError, RecoveryPoint, RestoredState},
 };
 use chat_raft::control::Control;
 use chat_session::{BackgroundJobs, Random, StrictTransport, Worker};
@@ -41,7 +41,7 @@ use crate::{
         self, AdminListeners, BindError, ClientListeners, ListenerAddresses, PeerEndpoint,
         acceptor::Acceptor, admission::Admission,
     },
-    startup::memory::MemoryBudget,
+    memory::{self, budget::MemoryBudget},
     startup::{
         descriptors, drain,
         open::{self, OpenLog},
@@ -251,7 +251,7 @@ impl Node {
         let segments = SegmentStore::open(chunks, &start, budget.segments);
         let segments = Arc::new(segments.map_err(|error| NodeError::Failed(error.to_string()))?);
         let writer =
-            SnapshotWriter::new(Arc::clone(&segments), start.snapshots(), Options::default(), replicas);
+            SnapshotWriter::new(Arc::clone(&segments), start.snapshots(), budget.segment_options, replicas);
         let (snapshot_queue, snapshot_writer) =
             snapshots::start(Arc::clone(&log), Arc::clone(&segments), writer)
                 .map_err(system_error("a thread"))?;
@@ -279,6 +279,8 @@ impl Node {
             config: tokio::sync::watch::Sender::new(Arc::new(config.clone())),
         });
 
+        memory::guard::start(&shared_state).map_err(system_error("a thread"))?;
+
         let identity_provider = IdentityProvider::new(config);
         let password_hasher = PasswordHasher::start().map_err(system_error("a thread"))?;
         let token_verifier =
@@ -286,9 +288,9 @@ impl Node {
         let managed = managed_accounts::watch(config.accounts.directory.clone(), config.network.clone());
         let mut managed = Some(managed.map_err(system_error("a thread"))?);
         let nonce = random_number();
-        let start = Arc::new(start);
+        let starts = std::iter::repeat_n(Arc::new(start), config.workers);
         let mut workers = Vec::new();
-        for (number, inbox) in (0_u16..).zip(inboxes) {
+        for ((number, inbox), start) in (0_u16..).zip(inboxes).zip(starts) {
             let caught_up = notices.clone();
             let setup = WorkerSetup {
                 number,
@@ -303,18 +305,18 @@ impl Node {
                 clock: Arc::clone(clock),
                 snapshot_queue: snapshot_queue.clone(),
                 history_reader: history_reader.clone(),
-                tails: Tails::new(Arc::clone(&segments), budget.tail_bytes),
+                tails: Tails::new(Arc::clone(&segments), &budget),
+                scarce_output_bytes: budget.scarce_output_bytes,
                 on_caught_up: Some(Box::new(move || {
                     // The receiver exists as long as the process.
                     let _ = caught_up.send(Notice::CaughtUp);
                 })),
             };
-            let (session, start) = (session_config(config, number, clock), Arc::clone(&start));
+            let session = session_config(config, number, clock);
             let run = move || {
-                let RestoredState { directory, channels } =
-                    start.restore().map_err(|error| error.to_string())?;
-                // The snapshots can be freed once every worker has its own copy.
-                drop(start);
+                let restored =
+                    Arc::try_unwrap(start).map_or_else(|shared| shared.restore(), RecoveryPoint::into_state);
+                let RestoredState { directory, channels } = restored.map_err(|error| error.to_string())?;
                 let mut core = Worker::new(session, nonce, Box::new(SystemRandom), directory, channels);
                 core.set_strict_transport(strict_transport);
                 WorkerThread::new(setup, inbox, core).run().map_err(|error| error.to_string())

@@ -14,7 +14,7 @@ use chat_log::{
     identity::Identity,
     local::{LocalLog, LocalOptions},
     log::Log,
-    log_thread::{HandleOptions, LocalLogHandle, OnFatal},
+    log_thread::{LocalLogHandle, OnFatal},
     recovery_point::RecoveryPoint,
     restore::{Content, content_of_store, may_be_part_of_backup},
     shared::{
@@ -47,9 +47,9 @@ use crate::{
     admin::flushes::{Flushes, MeasuredDisk},
     certificates::Certificate,
     listeners::PeerEndpoint,
+    memory::budget::{self, MemoryBudget},
     startup::{
         consistent_cut::consistent_cut,
-        memory::MemoryBudget,
         node::{NodeError, random_number, system_error},
     },
 };
@@ -85,7 +85,7 @@ pub(crate) fn local(
     let member = recovered.identity.member;
     let store = log.snapshots().clone();
     let clock = Arc::clone(clock) as Arc<dyn Clock>;
-    let log = LocalLogHandle::start(log, clock, &HandleOptions::default(), on_fatal)
+    let log = LocalLogHandle::start(log, clock, &budget::log_queues(), on_fatal)
         .map_err(system_error("a thread"))?;
     let start = RecoveryPoint::new(&mut recovered, store.clone());
     Ok(OpenLog {
@@ -168,7 +168,8 @@ async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<Opened<S>, 
         let opened = runtime.block_on(open_with_retry(open, on_wait)).map_err(NodeError::Store)?;
         let store = Arc::new(opened.store);
         let chunks = Arc::new(OnRuntime::new(Arc::clone(&store), runtime.handle().clone()));
-        let log = SharedLogHandle::start(store, opened.extents, runtime, SharedOptions::default(), on_fatal)
+        let options = budget::with_log_queues(&SharedOptions::default());
+        let log = SharedLogHandle::start(store, opened.extents, runtime, options, on_fatal)
             .map_err(system_error("a thread"))?;
         let start = RecoveryPoint::from_store(opened.snapshots, shards, Lineage::default());
         let member = MemberId(random_number());
@@ -235,6 +236,7 @@ pub(crate) async fn raft(
     let disk = FileDisk::open(&config.data)
         .map_err(|source| NodeError::Data { place: config.data.display().to_string(), source })?;
     let disk = Arc::new(MeasuredDisk::new(disk, Arc::clone(flushes)));
+    let MemoryBudget { snapshot_bytes, lag_limit_bytes, .. } = MemoryBudget::of(config);
     let options = chat_raft::open::Options {
         room: config.network.clone(),
         shards: raft.shards,
@@ -248,10 +250,11 @@ pub(crate) async fn raft(
         peers: raft.peers.clone(),
         wal: WalOptions::new(0),
         peer_options: PeerOptions::default(),
+        lag_limit_bytes,
     };
     let PeerEndpoint { listener, certificate } = peer_endpoint;
     let on_fatal = Arc::new(Mutex::new(Some(on_fatal)));
-    let (shards, snapshot_bytes) = (raft.shards, MemoryBudget::of(config).snapshot_bytes);
+    let shards = raft.shards;
     open_on_own_thread(move |runtime| {
         let cluster = control.clone();
         let of_log = Arc::clone(&on_fatal);
@@ -276,7 +279,8 @@ pub(crate) async fn raft(
             opened.map_err(NodeError::Raft)
         })?;
         let chat_raft::open::Opened { store, member, lineage, extents, snapshots } = opened;
-        let options = SharedOptions { snapshot_bytes, ..SharedOptions::for_replicated_log() };
+        let options =
+            budget::with_log_queues(&SharedOptions { snapshot_bytes, ..SharedOptions::for_replicated_log() });
         let (chunks, control, handle) =
             (Arc::new(store.snapshots()), cluster.clone(), runtime.handle().clone());
         let replicas: Replicas = Box::new(move || {

@@ -37,7 +37,7 @@ use chat_log::{
     log::{AppendError, Delivery, Leadership, Log, Request},
     subscriber::Subscriber,
 };
-use chat_session::{CloseCode, ConnectionId, Newcomers, Now, StopReason, Worker};
+use chat_session::{CloseCode, ConnectionId, MemoryPressure, Newcomers, Now, StopReason, Worker};
 use chat_state::ids::{FeatureLevel, ShardId};
 use mio::{Events, Poll, Token};
 
@@ -49,7 +49,7 @@ use crate::{
         latency::Latency,
         password_hasher::{PasswordHasher, ReplyTo},
         pool::{Incoming, WorkerCommand, WorkerHandle},
-        snapshots::{Cause, SnapshotQueue},
+        snapshots::{SnapshotQueue, SnapshotRequests},
         socket::{Buffers, Socket},
         stats::{DurationHistogram, Lateness, RateMeter, Totals, WorkerStats, cpu_time_ms},
         tails::Tails,
@@ -108,6 +108,8 @@ pub(crate) struct WorkerSetup {
     pub(crate) snapshot_queue: SnapshotQueue,
     pub(crate) history_reader: HistoryReader,
     pub(crate) tails: Tails,
+    /// Output that may wait for its clients while memory is low.
+    pub(crate) scarce_output_bytes: usize,
     /// The worker's number. It takes the snapshots of the shards for which `shard % workers` equals
     /// it.
     pub(crate) number: u16,
@@ -139,6 +141,7 @@ pub(crate) struct WorkerThread {
     /// read.
     unsent: BTreeMap<ShardId, Vec<Request>>,
     stalled: Vec<ConnectionId>,
+    snapshots: SnapshotRequests,
     latency: Latency,
     turn_began: Instant,
     next_tick_ms: u64,
@@ -200,6 +203,7 @@ impl WorkerThread {
             closing: Vec::new(),
             unsent: BTreeMap::new(),
             stalled: Vec::new(),
+            snapshots: SnapshotRequests::default(),
             latency: Latency::default(),
             turn_began: Instant::now(),
             next_tick_ms: 0,
@@ -273,10 +277,13 @@ impl WorkerThread {
         self.take_deliveries(now)?;
         let began = Instant::now();
         self.more_replays = self.core.replay_missed(now, || began.elapsed() < TIME_PER_TURN);
-        if now.monotonic_ms >= self.next_tick_ms {
+        let ticks = now.monotonic_ms >= self.next_tick_ms;
+        if ticks || self.snapshots.needs_attention() {
+            self.store_history(now)?;
+        }
+        if ticks {
             let late_ms = now.monotonic_ms - self.next_tick_ms;
             self.next_tick_ms = now.monotonic_ms + TICK_MS;
-            self.trim_tails(now)?;
             self.tick(now, late_ms);
         }
         if let Some(job_runner) = &mut self.setup.job_runner {
@@ -284,6 +291,12 @@ impl WorkerThread {
         }
         self.submit()?;
         self.write_all(now);
+        // After the writes, only slow readers have output left.
+        if ticks && self.core.memory_pressure() != MemoryPressure::Low {
+            self.core.disconnect_slowest_readers(self.setup.scarce_output_bytes);
+            self.write_all(now);
+            self.remove_closed(|socket| socket.blocked);
+        }
         // Requests from connections that broke during the writes.
         self.submit()?;
         self.turns.observe(self.turn_began.elapsed());
@@ -309,6 +322,10 @@ impl WorkerThread {
                 WorkerCommand::TokenVerified(verified) => self.core.token_verified(verified, now),
                 WorkerCommand::PasswordHashed(hashed) => self.core.password_hashed(hashed, now),
                 WorkerCommand::HistoryRead(read) => self.core.history_read(read, now),
+                WorkerCommand::MemoryPressure(pressure) => {
+                    self.core.set_memory_pressure(pressure);
+                    self.next_tick_ms = self.next_tick_ms.min(now.monotonic_ms);
+                }
                 WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
                 // The request may have ended meanwhile.
                 WorkerCommand::Snapshot(answer) => drop(answer.send(snapshots::of_room(&self.core))),
@@ -411,27 +428,31 @@ impl WorkerThread {
                 self.inbox.stats.refusing.store(read_only.is_some(), Ordering::Relaxed);
                 self.core.set_read_only(read_only.map(|reason| reason.to_string()));
             }
-            Delivery::SnapshotWanted { shard } => self.take_snapshot(shard, Cause::Log),
+            Delivery::SnapshotWanted { shard } if self.own_shards()(shard) => self.snapshots.add(shard),
+            Delivery::SnapshotWanted { .. } => {}
             Delivery::Fatal(reason) => return Err(WorkerError::Log(reason)),
         }
         Ok(())
     }
 
-    /// If the shard is this worker's task.
-    fn take_snapshot(&self, shard: ShardId, cause: Cause) {
-        if shard.0 % self.setup.workers == self.setup.number {
-            self.setup.snapshot_queue.push(&self.core, shard, cause);
-        }
+    /// Whether the snapshots of a shard are this worker's task.
+    fn own_shards(&self) -> impl Fn(ShardId) -> bool + use<> {
+        let WorkerSetup { number, workers, .. } = self.setup;
+        move |shard| shard.0 % workers == number
     }
 
-    fn trim_tails(&mut self, now: Now) -> Result<(), WorkerError> {
+    /// Frees the messages that segments have, and takes the next snapshot.
+    fn store_history(&mut self, now: Now) -> Result<(), WorkerError> {
+        // Read first: a snapshot that ends later has not shortened the tails yet.
+        let (is_own, is_writing) = (self.own_shards(), self.snapshots.is_writing());
         let WorkerSetup { tails, log, job_runner, snapshot_queue, .. } = &mut self.setup;
         tails.trim(&mut self.core)?;
         if let Some(job_runner) = job_runner {
             job_runner.want_sweeps(snapshot_queue.take_wanted_sweeps());
         }
-        for shard in tails.due(&self.core, || log.writes_snapshots(), now.monotonic_ms) {
-            self.take_snapshot(shard, Cause::Tail);
+        if !is_writing {
+            let due = || tails.due(&self.core, is_own, || log.writes_snapshots(), now.monotonic_ms);
+            self.snapshots.take_next(snapshot_queue, (&self.core, &self.waker), due);
         }
         Ok(())
     }
@@ -465,12 +486,17 @@ impl WorkerThread {
             let cpu = self.cpu.measure(cpu_time_ms(), now.monotonic_ms);
             self.inbox.stats.cpu_millicores.store(cpu, Ordering::Relaxed);
         }
-        let over =
-            |socket: &Socket| socket.closing.is_some_and(|closing| now.monotonic_ms >= closing.deadline_ms);
+        self.inbox.stats.set_overload(self.core.overload());
+        self.remove_closed(|socket| {
+            socket.closing.is_some_and(|closing| now.monotonic_ms >= closing.deadline_ms)
+        });
+    }
+
+    fn remove_closed(&mut self, is_over: impl Fn(&Socket) -> bool) {
         let closing = std::mem::take(&mut self.closing);
         for id in closing {
             match self.socket(id) {
-                Some(socket) if over(socket) => self.remove(id),
+                Some(socket) if socket.closing.is_some() && is_over(socket) => self.remove(id),
                 Some(socket) if socket.closing.is_some() => self.closing.push(id),
                 _ => {}
             }
@@ -500,8 +526,10 @@ impl WorkerThread {
             return;
         }
         let shards = self.core.channels().len();
-        for shard in (0..=shards).filter_map(|shard| u16::try_from(shard).ok()) {
-            self.take_snapshot(ShardId(shard), Cause::Log);
+        for shard in (0..=shards).filter_map(|shard| u16::try_from(shard).ok()).map(ShardId) {
+            if self.own_shards()(shard) {
+                self.setup.snapshot_queue.push_last(&self.core, shard);
+            }
         }
     }
 

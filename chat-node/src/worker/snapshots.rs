@@ -2,13 +2,14 @@
 //! is cheap because unchanged data is shared. This thread encodes it and waits for the disk.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, VecDeque},
     io,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
         mpsc,
     },
+    task::Waker,
     thread::JoinHandle,
     time::{Duration, Instant},
 };
@@ -18,10 +19,6 @@ use chat_history::{PendingSnapshot, SegmentStore, SnapshotWriter, Verifier};
 use chat_log::{log::Log, snapshot::SnapshotError};
 use chat_session::Worker;
 use chat_state::{channels::ChannelShard, ids::ShardId};
-
-/// Maximum number of queued snapshots: two for every shard. A shorter queue could block a worker at
-/// shutdown.
-const QUEUE_LENGTH: usize = 2 * (contract::config::MAX_SHARDS as usize + 1);
 
 /// Interval at which the thread looks for damage to repair, and for snapshots that nobody has asked for.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -39,28 +36,95 @@ pub(crate) fn of_room(worker: &Worker) -> RoomSnapshot {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cause {
+enum Cause {
     /// The log has asked, or the node stops.
     Log,
     /// The worker has many messages in memory. A snapshot of another node does as well.
     Tail,
 }
 
+struct Job {
+    pending: PendingSnapshot,
+    cause: Cause,
+    /// Dropped with the job.
+    _turn: Option<Turn>,
+}
+
+/// Tells a worker when the thread is done with its snapshot.
+struct Turn {
+    is_writing: Arc<AtomicBool>,
+    worker: Waker,
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.is_writing.store(false, Ordering::Release);
+        self.worker.wake_by_ref();
+    }
+}
+
+/// The snapshots of one worker. It takes the next one only when the last is written: one that waits would keep events in
+/// memory which the worker has dropped, and requests for the same shard would each be written.
+#[derive(Default)]
+pub(crate) struct SnapshotRequests {
+    /// The shards that the log has asked for, in order.
+    wanted: VecDeque<ShardId>,
+    is_writing: Arc<AtomicBool>,
+    was_writing: bool,
+}
+
+impl SnapshotRequests {
+    pub(crate) fn add(&mut self, shard: ShardId) {
+        if !self.wanted.contains(&shard) {
+            self.wanted.push_back(shard);
+        }
+    }
+
+    pub(crate) fn is_writing(&self) -> bool {
+        self.is_writing.load(Ordering::Acquire)
+    }
+
+    /// Whether a request waits for the worker, or a snapshot has ended since it last took one.
+    pub(crate) fn needs_attention(&self) -> bool {
+        (self.was_writing || !self.wanted.is_empty()) && !self.is_writing()
+    }
+
+    /// Takes a snapshot that the log wants, or else one of the shard that is `due`.
+    pub(crate) fn take_next(
+        &mut self,
+        queue: &SnapshotQueue,
+        (worker, waker): (&Worker, &Waker),
+        due: impl FnOnce() -> Option<ShardId>,
+    ) {
+        let wanted = self.wanted.pop_front().map(|shard| (shard, Cause::Log));
+        let next = wanted.or_else(|| Some((due()?, Cause::Tail)));
+        self.was_writing = next.is_some();
+        if let Some((shard, cause)) = next {
+            self.is_writing.store(true, Ordering::Release);
+            let turn = Turn { is_writing: Arc::clone(&self.is_writing), worker: waker.clone() };
+            queue.send(worker, shard, cause, Some(turn));
+        }
+    }
+}
+
 /// The workers' end of the thread, which ends with the last clone.
 #[derive(Clone)]
 pub(crate) struct SnapshotQueue {
-    sender: mpsc::SyncSender<(PendingSnapshot, Cause)>,
+    sender: mpsc::Sender<Job>,
     wanted_sweeps: Arc<Mutex<BTreeSet<ShardId>>>,
     is_stopping: Arc<AtomicBool>,
 }
 
 impl SnapshotQueue {
-    pub(crate) fn push(&self, worker: &Worker, shard: ShardId, cause: Cause) {
-        if let Some(pending) = PendingSnapshot::of(worker.directory(), worker.channels(), shard)
-            && self.sender.try_send((pending, cause)).is_err()
-        {
-            // The log will request another one.
-            tracing::warn!(shard = shard.0, "too many snapshots wait to be written");
+    /// For a worker that stops, and so cannot wait for its turn.
+    pub(crate) fn push_last(&self, worker: &Worker, shard: ShardId) {
+        self.send(worker, shard, Cause::Log, None);
+    }
+
+    fn send(&self, worker: &Worker, shard: ShardId, cause: Cause, turn: Option<Turn>) {
+        if let Some(pending) = PendingSnapshot::of(worker.directory(), worker.channels(), shard) {
+            // The thread ends only after the workers.
+            let _ = self.sender.send(Job { pending, cause, _turn: turn });
         }
     }
 
@@ -80,7 +144,7 @@ pub(crate) fn start(
     store: Arc<SegmentStore>,
     writer: SnapshotWriter,
 ) -> io::Result<(SnapshotQueue, JoinHandle<()>)> {
-    let (sender, pending) = mpsc::sync_channel(QUEUE_LENGTH);
+    let (sender, pending) = mpsc::channel();
     let queue = SnapshotQueue { sender, wanted_sweeps: Arc::default(), is_stopping: Arc::default() };
     let now = Instant::now();
     let thread = Thread {
@@ -110,13 +174,13 @@ struct Thread {
 }
 
 impl Thread {
-    fn run(mut self, queue: &mpsc::Receiver<(PendingSnapshot, Cause)>) {
+    fn run(mut self, queue: &mpsc::Receiver<Job>) {
         let mut is_compacting = false;
         loop {
             let wait = self.look_at.min(self.verify_at).saturating_duration_since(Instant::now());
             match queue.recv_timeout(if is_compacting { Duration::ZERO } else { wait }) {
-                Ok((_, Cause::Tail)) if self.is_stopping.load(Ordering::Relaxed) => {}
-                Ok((pending, cause)) => self.write(&pending, cause),
+                Ok(Job { cause: Cause::Tail, .. }) if self.is_stopping.load(Ordering::Relaxed) => {}
+                Ok(job) => self.write(&job.pending, job.cause),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
@@ -147,6 +211,7 @@ impl Thread {
     }
 
     fn look(&mut self) {
+        Verifier::verify_suspects(&self.store);
         self.store.keep_recent();
         if self.log.writes_snapshots() && Instant::now() >= self.sweep_at {
             let waiting = self.writer.waiting_shards();
@@ -160,6 +225,7 @@ impl Thread {
     fn write(&mut self, pending: &PendingSnapshot, cause: Cause) {
         let shard = pending.meta.shard;
         if cause == Cause::Tail
+            && !self.log.writes_snapshots()
             && self.store.reload(shard).is_ok_and(|newest| newest.through > pending.stored_through())
         {
             self.store.keep_recent();

@@ -116,6 +116,8 @@ pub(crate) struct WorkerStats {
     /// The log reported to the worker that it is read-only, and the worker refuses its clients'
     /// requests.
     pub(crate) refusing: AtomicBool,
+    /// Why it refuses messages although the log would take them.
+    overload: Mutex<Option<&'static str>>,
     totals: Mutex<Totals>,
 }
 
@@ -164,6 +166,14 @@ impl WorkerStats {
 
     pub(crate) fn last_turn_ms(&self) -> u64 {
         self.turned_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_overload(&self, reason: Option<&'static str>) {
+        *self.overload.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+    }
+
+    pub(crate) fn overload(&self) -> Option<&'static str> {
+        *self.overload.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn connections(&self) -> u32 {

@@ -4,55 +4,64 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use chat_history::{HistoryError, SegmentStore};
 use chat_session::Worker;
-use chat_state::ids::{Position, ShardId};
+use chat_state::{
+    channels::ChannelShard,
+    ids::{Position, ShardId},
+};
 
-/// Larger snapshots would save little work.
-const MAX_BYTES_PER_SNAPSHOT: u64 = 16 << 20;
+use crate::memory::budget::MemoryBudget;
+
 const ASK_AGAIN_MS: u64 = 1_000;
 
 pub(crate) struct Tails {
     store: Arc<SegmentStore>,
     /// Size at which the worker takes no more messages.
     pub(crate) limit_bytes: u64,
+    snapshot_bytes: u64,
     /// When each shard was last due for a snapshot, and where its tail began then.
     asked: BTreeMap<ShardId, (u64, Position)>,
 }
 
 impl Tails {
-    pub(crate) fn new(store: Arc<SegmentStore>, limit_bytes: u64) -> Self {
-        Self { store, limit_bytes, asked: BTreeMap::new() }
+    pub(crate) fn new(store: Arc<SegmentStore>, budget: &MemoryBudget) -> Self {
+        Self {
+            store,
+            limit_bytes: budget.tail_bytes,
+            snapshot_bytes: budget.tail_snapshot_bytes,
+            asked: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn trim(&self, worker: &mut Worker) -> Result<(), HistoryError> {
         for (at, shard) in self.store.shards().enumerate() {
-            let (catalog, seen) = (self.store.catalog(shard), worker.channels()[at].stored_through());
-            if catalog.through < seen {
-                return Err(HistoryError::Lost { shard, found: catalog.through, seen });
-            }
+            let catalog = self.store.catalog(shard);
+            catalog.check_reaches(shard, worker.channels()[at].stored_through())?;
             worker.history_stored(shard, catalog.lineage, catalog.through);
         }
         Ok(())
     }
 
-    /// The shards that need a snapshot. A node that does not write them waits longer, and usually finds that the leader
-    /// has saved one.
+    /// The shard that needs a snapshot most, of those that are the worker's task. A node that does not write them waits
+    /// longer, and usually finds that the leader has saved one.
     pub(crate) fn due(
         &mut self,
         worker: &Worker,
+        is_own: impl Fn(ShardId) -> bool,
         writes_snapshots: impl Fn() -> bool,
         now_ms: u64,
-    ) -> Vec<ShardId> {
-        let bytes = (self.limit_bytes / 2).min(MAX_BYTES_PER_SNAPSHOT);
+    ) -> Option<ShardId> {
+        let bytes = self.snapshot_bytes;
         let is_large = |tail: u64| tail >= bytes && (tail >= bytes + bytes / 2 || writes_snapshots());
-        let large = worker.channels().iter().filter(|shard| is_large(shard.tail_bytes()));
-        let due = large.filter(|shard| {
+        let is_due = |shard: &&ChannelShard| {
             let is_recent = |(at_ms, after): &(u64, Position)| {
                 *after == shard.stored_through() && now_ms < at_ms + ASK_AGAIN_MS
             };
-            let is_due = !self.asked.get(&shard.shard()).is_some_and(is_recent);
-            self.asked.extend(is_due.then_some((shard.shard(), (now_ms, shard.stored_through()))));
-            is_due
-        });
-        due.map(chat_state::channels::ChannelShard::shard).collect()
+            is_own(shard.shard())
+                && is_large(shard.tail_bytes())
+                && !self.asked.get(&shard.shard()).is_some_and(is_recent)
+        };
+        let shard = worker.channels().iter().filter(is_due).max_by_key(|shard| shard.tail_bytes())?;
+        self.asked.insert(shard.shard(), (now_ms, shard.stored_through()));
+        Some(shard.shard())
     }
 }

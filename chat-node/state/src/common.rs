@@ -207,7 +207,7 @@ macro_rules! common_queries {
             }
 
             /// See [`CommonState::age_ms`].
-            pub(crate) fn age_ms(&self) -> u64 {
+            pub fn age_ms(&self) -> u64 {
                 self.state.common.age_ms()
             }
 

@@ -161,6 +161,7 @@ pub enum EventKind {
     Message {
         target: Target,
         /// Name of the channel; empty for direct messages.
+        #[serde(deserialize_with = "crate::shared_text::deserialize")]
         name: Arc<str>,
         message: Arc<Message>,
         /// Number in its conversation, 1..n; 0 for TAGMSG and STATUSMSG, which are not in any

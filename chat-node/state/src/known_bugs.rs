@@ -76,6 +76,16 @@ pub enum Mutation {
     TailDroppedEarly,
     /// A compaction loses the last message of each segment.
     CompactionLosesLast,
+    /// A chunk that cannot be read ends a page.
+    ReadErrorEndsPage,
+    /// A node builds on its own last catalog, although another node has replaced chunks of it.
+    StaleCatalogSaved,
+    /// The time before which messages have expired falls when `maxAge` is raised.
+    ExpiredReturn,
+    /// An erasure removes the marks of the earlier ones.
+    ErasureForgotten,
+    /// No segment is rewritten because of an erasure or its age.
+    ErasedTextStays,
 }
 
 thread_local! {

@@ -14,6 +14,7 @@
 //! - The machines: `directory/mod.rs`, `channels/mod.rs`, and what they share: `common.rs`, `producers.rs`,
 //!   `clock.rs`, `deletions.rs`, `names.rs`, `ids.rs`.
 //! - Resume: `replay.rs`, `replay_buffer.rs`, `nick_history.rs`.
+//! - To save memory: `shared_text.rs`, `small_map.rs`.
 
 pub mod channels;
 mod clock;
@@ -34,4 +35,6 @@ pub mod producers;
 pub mod replay;
 pub mod replay_buffer;
 pub mod settings;
+mod shared_text;
+mod small_map;
 pub mod snapshot;

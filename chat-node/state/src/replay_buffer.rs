@@ -113,8 +113,10 @@ struct Index {
     first: Position,
     /// Number of events.
     len: usize,
-    /// In order. Events are named by their distance from the first one.
-    entries: Vec<(Concern, u16)>,
+    /// In order, each with the end of its part of `events`.
+    concerns: Vec<(Concern, u32)>,
+    /// Their distances from the first one, in order for each concern.
+    events: Vec<u16>,
 }
 
 impl Index {
@@ -125,18 +127,43 @@ impl Index {
         }
         entries.sort_unstable();
         entries.dedup();
-        Self { first: block.events[0].position, len: block.events.len(), entries }
+        let mut index = Self::empty(block.events[0].position, block.events.len(), entries.len());
+        entries.into_iter().for_each(|(concern, nth)| index.add(concern, [nth]));
+        index
     }
 
     /// Of this and the events that follow.
     fn with(&self, next: &Self) -> Self {
         let shift = u16::try_from(self.len).expect("indexes have less than MAX_INDEXED events");
-        let mut entries = Vec::with_capacity(self.entries.len() + next.entries.len());
-        entries.extend_from_slice(&self.entries);
-        entries.extend(next.entries.iter().map(|(concern, nth)| (*concern, nth + shift)));
+        let mut index = Self::empty(self.first, self.len + next.len, self.events.len() + next.events.len());
+        let mut parts: Vec<_> = self.parts(0).chain(next.parts(shift)).collect();
         // Two sorted halves: this merges them.
-        entries.sort();
-        Self { first: self.first, len: self.len + next.len, entries }
+        parts.sort_by_key(|(concern, ..)| *concern);
+        for (concern, events, shift) in parts {
+            index.add(concern, events.iter().map(|nth| nth + shift));
+        }
+        index.concerns.shrink_to_fit();
+        index
+    }
+
+    fn empty(first: Position, len: usize, entries: usize) -> Self {
+        Self { first, len, concerns: Vec::new(), events: Vec::with_capacity(entries) }
+    }
+
+    /// Concerns must be added in order.
+    fn add(&mut self, concern: Concern, events: impl IntoIterator<Item = u16>) {
+        self.events.extend(events);
+        self.concerns.pop_if(|(last, _)| *last == concern);
+        self.concerns.push((concern, u32::try_from(self.events.len()).expect("an event has few concerns")));
+    }
+
+    fn parts(&self, shift: u16) -> impl Iterator<Item = (Concern, &[u16], u16)> {
+        (0..self.concerns.len()).map(move |at| (self.concerns[at].0, self.part(at), shift))
+    }
+
+    fn part(&self, at: usize) -> &[u16] {
+        let start = at.checked_sub(1).map_or(0, |before| self.concerns[before].1);
+        &self.events[start as usize..self.concerns[at].1 as usize]
     }
 
     fn end(&self) -> Position {
@@ -148,10 +175,10 @@ impl Index {
     }
 
     /// The events after `position` with this concern.
-    fn find(&self, position: Position, concern: Concern) -> &[(Concern, u16)] {
-        let is_before = |(other, nth): &(Concern, u16)| (*other, self.position(*nth)) <= (concern, position);
-        let later = &self.entries[self.entries.partition_point(is_before)..];
-        &later[..later.partition_point(|(other, _)| *other == concern)]
+    fn find(&self, position: Position, concern: Concern) -> &[u16] {
+        let at = self.concerns.binary_search_by_key(&concern, |(other, _)| *other);
+        let events = at.map_or(&[][..], |at| self.part(at));
+        &events[events.partition_point(|nth| self.position(*nth) <= position)..]
     }
 }
 
@@ -312,6 +339,11 @@ impl ReplayBuffer {
         self.len
     }
 
+    /// The [`weight`] of its events, which is more than their encoded size.
+    pub(crate) fn weight(&self) -> usize {
+        self.bytes
+    }
+
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -363,7 +395,7 @@ impl ReplayBuffer {
         let mut positions = BTreeSet::new();
         for index in self.indexes_after(position) {
             let found = concerned.iter().flat_map(|concern| index.find(position, *concern));
-            positions.extend(found.map(|(_, nth)| index.position(*nth)));
+            positions.extend(found.map(|nth| index.position(*nth)));
         }
         // The last block has no index.
         for event in self.blocks.back().into_iter().flat_map(|block| &block.events) {

@@ -42,8 +42,10 @@ pub enum RestoreError {
     Contradiction(&'static str),
 }
 
-pub(crate) fn encode(content: Content, value: &impl Serialize) -> Vec<u8> {
-    let start = vec![VERSION, content as u8];
+/// With `expected_bytes`, a large buffer is not copied as it grows.
+pub(crate) fn encode(content: Content, value: &impl Serialize, expected_bytes: usize) -> Vec<u8> {
+    let mut start = Vec::with_capacity(expected_bytes);
+    start.extend([VERSION, content as u8]);
     postcard::to_extend(value, start).expect("writing to memory does not fail")
 }
 
@@ -110,7 +112,7 @@ mod tests {
     fn a_snapshot_of_a_newer_level_is_not_called_damaged() {
         let mut common = CommonState::new(ShardId(1), Lineage(0));
         common.level = FeatureLevel(u16::MAX);
-        let bytes = encode(Content::Channels, &(common, "data of an unknown level"));
+        let bytes = encode(Content::Channels, &(common, "data of an unknown level"), 0);
         let restored = decode_state::<(CommonState, [u64; 32])>(Content::Channels, &bytes);
         assert_eq!(restored.err(), Some(RestoreError::Level { found: u16::MAX }));
     }

@@ -18,6 +18,7 @@ mod identity_provider;
 mod leaving;
 mod lifecycle;
 mod limits;
+mod memory;
 mod messaging;
 mod no_space;
 mod node;

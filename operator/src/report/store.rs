@@ -76,7 +76,8 @@ pub(super) fn has_log(status: &NodeStatus) -> bool {
 /// Why the node does not reach the store, as the node reports it.
 fn unreachable_reason(status: &NodeStatus) -> Option<String> {
     let waits = !has_log(status) && !has_no_reason(status);
-    (waits || status.state == NodeState::ReadOnly).then(|| status.reason.clone())
+    let is_refused = status.state == NodeState::ReadOnly && status.reason != contract::status::OUT_OF_MEMORY;
+    (waits || is_refused).then(|| status.reason.clone())
 }
 
 /// Whether the node has not reported a reason yet. A node that is about to connect to its store

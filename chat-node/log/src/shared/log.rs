@@ -309,8 +309,12 @@ impl SharedLog {
     /// Records that the store has saved a snapshot.
     pub fn on_snapshot_saved(&mut self, saved: &Snapshot) {
         let shard = saved.meta.shard;
-        if saved.meta.index == self.append_pipeline.last_read(shard) {
-            self.bytes_since_snapshot[usize::from(shard.0)] = 0;
+        // Workers take snapshots of their own accord too, and under load entries follow each one. One that is due stays so.
+        let since_snapshot = &mut self.bytes_since_snapshot[usize::from(shard.0)];
+        if *since_snapshot < self.options.snapshot_bytes
+            || saved.meta.index == self.append_pipeline.last_read(shard)
+        {
+            *since_snapshot = 0;
         }
         let extent = &mut self.extents[usize::from(shard.0)];
         // The store keeps the entries that the previous snapshot did not cover.

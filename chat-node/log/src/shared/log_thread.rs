@@ -393,7 +393,7 @@ impl<S: Store> Thread<S> {
                     return;
                 }
                 let store = Arc::clone(&self.store);
-                self.saves.push(async move { (store.save(&snapshot).await, answer) }.boxed());
+                self.saves.push(async move { (store.save(*snapshot).await, answer) }.boxed());
             }
             // The next iteration finds the subscribers that are behind.
             Item::Drained | Item::Stop => {}

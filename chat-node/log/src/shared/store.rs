@@ -110,7 +110,7 @@ pub trait Store: Send + Sync + 'static {
 
     /// Stores a snapshot unless there is a newer one, then removes what it makes obsolete. Both
     /// happen in one step, so that a late snapshot changes nothing.
-    fn save(&self, snapshot: &NewSnapshot) -> impl Future<Output = Result<Snapshot, SnapshotError>> + Send;
+    fn save(&self, snapshot: NewSnapshot) -> impl Future<Output = Result<Snapshot, SnapshotError>> + Send;
 
     /// Sends a heartbeat of this node; called about every second.
     fn heartbeat(

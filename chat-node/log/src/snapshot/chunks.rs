@@ -1,14 +1,19 @@
 //! Single chunks in a data directory.
 
-use std::{io, ops::Range};
+use std::{collections::BTreeSet, io, ops::Range, sync::PoisonError};
 
 use chat_state::ids::ShardId;
 
-use super::{ChunkRef, NewChunk, SnapshotError, SnapshotStore, format};
+use super::{ChunkRef, NewChunk, SnapshotError, SnapshotStore, format, indexes};
 use crate::chunks::{ChunkError, Chunks};
 
 impl SnapshotStore {
-    fn read_range(&self, file: &str, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
+    /// A chunk could not be read for another node, which waits until it is repaired.
+    pub fn suspect(&self, shard: ShardId, chunk: ChunkRef) {
+        self.suspects.lock().unwrap_or_else(PoisonError::into_inner).insert((shard, chunk));
+    }
+
+    pub(super) fn read_range(&self, file: &str, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
         /// EIO: the disk cannot read a sector.
         const BAD_SECTOR: i32 = 5;
         let length = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(usize::MAX);
@@ -22,7 +27,7 @@ impl SnapshotStore {
 
 impl Chunks for SnapshotStore {
     fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
-        let indexes = self.indexes(shard).map_err(|error| unavailable(&error))?;
+        let indexes = indexes(&self.files().map_err(|error| unavailable(&error))?, shard);
         let Some(newest) = indexes.first() else { return Ok(None) };
         format::catalog_of(&self.read_range(&format::snapshot_name(shard, *newest), 0..format::START_BYTES)?)
     }
@@ -36,7 +41,7 @@ impl Chunks for SnapshotStore {
         let name = format::chunk_name(shard, &written);
         // Without the shard's lock, so not under the temporary name of a chunk that is being received.
         let temporary = format::temporary_name(&format!("{name}-0"));
-        self.write_as(shard, &temporary, &name, &chunk.bytes).map_err(|error| unavailable(&error))?;
+        self.write_as(shard, &temporary, &name, &[&chunk.bytes]).map_err(|error| unavailable(&error))?;
         Ok(written)
     }
 
@@ -44,6 +49,10 @@ impl Chunks for SnapshotStore {
         /// As much as the log leaves free on a large disk.
         const RESERVE: u64 = 32 << 20;
         self.disk.free_bytes().is_ok_and(|free| free >= bytes + RESERVE.min(2 * bytes))
+    }
+
+    fn take_suspects(&self) -> BTreeSet<(ShardId, ChunkRef)> {
+        std::mem::take(&mut self.suspects.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn discard(&self, shard: ShardId, chunk: &ChunkRef) {

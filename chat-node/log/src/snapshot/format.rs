@@ -28,6 +28,11 @@ struct Head {
 
 /// Encodes a snapshot with its checksum.
 pub fn encode(meta: &SnapshotMeta, chunks: &[ChunkRef], place: &[u8], state: &[u8]) -> Vec<u8> {
+    [&encode_start(meta, chunks, place, state), state].concat()
+}
+
+/// The bytes of a snapshot before its state.
+pub(super) fn encode_start(meta: &SnapshotMeta, chunks: &[ChunkRef], place: &[u8], state: &[u8]) -> Vec<u8> {
     let head = Head { meta: *meta, chunks: chunks.to_vec(), state_bytes: state.len() as u64 };
     let (version, head) = if place.is_empty() {
         (VERSION, postcard::to_allocvec(&head))
@@ -36,14 +41,13 @@ pub fn encode(meta: &SnapshotMeta, chunks: &[ChunkRef], place: &[u8], state: &[u
     };
     let head = head.expect("writing to memory does not fail");
     let head_bytes = u32::try_from(head.len()).expect("a snapshot has fewer than 4 GiB of chunk names");
-    let mut bytes = Vec::with_capacity(PREFIX + head.len() + state.len());
+    let mut bytes = Vec::with_capacity(PREFIX + head.len());
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&version.to_le_bytes());
     bytes.extend_from_slice(&head_bytes.to_le_bytes());
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&head);
-    bytes.extend_from_slice(state);
-    let crc = checksum(&bytes);
+    let crc = crc32c::crc32c_append(checksum(&bytes), state);
     bytes[16..20].copy_from_slice(&crc.to_le_bytes());
     bytes
 }
@@ -77,6 +81,13 @@ pub fn decode(bytes: &[u8]) -> Result<Snapshot, &'static str> {
         return Err("its index is out of range");
     }
     Ok(Snapshot { meta: head.meta, state: state.to_vec(), chunks: head.chunks, place })
+}
+
+/// The chunks that a snapshot lists. `read` is given the length of the beginning that is needed. No checksum is verified.
+pub(super) fn chunks_of(read: impl Fn(u64) -> Option<Vec<u8>>) -> Option<Vec<ChunkRef>> {
+    let prefix = read(PREFIX as u64).filter(|prefix| prefix.len() == PREFIX && prefix.starts_with(MAGIC))?;
+    let start = read(PREFIX as u64 + u64::from(number(&prefix, 12)))?;
+    postcard::from_bytes(start.get(PREFIX..)?).ok().map(|head: Head| head.chunks)
 }
 
 /// The catalog that a snapshot with this beginning lists, if it has one. No checksum is verified.

@@ -22,7 +22,7 @@ async fn append_and_save(nodes: &[TestNode], text: &str) {
         until("the node has the entry", has_it).await;
         let meta = SnapshotMeta { shard: SHARD, lineage: Lineage(0), index, position: Position(index.0) };
         let snapshot = NewSnapshot::new(meta, Vec::new());
-        node.store().save(&snapshot).await.expect("saved");
+        node.store().save(snapshot).await.expect("saved");
     }
 }
 

@@ -18,7 +18,7 @@ use crate::{
     request::Request,
     service::Service,
     types::Flow,
-    worker::{Worker, backlog},
+    worker::Worker,
 };
 
 /// The destination of a message, as far as this node knows it.
@@ -130,11 +130,11 @@ impl Request<'_> {
         }
         let shards: Vec<ShardId> = found.iter().flatten().map(|recipient| recipient.shard).collect();
         if shards.iter().any(|shard| self.worker.has_backlog(*shard)) {
-            if pending || !self.worker.is_backlog_old() {
+            let Some(reason) = self.worker.overload().filter(|_| !pending) else {
                 self.worker.throttled.push(self.id);
                 return Flow::Wait;
-            }
-            self.fail(verb, "READ_ONLY", &[], backlog::REFUSAL);
+            };
+            self.fail(verb, "READ_ONLY", &[], reason);
             return Flow::Done;
         }
         let user = self.worker.replicas.directory().user(self.identity.user);

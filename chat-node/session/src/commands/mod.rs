@@ -89,7 +89,8 @@ impl<Who> Request<'_, Who> {
 
     /// Whether the log accepts requests. If not, the client is told why.
     pub(crate) fn may_write(&mut self, verb: &str) -> bool {
-        match self.worker.read_only.clone() {
+        let lasting = self.worker.lack_of_memory().filter(|_| self.worker.overload().is_some());
+        match self.worker.read_only.clone().or(lasting.map(str::to_owned)) {
             Some(reason) => {
                 self.fail(verb, "READ_ONLY", &[], &reason);
                 false

@@ -37,8 +37,12 @@ impl Worker {
         }
     }
 
+    fn refusal_of_sessions(&self) -> Option<String> {
+        self.read_only.clone().or(self.lack_of_memory().map(str::to_owned))
+    }
+
     fn refuse_while_read_only(&mut self, id: ConnectionId) -> bool {
-        if let Some(reason) = self.read_only.clone() {
+        if let Some(reason) = self.refusal_of_sessions() {
             self.to(id).fail("*", "READ_ONLY", &[], &reason);
             self.close(id, CloseReason::LogUnavailable);
             return true;
@@ -112,7 +116,7 @@ impl Worker {
     }
 
     pub(crate) fn attach(&mut self, id: ConnectionId) {
-        if let Some(reason) = self.read_only.clone() {
+        if let Some(reason) = self.refusal_of_sessions() {
             self.defer_resume(id, &reason);
             return;
         }

@@ -1,18 +1,32 @@
-//! Bounds the messages in memory that wait for a snapshot: senders wait for a while, then they are refused.
+//! Bounds a worker's memory. When too many messages wait for a snapshot, or the node is out of memory, senders wait for a
+//! while; then they are refused.
 
 use chat_state::ids::{Lineage, Position, PositionStatus, ShardId};
+use contract::status::OUT_OF_MEMORY;
 
-use crate::worker::Worker;
+use crate::{close::CloseReason, worker::Worker};
 
 /// A snapshot under load takes less.
 const PATIENCE_MS: u64 = 5_000;
 
-pub(crate) const REFUSAL: &str = "this node cannot store history fast enough, or not at all: see its log";
+const CANNOT_STORE: &str = "this node cannot store history fast enough, or not at all: an administrator should check its disk or store";
+
+/// How close the node is to its memory limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MemoryPressure {
+    #[default]
+    Low,
+    /// Nothing but the chat itself may take more.
+    High,
+    /// Not even that.
+    Critical,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     limit_bytes: Option<u64>,
-    /// Since when some shard is over the limit.
+    pressure: MemoryPressure,
+    /// Since when senders wait in some shard.
     since_ms: Option<u64>,
 }
 
@@ -30,12 +44,45 @@ impl Worker {
         }
     }
 
-    pub(crate) fn has_backlog(&self, shard: ShardId) -> bool {
-        self.backlog.limit_bytes.is_some_and(|limit| self.replicas.shard(shard).new_tail_bytes() >= limit)
+    pub fn memory_pressure(&self) -> MemoryPressure {
+        self.backlog.pressure
     }
 
-    pub(crate) fn is_backlog_old(&self) -> bool {
-        self.backlog.since_ms.is_some_and(|since_ms| self.now.monotonic_ms >= since_ms + PATIENCE_MS)
+    pub fn set_memory_pressure(&mut self, pressure: MemoryPressure) {
+        self.backlog.pressure = pressure;
+    }
+
+    /// Closes the connections with the most waiting output, until the others have at most so much together.
+    pub fn disconnect_slowest_readers(&mut self, mut bytes: usize) {
+        let open = self.connections.every(0, 1).filter(|(_, connection)| !connection.is_closed());
+        let waiting = open.map(|(id, connection)| (connection.waiting_output(), id));
+        let mut waiting: Vec<_> = waiting.filter(|(bytes, _)| *bytes > 0).collect();
+        waiting.sort_unstable_by_key(|(bytes, _)| *bytes);
+        for (waiting, id) in waiting {
+            if let Some(left) = bytes.checked_sub(waiting) {
+                bytes = left;
+            } else {
+                self.counters.closed_send_queue += 1;
+                self.close(id, CloseReason::SendQueueExceeded);
+            }
+        }
+    }
+
+    /// Why senders are refused, if they have waited for too long.
+    pub fn overload(&self) -> Option<&'static str> {
+        let is_old =
+            self.backlog.since_ms.is_some_and(|since_ms| self.now.monotonic_ms >= since_ms + PATIENCE_MS);
+        is_old.then(|| self.lack_of_memory().unwrap_or(CANNOT_STORE))
+    }
+
+    pub(crate) fn lack_of_memory(&self) -> Option<&'static str> {
+        (self.backlog.pressure == MemoryPressure::Critical).then_some(OUT_OF_MEMORY)
+    }
+
+    /// Whether messages to this shard have to wait.
+    pub(crate) fn has_backlog(&self, shard: ShardId) -> bool {
+        let is_full = |limit| self.replicas.shard(shard).new_tail_bytes() >= limit;
+        self.lack_of_memory().is_some() || self.backlog.limit_bytes.is_some_and(is_full)
     }
 
     pub(crate) fn tick_backlog(&mut self) {

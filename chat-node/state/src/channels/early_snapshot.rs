@@ -58,7 +58,7 @@ impl EarlyHistory {
                 bytes <= chunk_bytes
             };
             let (chunk, others) = rest.split_at(rest.iter().take_while(is_within).count().max(1));
-            chunks.push((chunk[chunk.len() - 1].at, encode(Content::History, &chunk)));
+            chunks.push((chunk[chunk.len() - 1].at, encode(Content::History, &chunk, 0)));
             rest = others;
         }
         chunks

@@ -80,7 +80,7 @@ impl ChannelShard {
             let _ = self.introduce(user, account);
             self.keep_standing(account, id, passes);
         }
-        self.state.participant_mut(user).channels.insert(id);
+        self.state.participant_mut(user).channels.insert(id, ());
         Ok(EventKind::Joined {
             channel: id,
             name,

@@ -194,7 +194,7 @@ impl ChannelShard {
             .participants
             .get(&user)
             .into_iter()
-            .flat_map(|participant| participant.channels.iter().copied())
+            .flat_map(|participant| participant.channels.iter().map(|(channel, ())| *channel))
     }
 
     /// The membership of the user who left a channel by the event at `position`, as long as that

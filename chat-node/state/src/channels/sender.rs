@@ -1,10 +1,7 @@
 //! Senders: the users who act in a shard, with the highest generation and the message ids of each
 //! session.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +11,7 @@ use crate::{
     entry::{Origin, Proposal},
     ids::{ChannelId, Generation, Position, SessionId, UserId},
     outcome::Refusal,
+    small_map::SmallMap,
 };
 
 /// How far below a session's highest message id duplicates are recognised.
@@ -25,8 +23,8 @@ pub const SESSIONS_PER_USER: usize = 64;
 /// A user who acted in this shard or received a message here.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Participant {
-    pub(crate) channels: BTreeSet<ChannelId>,
-    pub(crate) sessions: BTreeMap<SessionId, Sender>,
+    pub(crate) channels: SmallMap<ChannelId>,
+    pub(crate) sessions: SmallMap<SessionId, Sender>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -134,7 +132,7 @@ impl ChannelShard {
                 let sender = Sender { generation: origin.generation, ids: Ids::default() };
                 participant.sessions.insert(origin.session, sender);
                 if participant.sessions.len() > SESSIONS_PER_USER {
-                    participant.sessions.pop_first();
+                    participant.sessions.remove_first();
                 }
             }
         }

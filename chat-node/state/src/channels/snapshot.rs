@@ -81,7 +81,8 @@ impl Snapshot {
                 }
             })
             .collect();
-        let mut bytes = encode(Content::Channels, &(&self.state, self.replay_buffer.oldest(), events, index));
+        let stored = (&self.state, self.replay_buffer.oldest(), events, index);
+        let mut bytes = encode(Content::Channels, &stored, self.replay_buffer.weight());
         if self.state.common.level >= Absences::SINCE {
             let added = (
                 &self.absences,

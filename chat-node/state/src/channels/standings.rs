@@ -12,15 +12,18 @@ use crate::{
     ids::{AccountNumber, ChannelId, Position, UserId},
     names::folded,
     outcome::Refusal,
+    shared_text::SharedText,
+    small_map::SmallMap,
 };
 
 /// By account, then by the folded name of the channel. Part of the state from feature level [`AccountNumber::SINCE`] on.
-pub(super) type Standings = BTreeMap<AccountNumber, Arc<BTreeMap<String, Standing>>>;
+pub(super) type Standings = BTreeMap<AccountNumber, Arc<SmallMap<SharedText, Standing>>>;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Standing {
     /// A later channel of the same name has locks of its own.
     channel: ChannelId,
+    #[serde(deserialize_with = "crate::shared_text::deserialize")]
     name: Arc<str>,
     joined: Position,
     /// When the account last passed `+i` and `+k`. A lock that was set later is not passed.
@@ -35,18 +38,22 @@ pub(super) struct Passes {
     pub(super) key: bool,
 }
 
+fn key(name: &str) -> SharedText {
+    SharedText::new(&folded(name))
+}
+
 impl ChannelShard {
     /// The names of an account's channels in this shard.
     pub fn channels_of_account(&self, account: AccountNumber) -> impl Iterator<Item = &Arc<str>> {
         self.standings
             .get(&account)
             .into_iter()
-            .flat_map(|standings| standings.values())
-            .map(|found| &found.name)
+            .flat_map(|standings| standings.iter())
+            .map(|(_, found)| &found.name)
     }
 
     fn standing(&self, account: AccountNumber, channel: ChannelId) -> Option<&Standing> {
-        let found = self.standings.get(&account)?.get(&folded(&self.channel(channel)?.name))?;
+        let found = self.standings.get(&account)?.get(&key(&self.channel(channel)?.name))?;
         (found.channel == channel).then_some(found)
     }
 
@@ -79,11 +86,12 @@ impl ChannelShard {
             passed_key: (earlier.key || passes.key).then_some(at),
         };
         let standings = Arc::make_mut(self.standings.entry(account).or_default());
-        standings.insert(folded(&standing.name), standing);
+        standings.insert(key(&standing.name), standing);
         if standings.len() > most
-            && let Some((oldest, _)) = standings.iter().min_by_key(|(_, found)| found.joined)
+            && let Some(oldest) =
+                standings.iter().min_by_key(|(_, found)| found.joined).map(|(name, _)| name.clone())
         {
-            standings.remove(&oldest.clone());
+            standings.remove(&oldest);
         }
     }
 
@@ -131,7 +139,7 @@ impl ChannelShard {
     /// Ends the standing by the channel's name: it may be that of a channel that has ended.
     pub(super) fn unlist(&mut self, account: AccountNumber, name: &str) -> Result<EventKind, Refusal> {
         let standings = self.standings.get_mut(&account).ok_or(Refusal::NoChange)?;
-        Arc::make_mut(standings).remove(&folded(name)).ok_or(Refusal::NoChange)?;
+        Arc::make_mut(standings).remove(&key(name)).ok_or(Refusal::NoChange)?;
         if standings.is_empty() {
             self.standings.remove(&account);
         }

@@ -12,6 +12,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedAccount {
     pub number: AccountNumber,
+    #[serde(deserialize_with = "crate::shared_text::deserialize")]
     pub name: Arc<str>,
 }
 

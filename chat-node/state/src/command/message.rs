@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{command::NamedAccount, ids::AccountNumber};
+use crate::{command::NamedAccount, ids::AccountNumber, shared_text::SharedText};
 
 /// Content of a message. Nothing but `text` changes between the proposal and the event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,7 +78,8 @@ impl Serialize for Message {
 
 impl<'de> Deserialize<'de> for Message {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (kind, prefix, to_nick, text, tags, trailer) = Deserialize::deserialize(deserializer)?;
+        let (kind, SharedText(prefix), to_nick, text, tags, trailer) =
+            Deserialize::deserialize(deserializer)?;
         let (id, attribution) = match trailer {
             Trailer::Empty => (None, None),
             Trailer::Id(id) => (Some(id), None),

@@ -46,7 +46,8 @@ impl Snapshot {
 
     pub fn encode_state(&self) -> Vec<u8> {
         let events: Vec<&Arc<Event>> = self.replay_buffer.after(Position(0)).collect();
-        let mut bytes = encode(Content::Directory, &(&self.state, self.replay_buffer.oldest(), events));
+        let stored = (&self.state, self.replay_buffer.oldest(), events);
+        let mut bytes = encode(Content::Directory, &stored, self.replay_buffer.weight());
         if self.state.common.level >= Tolerance::SINCE {
             encode_added(
                 &mut bytes,

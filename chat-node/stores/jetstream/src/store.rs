@@ -192,8 +192,8 @@ impl Store for JetStreamStore {
         Ok(entries)
     }
 
-    async fn save(&self, snapshot: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
-        snapshots::save(&self.connections, &self.uploads, snapshot).await
+    async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
+        snapshots::save(&self.connections, &self.uploads, &snapshot).await
     }
 
     async fn heartbeat(&self, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {

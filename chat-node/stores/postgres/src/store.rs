@@ -202,8 +202,8 @@ impl Store for PostgresStore {
         Ok(rows.iter().map(entry).collect())
     }
 
-    async fn save(&self, snapshot: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
-        snapshots::save(&self.connections, snapshot).await
+    async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
+        snapshots::save(&self.connections, &snapshot).await
     }
 
     async fn heartbeat(&self, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {

@@ -262,9 +262,9 @@ impl Store for ValkeyStore {
         entries(shard, found)
     }
 
-    async fn save(&self, snapshot: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
+    async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
         let level = FeatureLevel(self.feature_level.load(Ordering::Relaxed));
-        snapshots::save(&self.connections, snapshot, level).await
+        snapshots::save(&self.connections, &snapshot, level).await
     }
 
     async fn heartbeat(&self, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {

@@ -284,7 +284,7 @@ async fn begin(server: &JetStream, time_ms: u64) {
         };
         let meta = SnapshotMeta { shard, lineage, index, position };
         let snapshot = NewSnapshot::new(meta, state);
-        store.save(&snapshot).await.expect("the first snapshot");
+        store.save(snapshot).await.expect("the first snapshot");
     }
     reading.abort();
 }

@@ -89,6 +89,7 @@ impl Process {
             peers: (0..plan.nodes).filter(|other| *other != host).map(node).collect(),
             wal: WalOptions { segment_bytes: plan.segment_bytes, ..WalOptions::new(0) },
             peer_options: PeerOptions::default(),
+            lag_limit_bytes: 64 << 20,
         };
         let shared = Arc::new(Mutex::new(ProcessState::default()));
         let (control, orders) = Control::new();

@@ -105,8 +105,8 @@ impl Store for Client {
         self.call(|calls, answer| calls.ranges.push((shard, after, answer))).await
     }
 
-    async fn save(&self, snapshot: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
-        let reason = match self.run(Command::Save(Box::new(snapshot.clone()))).await {
+    async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
+        let reason = match self.run(Command::Save(Box::new(snapshot))).await {
             Ok(Reply::Saved(saved)) => return Ok(saved),
             Ok(Reply::UnknownChunk(_)) => return Err(SnapshotError::UnknownChunk { file: String::new() }),
             Ok(Reply::SnapshotRefused(why)) => format!("it is {why}"),

@@ -41,6 +41,7 @@ const RUST_TESTS: [(&[&str], &str, &str); 7] = [
 ];
 
 const FULL_DISK_TESTS: &str = "binary(server) & test(/^disk::/)";
+const MEMORY_LIMIT_TESTS: &str = "binary(server) & test(/^memory::/)";
 
 /// Asks for root if a package is missing, before other output can hide the question.
 pub(super) fn ask_for_root(full: bool) {
@@ -91,6 +92,7 @@ pub(super) fn possible_tests(parts: &Parts, nextest: Step, chosen: &str) -> Step
     let impossible = RUST_TESTS.iter().filter(|(packages, tests, _)| !are_there_for(parts, tests, packages));
     let impossible =
         impossible.map(|(.., tests)| *tests).chain((!may_mount(parts)).then_some(FULL_DISK_TESTS));
+    let impossible = impossible.chain((!may_limit_memory(parts)).then_some(MEMORY_LIMIT_TESTS));
     let filterset = impossible.fold(format!("({chosen})"), |set, tests| format!("{set} - ({tests})"));
     nextest.args(["--filterset", &filterset])
 }
@@ -103,6 +105,16 @@ fn may_mount(parts: &Parts) -> bool {
         parts.leave_out("tests of a full disk", "they mount one. Allow unprivileged user namespaces");
     }
     may_mount
+}
+
+/// Whether a test can create a cgroup. If not, notes that those tests are left out.
+fn may_limit_memory(parts: &Parts) -> bool {
+    let script = "cd /sys/fs/cgroup && { test -w memory || { test -w . && grep -qw memory cgroup.subtree_control; }; }";
+    let may_limit = root::is_root() && Step::new("sh").args(["-c", script]).output().is_ok();
+    if !may_limit {
+        parts.leave_out("tests of a memory limit", "they create a cgroup. Run the tests as root");
+    }
+    may_limit
 }
 
 /// The package with the server of a store, or with its compiler.

@@ -183,6 +183,20 @@ fn store_outage_and_recovery_publish_one_event_each() {
 }
 
 #[test]
+fn node_without_memory_does_not_blame_the_store() {
+    let mut model = started(valkey());
+    for view in model.observed.nodes.values_mut() {
+        let NodeView::Reported(status) = view else { panic!() };
+        status.state = contract::status::NodeState::ReadOnly;
+        status.reason = contract::status::OUT_OF_MEMORY.to_owned();
+    }
+    model.reconcile();
+    assert_eq!(condition(&model, "StoreReachable").1, "StoreAnswers");
+    let message = condition(&model, "Ready").2;
+    assert!(message.contains("raise its memory limit"), "{message}");
+}
+
+#[test]
 fn unreachable_store_gives_no_durability() {
     let mut model = valkey();
     model.store_error = Some("connection refused".into());

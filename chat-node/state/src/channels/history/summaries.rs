@@ -92,6 +92,10 @@ impl Summaries {
     }
 
     pub(super) fn expire(&mut self, before_ms: u64) {
+        #[cfg(feature = "mutations")]
+        if crate::known_bugs::is_active(crate::known_bugs::Mutation::ExpiredReturn) {
+            self.removed.expired_before_ms = 0;
+        }
         self.removed.expired_before_ms = self.removed.expired_before_ms.max(before_ms);
         while let Some((_, key)) = self.by_age.first().copied().filter(|(newest, _)| *newest < before_ms) {
             self.change(key, |summary| summary.remove_oldest(summary.count_older(before_ms)));
@@ -130,6 +134,10 @@ impl Summaries {
         let oldest = firsts.map(|run| run.first).min().unwrap_or(at);
         let marks = Arc::make_mut(&mut self.removed.erased);
         marks.retain(|_, erased_at| *erased_at > oldest);
+        #[cfg(feature = "mutations")]
+        if crate::known_bugs::is_active(crate::known_bugs::Mutation::ErasureForgotten) {
+            marks.clear();
+        }
         marks.extend(authors.into_iter().map(|person| (person, at)));
         let ends_with_any =
             |summary: &Summary| summary.newest.iter().any(|last| is_erased(last.stamp.author));

@@ -41,7 +41,7 @@ async fn work(store: &PostgresStore, entries: u64) {
     }
     let meta = SnapshotMeta { shard: SHARD, lineage: Lineage(0), index, position: Position(index.0) };
     let snapshot = NewSnapshot::new(meta, vec![1]);
-    store.save(&snapshot).await.expect("a snapshot");
+    store.save(snapshot).await.expect("a snapshot");
     let extent = store.extents().await.expect("the extents")[1];
     assert_eq!((extent.first, extent.last), (Index((index.0 - entries).max(1)), index));
 }

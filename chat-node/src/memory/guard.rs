@@ -1,0 +1,108 @@
+//! The thread that watches the memory of the node's cgroup. The buffers are bounded, but people, their connections and
+//! other processes of the container are not.
+
+use std::{
+    hint::black_box,
+    io,
+    sync::{Arc, Weak},
+    thread,
+    time::Duration,
+};
+
+use chat_session::MemoryPressure;
+use contract::history_size::MIB;
+
+use super::cgroup::Cgroup;
+use crate::{admin::shared_state::SharedState, worker::pool::WorkerCommand};
+
+/// Percent of the limit from which each pressure begins. It ends a little below.
+const HIGH: u64 = 85;
+const CRITICAL: u64 = 95;
+const HYSTERESIS: u64 = 2;
+
+/// The fastest growth that is expected, which decides how often the thread looks.
+const BYTES_PER_MS: u64 = MIB / 2;
+const INTERVAL_MS: (u64, u64) = (20, 1_000);
+
+/// Does nothing without a limit.
+pub(crate) fn start(node: &Arc<SharedState>) -> io::Result<()> {
+    let (Some(cgroup), node) = (Cgroup::of_process(), Arc::downgrade(node)) else { return Ok(()) };
+    thread::Builder::new().name("memory".to_owned()).spawn(move || watch(cgroup, &node)).map(drop)
+}
+
+fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>) {
+    let mut pressure = MemoryPressure::Low;
+    while let Some(node) = node.upgrade() {
+        cgroup.reload_limit();
+        let limit = cgroup.limit;
+        // Reading fails for a moment if the process has no descriptor left.
+        let used = cgroup.used();
+        let next = used.map_or(pressure, |used| pressure_at(used * 100 / limit.max(1), pressure));
+        let used = used.unwrap_or(limit);
+        if next != pressure {
+            pressure = next;
+            report(pressure, used / MIB, limit / MIB);
+            node.admission.set_memory_pressure(pressure);
+            node.worker_pool.broadcast(|| WorkerCommand::MemoryPressure(pressure));
+        }
+        drop(node);
+        if pressure != MemoryPressure::Low {
+            // The allocator returns unused memory to the kernel only when it frees a page, which an idle node does not.
+            drop(black_box(Vec::<u8>::with_capacity(4 << 20)));
+        }
+        let until_high = (limit / 100 * HIGH).saturating_sub(used);
+        thread::sleep(Duration::from_millis((until_high / BYTES_PER_MS).clamp(INTERVAL_MS.0, INTERVAL_MS.1)));
+    }
+}
+
+fn pressure_at(percent: u64, before: MemoryPressure) -> MemoryPressure {
+    let levels = [(MemoryPressure::Critical, CRITICAL), (MemoryPressure::High, HIGH)];
+    let is_reached = |(level, from): &(MemoryPressure, u64)| {
+        percent >= if before >= *level { from - HYSTERESIS } else { *from }
+    };
+    levels.into_iter().find(is_reached).map_or(MemoryPressure::Low, |(level, _)| level)
+}
+
+fn report(pressure: MemoryPressure, used_mib: u64, limit_mib: u64) {
+    match pressure {
+        MemoryPressure::Low => tracing::info!(used_mib, limit_mib, "the node has enough memory again"),
+        MemoryPressure::High => tracing::warn!(
+            used_mib,
+            limit_mib,
+            "the node is low on memory: it accepts no further connections, and disconnects the slowest readers. Raise \
+             its memory limit, or add nodes"
+        ),
+        MemoryPressure::Critical => tracing::warn!(
+            used_mib,
+            limit_mib,
+            "the node is out of memory: messages wait, and are then refused. Raise its memory limit"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use MemoryPressure::{Critical, High, Low};
+
+    use super::*;
+
+    #[test]
+    fn a_pressure_ends_below_its_beginning() {
+        let mut pressure = Low;
+        for (percent, expected) in [
+            (84, Low),
+            (85, High),
+            (83, High),
+            (94, High),
+            (95, Critical),
+            (93, Critical),
+            (92, High),
+            (82, Low),
+            (99, Critical),
+            (10, Low),
+        ] {
+            pressure = pressure_at(percent, pressure);
+            assert_eq!(pressure, expected, "at {percent} %");
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! A node under a real memory limit refuses work before the kernel kills it.
+
+use std::{
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use contract::status::NodeState;
+use fixtures::MemoryLimit;
+use socket2::SockRef;
+
+use crate::{
+    client::Client,
+    node::{NO_RATE_LIMIT, Node, limits, program, temp_dir, until},
+};
+
+fn limit(mib: u64) -> MemoryLimit {
+    MemoryLimit::new(Path::new(program().get_program()), mib)
+        .expect("this test creates a cgroup: run it as root")
+}
+
+fn speaker(node: &Node) -> Client {
+    let mut speaker = Client::tcp(node).register("speaker", "message-tags echo-message standard-replies");
+    speaker.join("#lounge");
+    speaker
+}
+
+#[test]
+fn slow_readers_are_disconnected_and_the_others_go_on() {
+    let (limit, data) = (limit(256), temp_dir());
+    let yaml = limits("maxWaitingOutput: 268435456");
+    let node = Node::spawn(Command::new(limit.program()), &data.path().join("node"), &yaml);
+    let mut speaker = speaker(&node);
+    let slow = |n| {
+        let mut slow = Client::tcp(&node).register(&format!("slow{n}"), "message-tags");
+        slow.join("#lounge");
+        SockRef::from(&*slow.stream()).set_recv_buffer_size(4096).expect("set");
+        slow
+    };
+    let _slow: Vec<_> = (0..30).map(slow).collect();
+    // 20 MB for each reader.
+    let filler = "x".repeat(4_000);
+    for n in 1..=5_000 {
+        speaker.send(&format!("@+filler={filler} PRIVMSG #lounge :{n}."));
+        if n % 10 == 0 {
+            assert!(!speaker.wait_any(&[&format!(":{n}."), "FAIL"]).contains("FAIL"));
+        }
+    }
+    assert!(node.metric("chat_connections_closed_total{reason=\"sendq_exceeded\"}") > 0.0);
+    assert!(node.log_output().contains("low on memory"));
+}
+
+#[test]
+fn a_node_without_memory_refuses_with_the_reason_and_recovers() {
+    const MIB: u64 = 512;
+    let (limit, data) = (limit(MIB), temp_dir());
+    let node = Node::spawn(Command::new(limit.program()), &data.path().join("node"), NO_RATE_LIMIT);
+    let mut speaker = speaker(&node);
+
+    // Another process of the container takes the memory, until its output is closed.
+    let script = "echo $$ >\"$0/cgroup.procs\" && exec dd if=/dev/zero count=1 bs=\"$1\"";
+    let bytes = (MIB << 20) / 100 * 98 - limit.usage_of(node.pid()).expect("read");
+    let mut other = Command::new("sh");
+    other.args(["-c", script]).arg(limit.cgroup_of(node.pid())).arg(bytes.to_string());
+    let mut other = other.stdout(Stdio::piped()).spawn().expect("started");
+    until("the node notices", || node.log_output().contains("out of memory"));
+    Client::tcp(&node).wait("This server is low on memory");
+    until("it is read-only", || node.status().state == NodeState::ReadOnly);
+    assert!(node.status().reason.contains("raise its memory limit"));
+    assert_eq!(node.metric("chat_read_only"), 1.0);
+    assert_eq!(node.ask("/readyz").0, 200, "a rollout can replace it");
+    speaker.send("PRIVMSG #lounge :refused");
+    assert!(speaker.wait_any(&["FAIL", ":refused"]).contains("READ_ONLY :this node is out of memory"));
+
+    drop(other.stdout.take());
+    other.wait().expect("it ends");
+    until("it serves again", || node.status().state == NodeState::Serving);
+    speaker.send("PRIVMSG #lounge :accepted");
+    speaker.wait(":accepted");
+    until("it admits clients again", || node.log_output().contains("enough memory again"));
+    Client::registered(&node, "newcomer").join("#lounge");
+}

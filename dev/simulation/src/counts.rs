@@ -30,6 +30,9 @@ pub struct Counts {
     pub corruption_refused: u64,
     /// Changes of the number of node failures to tolerate.
     pub tolerance_changes: u64,
+    pub erasures: u64,
+    pub chunks_damaged: u64,
+    pub hours_until_purged: u64,
     pub entries: u64,
     pub acknowledged: u64,
     pub gaps: u64,
@@ -56,6 +59,9 @@ impl AddAssign for Counts {
             quiet_periods,
             corruption_refused,
             tolerance_changes,
+            erasures,
+            chunks_damaged,
+            hours_until_purged,
             entries,
             acknowledged,
             gaps,
@@ -77,6 +83,9 @@ impl AddAssign for Counts {
         self.quiet_periods += quiet_periods;
         self.corruption_refused += corruption_refused;
         self.tolerance_changes += tolerance_changes;
+        self.erasures += erasures;
+        self.chunks_damaged += chunks_damaged;
+        self.hours_until_purged += hours_until_purged;
         self.entries += entries;
         self.acknowledged += acknowledged;
         self.gaps += gaps;

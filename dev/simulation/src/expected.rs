@@ -166,8 +166,8 @@ struct Walk<'a> {
 struct ExpectedEvent {
     at: u64,
     what: String,
-    /// The channel has ended, and its event is no longer kept for resumes. No gap is reported for
-    /// it.
+    /// The channel has ended, and its event is no longer kept for resumes; or the message was erased. No gap is
+    /// reported for it.
     may_be_gone: bool,
 }
 
@@ -188,6 +188,7 @@ impl Walk<'_> {
         let (shard, at) = (self.reference.shard(self.shard), event.position);
         let ended = channel_of(&event.kind).is_some_and(|channel| shard.channel(channel).is_none());
         let may_be_gone = self.session.kind.resume && ended && at < shard.replay_buffer().oldest();
+        let may_be_gone = may_be_gone || self.reference.history.is_erased(self.shard, event);
         self.out.push(ExpectedEvent { at: at.0, what, may_be_gone });
     }
 
@@ -341,11 +342,4 @@ pub(crate) fn check_view(
         session.username
     );
     Ok(())
-}
-
-/// Positions of the messages that were stored in a channel.
-pub(crate) fn messages_of(reference: &ReferenceReplica, channel: ChannelId) -> Vec<Position> {
-    let is_stored = |kind: &EventKind| matches!(kind, EventKind::Message { target: Target::Channel { channel: of, .. }, number: 1.., .. } if *of == channel);
-    let events = reference.events(channel.shard).iter();
-    events.filter(|event| is_stored(&event.kind)).map(|event| event.position).collect()
 }

@@ -37,6 +37,8 @@ pub(crate) enum Fault {
     Backup,
     StuckReader,
     AbandonWorker,
+    Erase,
+    LimitHistory,
 }
 
 /// Minutes or, where the room doubts such jumps, weeks.
@@ -66,6 +68,8 @@ impl World {
         let rates = self.plan.faults;
         // The disk of a single node is corrupted when the node starts.
         let replicated = matches!(self.backend, LogBackend::Nodes(_));
+        // The other worker goes on, and lets the users of the abandoned one leave.
+        let has_spare_worker = matches!(self.backend, LogBackend::Disk(_)) && self.plan.workers > 1;
         vec![
             (rates.crash, Fault::Crash),
             (rates.power, Fault::Power),
@@ -74,7 +78,7 @@ impl World {
             (rates.cut, Fault::Cut),
             (rates.clock, Fault::Clock),
             (rates.stall, Fault::Stall),
-            (rates.stall / 2, Fault::AbandonWorker),
+            (if has_spare_worker { 2 * rates.stall } else { rates.stall / 2 }, Fault::AbandonWorker),
             (rates.block, Fault::Block),
             (rates.pause, Fault::Pause),
             (rates.drain, Fault::Drain),
@@ -92,6 +96,8 @@ impl World {
             (if replicated { rates.corrupt_disk } else { 0 }, Fault::CorruptDisk),
             (rates.backup, Fault::Backup),
             (rates.stuck_reader, Fault::StuckReader),
+            (rates.erase, Fault::Erase),
+            (rates.erase / 2, Fault::LimitHistory),
         ]
     }
 
@@ -117,6 +123,8 @@ impl World {
                 let (free, all) = (self.env.rng.below(16 << 10), self.env.rng.one_in(2));
                 host.faulty_disk.fill(free, all);
             }
+            (Fault::LimitHistory, _) => self.change_history_limits(),
+            (Fault::Erase, _) => self.erase_author(slot),
             (Fault::Backup, _) => return self.back_up_or_restore(),
             (Fault::Clock, backend) if self.env.rng.one_in(4) => {
                 self.env.correct_wall_clock();
@@ -259,11 +267,17 @@ impl World {
         }
     }
 
-    /// A worker stalls, and its clients give up on it. It reads their last command later, when their users may be gone.
+    /// A worker or its requests stall, and its clients give up on it. Their last command reaches the log later, when their
+    /// users may be gone.
     fn abandon_worker(&mut self, slot: usize) {
         let Some(node) = &mut self.node_slots[slot].node else { return };
         let worker = node.sim_workers.len() - 1;
-        node.sim_workers[worker].stalled_until_ms = self.env.now_ms() + self.env.rng.below(4_000);
+        let until_ms = self.env.now_ms() + self.env.rng.below(4_000);
+        if self.env.rng.one_in(3) {
+            node.sim_workers[worker].stalled_until_ms = until_ms;
+        } else {
+            (1..=self.plan.shards).for_each(|shard| node.sim_workers[worker].block(ShardId(shard), until_ms));
+        }
         let links = self.links.values_mut();
         for link in links.filter(|link| (link.slot, link.worker) == (slot, worker) && !link.dead) {
             link.send(format!("JOIN {}\r\n", self.env.rng.pick(crate::client::CHANNELS)).as_bytes());

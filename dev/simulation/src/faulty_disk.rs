@@ -85,6 +85,12 @@ impl FaultyDisk {
         copy
     }
 
+    /// Its files by name.
+    pub(crate) fn contents(&self) -> Vec<(String, Vec<u8>)> {
+        let files = self.disk.list().unwrap_or_default().into_iter();
+        files.filter_map(|file| Some((file.name.clone(), self.disk.read(&file.name).ok()?))).collect()
+    }
+
     /// Flips a bit within the first bytes of a file.
     pub(crate) fn flip_bit(&mut self, file: &str, bytes: u64, rng: &mut Rng) {
         self.disk.flip_bit(file, rng.below(bytes * 8));

@@ -21,6 +21,8 @@ pub(crate) enum Incident {
     OldDisk,
     /// A follower is cut off while it saves a snapshot, until it needs one of the leader.
     Lag,
+    /// A bit flips in the history of a voter.
+    DamagedChunk,
 }
 
 /// The voters of a shard, by slot.
@@ -36,13 +38,13 @@ impl World {
         self.run_until(|world| world.cluster().is_fully_replicated(3))?;
         self.activity = Activity::Clients;
         self.run_between(500, 1_500)?;
-        if incident != Incident::Lag && self.env.rng.one_in(3) {
+        let needs_chunks = matches!(incident, Incident::Lag | Incident::DamagedChunk);
+        if !needs_chunks && self.env.rng.one_in(3) {
             self.begin_quiet_period()?;
         }
         self.run_until(|world| world.cluster().is_fully_replicated(3))?;
         // The snapshots of the directory have no chunks.
-        let shards =
-            self.reference.shards().filter(|shard| incident != Incident::Lag || !shard.is_directory());
+        let shards = self.reference.shards().filter(|shard| !needs_chunks || !shard.is_directory());
         let shard = *self.env.rng.pick(&shards.collect::<Vec<_>>());
         let Some((leader, followers)) = self.cluster().voters(shard) else { return Ok(()) };
         let followers = self.env.rng.shuffled(followers);
@@ -54,6 +56,10 @@ impl World {
             Incident::LostDisks => self.lose_disks(),
             Incident::OldDisk => self.put_disk_back(&voters),
             Incident::Lag => self.lag(&voters),
+            Incident::DamagedChunk => {
+                let slot = *self.env.rng.pick(&[leader, voters.followers[0]]);
+                self.damage_chunk(slot, shard)
+            }
         }
     }
 

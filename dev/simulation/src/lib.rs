@@ -13,7 +13,7 @@
 //!
 //! A run has random faults, then heals and must settle. A replicated room may first meet one of the
 //! `incidents`, and before it heals a majority must make `progress` while the rest stays broken. Any
-//! room may have a `quiet` period.
+//! room may have a `quiet` period. Its `history` is audited throughout.
 //!
 //! # Faults that it does not find
 //!
@@ -24,6 +24,7 @@
 //!   operation does not depend on its size. `raft/tests/snapshot_transfer.rs` has one of 100 MB.
 //! - A room that is merely slow, or changes its leaders often: only ten seconds without a write count.
 //! - Wrong dates of messages. History must survive any clock, but nothing says which one is right.
+//! - Erased text that stays on the disk of a single node, and a slow read of history: reads take no time here.
 //! - Faults in the crates of the stores. The model replaces them, so a stuck reader tests only the
 //!   shared log and the sessions.
 //!

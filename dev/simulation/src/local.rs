@@ -96,7 +96,7 @@ impl LocalNodeLog {
         }
         entries.extend(begun);
         let member = log.identity().member;
-        let history = NodeHistory::open(Arc::new(log.snapshots().clone()), &latest);
+        let history = NodeHistory::open(Arc::new(log.snapshots().clone()), &latest, Box::new(Vec::new));
         let history = history.map_err(|error| failing(faulty_disk, &error.to_string()))?;
         let snapshot_writer = SnapshotWriter::new(history, log.snapshots().clone());
         let log = Self {

@@ -72,6 +72,19 @@ pub const ALL: &[KnownMutation] = &[
         &[RoomKind::Shared],
     ),
     known("a compaction loses the last message of a segment", Mutation::CompactionLosesLast, EVERY),
+    known("a read error is taken for the end of history", Mutation::ReadErrorEndsPage, EVERY),
+    known(
+        "a snapshot lists the segments of an old catalog",
+        Mutation::StaleCatalogSaved,
+        &[RoomKind::Shared],
+    ),
+    known("a higher maxAge brings messages back", Mutation::ExpiredReturn, &[RoomKind::SingleNode]),
+    known("an erasure forgets the earlier ones", Mutation::ErasureForgotten, &[RoomKind::SingleNode]),
+    known(
+        "erased text stays in segments",
+        Mutation::ErasedTextStays,
+        &[RoomKind::Replicated, RoomKind::Shared],
+    ),
     known("append without lineage", Mutation::AppendWithoutLineage, &[RoomKind::Lossy]),
     known("a restarted store continues with the same lineage", Mutation::LineageReused, &[RoomKind::Lossy]),
 ];

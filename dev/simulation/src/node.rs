@@ -7,7 +7,7 @@ use chat_log::{
     log::Request,
     recovery_point::{RecoveryPoint, RestoredState},
 };
-use chat_session::{BackgroundJobs, Now, Random, SessionConfig, SettingsRevision, Worker};
+use chat_session::{BackgroundJobs, DeletionRules, Now, Random, SessionConfig, SettingsRevision, Worker};
 use chat_state::{
     command::{Command, DirectoryCommand},
     deletions,
@@ -19,7 +19,7 @@ use contract::config::ConnectionLimits;
 use crate::{
     cluster::{Cluster, ConfiguredTolerance, RaftNodeLog},
     env::Env,
-    history::NodeHistory,
+    history::{NodeHistory, audit::Failure},
     local::{LocalHost, LocalNodeLog, LocalWork, OpenedLog},
     log_handle::LogHandle,
     plan::Plan,
@@ -79,7 +79,7 @@ pub(crate) enum NodeLog {
 }
 
 impl NodeLog {
-    fn history(&mut self) -> &mut NodeHistory {
+    pub(crate) fn history(&mut self) -> &mut NodeHistory {
         match self {
             Self::Local(log) => &mut log.snapshot_writer.history,
             Self::Store(store_log) => &mut store_log.handle.history,
@@ -111,7 +111,7 @@ pub(crate) struct Node {
     settled: bool,
     pub(crate) draining: bool,
     /// The node applied entries that the store has lost. It has to notice that, and to end.
-    has_lost_entries: bool,
+    pub(crate) has_lost_entries: bool,
     next_background_jobs_ms: u64,
 }
 
@@ -197,6 +197,10 @@ impl Node {
         }
         let mut background_jobs = BackgroundJobs::new(member, nonce, settings, SettingsRevision::Automatic)
             .with_max_level(program.level);
+        if plan.has_short_history {
+            background_jobs
+                .set_deletion_rules(DeletionRules { grace_period_ms: 0, ..DeletionRules::default() });
+        }
         if let LogBackend::Nodes(cluster) = backend {
             let ConfiguredTolerance { revision, node_failures } = cluster.tolerance;
             background_jobs = background_jobs.with_tolerance(revision, node_failures);
@@ -216,6 +220,12 @@ impl Node {
         };
         node.run_background_jobs(env.now());
         Ok(node)
+    }
+
+    /// The node reloads a file with these limits on history.
+    pub(crate) fn limit_history(&mut self, plan: &Plan, history_max_messages: u32, history_max_age_ms: u64) {
+        let settings = Settings { history_max_messages, history_max_age_ms, ..settings(plan) };
+        self.background_jobs.set_settings(settings, SettingsRevision::Automatic);
     }
 
     pub(crate) fn accepts_clients(&self) -> bool {
@@ -372,7 +382,10 @@ impl Node {
                 }
             }
             Work::Tick { worker } => {
-                self.sim_workers[worker].use_segments(now).map_err(|error| backend.unreadable(&error))?;
+                self.use_history(worker, env, reference).map_err(|failure| match failure {
+                    Failure::Unreadable(error) => backend.unreadable(&error),
+                    Failure::Wrong(violation) => Stop::Broken(violation),
+                })?;
                 self.sim_workers[worker].tick(now);
             }
             Work::BackgroundJobs => {
@@ -380,7 +393,10 @@ impl Node {
                 if let NodeLog::Raft(raft_log) = &mut self.log {
                     raft_log.handle.settle(env)?;
                 }
-                self.log.history().writer.compact();
+                self.log.history().compact(&mut env.rng);
+                if self.log.handle().is_some() {
+                    self.background_jobs.want_sweeps(self.log.history().writer.waiting_shards());
+                }
                 self.set_leadership();
                 let requests = self.background_jobs.tick(&self.sim_workers[0].worker, now);
                 self.sim_workers[0].enqueue(requests);

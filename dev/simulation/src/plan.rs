@@ -63,6 +63,8 @@ pub(crate) struct Plan {
     pub(crate) mixes_versions: bool,
     /// Some nodes start with history limits that are far too low. No message may go within the grace period.
     pub(crate) has_bad_merges: bool,
+    /// Messages are erased, and the limits on history change without a grace period.
+    pub(crate) has_short_history: bool,
     /// Strikes before the random faults begin.
     pub(crate) incident: Option<Incident>,
     /// Step before which a quiet period begins.
@@ -133,6 +135,8 @@ pub(crate) struct Faults {
     pub(crate) transfer_leadership: u64,
     /// The number of node failures to tolerate changes.
     pub(crate) change_tolerance: u64,
+    /// The messages of somebody who has left are erased.
+    pub(crate) erase: u64,
 }
 
 impl Faults {
@@ -226,8 +230,14 @@ impl Plan {
             RoomKind::Shared | RoomKind::Lossy => 1 + rng.index(4),
         };
         let starts_healthy = room == RoomKind::Replicated && !rng.one_in(4);
-        let incidents =
-            [Incident::Outage, Incident::Bridge, Incident::LostDisks, Incident::OldDisk, Incident::Lag];
+        let incidents = [
+            Incident::Outage,
+            Incident::Bridge,
+            Incident::LostDisks,
+            Incident::OldDisk,
+            Incident::Lag,
+            Incident::DamagedChunk,
+        ];
         let incident = (starts_healthy && !rng.one_in(3)).then(|| *rng.pick(&incidents));
         let mut plan = Self {
             nodes,
@@ -239,6 +249,7 @@ impl Plan {
             // A log that is full sheds history, and one that goes back may forget that it has grace periods.
             has_bad_merges: room != RoomKind::Lossy
                 && faults.full_disk + faults.full_store + faults.backup == 0,
+            has_short_history: false,
             incident,
             quiet_at: None,
             steps: match room {
@@ -277,6 +288,14 @@ impl Plan {
             // The log must be compacted within seconds.
             (plan.shards, plan.snapshot_bytes, plan.background_step_ms) = (1, 1 << 10, Some(10));
             (plan.clients, plan.sync_ms, plan.latency_ms) = (6, 2, 3);
+        }
+        if incident == Some(Incident::DamagedChunk) {
+            (plan.shards, plan.snapshot_bytes, plan.mixes_versions) = (1, 1 << 10, false);
+        }
+        // A log that goes back may lose its feature level.
+        if room != RoomKind::Lossy && plan.faults.backup == 0 && rng.one_in(4) {
+            (plan.has_short_history, plan.has_bad_merges, plan.mixes_versions) = (true, false, false);
+            plan.faults.erase = 8;
         }
         plan
     }

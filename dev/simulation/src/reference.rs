@@ -20,6 +20,7 @@ use chat_state::{
 
 use crate::{
     client::first_word,
+    history::model::PlainHistory,
     versions::needs,
     violation::{Violation, ensure},
 };
@@ -37,6 +38,7 @@ pub(crate) struct ReferenceReplica {
     pub(crate) directory: Directory,
     /// Shards 1..=S.
     pub(crate) channels: Vec<ChannelShard>,
+    pub(crate) history: PlainHistory,
     entries: BTreeMap<ShardId, Vec<Arc<Entry>>>,
     events: BTreeMap<ShardId, Vec<Arc<Event>>>,
     states: BTreeMap<(ShardId, Index), u64>,
@@ -52,7 +54,7 @@ pub(crate) struct ReferenceReplica {
 }
 
 impl ReferenceReplica {
-    pub(crate) fn new(shards: u16, lineage: Lineage) -> Self {
+    pub(crate) fn new(shards: u16, lineage: Lineage, follows_limits: bool) -> Self {
         Self {
             lineage,
             order: Vec::new(),
@@ -60,6 +62,7 @@ impl ReferenceReplica {
             losses: 0,
             directory: Directory::new(lineage),
             channels: (1..=shards).map(|n| ChannelShard::new(ShardId(n), shards, lineage)).collect(),
+            history: PlainHistory::new(follows_limits),
             entries: BTreeMap::new(),
             events: BTreeMap::new(),
             states: BTreeMap::new(),
@@ -126,6 +129,11 @@ impl ReferenceReplica {
         })
     }
 
+    /// Whether the user has left every shard.
+    pub(crate) fn is_released(&self, user: UserId) -> bool {
+        self.released.contains(&user)
+    }
+
     /// Whether the user is leaving or has left.
     pub(crate) fn is_leaving(&self, username: &str) -> bool {
         self.user(username).is_some_and(|user| self.directory.user(user).is_none())
@@ -148,7 +156,11 @@ impl ReferenceReplica {
         self.order.push((shard, Arc::clone(entry)));
         match shard {
             ShardId::DIRECTORY => self.directory.begin(entry),
-            ShardId(n) => self.channels[usize::from(n) - 1].begin(entry),
+            ShardId(n) => {
+                let channels = &mut self.channels[usize::from(n) - 1];
+                channels.begin(entry);
+                self.history.age(channels);
+            }
         }
         for proposal in &entry.proposals {
             let stale = self.is_stale_expiry(&proposal.command);
@@ -168,6 +180,9 @@ impl ReferenceReplica {
                 Outcome::Applied(event) => {
                     ensure!(!stale, Identity, "an outdated expiry ended a session: {:?}", proposal.command);
                     self.record_event(shard, &event)?;
+                    if let Some(at) = usize::from(shard.0).checked_sub(1) {
+                        self.history.record(&self.channels[at], &proposal.command, &event);
+                    }
                 }
                 Outcome::Refused(refusal) => self.refused(shard, proposal, &refusal)?,
                 Outcome::Repeated => {}
@@ -175,7 +190,11 @@ impl ReferenceReplica {
         }
         match shard {
             ShardId::DIRECTORY => self.directory.end(),
-            ShardId(n) => self.channels[usize::from(n) - 1].end(),
+            ShardId(n) => {
+                let channels = &mut self.channels[usize::from(n) - 1];
+                channels.end();
+                self.history.end(channels);
+            }
         }
         self.check_levels()?;
         if entry.index.0.is_multiple_of(COMPARE_EVERY) {
@@ -188,7 +207,7 @@ impl ReferenceReplica {
     /// Goes back to the log's first entries: the rest was lost.
     pub(crate) fn rewind(&mut self, kept: usize) -> Result<(), Violation> {
         let shards = u16::try_from(self.channels.len()).expect("shards are numbered by u16");
-        let before = std::mem::replace(self, Self::new(shards, self.lineage));
+        let before = std::mem::replace(self, Self::new(shards, self.lineage, self.history.follows_limits));
         for (shard, entry) in before.order.iter().take(kept) {
             self.apply(*shard, entry)?;
         }

@@ -4,6 +4,7 @@ use crate::{
     client::{Client, check_accounts},
     client_link::Link,
     expected,
+    history::audit,
     node::LogBackend,
     violation::{Violation, ensure},
     world::{HEALING_STEPS, NodeSlot, World},
@@ -92,7 +93,7 @@ impl World {
         for sim_worker in
             self.node_slots.iter().flat_map(|slot| &slot.node).flat_map(|node| &node.sim_workers)
         {
-            crate::history::check_pages(&sim_worker.worker, &sim_worker.segments, &self.reference)?;
+            audit::check_all(sim_worker.worker.channels(), &sim_worker.segments, &self.reference.history)?;
         }
         check_accounts(&self.reference)?;
         self.check_replicas()?;

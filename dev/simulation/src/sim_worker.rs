@@ -69,21 +69,22 @@ impl SimWorker {
         self.collect();
     }
 
-    /// Answers the queries that wait, and frees the messages that segments have.
-    pub(crate) fn use_segments(&mut self, now: Now) -> Result<(), HistoryError> {
+    /// Answers the queries that wait, and frees the messages that segments have. Fails unless an error `is_excused`.
+    pub(crate) fn use_segments(
+        &mut self,
+        now: Now,
+        is_excused: impl Fn(&HistoryError) -> bool,
+    ) -> Result<(), HistoryError> {
         for job in self.worker.take_history_jobs() {
             let mut failure = None;
             let read = job
                 .run(|query| self.segments.answer(query).map_err(|error| failure.insert(error).to_string()));
-            failure.map_or(Ok(()), Err)?;
+            failure.filter(|error| !is_excused(error)).map_or(Ok(()), Err)?;
             self.worker.history_read(read, now);
         }
         for (at, shard) in self.segments.shards().enumerate() {
-            let seen = self.worker.channels()[at].stored_through();
-            let catalog = self.segments.reload(shard)?;
-            if catalog.through < seen {
-                return Err(HistoryError::Lost { shard, found: catalog.through, seen });
-            }
+            let catalog = self.segments.catalog(shard);
+            catalog.check_reaches(shard, self.worker.channels()[at].stored_through())?;
             self.worker.history_stored(shard, catalog.lineage, catalog.through);
         }
         Ok(())

@@ -112,7 +112,7 @@ impl World {
         };
         let node_slots = (0..plan.nodes).map(node_slot).collect();
         Self {
-            reference: ReferenceReplica::new(plan.shards, lineage),
+            reference: ReferenceReplica::new(plan.shards, lineage, plan.has_short_history),
             plan,
             env,
             backend,
@@ -155,7 +155,8 @@ impl World {
             self.restart_store()?;
         }
         self.run_until(|world| world.is_up())?;
-        self.check_replicas()
+        self.check_replicas()?;
+        self.check_purge()
     }
 
     /// Takes steps until the room is in a state that it must reach by itself.

@@ -41,6 +41,9 @@ fn no_seed_violates_an_invariant() {
         all.disks_put_back,
         all.majority_writes,
         all.quiet_periods,
+        all.erasures,
+        all.chunks_damaged,
+        all.hours_until_purged,
     ];
     assert!(
         counts.iter().all(|count| *count > 0),

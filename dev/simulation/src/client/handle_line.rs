@@ -463,7 +463,9 @@ impl Client {
     }
 
     fn check_history(&self, batch: &Batch, reference: &ReferenceReplica) -> Result<(), Violation> {
-        let newest = self.newest_message.get(&batch.target).copied();
+        let of_target = channel_shard(&batch.target, reference.shards().last().map_or(1, |last| last.0));
+        let exists = |position: &u64| !reference.history.is_gone(of_target, Position(*position));
+        let newest = self.newest_message.get(&batch.target).copied().filter(exists);
         let Some(&(shard, first)) = batch.history.first() else {
             ensure!(newest.is_none(), Reading, "history is empty, but the client saw {newest:?}");
             return Ok(());
@@ -477,12 +479,12 @@ impl Client {
         };
         let channel = reference.event(shard, Position(first)).and_then(|event| of(event));
         let all = reference.events(shard).iter().filter(|event| channel.is_some() && of(event) == channel);
+        let received: Vec<u64> = batch.history.iter().map(|(_, position)| *position).collect();
         let expected: Vec<u64> = all
             .map(|event| event.position.0)
-            .skip_while(|position| *position < first)
-            .take(batch.history.len())
+            .filter(|position| *position >= first && (received.contains(position) || exists(position)))
+            .take(received.len())
             .collect();
-        let received: Vec<u64> = batch.history.iter().map(|(_, position)| *position).collect();
         ensure!(received == expected, Reading, "history has {received:?}, the log has {expected:?}");
         let last = received.last().copied();
         ensure!(last >= newest, Reading, "history ends at {last:?}, but the client saw {newest:?}");

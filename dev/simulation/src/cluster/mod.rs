@@ -11,14 +11,14 @@ mod stepping_disk;
 mod threads;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicI64, Ordering},
     },
 };
 
-use chat_log::disk::memory::Loss;
+use chat_log::{disk::memory::Loss, snapshot::SnapshotStore};
 use chat_raft::placement::target_voter_count;
 use chat_state::{
     directory::{Directory, Tolerance},
@@ -56,6 +56,8 @@ pub(crate) struct Cluster {
     turn_ms: u64,
     rng: Rng,
     operator: SimOperator,
+    /// The history of each slot, as its last process has opened it.
+    chunks: Arc<Mutex<BTreeMap<usize, SnapshotStore>>>,
     /// The value in the nodes' configuration file when they start.
     pub(crate) tolerance: ConfiguredTolerance,
 }
@@ -109,6 +111,7 @@ impl Cluster {
             turn_ms: plan.turn_ms,
             rng: rng.fork(),
             operator: SimOperator::default(),
+            chunks: Arc::default(),
             tolerance: ConfiguredTolerance { revision: 1, node_failures: plan.tolerate },
         }
     }
@@ -348,7 +351,7 @@ impl Cluster {
         self.crash(slot, Loss::Nothing);
         let SimHost { faulty_disk, corrupted_member, .. } = &mut self.hosts[slot];
         let files: Vec<_> = faulty_disk.disk().list().unwrap_or_default();
-        // A start does not read all chunks, and nothing here repairs them.
+        // A start does not read all chunks. Their damage is an incident of its own.
         let files: Vec<_> =
             files.into_iter().filter(|file| file.length > 0 && !file.name.starts_with("chunk-")).collect();
         if !files.is_empty() {

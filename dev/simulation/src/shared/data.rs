@@ -119,6 +119,11 @@ impl Head {
         self.entries.front().map_or(Index(self.last.0 + 1), |entry| entry.index)
     }
 
+    pub(super) fn contents(&self) -> impl Iterator<Item = &[u8]> {
+        let saved = self.saved.iter().flat_map(|saved| saved.chunks.iter().chain([&saved.snapshot.state]));
+        saved.map(Vec::as_slice).chain(self.entries.iter().map(|entry| &entry.payload[..]))
+    }
+
     pub(super) fn entry(&self, index: Index) -> Option<&Arc<StoredEntry>> {
         let at = usize::try_from(index.0.checked_sub(self.first().0)?).ok()?;
         self.entries.get(at)

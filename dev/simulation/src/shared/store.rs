@@ -121,6 +121,14 @@ impl Store {
         Arc::clone(&self.chunks)
     }
 
+    /// Its entries, snapshots and chunks, each with the name of its shard.
+    pub(crate) fn contents(&self) -> Vec<(String, Vec<u8>)> {
+        let of = |shard| {
+            self.in_memory.head(shard).contents().map(move |bytes| (format!("shard {shard}"), bytes.to_vec()))
+        };
+        self.in_memory.shards().flat_map(of).collect()
+    }
+
     /// Whether the store has ever lost entries.
     pub(crate) fn has_lost(&self) -> bool {
         self.losses > 0

@@ -1,0 +1,91 @@
+//! Erasures, changes of the limits, and damage to the chunks of a member.
+
+use std::collections::BTreeSet;
+
+use chat_history::Verifier;
+use chat_log::log::Request;
+use chat_state::{
+    channels::history::SEGMENTS_SINCE,
+    command::{ChannelCommand, Command},
+    ids::ShardId,
+};
+
+use super::NodeHistory;
+use crate::{violation::Violation, world::World};
+
+impl World {
+    /// A node erases the messages of somebody who has left, as it does for an account.
+    pub(crate) fn erase_author(&mut self, slot: usize) {
+        let shard = self.env.rng.pick(&self.reference.channels).shard();
+        let messages = self
+            .reference
+            .events(shard)
+            .iter()
+            .filter(|event| !self.reference.history.is_erased(shard, event));
+        let authors = messages.filter_map(|event| event.author()?.guest());
+        let left: Vec<_> = authors.filter(|user| self.reference.is_released(*user)).collect();
+        let Some(node) = self.node_slots[slot].node.as_mut().filter(|node| node.accepts_clients()) else {
+            return;
+        };
+        if left.is_empty() || self.reference.lowest_level() < SEGMENTS_SINCE {
+            let client = self.env.rng.index(self.clients.len());
+            self.clients[client].quits_next |= self.env.rng.one_in(2);
+            return;
+        }
+        let command =
+            Command::Channel(ChannelCommand::Erase { users: BTreeSet::from([*self.env.rng.pick(&left)]) });
+        let directory_position = node.sim_workers[0].worker.directory().position();
+        node.sim_workers[0].enqueue(vec![(shard, Request { origin: None, directory_position, command })]);
+        self.counts.erasures += 1;
+    }
+
+    /// All nodes get other limits, lower or higher.
+    pub(crate) fn change_history_limits(&mut self) {
+        let max_messages = *self.env.rng.pick(&[5, 40, 10_000, 10_000]);
+        let max_age_ms = *self.env.rng.pick(&[2_000, 6_000, 1 << 29, 1 << 29]);
+        if self.reference.lowest_level() >= SEGMENTS_SINCE {
+            let nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
+            nodes.for_each(|node| node.limit_history(&self.plan, max_messages, max_age_ms));
+        }
+    }
+
+    /// Flips a bit in a chunk of a running member, which has to repair it while clients read.
+    pub(crate) fn damage_chunk(&mut self, slot: usize, shard: ShardId) -> Result<(), Violation> {
+        let listed = |world: &mut Self| {
+            world.history_at(slot).map(|history| history.store.catalog(shard).files()).unwrap_or_default()
+        };
+        if !self.run_at_most(10_000, |world| listed(world).len() > 1)? {
+            return Ok(());
+        }
+        let chunks = listed(self);
+        let chunk = *self.env.rng.pick(&chunks);
+        let files = self.cluster().faulty_disk(slot).disk().list().unwrap_or_default();
+        let Some(file) = files.into_iter().find(|file| file.name.ends_with(&format!("-{:08x}", chunk.crc)))
+        else {
+            return Ok(());
+        };
+        self.env.note(format_args!("{} of node {slot} is damaged", file.name));
+        let mut rng = self.env.rng.fork();
+        self.cluster().faulty_disk(slot).flip_bit(&file.name, file.length, &mut rng);
+        self.counts.chunks_damaged += 1;
+        let found_at_ms = self.env.now_ms() + rng.below(3_000);
+        self.run_until(|world| {
+            let is_due = world.env.now_ms() >= found_at_ms;
+            let read = world.cluster().faulty_disk(slot).disk().read(&file.name);
+            let Some(history) = world.history_at(slot) else { return false };
+            // It stays until no snapshot lists it, unless the repair has written the same chunk.
+            history.is_damaged = read.is_ok_and(|bytes| crc32c::crc32c(&bytes) != chunk.crc);
+            let is_unnoticed = history.store.damaged(shard).is_empty()
+                && history.store.catalog(shard).files().contains(&chunk);
+            if history.is_damaged && is_due && is_unnoticed {
+                let mut verifier = Verifier::default();
+                while verifier.step(&history.store).is_some() {}
+            }
+            !history.is_damaged
+        })
+    }
+
+    fn history_at(&mut self, slot: usize) -> Option<&mut NodeHistory> {
+        Some(self.node_slots[slot].node.as_mut()?.log.history())
+    }
+}

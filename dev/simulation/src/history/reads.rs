@@ -1,0 +1,66 @@
+//! A disk or store that fails a single read.
+
+use std::{
+    ops::Range,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use chat_log::{
+    chunks::{ChunkError, Chunks},
+    snapshot::{ChunkRef, NewChunk},
+};
+use chat_state::ids::ShardId;
+
+pub(super) const TIMEOUT: &str = "the read has timed out";
+
+pub(super) struct FailingReads {
+    chunks: Arc<dyn Chunks>,
+    /// Reads that succeed before one fails.
+    left: Mutex<Option<u64>>,
+}
+
+impl FailingReads {
+    pub(super) fn over(chunks: Arc<dyn Chunks>) -> Self {
+        Self { chunks, left: Mutex::default() }
+    }
+
+    /// Runs a function whose read fails after so many others.
+    pub(super) fn failing<T>(&self, after: u64, run: impl FnOnce() -> T) -> T {
+        *self.left() = Some(after);
+        let result = run();
+        *self.left() = None;
+        result
+    }
+
+    fn left(&self) -> MutexGuard<'_, Option<u64>> {
+        self.left.lock().expect("the simulation has one thread")
+    }
+}
+
+impl Chunks for FailingReads {
+    fn read(&self, shard: ShardId, chunk: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
+        let left = *self.left();
+        *self.left() = left.and_then(|left| left.checked_sub(1));
+        if left == Some(0) {
+            Err(ChunkError::Unavailable(TIMEOUT.to_owned()))
+        } else {
+            self.chunks.read(shard, chunk, range)
+        }
+    }
+
+    fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
+        self.chunks.catalog(shard)
+    }
+
+    fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
+        self.chunks.write(shard, chunk)
+    }
+
+    fn has_space_for(&self, bytes: u64) -> bool {
+        self.chunks.has_space_for(bytes)
+    }
+
+    fn discard(&self, shard: ShardId, chunk: &ChunkRef) {
+        self.chunks.discard(shard, chunk);
+    }
+}

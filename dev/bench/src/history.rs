@@ -1,19 +1,23 @@
 //! A node with a long history under a memory limit: its memory, its start, old pages, space, backup and restore.
 
+mod backup;
+mod writer;
+
 use std::{
     fs,
     io::Write,
-    os::unix::fs::PermissionsExt,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use fixtures::MemoryLimit;
+use harness::wait_until;
 
+use self::writer::{ACCOUNTS, CHANNELS, Writer};
 use crate::{
-    backup::{self, Writer},
     load::{
         ANSWERED_WITHIN,
         irc::{self, Echo},
@@ -36,83 +40,108 @@ pub(crate) struct Options {
     /// Memory limit of the node, the backup and the restore, each in a cgroup. Needs root; 0 for none.
     #[arg(long, default_value_t = 256)]
     memory_mib: u64,
+    /// The accounts stay in their channels while they are not connected, so that the room has 10,000 users.
+    #[arg(long)]
+    always_on: bool,
+    /// Fail if a start takes more than 5 s, or the 99th percentile of the pages more than 20 ms, or if the segments
+    /// have more than 100 bytes for a message.
+    #[arg(long)]
+    check: bool,
 }
 
 const SHARDS: u16 = 4;
-const CHANNELS: usize = 500;
-const WRITERS: usize = 50;
-/// So each channel has five writers.
-const CHANNELS_PER_WRITER: usize = 50;
+/// Accounts that are connected at a time, so that each channel has two writers.
+const WRITERS: usize = 100;
 /// Messages that each writer sends before it reads their acknowledgements.
-const AT_ONCE: usize = 40;
+const AT_ONCE: usize = 20;
 const PAGES: usize = 500;
 const PAGE_MESSAGES: usize = 50;
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let limit = (options.memory_mib > 0).then(|| Limit::new(options, directory.path())).transpose()?;
-    let program = limit.as_ref().map_or(&options.chat_node, |limit| &limit.program);
+    let limit = (options.memory_mib > 0).then(|| MemoryLimit::new(&options.chat_node, options.memory_mib));
+    let limit = limit.transpose().context("cannot create a cgroup: run as root, or with --memory-mib 0")?;
+    let program = limit.as_ref().map_or_else(|| options.chat_node.clone(), MemoryLimit::program);
     let server = options.store.map(StoreKind::start);
     let mut room = match options.store.zip(server.as_deref()) {
-        Some((kind, server)) => Room::start_over(program, kind, server, 1, SHARDS)?,
-        None => Room::start(program, 1, SHARDS)?,
+        Some((kind, server)) => Room::start_over(&program, kind, server, 1, SHARDS)?,
+        None => Room::start(&program, 1, SHARDS)?,
     };
+    let data = server.as_ref().map_or_else(|| room.data_dir(0), |server| server.data());
+    let measured = configure(&mut room, &directory.path().join("accounts"))
+        .and_then(|()| print_rows(&mut room, &data, options))
+        .and_then(|()| backup::print(&room, &program, options.store));
+    measured.with_context(|| {
+        let log = room.log_text(0).unwrap_or_default();
+        let lines: Vec<_> = log.lines().collect();
+        let last = lines[lines.len().saturating_sub(10)..].join("\n");
+        let end = room.exit_status(0).map_or("runs".to_owned(), |status| format!("has ended with {status}"));
+        format!("the node {end}. Its last lines:\n{last}\n")
+    })
+}
+
+fn configure(room: &mut Room, accounts: &Path) -> Result<()> {
     let channel = |n| serde_json::from_value(serde_json::json!({"name": format!("#room{n}")}));
     room.chat.channels = (0..CHANNELS).map(channel).collect::<Result<_, _>>()?;
     room.chat.history.max_bytes = Some("100Gi".to_owned());
-    room.serves_backups = true;
+    writer::create_accounts(accounts)?;
+    (room.serves_backups, room.accounts) = (true, Some(accounts.to_owned()));
     room.kill(0);
     room.start_nodes()?;
+    // Each account is an event of the directory.
+    wait_until("the accounts exist", || (room.status(0)?.shards[0].position > ACCOUNTS as u64).then_some(()))
+}
+
+/// `data` is the directory of the node or the store.
+fn print_rows(room: &mut Room, data: &Path, options: &Options) -> Result<()> {
     println!(
-        "| messages | written a second | node's peak, MiB | start, s | page p50, ms | page p99, ms | bytes a message \
-         |\n|---|---|---|---|---|---|---|"
+        "| messages | written a second | node's peak, MiB | start, s | page p50, ms | page p99, ms | segments, bytes a \
+         message | all files, bytes a message |\n|---|---|---|---|---|---|---|---|"
     );
     let (mut written, mut times) = (0, Vec::new());
     for total in [options.messages / 10, options.messages] {
-        let (began, before) = (Instant::now(), written);
-        written += fill(&room, total.saturating_sub(written), &mut times)?;
-        let rate = (written - before) as f64 / began.elapsed().as_secs_f64();
+        let (began, new) = (Instant::now(), total.saturating_sub(written).div_ceil(ACCOUNTS));
+        fill(room, new, options.always_on, &mut times)?;
+        let rate = (new * ACCOUNTS) as f64 / began.elapsed().as_secs_f64();
+        written += new * ACCOUNTS;
         let peak = peak_memory(room.process(0)?.id())?;
         room.kill(0);
-        forget_cached_files(&room.data_dir(0))?;
+        let files = forget_cached_files(data)? as f64 / written as f64;
         let began = Instant::now();
         room.start_nodes()?;
         let start = began.elapsed().as_secs_f64();
-        let [median, p99] = read_pages(&room, &times)?.map(|time| time.as_secs_f64() * 1e3);
+        let [median, p99] = read_pages(room, &times)?.map(|time| time.as_secs_f64() * 1e3);
         let peak = peak.max(peak_memory(room.process(0)?.id())?) >> 20;
-        let bytes = stored_bytes(&room)? / written as f64;
-        println!("| {written} | {rate:.0} | {peak} | {start:.1} | {median:.1} | {p99:.1} | {bytes:.0} |");
+        let bytes = room.segment_bytes(0)? as f64 / written as f64;
+        println!(
+            "| {written} | {rate:.0} | {peak} | {start:.1} | {median:.1} | {p99:.1} | {bytes:.0} | {files:.0} |"
+        );
+        ensure!(
+            !options.check || (start <= 5.0 && p99 <= 20.0 && bytes <= 100.0),
+            "this row misses a goal of --check"
+        );
     }
     println!();
-    let restored = options.store.map(StoreKind::start);
-    let config = harness::node::config_file(&room.data_dir(0));
-    let mut writer = Writer::join(room.irc(0), "writer", 0..1)?;
-    // The restore reads the address of its store from the node's file, and the node must keep its own.
-    let url_file = directory.path().join("url");
-    let mut text = fs::read_to_string(config)?;
-    if let Some(server) = &restored {
-        fs::write(&url_file, server.url())?;
-        text = text.replace(&*room.url_file(0).to_string_lossy(), &url_file.to_string_lossy());
-    }
-    let config = directory.path().join("restore.yaml");
-    fs::write(&config, text)?;
-    backup::print_rounds(&room, (|| Command::new(program), &config), &mut writer, 1)
+    Ok(())
 }
 
-/// Returns the number of messages. Notes the time of each round.
-fn fill(room: &Room, messages: usize, times: &mut Vec<String>) -> Result<usize> {
-    let join = |n: usize| {
-        let first = n * CHANNELS_PER_WRITER % CHANNELS;
-        Writer::join(room.irc(0), &format!("writer{}x{n}", times.len()), first..first + CHANNELS_PER_WRITER)
-    };
-    let mut writers = (0..WRITERS).map(join).collect::<Result<Vec<_>>>()?;
-    let rounds = messages.div_ceil(WRITERS * AT_ONCE);
-    for round in 0..rounds {
-        times.push(jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string());
-        writers.iter_mut().try_for_each(|writer| writer.send(round * AT_ONCE..(round + 1) * AT_ONCE))?;
-        writers.iter_mut().try_for_each(|writer| writer.wait_for_own(AT_ONCE))?;
+/// Each account signs in once, and writes so many messages. Notes the time of each round.
+fn fill(room: &Room, messages: usize, always_on: bool, times: &mut Vec<String>) -> Result<()> {
+    let seed = times.len() as u64;
+    for first in (0..ACCOUNTS).step_by(WRITERS) {
+        let connect = |account| Writer::connect(room.irc(0), account, seed, always_on);
+        let mut writers = (first..first + WRITERS).map(connect).collect::<Result<Vec<_>>>()?;
+        writers.iter_mut().try_for_each(Writer::wait_until_ready)?;
+        for count in (0..messages).step_by(AT_ONCE).map(|sent| AT_ONCE.min(messages - sent)) {
+            times.push(jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string());
+            writers.iter_mut().try_for_each(|writer| writer.send(count))?;
+            writers.iter_mut().try_for_each(|writer| writer.wait_for_own(count))?;
+        }
+        writers.into_iter().try_for_each(Writer::quit)?;
     }
-    Ok(rounds * WRITERS * AT_ONCE)
+    let users = room.status(0).context("the node does not answer")?.users;
+    ensure!(!always_on || users as usize >= ACCOUNTS, "only {users} accounts have stayed in their channels");
+    Ok(())
 }
 
 /// Median and 99th percentile of full pages, each of another channel and time.
@@ -140,62 +169,20 @@ fn read_pages(room: &Room, times: &[String]) -> Result<[Duration; 2]> {
     Ok([durations[PAGES / 2], durations[PAGES * 99 / 100]])
 }
 
-fn stored_bytes(room: &Room) -> Result<f64> {
-    let metrics = harness::admin::Admin::at(room.admin(0)).metrics()?;
-    let line = metrics.lines().find_map(|line| line.strip_prefix(contract::metrics::HISTORY_STORED_BYTES));
-    Ok(line.context("the node does not report its segments")?.trim().parse()?)
-}
-
 fn peak_memory(id: u32) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{id}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? << 10)
 }
 
-/// A store's own cache stays warm.
-fn forget_cached_files(directory: &Path) -> Result<()> {
-    for file in fs::read_dir(directory).into_iter().flatten() {
-        rustix::fs::fadvise(fs::File::open(file?.path())?, 0, None, rustix::fs::Advice::DontNeed)?;
+/// Takes the files out of the page cache, and returns their size on the disk. A store's own cache stays warm.
+fn forget_cached_files(path: &Path) -> Result<u64> {
+    // A store may remove a file meanwhile.
+    let Ok(file) = fs::File::open(path) else { return Ok(0) };
+    if path.is_dir() {
+        return fs::read_dir(path)?.map(|entry| forget_cached_files(&entry?.path())).sum();
     }
-    Ok(())
-}
-
-/// A program that runs `chat-node` in a new cgroup each time.
-struct Limit {
-    program: PathBuf,
-    cgroup: PathBuf,
-}
-
-impl Limit {
-    fn new(options: &Options, directory: &Path) -> Result<Self> {
-        let version1 = Path::new("/sys/fs/cgroup/memory");
-        let (root, file) = if version1.is_dir() {
-            (version1, "memory.limit_in_bytes")
-        } else {
-            (Path::new("/sys/fs/cgroup"), "memory.max")
-        };
-        let cgroup = root.join(format!("chat-bench-{}", std::process::id()));
-        fs::create_dir(&cgroup).context("cannot create a cgroup: run as root, or with --memory-mib 0")?;
-        let limit = Self { program: directory.join("chat-node"), cgroup };
-        if !version1.is_dir() {
-            fs::write(limit.cgroup.join("cgroup.subtree_control"), "+memory")?;
-        }
-        let script = format!(
-            "#!/bin/sh -e\nown='{}'/$$\nmkdir \"$own\"\necho {} >\"$own/{file}\"\necho $$ >\"$own/cgroup.procs\"\nexec '{}' \"$@\"\n",
-            limit.cgroup.display(),
-            options.memory_mib << 20,
-            options.chat_node.display()
-        );
-        fs::write(&limit.program, script)?;
-        fs::set_permissions(&limit.program, fs::Permissions::from_mode(0o755))?;
-        Ok(limit)
-    }
-}
-
-impl Drop for Limit {
-    fn drop(&mut self) {
-        let children = fs::read_dir(&self.cgroup).into_iter().flatten().flatten().map(|entry| entry.path());
-        // Fails for the cgroup's files, which go with it.
-        children.chain([self.cgroup.clone()]).for_each(|path| drop(fs::remove_dir(path)));
-    }
+    file.sync_data()?;
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
+    Ok(file.metadata()?.blocks() * 512)
 }

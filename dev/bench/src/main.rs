@@ -2,12 +2,11 @@
 //! rounds are interleaved, every row has the same payload, rate and sockets, and a run fails if it
 //! loses or duplicates a message.
 //!
-//! - Commands: `backup.rs`, `commit.rs`, `crowd.rs`, `failover.rs`, `faults/mod.rs`, `history.rs`, `idle.rs`,
+//! - Commands: `commit.rs`, `crowd.rs`, `failover.rs`, `faults/mod.rs`, `history.rs`, `idle.rs`,
 //!   `stateless.rs`.
 //! - What they start: `room.rs`, `store.rs`, and for comparison `bare.rs`, `etcd.rs`, `nats.rs`.
 //! - How they measure: `load/mod.rs`, `process.rs`, `table.rs`.
 
-mod backup;
 mod bare;
 mod commit;
 mod crowd;
@@ -58,9 +57,7 @@ enum BenchCommand {
     Crowd(crowd::Options),
     /// Measure the processor time and memory of nodes in rooms where nobody writes, and failovers there.
     Idle(idle::Options),
-    /// Measure a backup and a restore of a room with a large history.
-    Backup(backup::Options),
-    /// Measure a node with a long history under a memory limit.
+    /// Measure a node with a long history under a memory limit, its backup and its restore.
     History(history::Options),
     /// Many clients. `crowd` starts it itself.
     #[command(hide = true)]
@@ -85,7 +82,6 @@ fn main() -> ExitCode {
         BenchCommand::Crowd(options) => crowd::run(&options),
         BenchCommand::History(options) => history::run(&options),
         BenchCommand::Idle(options) => idle::run(&options),
-        BenchCommand::Backup(options) => backup::run(&options),
         BenchCommand::CrowdMembers(options) => crowd::run_members(&options),
         BenchCommand::BareRelay(options) => bare::run(&options),
     };

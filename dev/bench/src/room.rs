@@ -45,6 +45,10 @@ pub(crate) struct Room {
     pub(crate) serves_backups: bool,
     /// Their settings, in the same way.
     pub(crate) chat: contract::config::ChatSettings,
+    /// The directory of their managed accounts, in the same way.
+    pub(crate) accounts: Option<PathBuf>,
+    /// Whether nodes that were built with assertions write tiny segments, in the same way.
+    pub(crate) has_small_segments: bool,
 }
 
 /// A node of the room. Changes of its fields take effect at its next start.
@@ -112,7 +116,17 @@ impl Room {
         let nodes = (0..nodes).map(node).collect();
         let mut chat = contract::config::ChatSettings::default();
         chat.history.max_messages = 1_000_000;
-        Ok(Self { chat, nodes, directory, program: program.to_owned(), store, shards, serves_backups: false })
+        Ok(Self {
+            chat,
+            nodes,
+            directory,
+            program: program.to_owned(),
+            store,
+            shards,
+            serves_backups: false,
+            accounts: None,
+            has_small_segments: false,
+        })
     }
 
     /// Moves a node that does not run into the network namespace of a process, where it has this address.
@@ -202,12 +216,14 @@ impl Room {
         let node = &mut self.nodes[n];
         let mut config = NodeConfig { log, feature_level: node.feature_level, ..unlimited() };
         (config.limits.max_connections, config.chat) = (18_000, self.chat.clone());
+        config.accounts.directory.clone_from(&self.accounts);
         config.listeners.backups_on_admin = self.serves_backups;
         let mut command = match node.network {
             Some(holder) => in_network(holder, &node.program),
             None => Command::new(&node.program),
         };
         command.envs(node.environment.iter().cloned());
+        command.envs(self.has_small_segments.then_some(("CHAT_TEST_SMALL_SEGMENTS", "1")));
         node.running = Some(Node::start(command, &node.spec.config(&config))?);
         Ok(())
     }
@@ -221,10 +237,6 @@ impl Room {
     pub(crate) fn keep(&mut self) -> &Path {
         self.directory.disable_cleanup(true);
         self.directory.path()
-    }
-
-    pub(crate) fn has_store(&self) -> bool {
-        self.store.is_some()
     }
 
     pub(crate) fn nodes(&self) -> usize {
@@ -303,6 +315,14 @@ impl Room {
     /// Status of a node, if it answers.
     pub(crate) fn status(&self, n: usize) -> Option<NodeStatus> {
         self.client(n).status().ok()
+    }
+
+    /// Size of the segments that a node knows.
+    pub(crate) fn segment_bytes(&self, n: usize) -> Result<u64> {
+        let metrics = self.client(n).metrics()?;
+        let line =
+            metrics.lines().find_map(|line| line.strip_prefix(contract::metrics::HISTORY_STORED_BYTES));
+        Ok(line.context("the node does not report its segments")?.trim().parse()?)
     }
 
     fn client(&self, n: usize) -> Admin {

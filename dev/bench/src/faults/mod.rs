@@ -54,6 +54,9 @@ struct RunOptions {
     /// Milliseconds between two messages of a writer.
     #[arg(long, default_value_t = 100)]
     every: u64,
+    /// Make segments so small that each node writes and compacts them all the time.
+    #[arg(long)]
+    compacting: bool,
 }
 
 /// Runs scenarios one after the other, and collects the results.
@@ -88,6 +91,7 @@ impl<'a> Runner<'a> {
     ) {
         let began = Instant::now();
         let mut row = Row::new(what);
+        room.has_small_segments = self.options.compacting;
         row.outcome = match catch_panic(|| inject_fault(self, &mut room, &mut row)) {
             Ok(Proof::Seen(seen)) => {
                 row.proof = seen;
@@ -100,8 +104,9 @@ impl<'a> Runner<'a> {
         row.waits().iter().for_each(|wait| report += &format!("\n    {wait}"));
         if !matches!(row.outcome, Outcome::Passed) {
             let (seconds, seed) = (self.options.seconds, self.seed);
+            let compacting = if self.options.compacting { " --compacting" } else { "" };
             report += &format!(
-                "\n    to repeat it: cargo xtask faults {options} --only {name} --seconds {seconds} --seed {seed}"
+                "\n    to repeat it: cargo xtask faults {options}{compacting} --only {name} --seconds {seconds} --seed {seed}"
             );
             let directory = evidence::save_report(&mut room, &report);
             report += &format!("\n    the evidence is in {}", directory.display());
@@ -168,6 +173,11 @@ impl<'a> Runner<'a> {
         let judged = env.verify()?;
         row.restarted = judged.restarted;
         row.summary = Some(judged.summary);
+        if self.options.compacting && room.segment_bytes(0)? == 0 {
+            return Ok(Proof::NotSeen(
+                "no segment was written: use a node with assertions, and more --seconds".to_owned(),
+            ));
+        }
         Ok(proof)
     }
 

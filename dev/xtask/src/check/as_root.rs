@@ -2,7 +2,7 @@
 //!
 //! `devcluster` and `e2e` run as the user, and call sudo themselves.
 
-use std::{ffi::OsStr, time::Duration};
+use std::{ffi::OsStr, path::Path, time::Duration};
 
 use anyhow::Result;
 use host::root;
@@ -43,6 +43,16 @@ pub(super) fn store_faults(parts: &Parts, tools: &Tools, store: &str) -> Result<
     run(parts, &format!("all faults of the store {store}"), LONG, || {
         tools.add_to(faults::round(store, true))?.elevated().run()
     })
+}
+
+/// `bench` is the optimised program, with a node beside it.
+pub(super) fn long_history(parts: &Parts, bench: &Path) -> Result<()> {
+    [("on Raft", &[][..]), ("in PostgreSQL", &["--store", "postgres"])].into_iter().try_for_each(
+        |(place, store)| {
+            let measure = || Step::new(bench).args(["history", "--check"]).args(store).elevated().run();
+            run(parts, &format!("a long history {place}"), LONG, measure)
+        },
+    )
 }
 
 /// Runs the end-to-end program with these additional arguments in a new cluster, then removes that.

@@ -41,6 +41,8 @@ pub(super) enum Part {
     Postgres,
     /// All faults of JetStream as the store of a room.
     Jetstream,
+    /// Ten million messages in a node with 256 MiB, on Raft and in PostgreSQL, with backup and restore.
+    History,
     /// In the newest Kubernetes: a room of one node, rooms that a team changes, and backups.
     Rooms,
     /// In the newest Kubernetes: rooms of several nodes are used, changed and broken.
@@ -79,6 +81,7 @@ pub(super) fn run(parts: &Parts, chosen: &[Part]) -> Result<()> {
         Part::Valkey => store_faults(parts, "valkey"),
         Part::Postgres => store_faults(parts, "postgres"),
         Part::Jetstream => store_faults(parts, "jetstream"),
+        Part::History => history(parts),
         Part::Rooms => in_newest_cluster(parts, "rooms", &[]),
         Part::MultiNode => in_newest_cluster(parts, "multi-node", &[]),
         Part::Scale => in_newest_cluster(parts, "scale", &[]),
@@ -146,6 +149,15 @@ fn tools(parts: &Parts) -> Result<()> {
 
 fn store_faults(parts: &Parts, store: &str) -> Result<()> {
     as_root::store_faults(parts, &prepare(parts, &["bench", "chat-node"])?, store)
+}
+
+fn history(parts: &Parts) -> Result<()> {
+    let bench = parts.run("system packages, and the programs as they are shipped", LONG, || {
+        packages::install(parts, true)?;
+        Programs::release()?;
+        build::bench()
+    })?;
+    as_root::long_history(parts, &bench)
 }
 
 fn in_newest_cluster(parts: &Parts, stage: &str, more: &[&str]) -> Result<()> {

@@ -1,0 +1,72 @@
+//! Backup and restore of the room, while somebody chats.
+
+use std::{
+    fs,
+    path::Path,
+    process::{Command, Stdio},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use harness::process::Process;
+
+use super::{peak_memory, writer::Writer};
+use crate::{room::Room, store::StoreKind};
+
+/// Longest time for a backup or a restore.
+const ENDS_WITHIN: Duration = Duration::from_mins(20);
+const SAMPLE_EVERY: Duration = Duration::from_millis(10);
+
+/// Backs the first node up, and restores that to a new disk or into a new store.
+pub(super) fn print(room: &Room, chat_node: &Path, store: Option<StoreKind>) -> Result<()> {
+    let (directory, server) = (tempfile::tempdir()?, store.map(StoreKind::start));
+    let [folder, data, config, url] =
+        ["backups", "data", "node.yaml", "url"].map(|name| directory.path().join(name));
+    let mut text = fs::read_to_string(harness::node::config_file(&room.data_dir(0)))?;
+    if let Some(server) = &server {
+        fs::write(&url, server.url())?;
+        text = text.replace(&*room.url_file(0).to_string_lossy(), &url.to_string_lossy());
+    }
+    fs::write(&config, text)?;
+    let [mut backup, mut restore] = [(); 2].map(|()| Command::new(chat_node));
+    backup.args(["backup", &room.admin(0).to_string(), "--to"]).arg(&folder);
+    restore.args(["restore", "--from"]).arg(&folder);
+    restore.args(["--name=new", "--advertise=new:1"].into_iter().filter(|_| store.is_none()));
+    restore.arg("--config").arg(config).arg("--data").arg(data);
+
+    let mut writer = Writer::connect(room.irc(0), 0, 0, false)?;
+    writer.wait_until_ready()?;
+    println!(
+        "| command | seconds | its peak, MiB | node's peak, MiB | slowest message, ms | file, MiB |\n|---|---|---|---|---|---|"
+    );
+    for (name, command) in [("backup", &mut backup), ("restore", &mut restore)] {
+        let cells = measure(command, room.process(0)?.id(), &mut writer)?;
+        let file = fs::read_dir(&folder)?.next().context("no backup was stored")??;
+        println!("| {name} | {cells} | {} |", file.metadata()?.len() >> 20);
+    }
+    Ok(())
+}
+
+/// Runs a command while the writer sends messages. Returns the cells of its row.
+fn measure(command: &mut Command, node: u32, writer: &mut Writer) -> Result<String> {
+    let began = Instant::now();
+    let mut process = Process::start_with_log(command, Stdio::inherit())?;
+    let (mut own, mut slowest) = (0, Duration::ZERO);
+    let status = loop {
+        if let Some(status) = process.exit_status() {
+            break status;
+        }
+        ensure!(began.elapsed() < ENDS_WITHIN, "{command:?} did not end within {ENDS_WITHIN:?}");
+        // It may just have ended.
+        own = peak_memory(process.id()).unwrap_or(own);
+        let sent = Instant::now();
+        writer.send(1)?;
+        writer.wait_for_own(1)?;
+        slowest = slowest.max(sent.elapsed());
+        sleep(SAMPLE_EVERY);
+    };
+    ensure!(status.success(), "{command:?} failed with {status}");
+    let seconds = began.elapsed().as_secs_f64();
+    Ok(format!("{seconds:.1} | {} | {} | {}", own >> 20, peak_memory(node)? >> 20, slowest.as_millis()))
+}

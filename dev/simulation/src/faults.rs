@@ -126,14 +126,7 @@ impl World {
             (Fault::LimitHistory, _) => self.change_history_limits(),
             (Fault::Erase, _) => self.erase_author(slot),
             (Fault::Backup, _) => return self.back_up_or_restore(),
-            (Fault::Clock, backend) if self.env.rng.one_in(4) => {
-                self.env.correct_wall_clock();
-                match backend {
-                    LogBackend::Disk(_) => {}
-                    LogBackend::Store(store) => store.set_clock(0),
-                    LogBackend::Nodes(cluster) => cluster.correct_clocks(),
-                }
-            }
+            (Fault::Clock, _) if self.env.rng.one_in(4) => self.correct_clocks(),
             (Fault::Clock, LogBackend::Store(store)) if self.env.rng.one_in(2) => {
                 let error_ms = clock_error_ms(&mut self.env.rng, doubts_jumps);
                 store.set_clock(error_ms);
@@ -142,13 +135,10 @@ impl World {
                 let error_ms = clock_error_ms(&mut self.env.rng, doubts_jumps);
                 cluster.set_clock(slot, error_ms);
             }
-            (Fault::Clock, backend) => {
+            (Fault::Clock, _) => {
                 let error_ms = clock_error_ms(&mut self.env.rng, doubts_jumps);
                 // The room corrects a single wrong clock, but not all of them.
-                if let LogBackend::Nodes(cluster) = backend {
-                    (0..self.plan.nodes).for_each(|slot| cluster.set_clock(slot, error_ms));
-                }
-                self.env.jump_wall_clock(error_ms);
+                self.jump_clocks(error_ms);
             }
             (Fault::Restart, LogBackend::Store(_)) => return self.restart_store(),
             (_, LogBackend::Store(store)) => match fault {
@@ -213,6 +203,22 @@ impl World {
             (_, LogBackend::Disk(_) | LogBackend::Nodes(_)) => self.inject_node_fault(slot, fault),
         }
         Ok(())
+    }
+
+    pub(crate) fn correct_clocks(&mut self) {
+        self.env.correct_wall_clock();
+        match &mut self.backend {
+            LogBackend::Disk(_) => {}
+            LogBackend::Store(store) => store.set_clock(0),
+            LogBackend::Nodes(cluster) => cluster.correct_clocks(),
+        }
+    }
+
+    pub(crate) fn jump_clocks(&mut self, ms: i64) {
+        self.env.jump_wall_clock(ms);
+        if let LogBackend::Nodes(cluster) = &self.backend {
+            (0..self.plan.nodes).for_each(|slot| cluster.set_clock(slot, ms));
+        }
     }
 
     fn inject_node_fault(&mut self, slot: usize, fault: Fault) {

@@ -72,12 +72,7 @@ impl World {
 
     /// While the clocks are behind the log, its time stands still, and no hour passes.
     fn catch_up_with_log_time(&mut self) {
-        self.env.correct_wall_clock();
-        match &mut self.backend {
-            LogBackend::Disk(_) => {}
-            LogBackend::Store(store) => store.set_clock(0),
-            LogBackend::Nodes(cluster) => cluster.correct_clocks(),
-        }
+        self.correct_clocks();
         let times = self.reference.channels.iter().map(ChannelShard::time_ms);
         let log_ms = times.fold(self.reference.directory.time_ms(), u64::max);
         self.jump_clocks(log_ms.saturating_sub(self.env.now().unix_ms).cast_signed());
@@ -91,12 +86,5 @@ impl World {
         let command = Command::Common(CommonCommand::RaiseLevel(self.reference.lowest_level()));
         let touch = |shard| (shard, Request { origin: None, directory_position, command: command.clone() });
         node.sim_workers[0].enqueue(self.reference.shards().map(touch).collect());
-    }
-
-    fn jump_clocks(&mut self, ms: i64) {
-        self.env.jump_wall_clock(ms);
-        if let LogBackend::Nodes(cluster) = &self.backend {
-            (0..self.plan.nodes).for_each(|slot| cluster.set_clock(slot, ms));
-        }
     }
 }

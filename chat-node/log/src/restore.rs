@@ -192,12 +192,19 @@ pub async fn write_store<S: Store + ChunkStore>(
         for snapshot in lacking() {
             patiently(|| store.append(snapshot.meta.shard, Arc::clone(&nothing))).await?;
         }
+        let (mut unsaved, mut last) = (Vec::from_iter(lacking()), None);
         while let Some((shard, chunk)) = chunks.recv().await {
+            // Chunks without a snapshot expire in some stores, and a repeated restore need not write these again.
+            let complete = last.replace(shard).filter(|last| *last != shard);
+            if let Some(at) = unsaved.iter().position(|snapshot| Some(snapshot.meta.shard) == complete) {
+                store.save(unsaved.remove(at).clone()).await?;
+            }
             if !present.of.contains_key(&shard) {
-                store.write_chunk(shard, chunk).await?;
+                let is_passing = |error: &ChunkError| matches!(error, ChunkError::Unavailable(_));
+                retry(is_passing, || store.write_chunk(shard, chunk.clone())).await?;
             }
         }
-        for snapshot in lacking() {
+        for snapshot in unsaved {
             store.save(snapshot.clone()).await?;
         }
         Ok(())
@@ -229,10 +236,17 @@ async fn while_reading<S: Store, T, E: From<StoreError>>(
 async fn patiently<T, F: Future<Output = Result<T, StoreError>>>(
     ask: impl Fn() -> F,
 ) -> Result<T, StoreError> {
+    retry(|error| matches!(error, StoreError::Unavailable(_)), ask).await
+}
+
+async fn retry<T, E, F: Future<Output = Result<T, E>>>(
+    is_passing: impl Fn(&E) -> bool,
+    ask: impl Fn() -> F,
+) -> Result<T, E> {
     let deadline = time::Instant::now() + PATIENCE;
     loop {
         match ask().await {
-            Err(StoreError::Unavailable(_)) if time::Instant::now() < deadline => {
+            Err(error) if is_passing(&error) && time::Instant::now() < deadline => {
                 time::sleep(RETRY_EVERY).await;
             }
             answer => return answer,

@@ -1,13 +1,25 @@
 //! History outside memory: in every store, through a backup, and between the members of a replicated room.
 
-use std::{collections::BTreeSet, fmt::Write, fs, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    fmt::Write,
+    fs,
+    io::{self, Read},
+    net::{Shutdown, TcpStream},
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use chat_state::ids::channel_shard;
+use fixtures::{StoreServer, relay};
 
 use crate::{
     backup::commands::{backup, outcome, restore},
     client::{Client, tag},
-    node::{Node, Signal, temp_dir, until},
+    node::{ANY_PORT, Node, Signal, temp_dir, until},
     room::Room,
     store::{RoomOn, Store, on_every_store},
 };
@@ -82,7 +94,7 @@ fn every_node_pages_through_segments_and_so_does_a_restored_room<S: Store>() {
     assert_has_all(&room.node_with(&lines), "dan", MESSAGES);
     let mut script = member(&one, "script");
     script.send("CHATHISTORY AFTER #lounge timestamp=2000-01-01T00:00:00.000Z 1");
-    script.stream().shutdown(std::net::Shutdown::Write).expect("half closed");
+    script.stream().shutdown(Shutdown::Write).expect("half closed");
     script.wait(" :0.");
     outcome(&mut backup(&two, folder.path().join("backups"))).expect("a backup");
 
@@ -91,9 +103,28 @@ fn every_node_pages_through_segments_and_so_does_a_restored_room<S: Store>() {
     assert!(ann.wait_any(&["FAIL", " PRIVMSG "]).ends_with(":0."), "recent segments are in memory");
 
     let mut restored = RoomOn::<S>::new();
+    let was_cut = cut_once(&restored.server, 1 << 20);
     let mut command = restore(folder.path().join("backups"), &folder.path().join("data"), &restored.config());
     outcome(&mut command).expect("restored");
+    assert!(was_cut.load(Ordering::Relaxed), "the restore has lost its connection");
     assert_has_all(&restored.node_with(DECLARED), "eve", MESSAGES);
+}
+
+/// The first client of the store that sends so many bytes loses its connection.
+fn cut_once(server: &impl StoreServer, bytes: u64) -> Arc<AtomicBool> {
+    let (address, was_cut) = (server.address(), Arc::new(AtomicBool::new(false)));
+    let cut = Arc::clone(&was_cut);
+    let requests = move |from: &TcpStream, mut to: &TcpStream| {
+        let is_large = io::copy(&mut from.take(bytes), &mut to)? == bytes;
+        if is_large && !cut.swap(true, Ordering::Relaxed) {
+            return from.shutdown(Shutdown::Both);
+        }
+        relay::unchanged(from, to)
+    };
+    let relay =
+        relay::start(ANY_PORT.parse().expect("an address"), move || address, requests, relay::unchanged);
+    server.write_url(&server.url_at(relay));
+    was_cut
 }
 
 /// The files of a member with messages of #lounge.
@@ -131,7 +162,7 @@ fn a_member_that_was_away_keeps_its_segments_and_gets_the_later_ones() {
     talk(&mut ann, 1_000..10_000);
     let node = room.start(2).ready();
     assert_has_all(&node, "bob", 10_000);
-    let store = chat_log::snapshot::SnapshotStore::new(std::sync::Arc::new(
+    let store = chat_log::snapshot::SnapshotStore::new(Arc::new(
         chat_log::disk::FileDisk::open(&room.config(2).data).expect("opened"),
     ));
     let listed = store.load(channel_shard("#lounge", 2)).expect("read").expect("a snapshot").snapshot.chunks;

@@ -6,8 +6,8 @@
 //!
 //! - Formats: `block.rs`, `segment.rs`, `catalog.rs`.
 //! - Reading: `store.rs` with its `cache.rs`; `verifier.rs` looks for damage.
-//! - Writing: `snapshots.rs` makes snapshots, and runs each `compaction.rs` that `plan.rs` finds due; `builder.rs` writes a
-//!   segment, `early.rs` the chunks below feature level 5. `export.rs` copies segments for a backup.
+//! - Writing: `snapshots.rs` makes snapshots of `pending.rs` states, and runs each `compaction.rs` that `plan.rs` finds
+//!   due; `builder.rs` writes a segment, `early.rs` the chunks below feature level 5. `export.rs` copies segments for a backup.
 //!
 //! Nothing here has a thread or a clock: the node and the simulation decide when each step runs.
 
@@ -18,6 +18,7 @@ mod catalog;
 mod compaction;
 mod early;
 mod export;
+mod pending;
 mod plan;
 mod segment;
 mod snapshots;
@@ -26,7 +27,8 @@ mod verifier;
 
 pub use catalog::Catalog;
 pub use export::export;
+pub use pending::PendingSnapshot;
 pub use plan::Options;
-pub use snapshots::{PendingSnapshot, Replicas, SnapshotWriter};
+pub use snapshots::{Replicas, SnapshotWriter};
 pub use store::{HistoryError, MemoryLimits, SegmentStore};
 pub use verifier::Verifier;

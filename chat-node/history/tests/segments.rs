@@ -3,15 +3,23 @@
 #[path = "../../state/tests/room/mod.rs"]
 mod room;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use chat_history::{
     HistoryError, MemoryLimits, Options, PendingSnapshot, SegmentStore, SnapshotWriter, Verifier,
 };
 use chat_log::{
-    chunks::Chunks,
+    chunks::{ChunkError, Chunks},
     disk::{Disk, memory::MemoryDisk},
-    snapshot::SnapshotStore,
+    snapshot::{ChunkRef, NewChunk, SnapshotStore},
 };
 use chat_state::{
     channels::history::{Anchor, Page, Query},
@@ -230,7 +238,7 @@ fn erased_and_expired_text_is_hidden_at_once_and_leaves_an_idle_disk_within_a_da
 
 #[test]
 fn damage_is_an_error_until_another_node_has_repaired_it() {
-    for is_removed in [false, true] {
+    for (is_removed, is_suspected) in [(false, false), (true, false), (false, true)] {
         let (mut team, mut other) = (Team::new(), Node::new());
         let mut node = Node::on(&MemoryDisk::new(), Some(&other));
         for n in 0..30 {
@@ -248,8 +256,14 @@ fn damage_is_an_error_until_another_node_has_repaired_it() {
             node.disk.flip_bit(&file, 100);
         }
 
-        let mut verifier = Verifier::default();
-        while verifier.step(&node.store).is_some() {}
+        if is_suspected {
+            // As when it is to be sent to another node.
+            node.snapshots.suspect(SHARD, listed);
+            Verifier::verify_suspects(&node.store);
+        } else {
+            let mut verifier = Verifier::default();
+            while verifier.step(&node.store).is_some() {}
+        }
         assert_eq!(node.store.damaged(SHARD), BTreeSet::from([listed]));
         let error = team.all(&node).expect_err("no page is short").to_string();
         assert!(error.contains(&listed.name()), "{error}");
@@ -261,6 +275,40 @@ fn damage_is_an_error_until_another_node_has_repaired_it() {
         }
         assert_eq!((team.all(&node), node.store.damaged(SHARD)), (Ok(team.expected()), BTreeSet::new()));
     }
+}
+
+/// Every other read gets no answer.
+struct Flaky(SnapshotStore, AtomicBool);
+
+impl Chunks for Flaky {
+    fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
+        self.0.catalog(shard)
+    }
+
+    fn read(&self, shard: ShardId, chunk: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
+        if self.1.fetch_not(Ordering::Relaxed) {
+            return Err(ChunkError::Unavailable("away".to_owned()));
+        }
+        self.0.read(shard, chunk, range)
+    }
+
+    fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
+        self.0.write(shard, chunk)
+    }
+}
+
+#[test]
+fn no_chunk_stays_unverified_because_the_store_was_away() {
+    let (mut team, mut node) = (Team::new(), Node::new());
+    team.fill(&mut node, 10);
+    node.chunk_files().iter().for_each(|file| node.disk.flip_bit(file, 100));
+    let limits = MemoryLimits { cache_bytes: 0, recent_bytes: 0 };
+    let store = SegmentStore::new(Arc::new(Flaky(node.snapshots.clone(), false.into())), 1, limits);
+    let files = store.reload(SHARD).expect("the first read is answered").files();
+    let mut verifier = Verifier::default();
+    while verifier.step(&store).is_some() {}
+    assert!(files.len() > 1);
+    assert_eq!(Vec::from_iter(store.damaged(SHARD)), files);
 }
 
 #[test]

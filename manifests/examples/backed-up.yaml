@@ -16,5 +16,8 @@ spec:
   chat:
     channels:
     - name: "#archive"
+    history:
+      maxAge: 365d
+      maxMessages: 1000000
   mode:
     stateful: {}

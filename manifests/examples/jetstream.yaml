@@ -9,6 +9,9 @@ spec:
     channels:
     - name: "#harbor"
       topic: Ships and weather
+    history:
+      maxAge: 365d
+      maxMessages: 1000000
   mode:
     stateless:
       store:

@@ -9,6 +9,9 @@ spec:
     channels:
     - name: "#forum"
       topic: Questions and answers
+    history:
+      maxAge: 365d
+      maxMessages: 1000000
   mode:
     stateless:
       store:

@@ -9,6 +9,9 @@ spec:
     channels:
     - name: "#forum"
       topic: A majority remembers.
+    history:
+      maxAge: 365d
+      maxMessages: 1000000
     motd: Welcome to the forum.
   mode:
     stateful:

@@ -49,6 +49,11 @@ fn room(name: &str, spec: &Value) -> Value {
     json!({"apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom", "metadata": {"name": name}, "spec": spec})
 }
 
+/// Within the default size: 256 MiB, or about 800,000 short messages.
+fn a_year() -> Value {
+    json!({"maxAge": "365d", "maxMessages": 1_000_000})
+}
+
 fn lounge() -> Value {
     // Without `replicas`, so that applying it again does not undo `kubectl scale`.
     let spec = json!({
@@ -64,7 +69,7 @@ fn lounge() -> Value {
 fn backed_up() -> Value {
     let spec = json!({
         "mode": {"stateful": {}},
-        "chat": {"channels": [{"name": "#archive"}]},
+        "chat": {"channels": [{"name": "#archive"}], "history": a_year()},
         "backup": {
             "schedule": "0 3 * * *",
             "keep": 14,
@@ -81,6 +86,7 @@ fn stateful() -> Value {
         "chat": {
             "motd": "Welcome to the forum.",
             "channels": [{"name": "#forum", "topic": "A majority remembers."}],
+            "history": a_year(),
         },
     });
     room("forum", &spec)
@@ -133,7 +139,7 @@ fn postgres() -> Value {
             "urlFrom": {"secretKeyRef": {"name": "forum-db-app", "key": "uri"}},
             "caFrom": {"secretKeyRef": {"name": "forum-db-ca", "key": "ca.crt"}},
         }}}},
-        "chat": {"channels": [{"name": "#forum", "topic": "Questions and answers"}]},
+        "chat": {"channels": [{"name": "#forum", "topic": "Questions and answers"}], "history": a_year()},
     });
     room("forum", &spec)
 }
@@ -145,7 +151,7 @@ fn jetstream() -> Value {
             "urlFrom": {"secretKeyRef": {"name": "harbor-nats", "key": "url"}},
             "replicas": 3,
         }}}},
-        "chat": {"channels": [{"name": "#harbor", "topic": "Ships and weather"}]},
+        "chat": {"channels": [{"name": "#harbor", "topic": "Ships and weather"}], "history": a_year()},
     });
     room("harbor", &spec)
 }

@@ -116,7 +116,7 @@ impl Replicas {
                 for part in shard.direct_conversations(*id) {
                     let peer = self.who(part.peer);
                     let messages = match part.early_user.map(|user| self.home_shard(user)) {
-                        // Those that the user has sent, unless its own shard has copied them.
+                        // Of the messages that the user has sent, only those count that its own shard has not copied.
                         Some(home) if home != shard.shard() => {
                             if part.messages.source() != shard.shard() {
                                 continue;

@@ -48,8 +48,8 @@ struct Open {
     max_per_address: u32,
     total: u32,
     /// The connections when memory became low. The memory of those that leave serves others.
-    affordable: Option<u32>,
-    is_out_of_memory: bool,
+    affordable: u32,
+    pressure: MemoryPressure,
     /// Connections per [`network_of`], except for loopback addresses.
     by_address: HashMap<IpAddr, u32>,
     draining: bool,
@@ -138,9 +138,10 @@ impl Admission {
 
     pub(crate) fn set_memory_pressure(&self, pressure: MemoryPressure) {
         let mut open = self.open();
-        let affordable = open.affordable.unwrap_or(open.total.max(FEW));
-        open.affordable = (pressure != MemoryPressure::Low).then_some(affordable);
-        open.is_out_of_memory = pressure == MemoryPressure::Critical;
+        if open.pressure == MemoryPressure::Low {
+            open.affordable = open.total.max(FEW);
+        }
+        open.pressure = pressure;
     }
 
     /// Requests a permit for a connection whose client is not known yet, and would wait for so long.
@@ -154,7 +155,11 @@ impl Admission {
             let spread = self.refused(Refusal::Busy { seconds: 0 }) % wait.as_secs();
             return Err(self.refuse(Refusal::Busy { seconds: wait.as_secs() + spread }));
         }
-        let max = if open.is_out_of_memory { 0 } else { open.max.min(open.affordable.unwrap_or(u32::MAX)) };
+        let max = match open.pressure {
+            MemoryPressure::Low => open.max,
+            MemoryPressure::High => open.max.min(open.affordable),
+            MemoryPressure::Critical => 0,
+        };
         let must_resume = open.total >= max;
         if must_resume {
             open.last_full = Some(Instant::now());

@@ -2,7 +2,7 @@
 
 use std::{env, os::unix::process::CommandExt, process::Command};
 
-use super::{budget::PLENTY, cgroup::Cgroup};
+use super::budget::{PLENTY, limit};
 
 /// Milliseconds after which mimalloc returns free pages to the kernel. In its default second, a busy node frees tens of
 /// megabytes.
@@ -14,7 +14,7 @@ pub fn configure() {
     // The allocator does not ask for huge pages, but many hosts give them unasked.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     if env::var_os(PURGE_DELAY.0).is_none()
-        && Cgroup::of_process().is_some_and(|cgroup| cgroup.limit < PLENTY)
+        && limit() < PLENTY
         && let (Ok(program), Some(name)) = (env::current_exe(), env::args_os().next())
         && program.exists()
     {

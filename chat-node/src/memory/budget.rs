@@ -1,7 +1,10 @@
 //! The sizes of the buffers, which follow from the memory limit.
 
+use std::sync::LazyLock;
+
 use chat_history::{MemoryLimits, Options};
 use chat_log::{log_thread::HandleOptions, shared::log_thread::SharedOptions};
+use chat_state::replay_buffer::ReplayBudget;
 use contract::{
     config::{LogConfig, NodeConfig},
     history_size::MIB,
@@ -15,6 +18,7 @@ pub(super) const PLENTY: u64 = 1024 * MIB;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryBudget {
     pub(crate) segments: MemoryLimits,
+    pub(crate) replay: ReplayBudget,
     /// Size of a shard's newest messages at which a worker takes no more, as history counts them.
     pub(crate) tail_bytes: u64,
     /// Their size that asks for a snapshot.
@@ -28,8 +32,11 @@ pub(crate) struct MemoryBudget {
     pub(crate) scarce_output_bytes: usize,
 }
 
-fn limit() -> u64 {
-    Cgroup::of_process().map_or(PLENTY, |cgroup| cgroup.limit.min(PLENTY))
+/// As it was at the start.
+pub(super) fn limit() -> u64 {
+    static LIMIT: LazyLock<u64> =
+        LazyLock::new(|| Cgroup::of_process().map_or(PLENTY, |cgroup| cgroup.limit.min(PLENTY)));
+    *LIMIT
 }
 
 fn small(bytes: u64) -> usize {
@@ -48,13 +55,22 @@ pub(crate) fn with_log_queues(options: &SharedOptions) -> SharedOptions {
     SharedOptions { queue_bytes, subscriber_buffer_bytes, ..options.clone() }
 }
 
+/// The events of the channel shards take an eighth of the limit. Workers share the messages, but not the rest of an event.
+fn replay_budget(limit: u64, shards: u64, workers: u64) -> ReplayBudget {
+    let (full, event_bytes) = (ReplayBudget::FULL.0, 340 + 172 * workers);
+    // Each of more than 16 shards keeps a 16th.
+    let events = u32::try_from(limit / 8 / event_bytes * 16 / shards.max(16)).expect("a small number");
+    ReplayBudget(if limit == PLENTY { full } else { events.clamp(full / 8, full) })
+}
+
 impl MemoryBudget {
     pub(crate) fn of(config: &NodeConfig) -> Self {
         let limit = limit();
         let (shards, workers) = (u64::from(config.log.shards()), config.workers as u64);
         let has_disk = matches!(config.log, LogConfig::Local { .. } | LogConfig::Raft(_));
-        let tail_bytes = (limit / 6 / shards / workers).clamp(2 * MIB, 64 * MIB);
+        let tail_bytes = (limit / 10 / shards / workers).clamp(2 * MIB, 64 * MIB);
         let budget = Self {
+            replay: replay_budget(limit, shards, workers),
             segments: MemoryLimits {
                 cache_bytes: small(limit / 32),
                 recent_bytes: if has_disk { 0 } else { (limit / 16).min(32 * MIB) },
@@ -70,6 +86,11 @@ impl MemoryBudget {
         #[cfg(debug_assertions)]
         if std::env::var_os("CHAT_TEST_SMALL_SEGMENTS").is_some() {
             return budget.with_small_segments();
+        }
+        #[cfg(debug_assertions)]
+        if std::env::var_os("CHAT_TEST_SHORT_DAYS").is_some() {
+            let purge_within = std::time::Duration::from_secs(12);
+            return Self { segment_options: Options { purge_within, ..budget.segment_options }, ..budget };
         }
         budget
     }

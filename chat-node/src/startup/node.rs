@@ -508,13 +508,16 @@ fn job_runner(
     managed_accounts: std::sync::mpsc::Receiver<Reading>,
 ) -> JobRunner {
     let level = config.feature_level.map_or(FeatureLevel::SUPPORTED, FeatureLevel);
+    let budget = MemoryBudget::of(config);
     let mut background_jobs = BackgroundJobs::new(
         shared_state.member,
         nonce,
         settings::settings(config),
         settings::revision(config),
     )
-    .with_max_level(level);
+    .with_max_level(level)
+    .with_replay_budget(budget.replay)
+    .purging_within(budget.segment_options.purge_within);
     background_jobs.set_deletion_rules(settings::deletion_rules(config));
     if let LogConfig::Raft(raft) = &config.log {
         background_jobs = background_jobs.with_tolerance(config.revision.unwrap_or(0), raft.tolerate);

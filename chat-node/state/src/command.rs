@@ -26,6 +26,7 @@ use crate::{
         AccountNumber, FeatureLevel, Generation, Incarnation, Lineage, MemberId, Position, SessionId,
         ShardId, UserId,
     },
+    replay_buffer::ReplayBudget,
     settings::Settings,
 };
 
@@ -53,6 +54,7 @@ impl Command {
                 CommonCommand::SetGracePeriod(_) | CommonCommand::Delete(_) | CommonCommand::Sweep,
             )
             | Self::Channel(ChannelCommand::ShedHistory { .. }) => return deletions::SINCE,
+            Self::Common(CommonCommand::SetReplayBudget(_)) => return ReplayBudget::SINCE,
             Self::Common(_) => true,
             Self::Directory(
                 DirectoryCommand::ForgetAccount { .. } | DirectoryCommand::AnnounceAway { .. },
@@ -140,6 +142,7 @@ pub enum CommonCommand {
     Delete(Deletion),
     /// Has no event. Nodes answer it with a snapshot, so that removed text leaves logs and segments in an idle room too.
     Sweep,
+    SetReplayBudget(ReplayBudget),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

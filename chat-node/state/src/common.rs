@@ -16,7 +16,7 @@ use crate::{
     ids::{FeatureLevel, Incarnation, Index, Lineage, Position, PositionStatus, ShardId, UserId},
     outcome::{Outcome, Refusal},
     producers::Producers,
-    replay_buffer::ReplayBuffer,
+    replay_buffer::{ReplayBudget, ReplayBuffer},
     settings::Settings,
 };
 
@@ -37,6 +37,9 @@ pub(crate) struct CommonState {
     /// The same from feature level [`deletions::SINCE`] on.
     #[serde(skip)]
     pub(crate) grace: Grace,
+    /// The same from feature level [`ReplayBudget::SINCE`] on.
+    #[serde(skip)]
+    pub(crate) replay_budget: ReplayBudget,
 }
 
 impl CommonState {
@@ -52,6 +55,7 @@ impl CommonState {
             producers: Producers::default(),
             doubted_jump: DoubtedJump::default(),
             grace: Grace::default(),
+            replay_budget: ReplayBudget::FULL,
         }
     }
 
@@ -154,6 +158,11 @@ impl CommonState {
         }
         self.settings = Arc::clone(settings);
         Ok(())
+    }
+
+    pub(crate) fn set_replay_budget(&mut self, budget: ReplayBudget) -> Result<EventKind, Refusal> {
+        let is_same = std::mem::replace(&mut self.replay_budget, budget) == budget;
+        if is_same { Err(Refusal::NoChange) } else { Ok(EventKind::Noted) }
     }
 
     /// Raises the feature level, also to one that this program does not support.
@@ -260,6 +269,10 @@ macro_rules! common_queries {
 
             pub fn producers(&self) -> &Producers {
                 &self.state.common.producers
+            }
+
+            pub fn replay_budget(&self) -> ReplayBudget {
+                self.state.common.replay_budget
             }
 
             pub fn replay_buffer(&self) -> &ReplayBuffer {

@@ -8,11 +8,13 @@ use std::{
     sync::Arc,
 };
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
     command::Target,
     common::CommonState,
     event::{Event, EventKind},
-    ids::{ChannelId, Position, UserId},
+    ids::{ChannelId, FeatureLevel, Position, ShardId, UserId},
     snapshot::RestoreError,
 };
 
@@ -21,25 +23,46 @@ pub const MAX_REPLAY_EVENTS: usize = 65_536;
 /// A buffer with larger events has fewer.
 const BYTES_PER_EVENT: usize = 512;
 
-/// The maximum for a channel shard from feature level 5 on: with more than two, they share a node's memory.
-pub fn events_per_shard(shards: u16) -> usize {
-    (2 * MAX_REPLAY_EVENTS / usize::from(shards)).clamp(MAX_REPLAY_EVENTS / 8, MAX_REPLAY_EVENTS)
+/// The number of events that the channel shards of a room share, from feature level [`Self::SINCE`] on. The leader
+/// lowers it if its memory is small. All nodes have the same, since evictions are part of the state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplayBudget(pub u32);
+
+impl ReplayBudget {
+    pub const SINCE: FeatureLevel = FeatureLevel(5);
+    /// That of a new room. Nodes of all versions must agree on it.
+    pub const FULL: Self = Self(131_072);
+
+    /// The most events that a shard keeps, in a room with so many channel shards.
+    fn share(self, shard: ShardId, shards: u16) -> usize {
+        let parts = if shard == ShardId::DIRECTORY { 2 } else { shards.clamp(1, 16) };
+        (self.0 as usize / usize::from(parts)).min(MAX_REPLAY_EVENTS)
+    }
+}
+
+impl Default for ReplayBudget {
+    fn default() -> Self {
+        Self::FULL
+    }
 }
 
 /// The events that a buffer keeps.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplayLimits {
     now_ms: u64,
-    window_ms: u64,
+    pub(crate) window_ms: u64,
     /// How far an event may be ahead of the log's time without being one of a wrong clock.
     pub(crate) lead_ms: u64,
-    pub(crate) events: usize,
+    events: usize,
 }
 
 impl ReplayLimits {
-    pub(crate) fn of(common: &CommonState) -> Self {
+    /// `shards` is the number of the room's channel shards; it does not matter for the directory.
+    pub(crate) fn of(common: &CommonState, shards: u16) -> Self {
         let (now_ms, window_ms) = (common.time_ms, common.settings.resume_window_ms);
-        Self { now_ms, window_ms, lead_ms: 0, events: MAX_REPLAY_EVENTS }
+        let share = common.replay_budget.share(common.shard, shards);
+        let events = if common.level >= ReplayBudget::SINCE { share } else { MAX_REPLAY_EVENTS };
+        Self { now_ms, window_ms, lead_ms: 0, events }
     }
 }
 
@@ -471,7 +494,6 @@ pub(crate) fn weight(event: &Event) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::ShardId;
 
     fn channel(n: u64) -> ChannelId {
         ChannelId { shard: ShardId(1), created: Position(n), nth: 0 }

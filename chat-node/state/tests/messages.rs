@@ -15,7 +15,6 @@ use chat_state::{
     event::EventKind,
     ids::{ChannelId, FeatureLevel, Incarnation, PersonId, Position, ShardId, UserId, home_shard},
     outcome::{Outcome, Refusal},
-    replay_buffer::MAX_REPLAY_EVENTS,
     settings::{Bounds, Settings},
 };
 use room::history::{direct_records, records, restarted};
@@ -523,37 +522,6 @@ fn pages_of_history() {
     let gone = Anchor::Message { source: ShardId(1), position: Position(1) };
     assert_eq!(page(Page::After(gone), 2), "01");
     assert_eq!(page(Page::Before(gone), 2), "");
-}
-
-#[test]
-fn events_for_resumes_are_kept_for_the_window_and_within_a_bound() {
-    let (mut room, node, op, _, channel) = lounge();
-    let first = room.one().position();
-    expect_event(room.send_to_channel(op, channel, "x", None));
-    assert_eq!(room.one().replay_buffer().since(first).unwrap().count(), 1);
-    room.now_ms += 300_000;
-    expect_event(room.send_to_channel(op, channel, "y", None));
-    assert_eq!(room.one().replay_buffer().since(first).err(), Some(Position(first.0 + 2)));
-    assert_eq!(room.one().replay_buffer().since(room.one().position()).unwrap().count(), 0);
-    for _ in 0..MAX_REPLAY_EVENTS / 1000 + 1 {
-        let proposals = (0..1000)
-            .map(|_| {
-                let message = room.message(op, MessageKind::Privmsg, "z", None);
-                let target = Target::Channel { channel, at_least: None };
-                room.proposal(
-                    node,
-                    ShardId(1),
-                    Some(op),
-                    Command::Channel(ChannelCommand::Message { target, message }),
-                )
-            })
-            .collect();
-        room.apply(ShardId(1), proposals);
-    }
-    assert_eq!(room.one().replay_buffer().len(), MAX_REPLAY_EVENTS);
-    let oldest = room.one().replay_buffer().oldest();
-    assert_eq!(room.one().position().0 - oldest.0 + 1, MAX_REPLAY_EVENTS as u64);
-    assert_eq!(room.one().replay_buffer().get(oldest).unwrap().position, oldest);
 }
 
 #[test]

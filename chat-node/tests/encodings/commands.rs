@@ -16,6 +16,7 @@ use chat_state::{
         AccountNumber, ChannelId, FeatureLevel, Generation, Incarnation, Index, Lineage, MemberId, PersonId,
         Position, SessionId, ShardId, UserId,
     },
+    replay_buffer::ReplayBudget,
     settings::{Bounds, DeclaredChannel, Limits, Settings},
 };
 
@@ -101,6 +102,7 @@ fn common() -> Vec<CommonCommand> {
             is_confirmed: true,
         }),
         CommonCommand::Sweep,
+        CommonCommand::SetReplayBudget(ReplayBudget(5)),
     ]
 }
 

@@ -25,6 +25,7 @@ mod node;
 mod pki;
 mod programs;
 mod proxies;
+mod purge;
 mod released_data;
 mod released_interfaces;
 mod reload;

@@ -10,8 +10,9 @@ use fixtures::MemoryLimit;
 use socket2::SockRef;
 
 use crate::{
-    client::Client,
+    client::{Client, tag},
     node::{NO_RATE_LIMIT, Node, limits, program, temp_dir, until},
+    store::{RESUMABLE, resume, token},
 };
 
 fn limit(mib: u64) -> MemoryLimit {
@@ -79,4 +80,33 @@ fn a_node_without_memory_refuses_with_the_reason_and_recovers() {
     speaker.wait(":accepted");
     until("it admits clients again", || node.log_output().contains("enough memory again"));
     Client::registered(&node, "newcomer").join("#lounge");
+}
+
+#[test]
+fn the_events_for_resumes_follow_the_limit_in_both_directions() {
+    const MISSED: usize = 6_000;
+    let data = temp_dir();
+    // A quarter of 16,384 and of 65,536 events.
+    for (mib, has_gap) in [(64, true), (256, false)] {
+        let limit = limit(mib);
+        let node = Node::spawn(Command::new(limit.program()), &data.path().join("node"), NO_RATE_LIMIT);
+        let mut away = Client::tcp(&node).register(&format!("away{mib}"), RESUMABLE);
+        let token = token(&mut away);
+        away.join("#lounge");
+        away.send("PRIVMSG #lounge :last seen");
+        let seen = away.wait(":last seen");
+        drop(away);
+        let mut speaker = Client::tcp(&node).register(&format!("speaker{mib}"), "echo-message");
+        speaker.join("#lounge");
+        for n in 1..=MISSED {
+            speaker.send(&format!("PRIVMSG #lounge :{n}."));
+            if n % 100 == 0 {
+                speaker.wait(&format!(":{n}."));
+            }
+        }
+        let mut back = resume(&node, &token, &[tag(&seen, "msgid").expect("an id")]);
+        let lines = back.read_until("the last message", |line| line.ends_with(&format!(":{MISSED}.")));
+        let has = |text| lines.iter().any(|line| line.contains(text));
+        assert_eq!((has("RESUME GAP"), has("#lounge :1.")), (has_gap, !has_gap), "with {mib} MiB");
+    }
 }

@@ -12,6 +12,7 @@ use chat_state::{
     command::{Command, DirectoryCommand},
     deletions,
     ids::{Incarnation, Index, MemberId, ShardId},
+    replay_buffer::ReplayBudget,
     settings::{DeclaredChannel, Settings},
 };
 use contract::config::ConnectionLimits;
@@ -197,6 +198,10 @@ impl Node {
         }
         let mut background_jobs = BackgroundJobs::new(member, nonce, settings, SettingsRevision::Automatic)
             .with_max_level(program.level);
+        // The nodes have different memory limits, in runs whose clients expect gaps anyway.
+        if plan.resume_window_ms <= 2_000 && nonce.is_multiple_of(2) {
+            background_jobs = background_jobs.with_replay_budget(ReplayBudget(60));
+        }
         if plan.has_short_history {
             background_jobs
                 .set_deletion_rules(DeletionRules { grace_period_ms: 0, ..DeletionRules::default() });

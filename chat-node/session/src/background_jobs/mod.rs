@@ -28,6 +28,7 @@ mod users;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use chat_state::{
@@ -38,6 +39,7 @@ use chat_state::{
     entry::Request,
     ids::{FeatureLevel, Generation, Incarnation, Index, MemberId, Position, SessionId, ShardId},
     leadership::Leadership,
+    replay_buffer::ReplayBudget,
     settings::Settings,
 };
 
@@ -79,6 +81,8 @@ pub struct BackgroundJobs {
     tolerance: Option<(u64, u16)>,
     /// The maximum feature level to which this node raises the room.
     level: FeatureLevel,
+    replay_budget: ReplayBudget,
+    ages_every_ms: u64,
     leadership: Leadership,
     /// Incarnations that have sent a heartbeat at least once.
     ever_alive: BTreeSet<Incarnation>,
@@ -111,6 +115,8 @@ impl BackgroundJobs {
             revision,
             tolerance: None,
             level: FeatureLevel::SUPPORTED,
+            replay_budget: ReplayBudget::FULL,
+            ages_every_ms: AGES_EVERY_MS,
             leadership: Leadership::SINGLE_NODE,
             ever_alive: BTreeSet::new(),
             unresponsive_since: BTreeMap::new(),
@@ -130,6 +136,18 @@ impl BackgroundJobs {
     /// still take part.
     pub fn with_max_level(mut self, level: FeatureLevel) -> Self {
         self.level = level.min(FeatureLevel::SUPPORTED);
+        self
+    }
+
+    /// Sweeps often enough for removed text to leave disks and stores within this time, instead of a day.
+    pub fn purging_within(mut self, time: Duration) -> Self {
+        self.ages_every_ms = u64::try_from(time.as_millis() / 24).unwrap_or(AGES_EVERY_MS);
+        self
+    }
+
+    /// The room gets this budget while this node leads.
+    pub fn with_replay_budget(mut self, budget: ReplayBudget) -> Self {
+        self.replay_budget = budget;
         self
     }
 
@@ -270,7 +288,7 @@ impl BackgroundJobs {
             if last.0 != index {
                 *last = (index, now.monotonic_ms);
             }
-            let is_idle = now.monotonic_ms.saturating_sub(last.1) >= AGES_EVERY_MS;
+            let is_idle = now.monotonic_ms.saturating_sub(last.1) >= self.ages_every_ms;
             if self.leadership.leads && level < GRACE_SINCE && is_idle {
                 // Changes nothing but the time.
                 let command = Command::Common(CommonCommand::RaiseLevel(level));
@@ -278,7 +296,7 @@ impl BackgroundJobs {
             } else if level >= GRACE_SINCE
                 && (self.wanted_sweeps.remove(&shard)
                     || (self.leadership.leads
-                        && (is_idle || worker.replicas.unswept_ms(shard) >= AGES_EVERY_MS)))
+                        && (is_idle || worker.replicas.unswept_ms(shard) >= self.ages_every_ms)))
             {
                 job_requests.once(Job::Age(shard), shard, Command::Common(CommonCommand::Sweep));
             }
@@ -308,6 +326,7 @@ impl BackgroundJobs {
                 drop_ended_incarnations(worker, shard, incarnation, &mut job_requests);
                 set_declared_modes(worker, shard, &mut job_requests);
             }
+            set_replay_budget(worker, self.replay_budget, &mut job_requests);
             erase_messages(worker, &mut job_requests);
             follow_provider_rights(worker, &mut job_requests);
             // A node that has just started may have the settings that bring everything back.
@@ -384,5 +403,19 @@ impl BackgroundJobs {
             }
         };
         Arc::new(Settings { revision, ..self.settings.clone() })
+    }
+}
+
+fn set_replay_budget(worker: &Worker, budget: ReplayBudget, job_requests: &mut JobRequests<'_>) {
+    let directory = worker.replicas.directory();
+    let channels = worker.replicas.channels().iter();
+    let channels = channels.map(|shard| (shard.shard(), shard.level(), shard.replay_budget()));
+    for (shard, level, present) in
+        channels.chain([(ShardId::DIRECTORY, directory.level(), directory.replay_budget())])
+    {
+        if level >= ReplayBudget::SINCE && present != budget {
+            let command = Command::Common(CommonCommand::SetReplayBudget(budget));
+            job_requests.once(Job::ReplayBudget(shard), shard, command);
+        }
     }
 }

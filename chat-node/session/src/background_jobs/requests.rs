@@ -38,6 +38,7 @@ pub(crate) enum Job {
     GracePeriod(ShardId, u64),
     Delete(ShardId, Subject),
     Shed(ShardId),
+    ReplayBudget(ShardId),
 }
 
 /// Collects requests for background jobs, each at most once within [`RETRY_AFTER_MS`].

@@ -4,7 +4,7 @@
 use chat_state::ids::{Lineage, Position, PositionStatus, ShardId};
 use contract::status::OUT_OF_MEMORY;
 
-use crate::{close::CloseReason, worker::Worker};
+use crate::worker::Worker;
 
 /// A snapshot under load takes less.
 const PATIENCE_MS: u64 = 5_000;
@@ -62,8 +62,7 @@ impl Worker {
             if let Some(left) = bytes.checked_sub(waiting) {
                 bytes = left;
             } else {
-                self.counters.closed_send_queue += 1;
-                self.close(id, CloseReason::SendQueueExceeded);
+                self.close_slow_reader(id);
             }
         }
     }

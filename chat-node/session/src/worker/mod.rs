@@ -387,9 +387,13 @@ impl Worker {
             self.outbox.dirty.push(id);
         }
         if full {
-            self.counters.closed_send_queue += 1;
-            self.close(id, CloseReason::SendQueueExceeded);
+            self.close_slow_reader(id);
         }
+    }
+
+    fn close_slow_reader(&mut self, id: ConnectionId) {
+        self.counters.closed_send_queue += 1;
+        self.close(id, CloseReason::SendQueueExceeded);
     }
 
     pub(crate) fn resume_reading(&mut self, id: ConnectionId) {

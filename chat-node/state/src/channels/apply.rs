@@ -10,11 +10,15 @@ use crate::{
     event::{Event, EventKind},
     ids::{AccountNumber, ChannelId, Position, UserId},
     outcome::{Outcome, Refusal},
-    replay_buffer::{ReplayLimits, events_per_shard},
+    replay_buffer::ReplayLimits,
 };
 
 /// Effect of a proposal: the acting user, if any, and the event.
 pub(super) type Effect = (Option<UserId>, EventKind);
+
+/// A resume may replay messages that have expired in history for so long. Snapshots have their text until then, and it has
+/// to be gone within a day, whatever the resume window is.
+const REPLAYED_PAST_MAX_AGE_MS: u64 = 12 * 3_600_000;
 
 impl ChannelShard {
     /// Begins an entry, for callers that inspect the state between its proposals. Call
@@ -222,6 +226,7 @@ impl ChannelShard {
                 Subject::Account(_) => Err(Refusal::Malformed),
             },
             CommonCommand::Sweep => Err(self.state.common.sweep()),
+            CommonCommand::SetReplayBudget(budget) => self.state.common.set_replay_budget(*budget),
             // Handled by `apply_lineage`.
             CommonCommand::BeginLineage(_) => Err(Refusal::Malformed),
         }
@@ -243,10 +248,11 @@ impl ChannelShard {
     /// Evicts events over the limits of the replay buffer, and records which channels and users
     /// they concerned.
     fn evict_expired(&mut self) {
-        let mut limits = ReplayLimits::of(&self.state.common);
+        let mut limits = ReplayLimits::of(&self.state.common, self.state.shards);
         if self.level() >= AccountNumber::SINCE {
             limits.lead_ms = MAX_LEAD_MS;
-            limits.events = events_per_shard(self.state.shards);
+            let longest_ms = self.history_limits().max_age_ms.saturating_add(REPLAYED_PAST_MAX_AGE_MS);
+            limits.window_ms = limits.window_ms.min(longest_ms);
         }
         while let Some(event) = self.replay_buffer.pop_expired(limits) {
             self.record_evicted(&event);

@@ -23,7 +23,7 @@ use crate::{
     event::Event,
     ids::{AccountNumber, Index, Position, UserId, home_shard},
     names::folded,
-    replay_buffer::ReplayBuffer,
+    replay_buffer::{ReplayBudget, ReplayBuffer},
     snapshot::{Content, RestoreError, decode_state, encode, encode_added, take_added},
 };
 
@@ -98,6 +98,9 @@ impl Snapshot {
         }
         if self.state.common.level >= deletions::SINCE {
             encode_added(&mut bytes, &(self.state.common.grace, &self.undeclared));
+        }
+        if self.state.common.level >= ReplayBudget::SINCE {
+            encode_added(&mut bytes, &self.state.common.replay_budget);
         }
         if self.state.common.level >= AccountNumber::SINCE {
             encode_added(&mut bytes, &(&self.people, &self.doors, &self.standings));
@@ -179,6 +182,7 @@ impl ChannelShard {
         state.common.doubted_jump = take_added(state.common.level >= DoubtedJump::SINCE, &mut added)?;
         let undeclared;
         (state.common.grace, undeclared) = take_added(state.common.level >= deletions::SINCE, &mut added)?;
+        state.common.replay_budget = take_added(state.common.level >= ReplayBudget::SINCE, &mut added)?;
         let (people, doors, standings) = take_added(state.common.level >= AccountNumber::SINCE, &mut added)?;
         #[cfg(feature = "mutations")]
         let state = state.without_ids();

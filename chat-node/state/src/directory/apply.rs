@@ -25,7 +25,8 @@ impl Directory {
 
     /// Ends the current entry.
     pub fn end(&mut self) {
-        while let Some(event) = self.replay_buffer.pop_expired(ReplayLimits::of(&self.state.common)) {
+        let limits = ReplayLimits::of(&self.state.common, 1);
+        while let Some(event) = self.replay_buffer.pop_expired(limits) {
             self.record_evicted(&event);
         }
     }
@@ -242,8 +243,9 @@ impl Directory {
                 Subject::History => self.state.common.release_history_limits(deletion)?,
                 Subject::Channel(_) => return Err(Refusal::Malformed),
             },
-            // Handled by `apply_lineage`.
             CommonCommand::Sweep => return Err(self.state.common.sweep()),
+            CommonCommand::SetReplayBudget(budget) => self.state.common.set_replay_budget(*budget)?,
+            // Handled by `apply_lineage`.
             CommonCommand::BeginLineage(_) => return Err(Refusal::Malformed),
         };
         Ok((None, kind))

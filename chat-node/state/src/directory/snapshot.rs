@@ -13,7 +13,7 @@ use crate::{
     event::Event,
     ids::{AccountNumber, Index, Position},
     names::folded,
-    replay_buffer::ReplayBuffer,
+    replay_buffer::{ReplayBudget, ReplayBuffer},
     snapshot::{Content, RestoreError, decode_state, encode, encode_added, take_added},
 };
 
@@ -69,6 +69,9 @@ impl Snapshot {
         if self.state.common.level >= DataId::SINCE {
             encode_added(&mut bytes, &self.data_id);
         }
+        if self.state.common.level >= ReplayBudget::SINCE {
+            encode_added(&mut bytes, &self.state.common.replay_budget);
+        }
         if self.state.common.level >= AccountNumber::SINCE {
             encode_added(&mut bytes, &(&self.accounts.numbers, &self.away));
         }
@@ -106,6 +109,7 @@ impl Directory {
         (state.common.grace, accounts.set_aside) =
             take_added(state.common.level >= deletions::SINCE, &mut added)?;
         let data_id = take_added(state.common.level >= DataId::SINCE, &mut added)?;
+        state.common.replay_budget = take_added(state.common.level >= ReplayBudget::SINCE, &mut added)?;
         let away;
         (accounts.numbers, away) = take_added(state.common.level >= AccountNumber::SINCE, &mut added)?;
         accounts.index_sign_ins();

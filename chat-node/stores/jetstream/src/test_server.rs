@@ -339,6 +339,10 @@ impl StoreServer for TestServer {
         true
     }
 
+    fn values(&self) -> Vec<Vec<u8>> {
+        contents::payloads(&self.dump())
+    }
+
     fn drain(&self) {
         self.edit_stream(|config| config.max_bytes = -1);
     }

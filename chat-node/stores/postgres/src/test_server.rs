@@ -224,6 +224,14 @@ impl StoreServer for TestServer {
     }
 
     fn drain(&self) {}
+
+    fn values(&self) -> Vec<Vec<u8>> {
+        let values = self.execute(
+            "SELECT encode(payload, 'escape') FROM chatroom_lounge.entries UNION ALL \
+             SELECT encode(content, 'escape') FROM chatroom_lounge.files",
+        );
+        values.into_iter().map(String::into_bytes).collect()
+    }
 }
 
 impl StoreSetup for TestServer {

@@ -165,6 +165,23 @@ impl StoreServer for TestServer {
         true
     }
 
+    fn values(&self) -> Vec<Vec<u8>> {
+        // The dump of a stream has entries that were trimmed.
+        const READ_ALL: &str = "local values = {}
+            for _, key in ipairs(redis.call('KEYS', '*')) do
+                if redis.call('TYPE', key).ok == 'stream' then
+                    for _, entry in ipairs(redis.call('XRANGE', key, '-', '+')) do
+                        table.insert(values, table.concat(entry[2]))
+                    end
+                else
+                    table.insert(values, redis.call('DUMP', key))
+                end
+            end
+            return values";
+        self.set("rdbcompression", "no");
+        self.execute("EVAL", &[READ_ALL, "0"])
+    }
+
     fn drain(&self) {
         self.set("maxmemory", "0");
     }

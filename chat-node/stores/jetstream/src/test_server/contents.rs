@@ -78,3 +78,8 @@ impl TestServer {
         });
     }
 }
+
+pub(super) fn payloads(dump: &str) -> Vec<Vec<u8>> {
+    let payloads = dump.lines().skip(1).filter_map(|line| line.splitn(3, ' ').nth(2));
+    payloads.map(|payload| STANDARD.decode(payload).expect("Base64")).collect()
+}

@@ -1,0 +1,142 @@
+//! Erased and expired text leaves every disk and store, although nobody writes. The nodes' day has twelve seconds.
+
+use std::{fs, path::Path, process::Command};
+
+use tempfile::TempDir;
+
+use crate::{
+    client::Client,
+    node::{NO_RATE_LIMIT, Node, Starting, program, temp_dir, until},
+    room::{Room, config_with},
+    store::{RoomOn, Store, on_every_store},
+};
+
+/// So short that a segment has them uncompressed.
+const REMOVED: &str = "gone-7f3a";
+const KEPT: &str = "kept-91c4";
+
+const ERASING: &str = "";
+const EXPIRING: &str = "resumeWindow: 10s\nchat: {history: {maxAge: 10s}}\n";
+
+on_every_store! {
+    erased_text_leaves_a_store
+    expired_text_leaves_a_store
+}
+
+/// A node, and the values in which its room is stored.
+struct Stored<'a> {
+    node: &'a Node,
+    values: &'a dyn Fn() -> Vec<Vec<u8>>,
+}
+
+impl Stored<'_> {
+    fn has(&self, text: &str) -> bool {
+        (self.values)().iter().any(|value| value.windows(text.len()).any(|found| found == text.as_bytes()))
+    }
+
+    fn member(&self, nick: &str) -> Client {
+        until("the room has segments", || self.node.status().feature_level >= 5);
+        let mut client = Client::tcp(self.node).register(nick, "echo-message batch draft/chathistory");
+        client.join("#lounge");
+        client
+    }
+
+    /// Returns when segments have the text, in a channel and in a direct message.
+    fn write(&self, client: &mut Client, to: &str) {
+        for target in ["#lounge", to] {
+            let before = self.node.metric("chat_history_stored_bytes");
+            client.send(&format!("PRIVMSG {target} :{REMOVED}"));
+            client.wait(&format!("PRIVMSG {target} :{REMOVED}"));
+            until("it is in a segment", || self.node.metric("chat_history_stored_bytes") > before);
+        }
+        until("the search finds it", || self.has(REMOVED));
+    }
+
+    fn wait_until_purged(&self) {
+        // A value may be replaced while the others are read.
+        until("the text has left", || (0..3).all(|_| !self.has(REMOVED)));
+    }
+
+    fn erase(&self) {
+        let (mut ann, mut bob) = (self.member("ann"), self.member("bob"));
+        ann.send("REGISTER * * correct-horse");
+        ann.wait("REGISTER SUCCESS");
+        self.write(&mut ann, "bob");
+        bob.send(&format!("PRIVMSG #lounge :{KEPT}"));
+        bob.wait(KEPT);
+        ann.send("NICKSERV DROP ann EVERYTHING");
+        ann.wait("is deleted");
+        self.wait_until_purged();
+        assert_eq!(self.member("cyd").history("#lounge"), [KEPT]);
+    }
+
+    fn expire(&self) {
+        let (mut ann, _bob) = (self.member("ann"), self.member("bob"));
+        self.write(&mut ann, "bob");
+        self.wait_until_purged();
+    }
+}
+
+fn hurried() -> Command {
+    let mut command = program();
+    command.env("CHAT_TEST_SHORT_DAYS", "1");
+    command
+}
+
+fn start(config: &str) -> (Node, TempDir) {
+    let directory = temp_dir();
+    (Node::spawn(hurried(), &directory.path().join("node"), config), directory)
+}
+
+fn files(directory: &Path) -> Vec<Vec<u8>> {
+    let read = |path: &Path| if path.is_dir() { files(path) } else { Vec::from_iter(fs::read(path)) };
+    fs::read_dir(directory).expect("listed").flat_map(|file| read(&file.expect("a file").path())).collect()
+}
+
+fn in_store<S: Store>(lines: &str, test: impl Fn(Stored<'_>)) {
+    let room = RoomOn::<S>::new();
+    let (node, _directory) = start(&format!("{lines}{}", room.config()));
+    test(Stored { node: &node, values: &|| room.server.values() });
+}
+
+fn on_one_disk(lines: &str, test: impl Fn(Stored<'_>)) {
+    let (node, directory) = start(&format!("{NO_RATE_LIMIT}{lines}"));
+    test(Stored { node: &node, values: &|| files(&directory.path().join("node")) });
+}
+
+fn on_three_disks(lines: &str, test: impl Fn(Stored<'_>)) {
+    let mut room = Room::new(3);
+    room.shared = config_with(&format!("network: lounge\n{lines}"));
+    let starting = (0..3).map(|n| Starting::with_config(hurried(), &room.config(n))).collect();
+    room.bootstrap(0);
+    let nodes = room.ready(starting);
+    test(Stored { node: &nodes[0], values: &|| (0..3).flat_map(|n| files(&room.config(n).data)).collect() });
+}
+
+fn erased_text_leaves_a_store<S: Store>() {
+    in_store::<S>(ERASING, |stored| stored.erase());
+}
+
+fn expired_text_leaves_a_store<S: Store>() {
+    in_store::<S>(EXPIRING, |stored| stored.expire());
+}
+
+#[test]
+fn erased_text_leaves_the_disk_of_a_single_node() {
+    on_one_disk(ERASING, |stored| stored.erase());
+}
+
+#[test]
+fn expired_text_leaves_the_disk_of_a_single_node() {
+    on_one_disk(EXPIRING, |stored| stored.expire());
+}
+
+#[test]
+fn erased_text_leaves_the_disks_of_all_members() {
+    on_three_disks(ERASING, |stored| stored.erase());
+}
+
+#[test]
+fn expired_text_leaves_the_disks_of_all_members() {
+    on_three_disks(EXPIRING, |stored| stored.expire());
+}

@@ -7,7 +7,8 @@
 //! - Formats: `block.rs`, `segment.rs`, `catalog.rs`.
 //! - Reading: `store.rs` with its `cache.rs`; `verifier.rs` looks for damage.
 //! - Writing: `snapshots.rs` makes snapshots of `pending.rs` states, and runs each `compaction.rs` that `plan.rs` finds
-//!   due; `builder.rs` writes a segment, `early.rs` the chunks below feature level 5. `export.rs` copies segments for a backup.
+//!   due; `builder.rs` writes a segment, small ones into `staged.rs`, and `early.rs` the chunks below feature level 5.
+//!   `export.rs` copies segments for a backup.
 //!
 //! Nothing here has a thread or a clock: the node and the simulation decide when each step runs.
 
@@ -22,6 +23,7 @@ mod pending;
 mod plan;
 mod segment;
 mod snapshots;
+mod staged;
 mod store;
 mod verifier;
 

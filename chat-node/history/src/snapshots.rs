@@ -25,6 +25,7 @@ use crate::{
     pending::{PendingSnapshot, PendingState},
     plan::{self, Due, Options},
     segment::Segment,
+    staged::Staged,
     store::{HistoryError, SegmentStore},
 };
 
@@ -46,6 +47,8 @@ struct Draft {
     base: Arc<Catalog>,
     /// The base, with the segments that were written since.
     catalog: Catalog,
+    /// Has every chunk of the catalog.
+    chunks: Arc<Staged>,
     retention: Arc<Retention>,
     /// Chunks that the catalog lists, although they no longer exist.
     missing: BTreeSet<ChunkRef>,
@@ -94,6 +97,7 @@ impl SnapshotWriter {
         base.check_reaches(shard, channels.stored_through())?;
         let mut draft = self.take_draft(shard, base, retention);
         let written = self.extend(shard, &mut draft, channels);
+        draft.chunks.keep(&draft.catalog.files());
         let prepared = written.map(|()| {
             let mut new = draft.catalog.snapshot(meta, channels.encode_state());
             #[cfg(feature = "mutations")]
@@ -107,6 +111,7 @@ impl SnapshotWriter {
             );
             new.kept_chunks.sort_unstable();
             new.kept_chunks.dedup();
+            draft.chunks.add_to(&mut new);
             draft.saving = Some(new.new_chunks[0].reference());
             new
         });
@@ -140,6 +145,7 @@ impl SnapshotWriter {
         Draft {
             base,
             catalog,
+            chunks: Staged::new(Arc::clone(&self.store.chunks), self.options.quick_bytes).into(),
             retention,
             missing: BTreeSet::new(),
             saving: None,
@@ -155,7 +161,7 @@ impl SnapshotWriter {
         draft: &mut Draft,
         channels: &channels::Snapshot,
     ) -> Result<(), HistoryError> {
-        let (chunks, after) = (&self.store.chunks, draft.catalog.through);
+        let (chunks, after) = (Arc::clone(&draft.chunks), draft.catalog.through);
         draft.catalog.replace(write_tail(channels, &draft.retention, after, self.options, |new| {
             chunks.write(shard, new)
         })?);
@@ -175,13 +181,14 @@ impl SnapshotWriter {
         {
             spent += bytes;
             let ended = loop {
-                if let Some(ended) = compaction.step(&**chunks).transpose() {
+                if let Some(ended) = compaction.step(&*chunks).transpose() {
                     break ended;
                 }
             };
             if !draft.take_result(&self.store, &compaction, ended) {
                 break;
             }
+            chunks.keep(&draft.catalog.files());
         }
         Ok(())
     }
@@ -210,7 +217,7 @@ impl SnapshotWriter {
                     && (is_urgent || self.store.chunks.has_space_for(bytes))
                     && inputs.iter().all(is_free))
                 .then(|| {
-                    let source = (Arc::clone(&self.store.chunks), inputs.to_vec());
+                    let source = (Arc::clone(&draft.chunks) as Arc<dyn Chunks>, inputs.to_vec());
                     (Compaction::new(place, source, Arc::clone(&draft.retention), self.options), bytes)
                 })
             },
@@ -257,7 +264,7 @@ impl SnapshotWriter {
                     (draft.catalog.clone().into(), false, false);
             }
             // The next attempt need not write the same segments again.
-            Err(SnapshotError::Full { .. } | SnapshotError::Busy) => {}
+            Err(SnapshotError::Full { .. } | SnapshotError::Busy) => return,
             Err(_) => {
                 self.running.take_if(|running| running.shard == shard);
                 (draft.catalog, draft.has_result, draft.has_failed) =
@@ -265,6 +272,7 @@ impl SnapshotWriter {
                 draft.missing = find_missing(&self.store, shard, &draft.base).unwrap_or_default();
             }
         }
+        draft.chunks.keep(&[]);
     }
 
     /// Runs a step of compaction or repair. Returns false if there is nothing to do.

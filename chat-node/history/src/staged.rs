@@ -1,0 +1,66 @@
+//! Small chunks that are stored together with their snapshot. Many are merged before that, and a store would keep such a
+//! chunk for an hour, since no snapshot has ever listed it.
+
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use chat_log::{
+    chunks::{ChunkError, Chunks},
+    snapshot::{ChunkRef, NewChunk, NewSnapshot},
+};
+use chat_state::ids::ShardId;
+
+/// The chunks of one shard. Those that do not fit into memory are stored at once.
+pub(crate) struct Staged {
+    stored: Arc<dyn Chunks>,
+    max_bytes: u64,
+    waiting: Mutex<BTreeMap<ChunkRef, NewChunk>>,
+}
+
+impl Staged {
+    pub(crate) fn new(stored: Arc<dyn Chunks>, max_bytes: u64) -> Self {
+        Self { stored, max_bytes, waiting: Mutex::default() }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<ChunkRef, NewChunk>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Forgets all others.
+    pub(crate) fn keep(&self, files: &[ChunkRef]) {
+        self.waiting().retain(|file, _| files.contains(file));
+    }
+
+    /// They also stay here, since the snapshot may be refused.
+    pub(crate) fn add_to(&self, new: &mut NewSnapshot) {
+        let waiting = self.waiting();
+        new.kept_chunks.retain(|file| !waiting.contains_key(file));
+        new.new_chunks.extend(waiting.values().cloned());
+    }
+}
+
+impl Chunks for Staged {
+    fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
+        self.stored.catalog(shard)
+    }
+
+    fn read(&self, shard: ShardId, chunk: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
+        let offset = |at: u64| at.min(chunk.bytes) as usize;
+        let part =
+            self.waiting().get(chunk).map(|new| new.bytes[offset(range.start)..offset(range.end)].to_vec());
+        part.map_or_else(|| self.stored.read(shard, chunk, range), Ok)
+    }
+
+    fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
+        let held: u64 = self.waiting().keys().map(|file| file.bytes).sum();
+        if held + chunk.bytes.len() as u64 > self.max_bytes {
+            return self.stored.write(shard, chunk);
+        }
+        let file = chunk.reference();
+        self.waiting().insert(file, chunk);
+        Ok(file)
+    }
+}

@@ -25,7 +25,7 @@ impl ValkeyStore {
             .arg(range.end.saturating_sub(1))
             .invoke_async::<Option<_>>(&mut connection)
             .await;
-        bytes.map_err(|error| self.connections.classify(&error))?.ok_or(ChunkError::Missing)
+        bytes.map_err(|error| self.connections.writer_failed(&error))?.ok_or(ChunkError::Missing)
     }
 }
 
@@ -50,7 +50,7 @@ impl ChunkStore for ValkeyStore {
         let (keys, written) = (&self.connections.keys, chunk.reference());
         let mut connection = patient_writer(&self.connections).await?;
         let uploaded = upload(&mut connection, keys, shard, &keys.chunk(shard, &written), &chunk.bytes).await;
-        uploaded.map_err(|error| self.connections.classify(&error))?;
+        uploaded.map_err(|error| self.connections.writer_failed(&error))?;
         Ok(written)
     }
 }

@@ -106,7 +106,7 @@ pub(crate) async fn active_key(
     let mut get = redis::cmd("HGET");
     let key =
         get.arg(connections.keys.head(shard)).arg("snapshotKey").query_async::<Option<String>>(connection);
-    Ok(key.await.map_err(|error| connections.classify(&error))?.filter(|key| !key.is_empty()))
+    Ok(key.await.map_err(|error| connections.writer_failed(&error))?.filter(|key| !key.is_empty()))
 }
 
 /// The keys and values of a snapshot in pieces. The first stands for the snapshot.
@@ -153,7 +153,7 @@ fn snapshot_error(connections: &Connections, new: &NewSnapshot, error: &RedisErr
         Some("MISSING") => {
             SnapshotError::UnknownChunk { file: error.detail().unwrap_or_default().to_owned() }
         }
-        _ => store_error(connections, &connections.classify(error)),
+        _ => store_error(connections, &connections.writer_failed(error)),
     }
 }
 
@@ -225,5 +225,9 @@ async fn get(
     connection: &mut Connection,
     key: &str,
 ) -> Result<Option<Vec<u8>>, StoreError> {
-    redis::cmd("GET").arg(key).query_async(connection).await.map_err(|error| connections.classify(&error))
+    redis::cmd("GET")
+        .arg(key)
+        .query_async(connection)
+        .await
+        .map_err(|error| connections.writer_failed(&error))
 }

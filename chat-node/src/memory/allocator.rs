@@ -1,23 +1,25 @@
 //! Keeps the allocator from holding memory that the process does not use.
 
-use std::{env, os::unix::process::CommandExt, process::Command};
+use std::{env, ffi::c_long};
+
+use mimalloc::sys::{mi_option_arena_purge_mult, mi_option_purge_delay};
 
 use super::budget::{PLENTY, limit};
 
-/// Milliseconds after which mimalloc returns free pages to the kernel. In its default second, a busy node frees tens of
+/// Time after which free pages return to the kernel under a low limit. In the default second, a busy node frees tens of
 /// megabytes.
-const PURGE_DELAY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "10");
+const PURGE_DELAY_MS: c_long = 10;
 
-/// Must be the first call of the program. Under a low memory limit, the process starts the program once more, since the
-/// allocator reads its settings before `main`. Whatever fails here only costs memory.
+/// Leaves alone what the allocator's own variables have set.
 pub fn configure() {
-    // The allocator does not ask for huge pages, but many hosts give them unasked.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
-    if env::var_os(PURGE_DELAY.0).is_none()
-        && limit() < PLENTY
-        && let (Ok(program), Some(name)) = (env::current_exe(), env::args_os().next())
-        && program.exists()
-    {
-        let _ = Command::new(program).arg0(name).args(env::args_os().skip(1)).envs([PURGE_DELAY]).exec();
+    let set = |variable, option, value| {
+        if env::var_os(variable).is_none() {
+            mimalloc::option_set(option, value);
+        }
+    };
+    // Most free memory is in arenas, which would wait four times as long.
+    set("MIMALLOC_ARENA_PURGE_MULT", mi_option_arena_purge_mult, 1);
+    if limit() < PLENTY {
+        set("MIMALLOC_PURGE_DELAY", mi_option_purge_delay, PURGE_DELAY_MS);
     }
 }

@@ -2,7 +2,6 @@
 //! other processes of the container are not.
 
 use std::{
-    hint::black_box,
     io,
     sync::{Arc, Weak},
     thread,
@@ -36,8 +35,16 @@ fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>) {
         cgroup.reload_limit();
         let limit = cgroup.limit;
         // Reading fails for a moment if the process has no descriptor left.
-        let used = cgroup.used();
-        let next = used.map_or(pressure, |used| pressure_at(used * 100 / limit.max(1), pressure));
+        let measure = || {
+            let used = cgroup.used();
+            (used, used.map_or(pressure, |used| pressure_at(used * 100 / limit.max(1), pressure)))
+        };
+        let (mut used, mut next) = measure();
+        if next != MemoryPressure::Low {
+            // The allocator returns free memory after a delay, and only while it is called, which an idle node does not do.
+            mimalloc::collect(true);
+            (used, next) = measure();
+        }
         let used = used.unwrap_or(limit);
         if next != pressure {
             pressure = next;
@@ -46,10 +53,6 @@ fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>) {
             node.worker_pool.broadcast(|| WorkerCommand::MemoryPressure(pressure));
         }
         drop(node);
-        if pressure != MemoryPressure::Low {
-            // The allocator returns unused memory to the kernel only when it frees a page, which an idle node does not.
-            drop(black_box(Vec::<u8>::with_capacity(4 << 20)));
-        }
         let until_high = (limit / 100 * HIGH).saturating_sub(used);
         thread::sleep(Duration::from_millis((until_high / BYTES_PER_MS).clamp(INTERVAL_MS.0, INTERVAL_MS.1)));
     }

@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 pub use rustix::process::Signal;
-use rustix::process::{Pid, kill_process};
+use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::{Deadline, PATIENCE, wait_until};
 
@@ -49,9 +49,15 @@ impl Process {
         (self.child.stdin.take(), self.child.stdout.take())
     }
 
+    /// After [`Signal::STOP`], returns when the process has stopped.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        kill_process(Pid::from_child(&self.child), signal)
-            .with_context(|| format!("cannot signal {}", self.program))
+        let id = Pid::from_child(&self.child);
+        kill_process(id, signal).with_context(|| format!("cannot signal {}", self.program))?;
+        if signal == Signal::STOP {
+            // Its threads run on until the one that gets the signal has a processor.
+            waitid(WaitId::Pid(id), WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?;
+        }
+        Ok(())
     }
 
     /// How the process ended, if it has.

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use chat_protocol::name::host_of;
-use chat_session::{ClientInfo, ConnectionId, Now};
+use chat_session::{ClientInfo, CloseCode, ConnectionId, Now};
 use mio::{Interest, Token, event::Event};
 use rustix::event::{PollFd, PollFlags, Timespec};
 
@@ -138,10 +138,16 @@ impl WorkerThread {
 
     /// Handles a connection that the client closed or that broke.
     fn on_disconnect(&mut self, id: ConnectionId, reason: &str, now: Now) {
-        if self.core.disconnect(id, reason, now) {
-            self.remove(id);
-        } else if let Some(socket) = self.socket(id) {
-            socket.has_ended = true;
+        let is_done = self.core.disconnect(id, reason, now);
+        let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::as_mut) else { return };
+        // A client that has closed only its own direction still reads the replies.
+        if is_done && socket.write(id, &mut self.core, now) != WriteResult::Blocked {
+            return self.remove(id);
+        }
+        socket.has_ended = true;
+        if is_done && socket.closing.is_none() {
+            socket.finish(CloseCode::Normal.into(), reason, now);
+            self.closing.push(id);
         }
     }
 

@@ -2,7 +2,11 @@
 
 mod last_lines;
 
-use std::{io::Write, net::TcpStream, process::Command};
+use std::{
+    io::Write,
+    net::{Shutdown, TcpStream},
+    process::Command,
+};
 
 use crate::{
     client::Client,
@@ -53,6 +57,30 @@ fn a_script_that_writes_line_by_line_after_the_welcome_is_heard() {
         node.signal(Signal::CONT);
         assert_eq!(last_lines::texts_until_quit(&mut bob), [format!("build {n}")]);
     }
+}
+
+#[test]
+fn a_script_that_has_closed_its_own_direction_gets_its_replies() {
+    let node = Node::temporary();
+    node.signal(Signal::STOP);
+    let mut script = Client::tcp(&node);
+    script.send("PING last");
+    script.stream().shutdown(Shutdown::Write).expect("half closed");
+    node.signal(Signal::CONT);
+    script.wait("PONG");
+}
+
+#[test]
+fn who_reads_only_after_closing_its_own_direction_gets_more_replies_than_the_sockets_hold() {
+    const PINGS: usize = 20_000;
+    let node = Node::temporary_with("limits: {commandBurst: 1000000, maxWaitingOutput: 16777216}");
+    let (mut bob, mut script) = (Client::registered(&node, "bob"), Client::registered(&node, "script"));
+    bob.join("#builds");
+    script.join("#builds");
+    (0..PINGS).for_each(|n| script.send(&format!("PING {n:0400}")));
+    script.stream().shutdown(Shutdown::Write).expect("half closed");
+    bob.wait("QUIT");
+    assert_eq!(script.rest().0.iter().filter(|line| line.contains("PONG")).count(), PINGS);
 }
 
 #[test]

@@ -109,7 +109,6 @@ fn write_and_leave(node: &Node, mut client: Client, nick: &str, start: Start, me
         lines.extend([format!("@padding={padding} PING {n}"), format!("PRIVMSG #builds :build {n}")]);
     }
     node.signal(Signal::STOP);
-    until("the node stands still", || is_stopped(node));
     lines.iter().for_each(|line| client.send(line));
     if let End::Goodbye = end {
         client.say_goodbye();
@@ -120,13 +119,6 @@ fn write_and_leave(node: &Node, mut client: Client, nick: &str, start: Start, me
     }
     drop(client);
     node.signal(Signal::CONT);
-}
-
-/// The signal stops the other threads only when the one that takes it gets to run.
-fn is_stopped(node: &Node) -> bool {
-    let mut threads = fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs").flatten();
-    threads
-        .all(|thread| fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T ")))
 }
 
 /// Whether the peer's kernel has acknowledged everything. A reset discards the rest.

@@ -79,6 +79,6 @@ fn a_long_resume_window_keeps_no_expired_text_for_a_day() {
         room.now_ms += HOUR_MS;
         room.propose_as_node(node, ShardId(1), Command::Common(CommonCommand::Sweep));
         let has_text = room.one().encode_state().windows(7).any(|found| found == b"expires");
-        assert_eq!(has_text, hour <= 212, "after {hour} hours");
+        assert_eq!(has_text, hour < 212, "after {hour} hours");
     }
 }

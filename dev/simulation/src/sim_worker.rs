@@ -10,7 +10,7 @@ use chat_log::{
     log::{Delivery, Reason, Request},
     subscriber::Subscriber,
 };
-use chat_session::{Now, Worker};
+use chat_session::{HistoryJob, Now, Worker};
 use chat_state::{
     entry::Entry,
     ids::{Index, ShardId},
@@ -26,6 +26,8 @@ pub(crate) struct SimWorker {
     pub(crate) inbox: BTreeMap<ShardId, VecDeque<Item>>,
     pub(crate) read_only: VecDeque<Option<Reason>>,
     outgoing: VecDeque<(ShardId, Request)>,
+    /// Each holds back the later output of its connection.
+    history_jobs: Vec<HistoryJob>,
     /// Shards for which the log accepts no requests from this worker until then.
     blocked: BTreeMap<ShardId, u64>,
     pub(crate) next_tick_ms: u64,
@@ -53,6 +55,7 @@ impl SimWorker {
             inbox: BTreeMap::new(),
             read_only: VecDeque::new(),
             outgoing: VecDeque::new(),
+            history_jobs: Vec::new(),
             blocked: BTreeMap::new(),
             next_tick_ms: now_ms,
             stalled_until_ms: 0,
@@ -75,13 +78,14 @@ impl SimWorker {
         now: Now,
         is_excused: impl Fn(&HistoryError) -> bool,
     ) -> Result<(), HistoryError> {
-        for job in self.worker.take_history_jobs() {
+        for job in std::mem::take(&mut self.history_jobs) {
             let mut failure = None;
             let read = job
                 .run(|query| self.segments.answer(query).map_err(|error| failure.insert(error).to_string()));
             failure.filter(|error| !is_excused(error)).map_or(Ok(()), Err)?;
             self.worker.history_read(read, now);
         }
+        self.collect();
         for (at, shard) in self.segments.shards().enumerate() {
             let catalog = self.segments.catalog(shard);
             catalog.check_reaches(shard, self.worker.channels()[at].stored_through())?;
@@ -118,10 +122,11 @@ impl SimWorker {
         None
     }
 
-    /// Whether nothing is in flight between the worker and the log.
+    /// Whether nothing is in flight between the worker and the log or the segments.
     pub(crate) fn is_quiet(&self) -> bool {
         self.inbox.values().all(VecDeque::is_empty)
             && self.outgoing.is_empty()
+            && self.history_jobs.is_empty()
             && self.read_only.is_empty()
             && self.worker.buffered_entries() == 0
             && !self.has_delivery()
@@ -178,6 +183,7 @@ impl SimWorker {
     pub(crate) fn collect(&mut self) {
         let requests = self.worker.take_requests();
         self.enqueue(requests);
+        self.history_jobs.extend(self.worker.take_history_jobs());
     }
 
     pub(crate) fn enqueue(&mut self, requests: Vec<(ShardId, Request)>) {

@@ -88,8 +88,17 @@ fn start(config: &str) -> (Node, TempDir) {
     (Node::spawn(hurried(), &directory.path().join("node"), config), directory)
 }
 
+/// Most of a log's file is zeros, which would take seconds to search.
+fn used(mut file: Vec<u8>) -> Vec<u8> {
+    const ZEROS: &[u8] = &[0; 4096];
+    let pages = file.chunks(ZEROS.len()).rposition(|page| page != ZEROS).map_or(0, |last| last + 1);
+    file.truncate(pages * ZEROS.len());
+    file
+}
+
 fn files(directory: &Path) -> Vec<Vec<u8>> {
-    let read = |path: &Path| if path.is_dir() { files(path) } else { Vec::from_iter(fs::read(path)) };
+    let read =
+        |path: &Path| if path.is_dir() { files(path) } else { Vec::from_iter(fs::read(path).map(used)) };
     fs::read_dir(directory).expect("listed").flat_map(|file| read(&file.expect("a file").path())).collect()
 }
 

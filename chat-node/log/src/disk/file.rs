@@ -80,7 +80,11 @@ impl Disk for FileDisk {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
-            let metadata = entry.metadata()?;
+            let metadata = match entry.metadata() {
+                // The threads of the log and of snapshots each remove and rename their files at any time.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                metadata => metadata?,
+            };
             // Anything that is not a file, or whose name is not UTF-8 (`lost+found`, an editor's
             // backup), is not ours.
             if let (true, Ok(name)) = (metadata.is_file(), entry.file_name().into_string()) {
@@ -149,5 +153,30 @@ impl DiskFile for OpenFile {
             }
             result => result.map_err(Into::into),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn files_are_listed_while_others_are_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = FileDisk::open(directory.path()).unwrap();
+        disk.create("stays").unwrap();
+        thread::scope(|scope| {
+            let removing = scope.spawn(|| {
+                for _ in 0..20 {
+                    (0..200).for_each(|n| drop(disk.create(&format!("goes-{n}")).unwrap()));
+                    (0..200).for_each(|n| disk.remove(&format!("goes-{n}")).unwrap());
+                }
+            });
+            while !removing.is_finished() {
+                assert!(disk.list().unwrap().iter().any(|file| file.name == "stays"));
+            }
+        });
     }
 }

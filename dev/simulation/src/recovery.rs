@@ -18,6 +18,9 @@ use crate::{
     violation::{Violation, ensure},
 };
 
+/// At least the size of the record that marks the end of a log.
+const MARK_BYTES: u64 = 64;
+
 /// Flips a bit on a copy of the disk. If the log still opens, it must have all entries. Returns
 /// whether it refused to open.
 pub(crate) fn try_corruption(
@@ -39,6 +42,11 @@ pub(crate) fn try_corruption(
     let files = corrupted.disk().list().unwrap_or_default();
     if files.iter().all(|file| file.name != last) {
         // Opening has removed this file.
+        return Ok(false);
+    }
+    let is_used_up = files.iter().any(|file| file.name == last && file.length < end + MARK_BYTES);
+    if is_used_up && files.iter().all(|file| !file.name.starts_with("wal-") || file.name <= last) {
+        // The disk had no space for the mark.
         return Ok(false);
     }
     let others: Vec<_> = files.iter().filter(|file| file.name != last && file.length > 0).collect();

@@ -129,6 +129,26 @@ impl ReferenceReplica {
         })
     }
 
+    /// Time from the moment at which the room gave up the node of the user's session until the user's end. The client of
+    /// a node that is cut off may have been connected for a part of it.
+    pub(crate) fn ms_without_node(&self, username: &str) -> Option<u64> {
+        let (user, mut events) = (self.user(username)?, self.events(ShardId::DIRECTORY).iter().rev());
+        let (sessions, ended_ms) = events.find_map(|event| match &event.kind {
+            EventKind::Closing { user: closing, sessions, .. } if *closing == user => {
+                Some((sessions, event.time_ms))
+            }
+            _ => None,
+        })?;
+        let last = events.find(|event| match &event.kind {
+            EventKind::NodeDropped { detached, .. } => {
+                detached.iter().any(|session| sessions.contains(session))
+            }
+            EventKind::Attached { session, .. } => sessions.contains(session),
+            _ => false,
+        })?;
+        matches!(last.kind, EventKind::NodeDropped { .. }).then(|| ended_ms.saturating_sub(last.time_ms))
+    }
+
     /// Whether the user has left every shard.
     pub(crate) fn is_released(&self, user: UserId) -> bool {
         self.released.contains(&user)

@@ -308,6 +308,7 @@ impl Client {
             }
             ("RESUME", "INVALID_TOKEN") => {
                 let since = env.now_ms().saturating_sub(self.cut_at_ms);
+                let since = since.max(reference.ms_without_node(&self.session().username).unwrap_or(0));
                 let is_displaced = reference.has_lost_nick_to_owner(&self.session().username);
                 ensure!(
                     since >= self.resume_window_ms || reference.has_lost() || is_displaced,

@@ -55,8 +55,9 @@ impl Chunks for Staged {
     }
 
     fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
-        let held: u64 = self.waiting().keys().map(|file| file.bytes).sum();
-        if held + chunk.bytes.len() as u64 > self.max_bytes {
+        let bytes = chunk.bytes.len() as u64 + self.waiting().keys().map(|file| file.bytes).sum::<u64>();
+        // A compaction that does not fit must fail by itself, and not with the snapshot that would free space.
+        if bytes > self.max_bytes || !self.stored.has_space_for(bytes) {
             return self.stored.write(shard, chunk);
         }
         let file = chunk.reference();

@@ -1,6 +1,6 @@
 //! Reads all chunks one after another, so that damage is found while another copy or a backup still exists.
 
-use chat_log::snapshot::ChunkRef;
+use chat_log::{chunks::ChunkError, snapshot::ChunkRef};
 use chat_state::ids::ShardId;
 
 use crate::store::{HistoryError, SegmentStore};
@@ -8,9 +8,14 @@ use crate::store::{HistoryError, SegmentStore};
 /// An attempt without an answer counts as so much, so that a caller who paces itself by size does not hurry.
 const RETRY_BYTES: u64 = 16 << 20;
 
+/// A chunk that cannot be read so often, although its catalog can, counts as damaged.
+const TRIES: u32 = 10;
+
 #[derive(Debug, Default)]
 pub struct Verifier {
     last: Option<(ShardId, ChunkRef)>,
+    /// Those of the next chunk.
+    failures: u32,
 }
 
 impl Verifier {
@@ -25,9 +30,15 @@ impl Verifier {
             self.last = None;
             return None;
         };
-        if verify(store, shard, file) {
-            self.last = next;
+        let Err(cause) = verify(store, shard, file) else {
+            *self = Self { last: next, failures: 0 };
             return Some(file.bytes);
+        };
+        self.failures = if store.chunks.catalog(shard).is_ok() { self.failures + 1 } else { 0 };
+        if self.failures == TRIES {
+            let error = ChunkError::Damaged(cause.to_string());
+            drop(store.was_replaced(&HistoryError::Chunk { shard, file, error }));
+            *self = Self { last: next, failures: 0 };
         }
         Some(file.bytes.max(RETRY_BYTES))
     }
@@ -38,11 +49,11 @@ impl Verifier {
     }
 }
 
-/// Returns false if the disk or store has not answered, which is reported elsewhere.
-fn verify(store: &SegmentStore, shard: ShardId, file: ChunkRef) -> bool {
+/// Fails if it is still unknown whether the chunk is damaged.
+fn verify(store: &SegmentStore, shard: ShardId, file: ChunkRef) -> Result<(), HistoryError> {
     match store.read_chunk(shard, file) {
-        Ok(_) => true,
-        Err(HistoryError::Unavailable(_)) => false,
-        Err(error) => store.was_replaced(&error).is_ok(),
+        Ok(_) => Ok(()),
+        Err(error @ HistoryError::Unavailable(_)) => Err(error),
+        Err(error) => store.was_replaced(&error).map(drop),
     }
 }

@@ -19,7 +19,7 @@ use chat_history::{
 use chat_log::{
     chunks::{ChunkError, Chunks},
     disk::{Disk, memory::MemoryDisk},
-    snapshot::{ChunkRef, NewChunk, SnapshotStore},
+    snapshot::{ChunkRef, NewChunk, SnapshotError, SnapshotStore},
 };
 use chat_state::{
     channels::history::{Anchor, Page, Query},
@@ -277,8 +277,8 @@ fn damage_is_an_error_until_another_node_has_repaired_it() {
     }
 }
 
-/// Every other read gets no answer.
-struct Flaky(SnapshotStore, AtomicBool);
+/// The reads of some chunks get no answer.
+struct Flaky(SnapshotStore, Box<dyn Fn(&ChunkRef) -> bool + Send + Sync>);
 
 impl Chunks for Flaky {
     fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
@@ -286,7 +286,7 @@ impl Chunks for Flaky {
     }
 
     fn read(&self, shard: ShardId, chunk: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
-        if self.1.fetch_not(Ordering::Relaxed) {
+        if self.1(chunk) {
             return Err(ChunkError::Unavailable("away".to_owned()));
         }
         self.0.read(shard, chunk, range)
@@ -303,12 +303,43 @@ fn no_chunk_stays_unverified_because_the_store_was_away() {
     team.fill(&mut node, 10);
     node.chunk_files().iter().for_each(|file| node.disk.flip_bit(file, 100));
     let limits = MemoryLimits { cache_bytes: 0, recent_bytes: 0 };
-    let store = SegmentStore::new(Arc::new(Flaky(node.snapshots.clone(), false.into())), 1, limits);
+    let is_away = AtomicBool::new(false);
+    let flaky = Flaky(node.snapshots.clone(), Box::new(move |_| is_away.fetch_not(Ordering::Relaxed)));
+    let store = SegmentStore::new(Arc::new(flaky), 1, limits);
     let files = store.reload(SHARD).expect("the first read is answered").files();
     let mut verifier = Verifier::default();
     while verifier.step(&store).is_some() {}
     assert!(files.len() > 1);
     assert_eq!(Vec::from_iter(store.damaged(SHARD)), files);
+}
+
+#[test]
+fn a_chunk_that_can_never_be_read_is_damaged_and_hides_no_other() {
+    let (mut team, mut node) = (Team::new(), Node::new());
+    team.fill(&mut node, 10);
+    node.chunk_files().iter().for_each(|file| node.disk.flip_bit(file, 100));
+    let files = node.store.catalog(SHARD).files();
+    let (first, limits) = (files[0], MemoryLimits { cache_bytes: 0, recent_bytes: 0 });
+    let flaky = Flaky(node.snapshots.clone(), Box::new(move |chunk| *chunk == first));
+    let store = SegmentStore::new(Arc::new(flaky), 1, limits);
+    store.reload(SHARD).expect("read");
+    let mut verifier = Verifier::default();
+    assert!((0..100).any(|_| verifier.step(&store).is_none()), "it never gets to the end");
+    assert_eq!(Vec::from_iter(store.damaged(SHARD)), files);
+}
+
+#[test]
+fn small_segments_outlast_snapshots_that_are_refused() {
+    let (mut team, mut node) = (Team::new(), Node::new());
+    for _ in 0..5 {
+        team.talk(7);
+        node.writer.prepare(&PendingSnapshot::of_channels(team.room.one())).expect("the disk works");
+        node.writer.saved(SHARD, &Err(SnapshotError::Busy));
+        while node.writer.compact() {}
+    }
+    assert_eq!(node.chunk_files(), [""; 0], "a store would keep them for an hour");
+    assert!(team.sweep(&mut node, 0));
+    assert_eq!(team.all(&node), Ok(team.expected()));
 }
 
 #[test]

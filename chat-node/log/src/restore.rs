@@ -197,7 +197,7 @@ pub async fn write_store<S: Store + ChunkStore>(
             // Chunks without a snapshot expire in some stores, and a repeated restore need not write these again.
             let complete = last.replace(shard).filter(|last| *last != shard);
             if let Some(at) = unsaved.iter().position(|snapshot| Some(snapshot.meta.shard) == complete) {
-                store.save(unsaved.remove(at).clone()).await?;
+                save(store, unsaved.remove(at)).await?;
             }
             if !present.of.contains_key(&shard) {
                 let is_passing = |error: &ChunkError| matches!(error, ChunkError::Unavailable(_));
@@ -205,11 +205,20 @@ pub async fn write_store<S: Store + ChunkStore>(
             }
         }
         for snapshot in unsaved {
-            store.save(snapshot.clone()).await?;
+            save(store, snapshot).await?;
         }
         Ok(())
     };
     while_reading(opened, writing).await
+}
+
+async fn save(store: &impl Store, snapshot: &NewSnapshot) -> Result<(), SnapshotError> {
+    let is_passing = |error: &SnapshotError| matches!(error, SnapshotError::Store { .. });
+    match retry(is_passing, || store.save(snapshot.clone())).await {
+        // Only the answer to an earlier attempt was lost.
+        Err(SnapshotError::NotNewer { given, present, .. }) if given == present => Ok(()),
+        saved => saved.map(drop),
+    }
 }
 
 /// Some stores answer only when their reader has verified the history, and has read each new entry.

@@ -33,10 +33,10 @@ pub(crate) struct MemoryBudget {
 }
 
 /// As it was at the start.
+static LIMIT: LazyLock<u64> = LazyLock::new(|| Cgroup::of_process().map_or(u64::MAX, |cgroup| cgroup.limit));
+
 pub(super) fn limit() -> u64 {
-    static LIMIT: LazyLock<u64> =
-        LazyLock::new(|| Cgroup::of_process().map_or(PLENTY, |cgroup| cgroup.limit.min(PLENTY)));
-    *LIMIT
+    PLENTY.min(*LIMIT)
 }
 
 fn small(bytes: u64) -> usize {
@@ -59,8 +59,8 @@ pub(crate) fn with_log_queues(options: &SharedOptions) -> SharedOptions {
 fn replay_budget(limit: u64, shards: u64, workers: u64) -> ReplayBudget {
     let (full, event_bytes) = (ReplayBudget::FULL.0, 340 + 172 * workers);
     // Each of more than 16 shards keeps a 16th.
-    let events = u32::try_from(limit / 8 / event_bytes * 16 / shards.max(16)).expect("a small number");
-    ReplayBudget(if limit == PLENTY { full } else { events.clamp(full / 8, full) })
+    let events = u32::try_from(limit / 8 / event_bytes * 16 / shards.max(16)).unwrap_or(full);
+    ReplayBudget(events.clamp(full / 8, full))
 }
 
 impl MemoryBudget {
@@ -70,7 +70,7 @@ impl MemoryBudget {
         let has_disk = matches!(config.log, LogConfig::Local { .. } | LogConfig::Raft(_));
         let tail_bytes = (limit / 10 / shards / workers).clamp(2 * MIB, 64 * MIB);
         let budget = Self {
-            replay: replay_budget(limit, shards, workers),
+            replay: replay_budget(*LIMIT, shards, workers),
             segments: MemoryLimits {
                 cache_bytes: small(limit / 32),
                 recent_bytes: if has_disk { 0 } else { (limit / 16).min(32 * MIB) },

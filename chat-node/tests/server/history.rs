@@ -19,7 +19,7 @@ use fixtures::{StoreServer, relay};
 use crate::{
     backup::commands::{backup, outcome, restore},
     client::{Client, tag},
-    node::{ANY_PORT, Node, Signal, temp_dir, until},
+    node::{ANY_PORT, Node, Signal, program, temp_dir, until},
     room::Room,
     store::{RoomOn, Store, on_every_store},
 };
@@ -31,6 +31,7 @@ const MESSAGES: usize = 6_500;
 
 on_every_store! {
     every_node_pages_through_segments_and_so_does_a_restored_room
+    damage_in_a_store_is_named_and_fails_only_its_pages
 }
 
 fn member(node: &Node, nick: &str) -> Client {
@@ -108,6 +109,33 @@ fn every_node_pages_through_segments_and_so_does_a_restored_room<S: Store>() {
     outcome(&mut command).expect("restored");
     assert!(was_cut.load(Ordering::Relaxed), "the restore has lost its connection");
     assert_has_all(&restored.node_with(DECLARED), "eve", MESSAGES);
+}
+
+fn damage_in_a_store_is_named_and_fails_only_its_pages<S: Store>() {
+    let mut room = RoomOn::<S>::new();
+    let (mut command, data) = (program(), temp_dir());
+    command.env("CHAT_TEST_SMALL_SEGMENTS", "1");
+    let node = Node::spawn(command, &data.path().join("node"), &format!("{DECLARED}{}", room.config()));
+    talk(&mut member(&node, "ann"), 0..10);
+    until("messages have left memory", || node.metric("chat_history_stored_bytes") > 0.0);
+    stop(node);
+    room.server.damage_history();
+    let node = room.node_with(DECLARED);
+    until("the damage is named", || node.log_output().contains("history is damaged"));
+    until("it is counted", || node.metric("chat_history_damaged_chunks") > 0.0);
+    let mut bob = member(&node, "bob");
+    talk(&mut bob, 99..100);
+    for (page, expected) in [
+        (
+            "AFTER #lounge timestamp=2000-01-01T00:00:00.000Z",
+            "FAIL CHATHISTORY MESSAGE_ERROR AFTER #lounge :",
+        ),
+        ("LATEST #lounge *", " :99."),
+    ] {
+        bob.send(&format!("CHATHISTORY {page} 1"));
+        let answer = bob.wait_any(&["FAIL", " PRIVMSG "]);
+        assert!(answer.contains(expected), "{answer}");
+    }
 }
 
 /// The first client of the store that sends so many bytes loses its connection.

@@ -343,6 +343,10 @@ impl StoreServer for TestServer {
         contents::payloads(&self.dump())
     }
 
+    fn damage_history(&self) {
+        self.load(&contents::with_damaged_chunks(&self.dump()));
+    }
+
     fn drain(&self) {
         self.edit_stream(|config| config.max_bytes = -1);
     }

@@ -225,6 +225,13 @@ impl StoreServer for TestServer {
 
     fn drain(&self) {}
 
+    fn damage_history(&self) {
+        self.execute(
+            "UPDATE chatroom_lounge.files SET content = set_byte(content, 10, get_byte(content, 10) # 1) \
+             WHERE name ~ '^chunk-[1-9]'",
+        );
+    }
+
     fn values(&self) -> Vec<Vec<u8>> {
         let values = self.execute(
             "SELECT encode(payload, 'escape') FROM chatroom_lounge.entries UNION ALL \

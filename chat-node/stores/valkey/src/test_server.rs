@@ -182,6 +182,13 @@ impl StoreServer for TestServer {
         self.execute("EVAL", &[READ_ALL, "0"])
     }
 
+    fn damage_history(&self) {
+        const FLIP: &str = "for _, key in ipairs(redis.call('KEYS', '*:chunk:[1-9]*')) do
+                redis.call('SETBIT', key, 80, 1 - redis.call('GETBIT', key, 80))
+            end";
+        self.execute::<()>("EVAL", &[FLIP, "0"]);
+    }
+
     fn drain(&self) {
         self.set("maxmemory", "0");
     }

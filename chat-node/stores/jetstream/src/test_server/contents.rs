@@ -83,3 +83,15 @@ pub(super) fn payloads(dump: &str) -> Vec<Vec<u8>> {
     let payloads = dump.lines().skip(1).filter_map(|line| line.splitn(3, ' ').nth(2));
     payloads.map(|payload| STANDARD.decode(payload).expect("Base64")).collect()
 }
+
+pub(super) fn with_damaged_chunks(dump: &str) -> String {
+    let damage = |line: &str| match line.rsplit_once(' ') {
+        Some((start, payload)) if start.contains(".chunk-") && !start.contains(".chunk-0-") => {
+            let mut bytes = STANDARD.decode(payload).expect("Base64");
+            bytes[10] ^= 1;
+            format!("{start} {}\n", STANDARD.encode(bytes))
+        }
+        _ => format!("{line}\n"),
+    };
+    dump.lines().map(damage).collect()
+}

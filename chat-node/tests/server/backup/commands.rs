@@ -310,8 +310,9 @@ fn a_member_that_is_behind_catches_up_before_it_sends_a_backup() {
     let mut writer = join(&nodes[0], "writer");
     nodes[2].signal(Signal::STOP);
     let tags = format!("@+filler={}", "x".repeat(4000));
-    // In rounds, since the echoes would overflow the writer's queue.
-    for round in 0..40 {
+    // In rounds, since the echoes would overflow the writer's queue. After some seconds, the others give the member up.
+    let stopped = std::time::Instant::now();
+    for round in (0..40).take_while(|_| stopped.elapsed() < Duration::from_secs(1)) {
         (0..50).for_each(|_| writer.send(&format!("{tags} PRIVMSG #lounge :filler")));
         say(&mut writer, &format!("round {round}"));
     }

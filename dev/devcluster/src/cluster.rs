@@ -359,6 +359,7 @@ impl Cluster {
                 pid
             }
         };
+        machine::release(LAN)?;
         let control_plane = control_plane::spec(&self.programs, self.options);
         self.ensure_machine(lan, &control_plane, CONTROL_PLANE_NUMBER)?;
         for image in images.values() {

@@ -198,7 +198,7 @@ pub(crate) fn power_off(cgroups: &Cgroups, machine: &str) -> Result<()> {
     cgroups.destroy(machine)
 }
 
-/// Allows the machine's daemons to start.
+/// Allows the machine's daemons to start. A machine that is never released ends by itself, also one without daemons.
 pub(crate) fn release(machine: &str) -> Result<()> {
     Ok(fs::write(MachineFiles::of(machine).connected(), "")?)
 }

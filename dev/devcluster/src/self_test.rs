@@ -13,8 +13,8 @@ use tracing::info;
 
 use crate::cluster::{Cluster, Options, Timings, leftovers};
 use crate::ip_family::IpFamily;
-use crate::layout::node_name;
-use crate::machine::memory;
+use crate::layout::{node_name, state};
+use crate::machine::{MachineFiles, memory};
 use crate::pki;
 use crate::programs::Release;
 use crate::supplies::Supplies;
@@ -50,6 +50,7 @@ pub(crate) fn run(nodes: usize, supplies: Supplies) -> Result<()> {
     let started = Instant::now();
     let cluster = Cluster::start(options, &supplies)?;
     let mut test = SelfTest { cluster, supplies, times: vec![("up", started.elapsed())] };
+    no_machine_expires()?;
     test.workloads()?;
     test.idempotence(options)?;
     test.policies()?;
@@ -66,6 +67,15 @@ pub(crate) fn run(nodes: usize, supplies: Supplies) -> Result<()> {
         println!("  {what:<44} {:>6.1} s", time.as_secs_f32());
     }
     println!("  memory of the cluster (PSS)                    {} MiB", at_rest >> 20);
+    Ok(())
+}
+
+/// A machine that still waits to be released works until its deadline, which is later than the end of this test.
+fn no_machine_expires() -> Result<()> {
+    for machine in fs::read_dir(state().join("machines"))? {
+        let files = MachineFiles { dir: machine?.path() };
+        ensure!(files.connected().exists(), "{} is not released, and will end", files.dir.display());
+    }
     Ok(())
 }
 

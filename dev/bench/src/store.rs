@@ -62,6 +62,18 @@ impl StoreKind {
         }
     }
 
+    /// The same with the server's default sizes of buffers and log. Those of tests are too small for gigabytes.
+    pub(crate) fn start_for_much_data(self) -> Box<dyn StoreServer> {
+        match self {
+            Self::Postgres => Box::new(chat_postgres::test_server::TestServer::start_with(&[
+                "shared_buffers=128MB",
+                "min_wal_size=80MB",
+                "max_wal_size=1GB",
+            ])),
+            Self::Valkey | Self::JetStream => self.start(),
+        }
+    }
+
     /// Starts a server that flushes every write before it acknowledges it.
     pub(crate) fn start_flushing(self) -> Box<dyn StoreServer> {
         match self {

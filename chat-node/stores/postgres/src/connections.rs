@@ -24,6 +24,7 @@ use crate::{
     connection::Connection,
     endpoint::{Endpoint, parse},
     error::{Failure, classify},
+    obsolete::Sweep,
     promise::{Promise, Settings},
     schema::Schema,
 };
@@ -71,6 +72,7 @@ pub struct Connections {
     pub(crate) options: Options,
     pub(crate) schema: Schema,
     pub(crate) news: Arc<News>,
+    pub(crate) sweep: Sweep,
     endpoint: opening::Endpoint<Endpoint>,
     state: Mutex<State>,
     announcement: Announcement,
@@ -99,7 +101,8 @@ impl Connections {
         let endpoint = opening::Endpoint::new(options.files.clone(), parse);
         let schema = Schema::new(&options.room);
         let (news, state) = (Arc::new(News::new()), Mutex::default());
-        Self { options, schema, news, endpoint, state, announcement: Announcement::default() }
+        let (sweep, announcement) = Default::default();
+        Self { options, schema, news, sweep, endpoint, state, announcement }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -176,6 +179,8 @@ impl Connections {
 
     pub(crate) fn set_lineages(&self, lineages: Vec<i64>) {
         self.state().lineages = lineages;
+        // This node or the database has just started, and the last sweep may be incomplete.
+        self.sweep.request();
     }
 
     /// Requires that the history is compared before the next append, since the database may hold

@@ -19,6 +19,7 @@ use crate::{
     connections::Connections,
     error::Failure,
     format::Format,
+    obsolete::sweep_if_due,
     promise::{SETTINGS, Settings},
     store::PostgresStore,
 };
@@ -46,11 +47,12 @@ pub(crate) async fn send(store: &PostgresStore, incarnation: Incarnation) -> Res
     let incarnations = row.get::<_, Vec<i64>>(1).into_iter().map(|one| Incarnation(one.cast_unsigned()));
     let beats = row.get::<_, Vec<i64>>(2).into_iter().map(i64::cast_unsigned);
     let now = store.started.elapsed();
-    let counts = store.roll_call.lock().expect("no thread panics while it holds the roll call").complete(
-        row.get(3),
-        incarnations.zip(beats).collect(),
-        now,
-    );
+    let (counts, has_lost_a_node) = {
+        let mut roll_call = store.roll_call.lock().expect("no thread panics while it holds the roll call");
+        let counts: BTreeMap<_, _> = incarnations.zip(beats).collect();
+        let has_lost_a_node = roll_call.counts.keys().any(|node| !counts.contains_key(node));
+        (roll_call.complete(row.get(3), counts, now), has_lost_a_node)
+    };
     connections.set_promise(&Settings::from_texts([4, 5, 6, 7].map(|column| row.get(column))));
     connections.schema.observe_format(row.get(8));
     let heartbeat =
@@ -60,6 +62,11 @@ pub(crate) async fn send(store: &PostgresStore, incarnation: Incarnation) -> Res
         connections.announce();
         store.upgrade.run_if_due(connections, &connection).await;
     }
+    // A node that has died or left may not have finished its sweep.
+    if has_lost_a_node {
+        connections.sweep.request();
+    }
+    sweep_if_due(connections);
     let is_full = store.is_full.load(Ordering::Relaxed) && !has_space(connections).await?;
     store.is_full.store(is_full, Ordering::Relaxed);
     Ok(Heartbeat { is_full, ..heartbeat })

@@ -27,6 +27,7 @@ mod error;
 mod format;
 mod heartbeat;
 mod lineage;
+mod obsolete;
 mod promise;
 mod reader;
 mod schema;

@@ -98,7 +98,12 @@ impl Schema {
                 error => error.into(),
             })?;
         }
-        self.check(connection, shards, address).await
+        self.check(connection, shards, address).await?;
+        match connection.run(&self.sql(include_str!("sql/autovacuum.sql"))).await {
+            Err(failure) if !failure.is_answer() => Err(failed(failure)),
+            // The room works without it, and the next start tries again.
+            _ => Ok(()),
+        }
     }
 
     async fn check(&self, connection: &Connection, shards: u16, address: &str) -> Result<(), OpenError> {

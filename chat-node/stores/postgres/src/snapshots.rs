@@ -78,7 +78,7 @@ impl From<Failure> for NotActivated {
     }
 }
 
-/// Puts an uploaded snapshot into use and removes what it makes obsolete; or changes nothing. The last
+/// Puts an uploaded snapshot into use and removes the entries that it makes obsolete; or changes nothing. The last
 /// of `names` is that of the snapshot itself.
 async fn activate(
     connections: &Connections,
@@ -97,10 +97,13 @@ async fn activate(
         (&names as _, Type::TEXT_ARRAY),
         (&snapshot as _, Type::TEXT),
     ];
-    let rows = connection.query(&activate, &values).await?;
+    // Without an answer, the server may still complete the statement.
+    let rows =
+        connection.query(&activate, &values).await.inspect_err(|_| connections.sweep.request_later())?;
     let Some(previous) = rows.first().map(|row| row.get::<_, i64>(0)) else {
         return Err(why_not(connections, connection, new).await?);
     };
+    connections.sweep.request();
     // Not in the same step, which holds up appends. The previous snapshot stays readable for nodes that
     // lag by less than one, and the newest entry always exists for the comparison of histories.
     let trim = connections.schema.sql(

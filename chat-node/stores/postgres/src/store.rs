@@ -27,6 +27,7 @@ use crate::{
     format::{Format, Upgrade},
     heartbeat::{self, RollCall},
     lineage,
+    obsolete::sweep_if_due,
     reader::{PostgresReader, Read},
     snapshots,
 };
@@ -203,7 +204,9 @@ impl Store for PostgresStore {
     }
 
     async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
-        snapshots::save(&self.connections, &snapshot).await
+        let saved = snapshots::save(&self.connections, &snapshot).await;
+        sweep_if_due(&self.connections);
+        saved
     }
 
     async fn heartbeat(&self, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {

@@ -58,12 +58,19 @@ fn the_work_of_the_server_does_not_grow_beside_a_long_transaction() {
     let (Opened { store, .. }, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     server.execute("BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'forgotten'");
     runtime.block_on(lead(&store, LEVEL));
+    let work_and_sweep = |entries| {
+        runtime.block_on(work(&store, entries));
+        until("the previous snapshot is deleted", || {
+            runtime.block_on(store.heartbeat(ME)).expect("a heartbeat");
+            server.execute("SELECT name FROM chatroom_lounge.files").len() == 1
+        });
+    };
     // The pages that each statement reads in one call.
     let pages_after = |entries| -> Vec<(u64, String)> {
-        runtime.block_on(work(&store, entries));
-        runtime.block_on(work(&store, 10));
+        work_and_sweep(entries);
+        work_and_sweep(10);
         server.execute("SELECT pg_stat_statements_reset()");
-        runtime.block_on(work(&store, 10));
+        work_and_sweep(10);
         let rows = server.execute(
             "SELECT (shared_blks_hit + shared_blks_read) / calls || ' ' || query FROM pg_stat_statements WHERE query \
              LIKE '%chatroom_lounge.%' ORDER BY query",

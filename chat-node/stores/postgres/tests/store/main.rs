@@ -2,6 +2,7 @@
 
 mod faults;
 mod long_transaction;
+mod obsolete;
 mod pooler;
 mod tls;
 

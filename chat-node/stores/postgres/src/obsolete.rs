@@ -1,0 +1,83 @@
+//! Deletes the files that snapshots have made obsolete, in the background. The server writes every page of a value that it
+//! deletes, so the sources of one compaction can take it many seconds, for which no append or heartbeat may wait.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::{Duration, Instant},
+};
+
+use chat_log::shared::store::StoreError;
+use tokio_postgres::types::Type;
+
+use crate::connections::Connections;
+
+const AGAIN_AFTER: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(crate) struct Sweep(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    is_due: bool,
+    again_at: Option<Instant>,
+    is_running: bool,
+}
+
+impl Sweep {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("no thread panics while it holds the sweep's state")
+    }
+
+    pub(crate) fn request(&self) {
+        self.state().is_due = true;
+    }
+
+    pub(crate) fn request_later(&self) {
+        self.state().again_at = Some(Instant::now() + AGAIN_AFTER);
+    }
+
+    fn begin_if_due(&self) -> bool {
+        let mut state = self.state();
+        state.is_due |= state.again_at.take_if(|at| *at <= Instant::now()).is_some();
+        let begins = state.is_due && !state.is_running;
+        if begins {
+            (state.is_due, state.is_running) = (false, true);
+        }
+        begins
+    }
+}
+
+/// Every snapshot and every heartbeat calls this.
+pub(crate) fn sweep_if_due(connections: &Arc<Connections>) {
+    if !connections.sweep.begin_if_due() {
+        return;
+    }
+    let connections = Arc::clone(connections);
+    tokio::spawn(async move {
+        if let Err(error) = delete_all(&connections).await {
+            tracing::warn!(%error, "cannot delete obsolete files in the database; it is tried again in a minute");
+            connections.sweep.request_later();
+        }
+        connections.sweep.state().is_running = false;
+    });
+}
+
+/// One piece at a time, so that other statements of the connection get their turn.
+async fn delete_all(connections: &Connections) -> Result<(), StoreError> {
+    let (connection, schema) = (connections.main().await?, &connections.schema);
+    let handle = |failure| connections.handle(&failure);
+    let select = schema.sql("SELECT shard, name, piece FROM ROOM.files WHERE name LIKE 'obsolete-%'");
+    let delete = schema.sql(include_str!("sql/delete_piece.sql"));
+    let mut outcome = Ok(());
+    for row in connection.query(&select, &[]).await.map_err(handle)? {
+        let (shard, name, piece): (i32, &str, i32) = (row.get(0), row.get(1), row.get(2));
+        let values = [(&shard as _, Type::INT4), (&name as _, Type::TEXT), (&piece as _, Type::INT4)];
+        match connection.query(&delete, &values).await {
+            Ok(_) => {}
+            // A piece that is locked or damaged must not keep the others.
+            Err(failure) if failure.is_answer() => outcome = Err(failure),
+            Err(failure) => return Err(handle(failure)),
+        }
+    }
+    outcome.map_err(handle)
+}

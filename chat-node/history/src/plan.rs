@@ -46,8 +46,14 @@ pub(crate) struct Due {
     pub(crate) is_urgent: bool,
 }
 
-/// All compactions that are due, the most important first. They may overlap.
-pub(crate) fn due(segments: &[Arc<Segment>], retention: &Retention, options: Options) -> Vec<Due> {
+/// All compactions that are due, the most important first. They may overlap. The node keeps the newest segments in
+/// memory, up to `recent_bytes`.
+pub(crate) fn due(
+    segments: &[Arc<Segment>],
+    retention: &Retention,
+    options: Options,
+    recent_bytes: u64,
+) -> Vec<Due> {
     let alone = |is_urgent, is_due: &dyn Fn(&Segment) -> bool| {
         let found = (0..segments.len()).filter(|at| is_due(&segments[*at]));
         found.map(|at| Due { segments: at..at + 1, is_urgent }).collect::<Vec<_>>()
@@ -59,7 +65,8 @@ pub(crate) fn due(segments: &[Arc<Segment>], retention: &Retention, options: Opt
     let sizes: Vec<u64> = segments.iter().map(|segment| segment.bytes()).collect();
     let largest = largest_segment(retention, options);
     due.extend(
-        merges(&sizes, largest, options.small_bytes).map(|segments| Due { segments, is_urgent: false }),
+        merges(&sizes, largest, options.small_bytes, recent_bytes / 2)
+            .map(|segments| Due { segments, is_urgent: false }),
     );
     due.extend(alone(false, &|segment| segment.has_lost_one_in(2, retention)));
     due
@@ -83,15 +90,19 @@ fn needs_purge(segment: &Segment, retention: &Retention, options: Options) -> bo
 }
 
 /// Neighbours whose merge is worth its cost: it makes the segment of each message much larger, or as large as it gets.
-fn merges(sizes: &[u64], largest: u64, small: u64) -> impl Iterator<Item = Range<usize>> {
+///
+/// A segment is ordered by conversations, so memory needs all of it for its newest messages. Hence the last `newest`
+/// bytes join no segment that is larger than that.
+fn merges(sizes: &[u64], largest: u64, small: u64, newest: u64) -> impl Iterator<Item = Range<usize>> {
     (0..sizes.len()).filter_map(move |start| {
         let is_worth = |end: &usize| {
-            let sizes = &sizes[start..*end];
+            let (sizes, later) = (&sizes[start..*end], &sizes[*end..]);
             let (total, most) = (sizes.iter().sum::<u64>(), sizes.iter().copied().max().unwrap_or(0));
             total <= largest
                 && (total <= small
                     || (sizes.len() == FAN_IN && 3 * most <= total)
                     || (2 * total >= largest && 3 * most <= 2 * total))
+                && (total <= newest.max(small) || later.iter().sum::<u64>() >= newest)
         };
         (start + 2..=sizes.len().min(start + FAN_IN)).rev().find(is_worth).map(|end| start..end)
     })
@@ -103,11 +114,11 @@ mod tests {
 
     #[test]
     fn years_of_snapshots_make_few_segments_and_few_rewrites() {
-        for new in [300, 20_000, 1 << 20] {
+        for (new, newest) in [300, 20_000, 1 << 20].into_iter().flat_map(|new| [(new, 0), (new, 4 << 20)]) {
             let (mut sizes, mut written) = (Vec::new(), 0);
             for _ in 0..2_000 {
                 sizes.push(new);
-                while let Some(range) = { merges(&sizes, MAX_SEGMENT_BYTES, 128 << 10).next() } {
+                while let Some(range) = { merges(&sizes, MAX_SEGMENT_BYTES, 128 << 10, newest).next() } {
                     let merged: u64 = sizes[range.clone()].iter().sum();
                     written += if merged > 128 << 10 { merged } else { 0 };
                     sizes.splice(range, [merged]);

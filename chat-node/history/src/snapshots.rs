@@ -208,8 +208,9 @@ impl SnapshotWriter {
         let (segments, damaged) = (&draft.catalog.segments, self.store.damaged(shard));
         let is_free =
             |segment: &Arc<Segment>| !is_among(segment, &damaged) && !self.is_running_on(shard, segment);
-        plan::due(segments, &draft.retention, self.options).into_iter().find_map(
-            |Due { segments: range, is_urgent }| {
+        plan::due(segments, &draft.retention, self.options, self.store.recent_bytes_per_shard)
+            .into_iter()
+            .find_map(|Due { segments: range, is_urgent }| {
                 let inputs = &segments[range];
                 let bytes = inputs.iter().map(|segment| segment.bytes()).sum();
                 let place = (shard, inputs.first()?.after, inputs.last()?.through);
@@ -220,8 +221,7 @@ impl SnapshotWriter {
                     let source = (Arc::clone(&draft.chunks) as Arc<dyn Chunks>, inputs.to_vec());
                     (Compaction::new(place, source, Arc::clone(&draft.retention), self.options), bytes)
                 })
-            },
-        )
+            })
     }
 
     /// A damaged segment is written again from the segments of another node.

@@ -1,5 +1,5 @@
 //! Small chunks that are stored together with their snapshot. Many are merged before that, and a store would keep such a
-//! chunk for an hour, since no snapshot has ever listed it.
+//! chunk for up to an hour, since no snapshot has ever listed it.
 
 use std::{
     collections::BTreeMap,

@@ -66,7 +66,7 @@ pub struct MemoryLimits {
 pub struct SegmentStore {
     pub(crate) chunks: Arc<dyn Chunks>,
     shards: BTreeMap<ShardId, Mutex<Shard>>,
-    recent_bytes_per_shard: u64,
+    pub(crate) recent_bytes_per_shard: u64,
     indexes: Cache<(ShardId, ChunkRef), Vec<Block>>,
     blocks: Cache<(ShardId, ChunkRef, u64), Vec<Row>>,
 }

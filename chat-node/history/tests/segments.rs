@@ -298,6 +298,32 @@ impl Chunks for Flaky {
 }
 
 #[test]
+fn the_newest_messages_of_every_channel_outlast_the_store_whatever_was_merged() {
+    let (mut team, mut node, is_away) = (Team::new(), Node::new(), Arc::new(AtomicBool::new(false)));
+    let away = Arc::clone(&is_away);
+    let flaky = Flaky(node.snapshots.clone(), Box::new(move |_| away.load(Ordering::Relaxed)));
+    let limits = MemoryLimits { cache_bytes: 0, recent_bytes: 12_000 };
+    node.store = Arc::new(SegmentStore::new(Arc::new(flaky), 1, limits));
+    node.writer = SnapshotWriter::new(Arc::clone(&node.store), [].into_iter(), OPTIONS, Box::new(Vec::new));
+    for round in 0..100 {
+        team.talk(45);
+        assert!(team.sweep(&mut node, 1_000));
+        if node.writer.has_result(SHARD) {
+            assert!(team.sweep(&mut node, 0));
+        }
+        node.store.keep_recent();
+        is_away.store(true, Ordering::Relaxed);
+        for channel in team.channels {
+            let last = team.said.iter().rfind(|said| said.0 == channel).expect("a message").3.clone();
+            assert_eq!(team.page(&node, channel, Page::Latest(None), 1), Ok(vec![last]), "in round {round}");
+        }
+        assert!(round < 50 || matches!(team.all(&node), Err(HistoryError::Unavailable(_))));
+        is_away.store(false, Ordering::Relaxed);
+    }
+    assert!(node.store.catalog(SHARD).segment_count() < 30, "older segments are still merged");
+}
+
+#[test]
 fn no_chunk_stays_unverified_because_the_store_was_away() {
     let (mut team, mut node) = (Team::new(), Node::new());
     team.fill(&mut node, 10);

@@ -18,6 +18,9 @@ spec:
     - name: "#archive"
     history:
       maxAge: 365d
+      maxBytes: 1Gi
       maxMessages: 1000000
   mode:
-    stateful: {}
+    stateful:
+      storage:
+        size: 2Gi

@@ -11,6 +11,7 @@ spec:
       topic: Ships and weather
     history:
       maxAge: 365d
+      maxBytes: 1Gi
       maxMessages: 1000000
   mode:
     stateless:

@@ -11,6 +11,7 @@ spec:
       topic: Questions and answers
     history:
       maxAge: 365d
+      maxBytes: 1Gi
       maxMessages: 1000000
   mode:
     stateless:

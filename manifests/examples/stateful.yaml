@@ -11,12 +11,13 @@ spec:
       topic: A majority remembers.
     history:
       maxAge: 365d
+      maxBytes: 1Gi
       maxMessages: 1000000
     motd: Welcome to the forum.
   mode:
     stateful:
       storage:
-        size: 1Gi
+        size: 2Gi
       tolerate:
         nodeFailures: 2
   replicas: 5

@@ -49,9 +49,9 @@ fn room(name: &str, spec: &Value) -> Value {
     json!({"apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom", "metadata": {"name": name}, "spec": spec})
 }
 
-/// Within the default size: 256 MiB, or about 800,000 short messages.
+/// With 4 shards, a channel can have about 800,000 short messages.
 fn a_year() -> Value {
-    json!({"maxAge": "365d", "maxMessages": 1_000_000})
+    json!({"maxAge": "365d", "maxMessages": 1_000_000, "maxBytes": "1Gi"})
 }
 
 fn lounge() -> Value {
@@ -68,7 +68,7 @@ fn lounge() -> Value {
 
 fn backed_up() -> Value {
     let spec = json!({
-        "mode": {"stateful": {}},
+        "mode": {"stateful": {"storage": {"size": "2Gi"}}},
         "chat": {"channels": [{"name": "#archive"}], "history": a_year()},
         "backup": {
             "schedule": "0 3 * * *",
@@ -82,7 +82,7 @@ fn backed_up() -> Value {
 fn stateful() -> Value {
     let spec = json!({
         "replicas": 5,
-        "mode": {"stateful": {"tolerate": {"nodeFailures": 2}, "storage": {"size": "1Gi"}}},
+        "mode": {"stateful": {"tolerate": {"nodeFailures": 2}, "storage": {"size": "2Gi"}}},
         "chat": {
             "motd": "Welcome to the forum.",
             "channels": [{"name": "#forum", "topic": "A majority remembers."}],
@@ -180,7 +180,7 @@ fn team() -> Value {
                 {"name": "#general", "topic": "Everything"},
                 {"name": "#incidents", "topic": "What is broken"},
             ],
-            "history": {"maxAge": "365d", "maxMessages": 1_000_000, "maxBytes": "1Gi"},
+            "history": a_year(),
             "limits": {"nickLength": 20, "channelsPerUser": 50},
         },
         "listeners": {

@@ -105,6 +105,8 @@ impl MemoryBudget {
             quick_bytes: 1_500,
             ..self.segment_options
         };
-        Self { tail_snapshot_bytes: 8 << 10, segment_options, ..self }
+        let segments =
+            MemoryLimits { recent_bytes: self.segments.recent_bytes.min(16 << 10), ..self.segments };
+        Self { tail_snapshot_bytes: 8 << 10, segments, segment_options, ..self }
     }
 }

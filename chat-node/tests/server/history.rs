@@ -15,6 +15,7 @@ use std::{
 
 use chat_state::ids::channel_shard;
 use fixtures::{StoreServer, relay};
+use tempfile::TempDir;
 
 use crate::{
     backup::commands::{backup, outcome, restore},
@@ -32,6 +33,8 @@ const MESSAGES: usize = 6_500;
 on_every_store! {
     every_node_pages_through_segments_and_so_does_a_restored_room
     damage_in_a_store_is_named_and_fails_only_its_pages
+    older_pages_fail_visibly_until_the_store_is_back
+    a_busy_room_rolls_into_segments_without_a_refusal
 }
 
 fn member(node: &Node, nick: &str) -> Client {
@@ -59,7 +62,7 @@ fn talk(client: &mut Client, numbers: std::ops::Range<usize>) {
 
 /// The numbers of all messages, from a client that pages back to the first one.
 fn read_all(node: &Node, nick: &str) -> Vec<usize> {
-    let mut client = Client::tcp(node).register(nick, "batch draft/chathistory labeled-response server-time");
+    let mut client = Client::tcp(node).register(nick, CAPABILITIES);
     client.join("#lounge");
     let (mut numbers, mut request) = (Vec::new(), "LATEST #lounge *".to_owned());
     loop {
@@ -68,7 +71,7 @@ fn read_all(node: &Node, nick: &str) -> Vec<usize> {
         let mut page = client.read_until("the end of the page", |line| line.contains("BATCH -"));
         page.retain(|line| line.contains("PRIVMSG"));
         let Some(oldest) = page.first() else { return numbers.into_iter().rev().collect() };
-        request = format!("BEFORE #lounge timestamp={}", tag(oldest, "time").expect("a time"));
+        request = format!("BEFORE #lounge msgid={}", tag(oldest, "msgid").expect("an id"));
         let number = |line: &String| line.rsplit(':').next()?.trim_end_matches('.').parse::<usize>().ok();
         numbers.extend(page.iter().rev().map(|line| number(line).expect("a number")));
     }
@@ -111,11 +114,69 @@ fn every_node_pages_through_segments_and_so_does_a_restored_room<S: Store>() {
     assert_has_all(&restored.node_with(DECLARED), "eve", MESSAGES);
 }
 
-fn damage_in_a_store_is_named_and_fails_only_its_pages<S: Store>() {
-    let mut room = RoomOn::<S>::new();
+fn with_small_segments<S: Store>(room: &RoomOn<S>) -> (Node, TempDir) {
     let (mut command, data) = (program(), temp_dir());
     command.env("CHAT_TEST_SMALL_SEGMENTS", "1");
-    let node = Node::spawn(command, &data.path().join("node"), &format!("{DECLARED}{}", room.config()));
+    (Node::spawn(command, &data.path().join("node"), &format!("{DECLARED}{}", room.config())), data)
+}
+
+fn older_pages_fail_visibly_until_the_store_is_back<S: Store>() {
+    let mut room = RoomOn::<S>::new();
+    let (node, _data) = with_small_segments(&room);
+    talk(&mut member(&node, "ann"), 0..100);
+    until("more is stored than memory keeps", || node.metric("chat_history_stored_bytes") > 40e3);
+    // Its worker may not have dropped them yet.
+    stop(node);
+    let (node, _data) = with_small_segments(&room);
+    let mut bob = member(&node, "bob");
+    let mut oldest = || {
+        bob.send("CHATHISTORY AFTER #lounge timestamp=2000-01-01T00:00:00.000Z 1");
+        bob.wait_any(&["FAIL", " PRIVMSG "])
+    };
+    room.server.kill();
+    let answer = oldest();
+    assert!(answer.contains("MESSAGE_ERROR AFTER #lounge :Older messages cannot be read at the"), "{answer}");
+    room.server.run();
+    until("the page is back", || oldest().ends_with(":0."));
+    assert_eq!(node.metric("chat_history_damaged_chunks"), 0.0);
+}
+
+fn a_busy_room_rolls_into_segments_without_a_refusal<S: Store>() {
+    let mut room = RoomOn::<S>::new();
+    let earlier = room.node_with(&format!("{DECLARED}featureLevel: 4\n"));
+    let (node, _data) = with_small_segments(&room);
+    let mut ann = Client::tcp(&node).register("ann", CAPABILITIES);
+    ann.join("#lounge");
+    // Short ones, since a channel has only 8 MiB at level 4.
+    let mut count = 0;
+    let mut say = |more| {
+        (count..count + more).for_each(|n| ann.send(&format!("PRIVMSG #lounge :{n}.")));
+        count += more;
+        let answer = ann.wait_any(&["FAIL", &format!(":{}.", count - 1)]);
+        assert!(!answer.contains("FAIL"), "{answer}");
+    };
+    (0..6).for_each(|_| say(50));
+    until("the room is held back", || node.status().feature_level == 4);
+    earlier.signal(Signal::TERM);
+    until("the messages of before are in a segment", || {
+        say(2);
+        node.metric("chat_history_stored_bytes") > 0.0
+    });
+    say(50);
+    assert_has_all(&node, "bob", count);
+    assert_has_all(&room.node_with(DECLARED), "cyd", count);
+}
+
+fn damage_in_a_store_is_named_and_fails_only_its_pages<S: Store>() {
+    let mut room = RoomOn::<S>::new();
+    let (node, _data) = with_small_segments(&room);
+    let mut away = member(&node, "away");
+    away.send("REGISTER * * correct-horse");
+    away.wait("REGISTER SUCCESS");
+    away.send("NICKSERV SET ALWAYS-ON ON");
+    away.wait("you stay in your channels");
+    away.send("QUIT");
+    away.wait("ERROR ");
     talk(&mut member(&node, "ann"), 0..10);
     until("messages have left memory", || node.metric("chat_history_stored_bytes") > 0.0);
     stop(node);
@@ -136,6 +197,14 @@ fn damage_in_a_store_is_named_and_fails_only_its_pages<S: Store>() {
         let answer = bob.wait_any(&["FAIL", " PRIVMSG "]);
         assert!(answer.contains(expected), "{answer}");
     }
+    // Its test server writes a new stream, in which the absence begins after the messages.
+    if S::KIND == "jetstream" {
+        return;
+    }
+    let mut back = Client::tcp(&node);
+    back.send("PASS away:correct-horse\r\nNICK away\r\nUSER test 0 * :A test");
+    let playback = back.wait_any(&["MESSAGE_ERROR", " PRIVMSG #lounge "]);
+    assert!(playback.contains("#lounge: Messages that you may have missed are not shown"), "{playback}");
 }
 
 /// The first client of the store that sends so many bytes loses its connection.

@@ -5,6 +5,7 @@ use std::{
     process::{Command, Stdio},
 };
 
+use chat_state::ids::channel_shard;
 use contract::status::NodeState;
 use fixtures::MemoryLimit;
 use socket2::SockRef;
@@ -109,4 +110,32 @@ fn the_events_for_resumes_follow_the_limit_in_both_directions() {
         let has = |text| lines.iter().any(|line| line.contains(text));
         assert_eq!((has("RESUME GAP"), has("#lounge :1.")), (has_gap, !has_gap), "with {mib} MiB");
     }
+}
+
+#[test]
+fn a_node_starts_with_what_it_wrote_under_a_far_higher_limit() {
+    let (data, yaml) = (temp_dir(), format!("{NO_RATE_LIMIT}log: {{local: {{shards: 4}}}}\n"));
+    let start =
+        |limit: &MemoryLimit| Node::spawn(Command::new(limit.program()), &data.path().join("node"), &yaml);
+    let (high, low) = (limit(2_048), limit(128));
+    let node = start(&high);
+    let mut writer = speaker(&node);
+    let channel = |shard| (0..).map(|n| format!("#c{n}")).find(|name| channel_shard(name, 4).0 == shard);
+    let channels: Vec<_> = (1..=4).filter_map(channel).collect();
+    channels.iter().for_each(|name| writer.join(name));
+    // They fill the events for resumes in every shard.
+    for n in 1..=140_000 {
+        writer.send(&format!("PRIVMSG {} :{n:0125}.", channels[n % 4]));
+        if n % 100 == 0 {
+            (0..100).for_each(|_| drop(writer.wait(" PRIVMSG #c")));
+        }
+    }
+    node.kill();
+
+    let node = start(&low);
+    until("it serves", || node.status().state == NodeState::Serving);
+    let mut newcomer = Client::tcp(&node).register("newcomer", "echo-message");
+    newcomer.join("#lounge");
+    newcomer.send("PRIVMSG #lounge :still here");
+    newcomer.wait(":still here");
 }

@@ -1,6 +1,8 @@
-//! A node with a long history under a memory limit: its memory, its start, old pages, space, backup and restore.
+//! A node with a long history under a memory limit: its memory, its start, old pages, space, backup and restore, and
+//! on Raft new members and a rescue.
 
 mod backup;
+mod members;
 mod writer;
 
 use std::{
@@ -56,13 +58,15 @@ const WRITERS: usize = 100;
 const AT_ONCE: usize = 20;
 const PAGES: usize = 500;
 const PAGE_MESSAGES: usize = 50;
+/// Longest time for a step that copies all history.
+const ENDS_WITHIN: Duration = Duration::from_mins(20);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let limit = (options.memory_mib > 0).then(|| MemoryLimit::new(&options.chat_node, options.memory_mib));
     let limit = limit.transpose().context("cannot create a cgroup: run as root, or with --memory-mib 0")?;
     let program = limit.as_ref().map_or_else(|| options.chat_node.clone(), MemoryLimit::program);
-    let server = options.store.map(StoreKind::start);
+    let server = options.store.map(StoreKind::start_for_much_data);
     let mut room = match options.store.zip(server.as_deref()) {
         Some((kind, server)) => Room::start_over(&program, kind, server, 1, SHARDS)?,
         None => Room::start(&program, 1, SHARDS)?,
@@ -70,7 +74,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let data = server.as_ref().map_or_else(|| room.data_dir(0), |server| server.data());
     let measured = configure(&mut room, &directory.path().join("accounts"))
         .and_then(|()| print_rows(&mut room, &data, options))
-        .and_then(|()| backup::print(&room, &program, options.store));
+        .and_then(|()| backup::print(&room, &program, options.store))
+        .and_then(|()| if server.is_none() { members::print(&mut room, &program) } else { Ok(()) });
     measured.with_context(|| {
         let log = room.log_text(0).unwrap_or_default();
         let lines: Vec<_> = log.lines().collect();

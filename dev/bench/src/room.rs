@@ -105,20 +105,11 @@ impl Room {
 
     fn new(program: &Path, store: Option<StoreKind>, nodes: usize, shards: u16) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("chat-room-").tempdir()?;
-        let node = |n| RoomNode {
-            spec: NodeSpec::new(directory.path(), format!("bench-{n}")),
-            network: None,
-            program: program.to_owned(),
-            feature_level: None,
-            environment: Vec::new(),
-            running: None,
-        };
-        let nodes = (0..nodes).map(node).collect();
         let mut chat = contract::config::ChatSettings::default();
         chat.history.max_messages = 1_000_000;
-        Ok(Self {
+        let mut room = Self {
             chat,
-            nodes,
+            nodes: Vec::new(),
             directory,
             program: program.to_owned(),
             store,
@@ -126,7 +117,23 @@ impl Room {
             serves_backups: false,
             accounts: None,
             has_small_segments: false,
-        })
+        };
+        room.add_nodes(nodes);
+        Ok(room)
+    }
+
+    /// They do not run yet. In a stateful room, the others know them from their next start on.
+    pub(crate) fn add_nodes(&mut self, count: usize) {
+        for n in self.nodes()..self.nodes() + count {
+            self.nodes.push(RoomNode {
+                spec: NodeSpec::new(self.directory.path(), format!("bench-{n}")),
+                network: None,
+                program: self.program.clone(),
+                feature_level: None,
+                environment: Vec::new(),
+                running: None,
+            });
+        }
     }
 
     /// Moves a node that does not run into the network namespace of a process, where it has this address.
@@ -348,7 +355,7 @@ impl Room {
         settled.with_context(|| self.describe())
     }
 
-    fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         let Some(all) = self.statuses() else { return false };
         let nodes = self.nodes.len();
         let well = all.iter().all(|status| {

@@ -11,16 +11,14 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use harness::process::Process;
 
-use super::{peak_memory, writer::Writer};
+use super::{ENDS_WITHIN, peak_memory, writer::Writer};
 use crate::{room::Room, store::StoreKind};
 
-/// Longest time for a backup or a restore.
-const ENDS_WITHIN: Duration = Duration::from_mins(20);
 const SAMPLE_EVERY: Duration = Duration::from_millis(10);
 
 /// Backs the first node up, and restores that to a new disk or into a new store.
 pub(super) fn print(room: &Room, chat_node: &Path, store: Option<StoreKind>) -> Result<()> {
-    let (directory, server) = (tempfile::tempdir()?, store.map(StoreKind::start));
+    let (directory, server) = (tempfile::tempdir()?, store.map(StoreKind::start_for_much_data));
     let [folder, data, config, url] =
         ["backups", "data", "node.yaml", "url"].map(|name| directory.path().join(name));
     let mut text = fs::read_to_string(harness::node::config_file(&room.data_dir(0)))?;

@@ -1,0 +1,56 @@
+//! Two new members get the history of the room. Then they are lost, and the first one continues alone.
+
+use std::{
+    path::Path,
+    process::Command,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use contract::status::NodeState;
+use harness::{process, wait_until};
+
+use super::{ENDS_WITHIN, peak_memory};
+use crate::room::Room;
+
+pub(super) fn print(room: &mut Room, chat_node: &Path) -> Result<()> {
+    println!("\n| step | seconds | node's peak, MiB | new members' peak, MiB |\n|---|---|---|---|");
+    let bytes = room.segment_bytes(0)?;
+    let peak = |room: &Room, n| anyhow::Ok(peak_memory(room.process(n)?.id())? >> 20);
+
+    room.kill(0);
+    room.add_nodes(2);
+    let began = Instant::now();
+    (0..3).try_for_each(|n| room.start_node(n))?;
+    while !room.is_settled() {
+        ensure!((0..3).all(|n| room.exit_status(n).is_none()), "a node has ended: {}", room.describe());
+        ensure!(began.elapsed() < ENDS_WITHIN, "the members have not joined: {}", room.describe());
+        sleep(Duration::from_millis(100));
+    }
+    let seconds = began.elapsed().as_secs_f64();
+    println!("| join | {seconds:.1} | {} | {} |", peak(room, 0)?, peak(room, 1)?.max(peak(room, 2)?));
+    (1..3).try_for_each(|n| check_history(room, n, bytes))?;
+
+    (1..3).for_each(|n| room.kill(n));
+    wait_until("the node knows what is lost", || room.status(0)?.cluster?.loss)?;
+    let rescue = |arguments: &str| process::run(Command::new(chat_node).args(arguments.split(' ')), "");
+    let report = rescue(&format!("rescue {}", room.admin(0)))?;
+    let command = report.lines().find_map(|line| line.strip_prefix("  chat-node "));
+    let began = Instant::now();
+    rescue(command.with_context(|| format!("the report ends with no command: {report}"))?)?;
+    wait_until("the node has ended", || room.exit_status(0))?;
+    room.start_node(0)?;
+    wait_until("the node serves alone", || {
+        room.status(0).filter(|status| status.state == NodeState::Serving)
+    })?;
+    println!("| rescue | {:.1} | {} | |", began.elapsed().as_secs_f64(), peak(room, 0)?);
+    check_history(room, 0, bytes)
+}
+
+/// Compactions change the size a little.
+fn check_history(room: &Room, n: usize, bytes: u64) -> Result<()> {
+    let found = room.segment_bytes(n)?;
+    ensure!(found >= bytes / 10 * 9, "{} has {found} bytes of segments instead of {bytes}", room.name(n));
+    Ok(())
+}

@@ -223,6 +223,17 @@ impl SnapshotStore {
         chunks.sort();
         let start = format::encode_start(&new.meta, &chunks, &new.place, &new.state);
         self.write(shard, &format::snapshot_name(shard, new.meta.index), &[&start, &new.state])?;
+        #[cfg(feature = "mutations")]
+        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::SnapshotsOverlap) {
+            // Also the chunks that have arrived meanwhile.
+            let arrived = self.files()?.into_iter().filter(|(name, _)| format::is_chunk_of(name, shard));
+            self.remove_unneeded(
+                shard,
+                &files.clone().into_iter().chain(arrived).collect(),
+                &chunks,
+                expected,
+            )?;
+        }
         self.remove_unneeded(shard, &files, &chunks, expected)?;
         Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, place: new.place.clone() })
     }

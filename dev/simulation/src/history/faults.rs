@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use chat_history::Verifier;
 use chat_log::log::Request;
 use chat_state::{
-    channels::history::SEGMENTS_SINCE,
+    channels::{ChannelShard, history::SEGMENTS_SINCE},
     command::{ChannelCommand, Command},
-    ids::ShardId,
+    ids::{ShardId, UserId},
 };
 
 use super::NodeHistory;
-use crate::{violation::Violation, world::World};
+use crate::{node::Node, violation::Violation, world::World};
 
 impl World {
     /// A node erases the messages of somebody who has left, as it does for an account.
@@ -24,16 +24,37 @@ impl World {
             .filter(|event| !self.reference.history.is_erased(shard, event));
         let authors = messages.filter_map(|event| event.author()?.guest());
         let left: Vec<_> = authors.filter(|user| self.reference.is_released(*user)).collect();
-        let Some(node) = self.node_slots[slot].node.as_mut().filter(|node| node.accepts_clients()) else {
+        if !self.accepts_clients(slot) {
             return;
-        };
+        }
         if left.is_empty() || self.reference.lowest_level() < SEGMENTS_SINCE {
             let client = self.env.rng.index(self.clients.len());
             self.clients[client].quits_next |= self.env.rng.one_in(2);
             return;
         }
-        let command =
-            Command::Channel(ChannelCommand::Erase { users: BTreeSet::from([*self.env.rng.pick(&left)]) });
+        let user = *self.env.rng.pick(&left);
+        self.erase(slot, shard, user);
+    }
+
+    /// Few runs end with an erasure that no merge has followed. This one has to cause its rewrite by itself.
+    pub(super) fn erase_first_authors(&mut self) {
+        let slot = (0..self.node_slots.len()).find(|slot| self.accepts_clients(*slot));
+        let Some(slot) = slot.filter(|_| self.reference.lowest_level() >= SEGMENTS_SINCE) else { return };
+        for shard in self.reference.channels.iter().map(ChannelShard::shard).collect::<Vec<_>>() {
+            if let Some(user) = self.reference.events(shard).iter().find_map(|event| event.author()?.guest())
+            {
+                self.erase(slot, shard, user);
+            }
+        }
+    }
+
+    fn accepts_clients(&self, slot: usize) -> bool {
+        self.node_slots[slot].node.as_ref().is_some_and(Node::accepts_clients)
+    }
+
+    fn erase(&mut self, slot: usize, shard: ShardId, user: UserId) {
+        let node = self.node_slots[slot].node.as_mut().expect("it accepts clients");
+        let command = Command::Channel(ChannelCommand::Erase { users: BTreeSet::from([user]) });
         let directory_position = node.sim_workers[0].worker.directory().position();
         node.sim_workers[0].enqueue(vec![(shard, Request { origin: None, directory_position, command })]);
         self.counts.erasures += 1;

@@ -36,6 +36,10 @@ fn texts_in(file: &[u8]) -> BTreeSet<Vec<u8>> {
 impl World {
     /// Leaves out a single node, which takes snapshots at random here.
     pub(crate) fn check_purge(&mut self) -> Result<(), Violation> {
+        if self.plan.has_short_history {
+            self.erase_first_authors();
+            self.run_for(WORK_MS)?;
+        }
         let removed = self.reference.history.all().filter(|stored| stored.is_to_purge);
         let texts: Vec<String> = removed
             .filter_map(|stored| match &stored.event.kind {

@@ -99,7 +99,7 @@ impl ValkeyStore {
                 .arg(&*identity.history)
                 .invoke_async(&mut connection)
                 .await
-                .map_err(|error| self.connections.classify(&error))?;
+                .map_err(|error| self.connections.writer_failed(&error))?;
             let field = |n: usize| head.get(n).and_then(Option::as_deref).unwrap_or_default();
             if field(0).is_empty() {
                 return Err(foreign_keys(&address).into());

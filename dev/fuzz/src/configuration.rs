@@ -6,7 +6,7 @@ use chat_log::shared::opening::{CredentialFiles, Credentials, ParseEndpoint};
 use contract::duration::Span;
 
 // The library of `chatctl` does not have its experiments.
-#[path = "../../../operator/chatctl/src/experiment/load/recorded.rs"]
+#[path = "../../../operator/chatctl/src/experiment/load/recorded/mod.rs"]
 mod recorded;
 
 pub(crate) fn postgres_url(input: &[u8]) {
@@ -39,16 +39,24 @@ fn url(input: &[u8], scheme: &str, parse: ParseEndpoint<(String, Option<String>)
     assert_eq!(with_password(&encoded), Ok(("store.invalid:7000".to_owned(), Some(password))));
 }
 
-/// The CSV of an experiment.
+/// The CSV of an experiment: whole, and a part that its own cells select.
 pub(crate) fn recorded_load(input: &[u8]) {
-    let text = String::from_utf8_lossy(input);
+    let text = recorded::decode(input).unwrap_or_else(|_| String::from_utf8_lossy(input).into_owned());
     crate::irc::round_trip::<Span>(&text);
-    match recorded::recorded(&text) {
-        Ok((_, _, stages)) => {
-            assert!((1..text.split(['\n', '\r']).count()).contains(&stages.len()));
-            let duration: Duration = stages.iter().map(|(duration, _)| *duration).sum();
-            assert!(u64::try_from(duration.as_millis()).is_ok());
-        }
+    let check = |recording: recorded::Recording| {
+        let recorded::Recording { first, start, stages, notes } = recording;
+        assert!((1..text.split(['\n', '\r']).count()).contains(&stages.len()), "{start} clients at {first}");
+        let duration: Duration = stages.iter().map(|(duration, _)| *duration).sum();
+        assert!(u64::try_from(duration.as_millis()).is_ok());
+        assert!(notes.iter().all(|note| note.chars().count() < 200), "a note is long: {notes:?}");
+    };
+    match recorded::recorded(&text, &recorded::Selection::default()) {
+        Ok(recording) => check(recording),
         Err(error) => assert!(error.to_string().contains("line"), "the refusal names no line: {error}"),
+    }
+    let time = |line: usize| text.lines().nth(line)?.split([',', ';', '\t']).next();
+    let part = recorded::Selection { column: Some("2"), scale: 0.5, from: time(1), to: time(2) };
+    if let Ok(recording) = recorded::recorded(&text, &part) {
+        check(recording);
     }
 }

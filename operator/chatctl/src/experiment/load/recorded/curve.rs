@@ -1,0 +1,158 @@
+//! From the time and the number in each row to stages: in order, across gaps, cut and scaled.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::{
+    Recording, Selection, short,
+    table::Table,
+    times::{Times, length},
+};
+
+/// A step that is so many times as long as the usual one has lost its lines.
+const LONG_STEP: f64 = 10.0;
+
+#[derive(Clone, Copy)]
+struct Point {
+    line: usize,
+    time: f64,
+    clients: f64,
+    /// The rows before this one have no number.
+    ends_gap: bool,
+}
+
+pub(super) struct Curve<'a> {
+    times: &'a Times,
+    /// The times of the earliest and the latest row, with or without a number.
+    first: f64,
+    last: f64,
+    /// At least two.
+    points: Vec<Point>,
+}
+
+impl<'a> Curve<'a> {
+    pub(super) fn of(table: &Table<'_>, times: &'a Times, clients: &[Option<f64>]) -> Result<Self> {
+        let seconds = &times.seconds;
+        let mut rows: Vec<usize> = (0..seconds.len()).collect();
+        if let Some(at) = seconds.windows(2).position(|pair| pair[1] < pair[0]) {
+            let is_newest_first = seconds.len() > 2 && seconds.is_sorted_by(|newer, older| newer > older);
+            // In a table that begins with the newest line, the fault is where the time rises.
+            let rise =
+                seconds.windows(2).position(|pair| pair[1] >= pair[0]).filter(|rise| at == 0 && *rise > 1);
+            let (at, cause) = rise.map_or((at, "before"), |rise| (rise, "not before"));
+            ensure!(
+                is_newest_first,
+                "line {}: the time is {cause} that of the last line. Sort the lines; of several series, export their \
+                 sum; where summer time ends, export the times in UTC or with their offset",
+                table.rows[at + 1].number
+            );
+            rows.reverse();
+        }
+        let mut points = Vec::new();
+        let mut ends_gap = false;
+        for at in rows.iter().copied() {
+            let line = table.rows[at].number;
+            points.extend(clients[at].map(|clients| Point { line, time: seconds[at], clients, ends_gap }));
+            ends_gap = clients[at].is_none();
+        }
+        if let Some(gap) = clients.iter().position(Option::is_none).filter(|_| points.len() < 2) {
+            return Err(table.rows[gap]
+                .refusal("at least two lines need a number; `load.column` selects another column"));
+        }
+        Ok(Self { times, first: seconds[rows[0]], last: seconds[rows[rows.len() - 1]], points })
+    }
+
+    pub(super) fn cut(&self, selection: &Selection<'_>, mut notes: Vec<String>) -> Result<Recording> {
+        let from = self.bound("load.from", selection.from, self.first)?;
+        // `to: 18:00` after `from: 18:00` is on the next day.
+        let to = self.bound("load.to", selection.to, from.unwrap_or(self.first) + 0.5)?;
+        let (begin, end) = (self.points[0], self.points[self.points.len() - 1]);
+        if from.unwrap_or(self.first) < begin.time || to.unwrap_or(self.last) > end.time {
+            notes.push("Lines without a number at the beginning or the end were left out.".to_owned());
+        }
+        let (from, to) = (from.map(|from| from.max(begin.time)), to.map(|to| to.min(end.time)));
+        ensure!(
+            from.or(to).is_none() || from.unwrap_or(begin.time) < to.unwrap_or(end.time),
+            "nothing lies between `load.from` and `load.to`: the recording has numbers {}",
+            self.range(begin.time, end.time)
+        );
+
+        // The points that enclose the part. At a jump, it begins after and ends before it.
+        let low = from.map_or(0, |from| self.points.partition_point(|point| point.time <= from) - 1);
+        let high =
+            to.map_or(self.points.len() - 1, |to| self.points.partition_point(|point| point.time < to));
+        let part = &self.points[low..=high];
+        notes.extend(self.gaps(part));
+        let mut points = part.to_vec();
+        if let Some(from) = from {
+            points[0] = between(part[0], part[1], from);
+        }
+        if let Some(to) = to {
+            points[high - low] = between(self.points[high - 1], self.points[high], to);
+        }
+
+        let scaled = |point: &Point| {
+            let clients = (point.clients * selection.scale).round();
+            ensure!(
+                clients <= f64::from(u32::MAX),
+                "line {}: too many clients: select another `load.column`, or a smaller `load.scale`",
+                point.line
+            );
+            Ok(clients as u32)
+        };
+        let stage = |pair: &[Point]| {
+            Ok((
+                Duration::try_from_secs_f64(pair[1].time - pair[0].time).unwrap_or_default(),
+                scaled(&pair[1])?,
+            ))
+        };
+        Ok(Recording {
+            first: self.times.date(points[0].time, self.first),
+            start: scaled(&points[0])?,
+            stages: points.windows(2).map(stage).collect::<Result<_>>()?,
+            notes,
+        })
+    }
+
+    fn bound(&self, field: &str, text: Option<&str>, earliest: f64) -> Result<Option<f64>> {
+        let Some(text) = text else { return Ok(None) };
+        let time = self.times.bound(text, self.first, earliest).with_context(|| format!("`{field}`"))?;
+        // Sums of fractions are not exact.
+        if !(self.first - 1e-3..=self.last + 1e-3).contains(&time) {
+            let range = self.range(self.first, self.last);
+            bail!("`{field}`: `{}` is outside the recording, which goes {range}", short(text));
+        }
+        Ok(Some(time))
+    }
+
+    fn range(&self, begin: f64, end: f64) -> String {
+        let shown = |time| self.times.shown(time, self.first);
+        format!("from {} to {} ({})", shown(begin), shown(end), length(end - begin))
+    }
+
+    /// The note on stages that stand for missing numbers or lines.
+    fn gaps(&self, points: &[Point]) -> Option<String> {
+        let step = |pair: &[Point]| pair[1].time - pair[0].time;
+        let mut steps: Vec<_> = points.windows(2).map(step).filter(|step| *step > 0.0).collect();
+        let middle = steps.len() / 2;
+        // Loads that someone wrote have steps of any length.
+        let is_regular = self.times.has_dates() && steps.len() >= 10;
+        let usual = is_regular.then(|| *steps.select_nth_unstable_by(middle, f64::total_cmp).1);
+        let is_gap =
+            |pair: &&[Point]| pair[1].ends_gap || usual.is_some_and(|usual| step(pair) >= usual * LONG_STEP);
+        let gaps = || points.windows(2).filter(is_gap);
+        let longest = gaps().max_by(|one, other| step(one).total_cmp(&step(other)))?;
+        let place = format!("{} from line {}", length(step(longest)), longest[0].line);
+        Some(match gaps().count() {
+            1 => format!("1 gap was bridged by a straight line: {place}."),
+            count => format!("{count} gaps were bridged by straight lines; the longest is {place}."),
+        })
+    }
+}
+
+/// The point at a time between two others, which have different times.
+fn between(before: Point, after: Point, time: f64) -> Point {
+    let part = (time - before.time) / (after.time - before.time);
+    Point { time, clients: before.clients * (1.0 - part) + after.clients * part, ..after }
+}

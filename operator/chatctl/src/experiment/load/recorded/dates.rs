@@ -1,0 +1,214 @@
+//! One date or time of day, as any country and program writes it.
+
+use jiff::{Timestamp, civil, tz::TimeZone};
+
+use super::headings::{DAY, HOUR, is_among};
+
+const MONTHS: [&str; 12] = [
+    "jan january januar",
+    "feb february februar",
+    "mar march mär märz mrz",
+    "apr april",
+    "may mai",
+    "jun june juni",
+    "jul july juli",
+    "aug august",
+    "sep sept september",
+    "oct october okt oktober",
+    "nov november",
+    "dec december dez dezember",
+];
+const FILLERS: &str =
+    "mon tue wed thu fri sat sun monday tuesday wednesday thursday friday saturday sunday at t st nd rd th";
+/// Hours ahead of UTC. Abbreviations with several meanings, such as CST and IST, are left out.
+const ZONES: [(&str, f64); 9] = [
+    ("z utc gmt", 0.0),
+    ("cet mez", 1.0),
+    ("cest mesz eet", 2.0),
+    ("eest", 3.0),
+    ("jst", 9.0),
+    ("edt", -4.0),
+    ("est", -5.0),
+    ("pdt", -7.0),
+    ("pst", -8.0),
+];
+
+/// The order of day, month and year where one date does not show it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Order {
+    DayMonthYear,
+    MonthDayYear,
+    YearMonthDay,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Date {
+    Known(civil::Date),
+    /// As in `01/02/2026` or `01-02-03`.
+    Open {
+        fields: [i16; 3],
+        mark: char,
+    },
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Written {
+    pub(super) date: Option<Date>,
+    /// Seconds since midnight. Without a date, there may be more than a day has.
+    pub(super) clock: f64,
+    /// Seconds ahead of UTC.
+    pub(super) offset: Option<f64>,
+}
+
+impl Written {
+    /// Seconds since 1970, or since midnight if there is no date.
+    pub(super) fn seconds(&self, order: Order) -> Option<f64> {
+        let date = match self.date {
+            None => return Some(self.clock - self.offset.unwrap_or(0.0)),
+            Some(Date::Known(date)) => date,
+            Some(Date::Open { fields: [first, second, third], .. }) => match order {
+                Order::DayMonthYear => date(third, second, first)?,
+                Order::MonthDayYear => date(third, first, second)?,
+                Order::YearMonthDay => date(first, second, third)?,
+            },
+        };
+        let midnight = date.duration_since(civil::date(1970, 1, 1)).as_secs_f64();
+        Some(midnight - self.offset.unwrap_or(0.0) + self.clock)
+    }
+}
+
+fn date(year: i16, month: i16, day: i16) -> Option<civil::Date> {
+    let year = match year {
+        0..70 => year + 2000,
+        70..100 => year + 1900,
+        100..1000 => return None,
+        _ => year,
+    };
+    civil::Date::new(year, month.try_into().ok()?, day.try_into().ok()?).ok()
+}
+
+/// A date, a time of day, or both. Never a plain number.
+pub(super) fn parse(text: &str) -> Option<Written> {
+    if !(4..100).contains(&text.len()) || text.parse::<f64>().is_ok() {
+        return None;
+    }
+    local(text).or_else(|| standard(text))
+}
+
+/// The rarer forms of ISO 8601, such as `20260131T180000Z`.
+fn standard(text: &str) -> Option<Written> {
+    let text = if text.get(4..5) == Some("/") { text.replacen('/', "-", 2) } else { text.to_owned() };
+    let exact = text.parse::<Timestamp>().ok().map(|exact| TimeZone::UTC.to_datetime(exact));
+    let moment = exact.or_else(|| text.parse().ok())?;
+    let clock = moment.time().duration_since(civil::Time::midnight()).as_secs_f64();
+    Some(Written { date: Some(Date::Known(moment.date())), clock, offset: exact.map(|_| 0.0) })
+}
+
+/// `20260131`, also with hours, minutes and seconds.
+pub(super) fn compact(text: &str) -> Option<Written> {
+    if ![8, 10, 12, 14].contains(&text.len()) || !("1990".."2100").contains(&text) {
+        return None;
+    }
+    let field = |at: usize| text.get(at..at + 2).map_or(Some(0), |field| field.parse::<i8>().ok());
+    let date = civil::Date::new(text.get(..4)?.parse().ok()?, field(4)?, field(6)?).ok()?;
+    let time = civil::Time::new(field(8)?, field(10)?, field(12)?, 0).ok()?;
+    let clock = time.duration_since(civil::Time::midnight()).as_secs_f64();
+    Some(Written { date: Some(Date::Known(date)), clock, offset: None })
+}
+
+fn local(text: &str) -> Option<Written> {
+    let Some(colon) = text.find(':') else {
+        return Some(Written { date: Some(calendar(text, "")?), clock: 0.0, offset: None });
+    };
+    let hour = text[..colon].trim_end_matches(|char: char| char.is_ascii_digit()).len();
+    // Web servers write `31/Jan/2026:18:00:00`.
+    let (before, rest) = text.split_at(if colon - hour == 4 { colon + 1 } else { hour });
+    let (hours, rest) = digits(rest);
+    let (minutes, rest) = digits(rest.strip_prefix(':')?);
+    let (seconds, rest) = match rest.strip_prefix(':') {
+        Some(rest) => seconds(rest)?,
+        None => (0.0, rest),
+    };
+    let mut hours = f64::from(hours.parse::<u16>().ok()?);
+    let minutes = minutes.parse::<u8>().ok().filter(|number| *number < 60 && minutes.len() == 2)?;
+
+    // JavaScript adds the name of the zone in brackets.
+    let rest =
+        rest.split_once(" (").filter(|(rest, _)| rest.contains(['+', '-'])).map_or(rest, |(rest, _)| rest);
+    let (mut offset, mut year) = (None, "");
+    for word in rest.split_whitespace() {
+        let is_pm = is_among(word, "pm p.m.");
+        if is_pm || is_among(word, "am a.m.") {
+            hours = (hours <= 12.0).then_some(hours % 12.0 + if is_pm { 12.0 } else { 0.0 })?;
+        } else if let Some(ahead) = ahead(word) {
+            offset = Some(ahead);
+        } else if let Some((_, ahead)) = ZONES.iter().find(|(names, _)| is_among(word, names)) {
+            offset = offset.or(Some(ahead * HOUR));
+        } else if word.len() == 4 && digits(word).1.is_empty() && year.is_empty() {
+            year = word;
+        } else if !(word == "Uhr" || offset.is_some() && word.bytes().all(|byte| byte.is_ascii_uppercase())) {
+            return None;
+        }
+    }
+    let clock = hours * HOUR + f64::from(minutes) * 60.0 + seconds;
+    // A sign before the digits makes them an offset, as in `2026-01-31T18+01:00`.
+    if before.ends_with(['+', '-', '.']) {
+        return None;
+    }
+    let date = if before.is_empty() && year.is_empty() { None } else { Some(calendar(before, year)?) };
+    (date.is_none() || clock <= DAY).then_some(Written { date, clock, offset })
+}
+
+fn digits(text: &str) -> (&str, &str) {
+    text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
+}
+
+/// The seconds with their fraction, and what follows.
+fn seconds(text: &str) -> Option<(f64, &str)> {
+    let (whole, rest) = digits(text);
+    let whole = f64::from(whole.parse::<u8>().ok().filter(|number| *number < 60 && whole.len() == 2)?);
+    let Some((fraction, rest)) = rest.strip_prefix(['.', ',']).map(digits) else {
+        return Some((whole, rest));
+    };
+    Some((whole + fraction.parse::<f64>().ok()? / 10_f64.powi(fraction.len().try_into().ok()?), rest))
+}
+
+/// `+01:00`, `-0500` or `GMT+1`, in seconds.
+fn ahead(word: &str) -> Option<f64> {
+    let word = word.strip_prefix("GMT").or_else(|| word.strip_prefix("UTC")).unwrap_or(word);
+    let sign = if word.starts_with('-') { -1.0 } else { 1.0 };
+    let word = word.strip_prefix(['+', '-'])?;
+    let split = || if word.len() == 4 { word.split_at_checked(2) } else { Some((word, "0")) };
+    let (hours, minutes) = word.split_once(':').or_else(split)?;
+    let (hours, minutes) = (hours.parse::<u8>().ok()?, minutes.parse::<u8>().ok()?);
+    (hours <= 14 && minutes < 60).then_some(sign * (f64::from(hours) * HOUR + f64::from(minutes) * 60.0))
+}
+
+/// A date without its time of day. `year` is one that stood behind that.
+fn calendar(text: &str, year: &str) -> Option<Date> {
+    let (mut numbers, mut month) = (Vec::new(), None);
+    let pieces = text.split(|char: char| char.is_whitespace() || "-/.,@:_".contains(char));
+    for piece in pieces.chain([year]).filter(|piece| !piece.is_empty()) {
+        let (number, word) = digits(piece);
+        if !number.is_empty() {
+            numbers.push((number.parse::<i16>().ok()?, number.len()));
+        }
+        if !word.is_empty() && !is_among(word, FILLERS) {
+            let (named, _) = (1..).zip(MONTHS).find(|(_, names)| is_among(word, names))?;
+            if month.replace(named).is_some() {
+                return None;
+            }
+        }
+    }
+    let known = match (month, &numbers[..]) {
+        (Some(month), &[(year, 4), (day, 1..=2)] | &[(day, 1..=2), (year, 2 | 4)]) => date(year, month, day),
+        (None, &[(year, 4), (month, 1..=2), (day, 1..=2)]) if year >= 1000 => date(year, month, day),
+        (None, &[(first, 1..=2), (second, 1..=2), (third, 2 | 4)]) => {
+            let mark = text.chars().find(|char| "-/.".contains(*char))?;
+            let is_whole = text.matches(mark).count() >= 2;
+            return is_whole.then_some(Date::Open { fields: [first, second, third], mark });
+        }
+        _ => None,
+    };
+    known.map(Date::Known)
+}

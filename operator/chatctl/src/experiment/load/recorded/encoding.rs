@@ -1,0 +1,46 @@
+//! From the bytes of a file to its text.
+
+use anyhow::{Result, bail, ensure};
+
+const SAVE: &str = "save the sheet as CSV, with a time and a number of clients in each line";
+const UNPACK: &str = "unpack it, and name the file with the lines of the load";
+/// How files begin that are taken for tables, what they are, and the remedy.
+const BINARY: [(&[u8], &str, &str); 8] = [
+    (b"PK\x03\x04", "a workbook (xlsx, ods) or a zip archive", "unpack it, or save the sheet as CSV"),
+    (b"\xD0\xCF\x11\xE0", "a workbook (xls)", SAVE),
+    (b"\x1F\x8B", "compressed with gzip", UNPACK),
+    (b"\x28\xB5\x2F\xFD", "compressed with zstd", UNPACK),
+    (b"\xFD7zXZ", "compressed with xz", UNPACK),
+    (b"7z\xBC\xAF", "a 7z archive", UNPACK),
+    (b"PAR1", "in the format Parquet", "export it as CSV"),
+    (b"%PDF", "a PDF", "export the data as CSV"),
+];
+/// Bytes 0x80 to 0x9F of Windows-1252. The others are those of Unicode.
+const WINDOWS: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+
+pub(super) fn text(bytes: &[u8]) -> Result<String> {
+    if let Some((_, kind, remedy)) = BINARY.iter().find(|(magic, ..)| bytes.starts_with(magic)) {
+        bail!("the file is {kind}, not lines of text: {remedy}");
+    }
+    // Digits and separators have a zero in one half of their unit of UTF-16.
+    let is_zero =
+        |half| bytes.iter().skip(half).step_by(2).filter(|byte| **byte == 0).count() > bytes.len() / 4;
+    let text = match bytes {
+        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => contract::text::decode(bytes),
+        _ if is_zero(1) => contract::text::decode(&[&[0xFF, 0xFE], bytes].concat()),
+        _ if is_zero(0) => contract::text::decode(&[&[0xFE, 0xFF], bytes].concat()),
+        _ => contract::text::decode(bytes)
+            .or_else(|| Some(windows(bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes)))),
+    };
+    let Some(text) = text else { bail!("the file is damaged UTF-16, or not lines of text: {SAVE}") };
+    let is_binary = |byte: u8| byte < b' ' && !b"\t\n\x0C\r\x1A\x1B".contains(&byte);
+    ensure!(!text.bytes().any(is_binary), "the file is binary or UTF-32, not lines of text in UTF-8: {SAVE}");
+    Ok(text)
+}
+
+fn windows(bytes: &[u8]) -> String {
+    let special: Vec<char> = WINDOWS.chars().collect();
+    let char =
+        |byte: &u8| special.get(usize::from(byte.wrapping_sub(0x80))).copied().unwrap_or(char::from(*byte));
+    bytes.iter().map(char).collect()
+}

@@ -1,0 +1,92 @@
+//! What the heading of a column says about it.
+
+/// The names that monitoring and load generators give the column of clients, without case and punctuation.
+const CLIENTS: [&str; 7] =
+    ["clients", "connections", "chatconnections", "users", "usercount", "sessions", "vus"];
+/// Columns that number the rows. InfluxDB numbers its series in `table`.
+const INDEXES: [&str; 11] = ["", "unnamed0", "index", "idx", "id", "row", "no", "nr", "x", "1", "table"];
+const DATES: &str = "date datetime datum fecha";
+const TIMES: &str =
+    "time timestamp t ts elapsed offset epoch unix unixtime zeit uhrzeit zeitstempel heure temps hora";
+/// Words that may stand beside those, unlike `response` in `response time`.
+const FILLERS: &str = "in of since from start stamp utc local total relative";
+pub(super) const HOUR: f64 = 3_600.0;
+pub(super) const DAY: f64 = 86_400.0;
+const UNITS: [(&str, f64); 8] = [
+    ("ns nanos nanosecond nanoseconds", 1e-9),
+    ("us µs μs micros microsecond microseconds", 1e-6),
+    ("ms msec millis millisecond milliseconds", 1e-3),
+    ("s sec secs second seconds sekunde sekunden", 1.0),
+    ("m min mins minute minutes minuten", 60.0),
+    ("h hr hrs hour hours stunde stunden", HOUR),
+    ("d day days tag tage", DAY),
+    ("week weeks woche wochen", 7.0 * DAY),
+];
+
+/// Whether a word is one of those in a list with blanks.
+pub(super) fn is_among(word: &str, list: &str) -> bool {
+    list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
+}
+
+fn plain(heading: &str) -> String {
+    heading.chars().filter(|char| char.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
+
+/// `elapsed_ms`, `Elapsed (ms)` and `elapsedMs` have the same words.
+fn words(heading: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    let mut last = ' ';
+    for char in heading.chars().take(100) {
+        if last.is_lowercase() && char.is_uppercase() {
+            spaced.push(' ');
+        }
+        spaced.push(if char.is_alphanumeric() { char } else { ' ' });
+        last = char;
+    }
+    spaced.split_whitespace().map(str::to_owned).collect()
+}
+
+fn seconds_of(word: &str) -> Option<f64> {
+    UNITS.iter().find(|(names, _)| is_among(word, names)).map(|(_, seconds)| *seconds)
+}
+
+pub(super) fn is_clients(heading: &str) -> bool {
+    CLIENTS.contains(&&*plain(heading))
+}
+
+pub(super) fn is_index(heading: &str) -> bool {
+    INDEXES.contains(&&*plain(heading))
+}
+
+pub(super) fn is_date(heading: &str) -> bool {
+    words(heading).iter().any(|word| is_among(word, DATES))
+}
+
+pub(super) fn is_time(heading: &str) -> bool {
+    let words = words(heading);
+    let is_time =
+        |word: &String| is_among(word, TIMES) || is_among(word, DATES) || seconds_of(word).is_some();
+    words.iter().any(is_time) && words.iter().all(|word| is_time(word) || is_among(word, FILLERS))
+}
+
+/// Months and years, which have no fixed length.
+pub(super) fn is_calendar(heading: &str) -> bool {
+    is_among(&plain(heading), "month months year years monat jahr")
+}
+
+/// The seconds that a 1 in this column stands for. `time of day`, `time per 5 min` and a title such as
+/// `Load over one day` name no unit.
+pub(super) fn unit(heading: &str) -> Option<f64> {
+    let words = words(heading);
+    let ends =
+        |word: &String| is_among(word, "of per since from") || word.bytes().all(|byte| byte.is_ascii_digit());
+    let is_clear = words.len() <= 2 || is_time(heading) || heading.ends_with([')', ']']);
+    let stands_out = |at: usize| is_clear || at == 0 || is_among(&words[at - 1], "in");
+    let before_end = words.iter().take_while(|word| !ends(word));
+    before_end.enumerate().find_map(|(at, word)| seconds_of(word).filter(|_| stands_out(at)))
+}
+
+/// Such as `min` or `ms`, which measurements are called too.
+pub(super) fn is_only_unit(heading: &str) -> bool {
+    seconds_of(&plain(heading)).is_some()
+}

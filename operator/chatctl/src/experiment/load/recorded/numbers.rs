@@ -1,0 +1,126 @@
+//! Numbers as people read them: `1,250.5`, `1 250`, `1.25 K`, and the cells that stand for none.
+
+use anyhow::{Error, Result, anyhow, ensure};
+
+use super::{
+    headings::is_among,
+    short,
+    table::{Row, Table},
+};
+
+/// What programs write where nothing was measured.
+const GAPS: &str =
+    r"nan -nan na n/a n.a. <na> #n/a #nv null (null) <null> nil <nil> none undefined \n - -- – —";
+
+pub(super) fn is_gap(cell: &str) -> bool {
+    cell.is_empty() || is_among(cell, GAPS) || cell.eq_ignore_ascii_case("no data")
+}
+
+/// The number with a decimal point, or else with a decimal comma.
+pub(super) fn either(cell: &str) -> Option<f64> {
+    number(cell, '.').or_else(|| number(cell, ','))
+}
+
+pub(super) fn is_number(cell: &str) -> bool {
+    either(cell).is_some()
+}
+
+pub(super) fn could_be_clients(cell: &str) -> bool {
+    either(cell).is_some_and(|number| number.round() <= f64::from(u32::MAX))
+}
+
+/// The number in each row, or `None` in a gap. Averages are not whole.
+pub(super) fn clients(table: &Table<'_>, column: usize) -> Result<Vec<Option<f64>>> {
+    let mark = decimal_mark(table, column)?;
+    let of_row = |row: &Row<'_>| {
+        let cell = row.cell(column);
+        // Editors drop tabs and blanks at the end of a line. Without its comma, a line is damaged.
+        ensure!(
+            row.cells.len() > 1 || table.separator.is_whitespace(),
+            row.refusal("separate the cells as in the other lines")
+        );
+        if is_gap(cell) {
+            return Ok(None);
+        }
+        let remedy = if is_number(cell) {
+            "use the same decimal mark in all lines"
+        } else {
+            "write a number that is not negative and has no unit, or leave the cell empty"
+        };
+        number(cell, mark).map(Some).ok_or_else(|| row.refusal(remedy))
+    };
+    table.rows.iter().map(of_row).collect()
+}
+
+/// `.` or `,`; the other one separates thousands. One number that can be read in one way only decides.
+pub(super) fn evident_mark(table: &Table<'_>, column: usize) -> Option<char> {
+    let cells = table.rows.iter().map(|row| row.cell(column));
+    cells.filter(|cell| cell.contains(['.', ','])).find_map(|cell| {
+        match (number(cell, '.'), number(cell, ',')) {
+            (Some(_), None) => Some('.'),
+            (None, Some(_)) => Some(','),
+            _ => None,
+        }
+    })
+}
+
+fn decimal_mark(table: &Table<'_>, column: usize) -> Result<char> {
+    if let Some(mark) = evident_mark(table, column) {
+        return Ok(mark);
+    }
+    // Who writes `120` does not write `1.250` for one and a quarter.
+    let has_whole = has_whole(table, column);
+    unless_unclear(table, column, |cell| match table.separator {
+        ';' => false,
+        ',' => !(cell.contains('.') && has_whole && cell.ends_with('0')),
+        _ => !cell.contains('.'),
+    })
+}
+
+pub(super) fn has_whole(table: &Table<'_>, column: usize) -> bool {
+    table.rows.iter().map(|row| row.cell(column)).any(|cell| !cell.contains('.') && !is_gap(cell))
+}
+
+/// The decimal point, unless a cell can be read in two ways and nothing shows that it is English.
+pub(super) fn unless_unclear(
+    table: &Table<'_>,
+    column: usize,
+    is_english: impl Fn(&str) -> bool,
+) -> Result<char> {
+    let is_unclear = |row: &&Row<'_>| {
+        let cell = row.cell(column);
+        cell.contains(['.', ',']) && !is_english(cell) && number(cell, '.') != number(cell, ',')
+    };
+    table.rows.iter().find(is_unclear).map_or(Ok('.'), |row| Err(unclear(row, column)))
+}
+
+fn unclear(row: &Row<'_>, column: usize) -> Error {
+    anyhow!(
+        "line {}: the mark in `{}` may separate thousands or decimals: export whole numbers without separators",
+        row.number,
+        short(row.cell(column))
+    )
+}
+
+/// A number with this decimal mark. It is finite, and not negative.
+pub(super) fn number(text: &str, mark: char) -> Option<f64> {
+    if let Ok(whole) = text.parse::<u32>() {
+        return Some(whole.into());
+    }
+    let (text, factor) = text.strip_suffix(['k', 'K']).map_or((text, 1.0), |text| (text.trim_end(), 1e3));
+    let (whole, fraction) = text.split_once(mark).unwrap_or((text, ""));
+    let groups: Vec<&str> =
+        whole.split(['.', ',', ' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', '’']).collect();
+    if let [first, rest @ ..] = &groups[..]
+        && !rest.is_empty()
+        && (!(1..=3).contains(&first.len())
+            || first.starts_with('0')
+            || rest.iter().any(|group| group.len() != 3))
+    {
+        return None;
+    }
+    let point = if fraction.is_empty() { "" } else { "." };
+    let number = format!("{}{point}{fraction}", groups.concat()).parse::<f64>().ok()? * factor;
+    // Computed values may be a little below zero.
+    (number.is_finite() && number > -0.5).then_some(number.max(0.0))
+}

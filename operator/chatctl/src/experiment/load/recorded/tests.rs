@@ -1,0 +1,321 @@
+use super::*;
+
+const ALL: Selection<'static> = Selection { column: None, scale: 1.0, from: None, to: None };
+
+fn read(csv: &str, selection: &Selection<'_>) -> Recording {
+    recorded(csv, selection).unwrap_or_else(|error| panic!("{csv}: {error:#}"))
+}
+
+/// The seconds since the beginning, and the clients then.
+fn points(recording: &Recording) -> Vec<(u64, u32)> {
+    let stages = recording.stages.iter().scan(Duration::ZERO, |time, (duration, clients)| {
+        *time += *duration;
+        Some((time.as_secs_f64().round() as u64, *clients))
+    });
+    [(0, recording.start)].into_iter().chain(stages).collect()
+}
+
+fn assert_refused(csv: &str, selection: &Selection<'_>, cause: &str) {
+    let result = recorded(csv, selection).map_err(|error| format!("{error:#}"));
+    assert!(result.as_ref().is_err_and(|error| error.contains(cause)), "{csv}: {result:?}");
+}
+
+#[test]
+fn recorded_loads_are_read_as_monitoring_writes_them() {
+    for csv in [
+        "0,100\n10,200\n20,100\n",
+        "0,100\n10s,200\n20s,100",
+        "\u{feff}\"Time\";\"chat connections\"\r\n\"1769882400\";\"100\"\r\n\"1769882410\";\"199.6\"\r\n\"1769882420\";\"100\"\r\n",
+        "2026-01-31T18:00:00Z,100\n2026-01-31T18:00:10Z,200\n2026-01-31T18:00:20.000Z,100",
+        "time\tclients\n2026-01-31 18:00:00\t100\n2026-01-31 18:00:10\t2e2\n\n2026-01-31 18:00:20\t100",
+        "43200,100\n43210,200\n43220,100",
+        // Windows: typeperf, and PowerShell.
+        "\n\"(PDH-CSV 4.0)\",\"\\\\A\\TCPv4\\Connections Established\"\n\"02/03/2026 17:59:50.120\",\" \"\n\
+         \"02/03/2026 18:00:00.120\",\"100.000000\"\n\"02/03/2026 18:00:10.120\",\"200.000000\"\n\
+         \"02/03/2026 18:00:20.120\",\"100.000000\"\nExiting, please wait...\nThe command completed successfully.",
+        "#TYPE System.Management.Automation.PSCustomObject\n\"Count\",\"Time\"\n\"100\",\"1/31/2026 6:00:00 PM\"\n\
+         \"200\",\"1/31/2026 6:00:10 PM\"\n\"100\",\"1/31/2026 6:00:20 PM\"",
+        // CloudWatch, InfluxDB 2 and 1, and the old form of Grafana.
+        "Id,m1\nStatusCode,Complete\nMessages,\nFull label,AWS/ELB Active\nLabel,Active\n\
+         2026/01/31 18:00:00,100\n2026/01/31 18:00:10,200\n2026/01/31 18:00:20,100",
+        "#group,false,false,true,false,false,true\n#default,_result,,,,,\n,result,table,_start,_time,_value,_field\n\
+         ,,0,2026-01-31T00:00:00Z,2026-01-31T18:00:00Z,100,n\n,,0,2026-01-31T00:00:00Z,2026-01-31T18:00:10Z,200,n\n\
+         ,,0,2026-01-31T00:00:00Z,2026-01-31T18:00:20Z,100,n",
+        "name,time,value\nn,1769882400000000000,100\nn,1769882410000000000,200\nn,1769882420000000000,100",
+        "Series;Time;Value\na;2026-01-31T18:00:00+01:00;100\na;2026-01-31T18:00:10+01:00;200\na;2026-01-31T18:00:20+01:00;100",
+        "up,1769882400,100\nup,1769882410,200\nup,1769882420,100",
+        // pandas, R and NumPy.
+        ",time,value\n0,0,100\n1,10,200\n2,20,100",
+        "Unnamed: 0,when,value\n4,2026-01-31 18:00:00,100\n7,2026-01-31 18:00:10,200\n9,2026-01-31 18:00:20,100",
+        "\"\",\"t\",\"n\"\n\"1\",0,100\n\"2\",10,200\n\"3\",20,100",
+        "\"t\" \"n\"\n\"1\" 0 100\n\"2\" 10 200\n\"3\" 20 100",
+        "0,1769882400,100\n1,1769882410,200\n2,1769882420,100",
+        "#,time,value\n1,0,100\n2,10,200\n3,20,100",
+        "# time,cpu,clients\n0,1,100\n# restart\n10,2,200\n20,3,100",
+        "t,n\n0 days 00:00:00,100\n0 days 00:00:10,200\n0 days 00:00:20,100",
+        // Tables for people.
+        "clients,seconds\n100,0\n200,10\n100,20",
+        "Load of the room,,\n2026-01-31,,\n,,\n,Time,Online\n,0,100\n,10,200\n,20,100",
+        "time,\"open\nconnections\",note\n0,100,\"a\nb\"\n10,200,5\" disk\n20,100,",
+        "time,n\n0,100\n10,200\n\u{feff}time,n\n20,100\n\u{1a}",
+        "| time | n |\n|---|--:|\n| 0 | 100 |\n| 10 | 200 |\n| 20 | 100 |",
+        " t  | n\n----+-----\n  0 | 100\n 10 | 200\n 20 | 100\n(3 rows)",
+        "time (s)   open connections\n0   100\n10   200\n20   100",
+        "date time cpu clients\n2026-01-31 18:00:00 1 100\n2026-01-31 18:00:10 2 200\n2026-01-31 18:00:20 3 100",
+        "time (mm:ss),n\n00:50,100\n01:00,200\n01:10,100",
+        "elapsed_ms,n\n0,100\n10000,200\n20000,100",
+        "sample,time_s,clients\n1,0,100\n2,10,200\n3,20,100",
+        "time,clients,cpu\n0,100,1,\n10,200,2,\n20,100,3,",
+        "# Load over one day, measured\n0,100\n10,200\n20,100",
+        "date,epoch,n\n2026-01-31,1769882400,100\n2026-01-31,1769882410,200\n2026-01-31,1769882420,100",
+        "```csv\n0,100\n10,200\n20,100\n```",
+        "step,clients,ms\n0,100,3\n10,200,4\n20,100,5",
+    ] {
+        assert_eq!(points(&read(csv, &ALL)), [(0, 100), (10, 200), (20, 100)], "{csv}");
+    }
+}
+
+#[test]
+fn numbers_of_dashboards_and_spreadsheets_are_read_as_people_read_them() {
+    for csv in [
+        "sep=,\nTime,Connections\n0,120\n10,\"1,250\"\n20,250.4\n,\n",
+        "Zeit;Anzahl\r0;120\r10;1.250\r20;250,4\r",
+        "0\t120\n10\t1,250\n20\t250",
+        "0;120\n10;1\u{202f}250,2\n20;250",
+        "0;120\n10;1'250\n20;250",
+        "0,120\n10,1.25 K\n20,250",
+        "0 120\n10 1.25 K\n20 250",
+        "1769882400000,120\n1769882410000,1250\n1769882420000,250",
+        "2026/01/31 18:00:20,250\n2026/01/31 18:00:10,1250\n2026/01/31 18:00:00,120",
+        "Timestamp,Requests/s,User Count,Name\n0,1.5,120,all\n10,2,1250,all\n20,3,250,all",
+        "2026-10-25T02:59:50+02:00,120\n2026-10-25T02:00:00+01:00,1250\n2026-10-25T02:00:10+01:00,250",
+    ] {
+        assert_eq!(points(&read(csv, &ALL)), [(0, 120), (10, 1250), (20, 250)], "{csv}");
+    }
+    assert_eq!(points(&read("0,120.000\n10,199.750\n20,100.125", &ALL)), [(0, 120), (10, 200), (20, 100)]);
+}
+
+#[test]
+fn times_six_hours_apart_are_read_in_every_form() {
+    let (evening, monday) = ("2026-01-31T18:00:00Z", "2024-01-01T00:00:00Z");
+    for (heading, times, first) in [
+        ("t", ["46053.75", "46054", "46054.25"], evening),
+        ("t", ["46053,75", "46054", "46054,25"], evening),
+        ("t", ["31.01.2026 18:00", "01.02.2026 00:00", "1.2.26 06:00"], evening),
+        ("t", ["1/31/2026 6:00 PM", "2/1/2026 12:00 AM", "2/1/2026 6:00\u{202f}AM"], evening),
+        ("t", ["31/01/2026 18:00", "01/02/2026", "01/02/2026 06:00"], evening),
+        ("t", ["31-Jan-2026 18:00", "1-Feb-26 00:00", "01/Feb/2026:07:00:00 +0100"], evening),
+        (
+            "t",
+            ["Jan 31, 2026 @ 18:00:00.000", "February 1st 2026, 00:00:00", "Sun Feb 1 06:00:00 UTC 2026"],
+            evening,
+        ),
+        ("t", ["2026-01-31 18:00:00 UTC", "2026-02-01 01:00:00 +0100 CET", "20260201T060000Z"], evening),
+        ("t", ["202601311800", "202602010000", "202602010600"], evening),
+        ("Date;Time", ["31.01.2026;18:00", "01.02.2026;00:00", "01.02.2026;06:00"], evening),
+        ("date;hour", ["2026-01-31;18", "2026-02-01;0", "2026-02-01;6"], evening),
+        ("t", ["02/03/2026 18:00", "03/03/2026 00:00", "03/03/2026 06:00"], "2026-03-02T18:00:00Z"),
+        ("t", ["02/03/2026 18:00", "02/04/2026 00:00", "02/04/2026 06:00"], "2026-02-03T18:00:00Z"),
+        ("t", ["02.03.2026 00:00", "02.03.2026 06:00", "02.03.2026 12:00"], "2026-03-02T00:00:00Z"),
+        ("date (mm/dd/yyyy)", ["02/03/2026", "02/03/2026 06:00", "02/03/2026 12:00"], "2026-02-03T00:00:00Z"),
+        ("t", ["18:00", "0:00", "06:00"], "2024-01-01T18:00:00Z"),
+        ("t", ["18:00:00", "24:00:00", "30:00:00"], "2024-01-01T18:00:00Z"),
+        ("t", ["0m", "360m", "12 hours"], monday),
+        ("minutes", ["0", "360", "720"], monday),
+        ("hour of day", ["0", "6", "12"], monday),
+        ("time of day", ["0", "21600", "43200"], monday),
+        ("days", ["0", "0,25", "0,5"], monday),
+        ("time (ms)", ["0", "21600000", "43200000"], monday),
+        ("time (ms)", ["1769882400000", "1769904000000", "1769925600000"], evening),
+    ] {
+        let rows = [1, 2, 3].map(|n| format!("{};{n}\n", times[n - 1]));
+        let newest_first = [2, 1, 0].map(|at| rows[at].clone());
+        for csv in [rows, newest_first].map(|rows| format!("{heading};n\n{}", rows.concat())) {
+            let recording = read(&csv, &ALL);
+            assert_eq!(points(&recording), [(0, 1), (21_600, 2), (43_200, 3)], "{csv}");
+            assert_eq!(recording.first.to_string(), first, "{csv}");
+        }
+    }
+}
+
+#[test]
+fn gaps_are_bridged() {
+    for gap in ["", " ", "\"\"", "NaN", "n/a", "NA", "null", "None", "-", "#N/A", "undefined"] {
+        let csv = format!("0,{gap}\n10,1\n20,{gap}\n30,3\n40,{gap}\n50,{gap}\n60,6\n70,{gap}");
+        let recording = read(&csv, &ALL);
+        assert_eq!(points(&recording), [(0, 1), (20, 3), (50, 6)], "{csv}");
+        assert_eq!(
+            recording.notes[1],
+            "2 gaps were bridged by straight lines; the longest is 30s from line 4."
+        );
+    }
+}
+
+#[test]
+fn two_lines_with_one_time_are_a_jump() {
+    for (csv, expected) in [
+        ("0,1\n10,1\n10,5\n20,5", [(0, 1), (10, 1), (10, 5), (20, 5)]),
+        ("0,0\n0,5\n10,5\n10,0", [(0, 0), (0, 5), (10, 5), (10, 0)]),
+        ("0,1,calm\n10,2,calm\n10,5,rush\n20,6,rush", [(0, 1), (10, 2), (10, 5), (20, 6)]),
+    ] {
+        assert_eq!(points(&read(csv, &ALL)), expected, "{csv}");
+    }
+}
+
+#[test]
+fn what_is_assumed_is_told() {
+    for (csv, note) in [
+        ("46085,1\n46085.25,2", "a spreadsheet's days"),
+        ("0,1\n1,2\n2,3", "read as seconds"),
+        ("23:00,1\n01:00,2", "across midnight"),
+        ("Report\ntime,n\n0,1\n10,2", "up to line 1, was skipped"),
+        ("time,online,cpu\n0,,1\n10,,2", "Column 3 `cpu`"),
+    ] {
+        let notes = read(csv, &ALL).notes.concat();
+        assert!(notes.contains(note), "{csv}: {notes}");
+    }
+    assert_eq!(read("time,clients\n0,1\n10,2", &ALL).notes, [""; 0]);
+}
+
+#[test]
+fn what_could_be_misread_is_refused_with_line_and_cause() {
+    for (csv, cause) in [
+        ("Time,node-a,node-b\n0,100,100\n10,100,100", "export their sum"),
+        ("Time,a,b\n0,100,100\n10,100,100", "`load.column` to one of 2 `a`, 3 `b`"),
+        ("Time,clients\n0,120\n10,1,250", "needs quotes"),
+        ("Time,clients\n0,1,120\n1,1,250", "needs quotes"),
+        ("0;120\n10;1.250", "line 2: the mark in `1.250`"),
+        ("0,120\n10,1.250", "line 2: the mark in `1.250`"),
+        ("0;120\n10;133,333", "line 2: the mark in `133,333`"),
+        ("0;1\n1.000;2", "line 2: the mark in `1.000`"),
+        ("Time,Online,CPU user %\n0,500,12\n10,900,20", "unclear which"),
+        ("Time,clients,cpu\n0,,5\n10,,7", "line 2: `0,,5` is not"),
+        ("Time,clients,note\n0,120,ok\n10,1,250,ok", "needs quotes"),
+        ("0;1,5\n10;2.5", "line 2: `10;2.5` is not"),
+        ("0,1\n10,2\nTotal,3", "remove titles and totals"),
+        ("2026-10-25 02:00,3\n2026-10-25 02:30,2\n2026-10-25 02:00,1", "summer time"),
+        ("trace.csv", "not the name of a file"),
+        ("0,1\n10,many", "line 2: `10,many` is not a time"),
+        ("10,1\n0,2", "line 2: the time is before"),
+        ("time,clients\n0,3", "at least two lines"),
+        ("0,-1\n9,0\n10,1", "line 1: `0,-1`"),
+        ("0,1\n10,5000000000", "line 2: too many clients"),
+        ("0,1\n10\n20,3", "line 2: `10` is not"),
+        ("0,1\n#REF!,2\n20,3", "line 2: `#REF!,2` is not"),
+        ("0,1\n####,2\n20,3", "widen the column"),
+        ("time,n\nsoon,1\n10,2\n20,3", "line 2: `soon,1` is not"),
+        ("2026-01-32,1\n2026-02-01,2\n2026-02-02,3", "line 1: `2026-01-32,1` is not"),
+        ("0,1\n2026-01-31,2", "line 2: `2026-01-31,2` is not"),
+        ("t,n\nJan 31 18:00,1\nJan 31 19:00,2", "with the year"),
+        ("t,n\n59:50.0,1\n00:00.0,2", "line 2: `59:50.0,1` is not"),
+        ("00:00,1\n45:00,2", "line 2: `45:00` may be hours or minutes"),
+        ("11:30,1\n12:30,2\n1:30,3", "line 3: the time is before"),
+        ("02/03/2026 18:00,1\n02/03/2026 19:00,2", "line 1: the order of day and month"),
+        ("01/01/2026,1\n01/02/2026,2\n01/03/2026,3", "line 1: the order of day and month"),
+        ("13/01/2026,1\n14/01/2026,2\n01/15/2026,3", "line 3: `01/15/2026,3` is not"),
+        ("46085,1\n46086,2", "seconds or a spreadsheet's days"),
+        ("0.75,1\n0.875,2", "seconds or a spreadsheet's days"),
+        ("0,100,5\n1,200,7", "unclear which"),
+        ("day,hour,n\n1,0,5\n1,1,6\n1,2,7", "unclear which"),
+        ("day,hour,clients\n1,0,5\n1,1,6\n1,2,7", "most times have several numbers"),
+        ("month,n\n1,1\n2,2", "no fixed length"),
+        ("t,pod,n\n0,a,1\n0,b,2\n10,a,3\n10,b,4", "line 5: the table has several series"),
+        ("t,pod,n\n0,a,1\n10,a,2\n0,b,3\n10,b,4", "of several series"),
+        ("0,1\n0,2\n10,3\n10,4", "line 2: most times have several numbers"),
+        ("1.76988E+09,1\n1.76988E+09,2\n1.76988E+09,3", "lost digits"),
+        ("t a clients b\n0 1 2 3\n10 2 3\n20 1 2 3", "line 3: `10 2 3` is not"),
+        ("{\"status\":\"success\",\n\"data\":[]}", "JSON"),
+    ] {
+        assert_refused(csv, &ALL, cause);
+    }
+    let long = recorded(&format!("0,1\n10,{}", "x".repeat(10_000)), &ALL).unwrap_err();
+    assert!(long.to_string().len() < 300);
+}
+
+#[test]
+fn a_column_is_selected_and_scaled() {
+    let csv = "time,a,A,\"up{pod=\"\"b\"\"}\",2\n0,1,2,0.26,4\n10,1,2,0.26,4";
+    for (column, scale, expected) in
+        [("a", 1.0, 1), ("A", 1.0, 2), ("3", 1.0, 2), ("2", 0.5, 2), (" UP{pod=\"b\"} ", 100.0, 26)]
+    {
+        assert_eq!(read(csv, &Selection { column: Some(column), scale, ..ALL }).start, expected, "{column}");
+    }
+    for (column, scale, cause) in [
+        ("b", 1.0, "The columns are 1 `time`, 2 `a`, 3 `A`"),
+        ("0", 1.0, "no column `0`"),
+        ("6", 1.0, "no column `6`"),
+        (" a", 1.0, "several columns"),
+        ("time", 1.0, "the column of the times"),
+        ("a", 0.0, "above 0"),
+        ("a", f64::NAN, "above 0"),
+        ("a", 1e10, "line 2: too many clients"),
+    ] {
+        assert_refused(csv, &Selection { column: Some(column), scale, ..ALL }, cause);
+    }
+}
+
+#[test]
+fn the_load_is_cut_exactly() {
+    let table =
+        |heading, times: [&str; 3]| format!("{heading},n\n{},0\n{},600\n{},0", times[0], times[1], times[2]);
+    let dates = table("t", ["31.01.2026 18:00", "01.02.2026 00:00", "01.02.2026 06:00"]);
+    let offsets = table("t", ["2026-01-31T18:00+01:00", "2026-02-01T00:00+01:00", "2026-02-01T06:00+01:00"]);
+    let hours = table("hour", ["2", "8", "14"]);
+    for (csv, from, to, first) in [
+        (&dates, "3h", "7h", "2026-01-31T21:00:00Z"),
+        (&dates, "31.01.2026 21:00", "01.02.2026 01:00", "2026-01-31T21:00:00Z"),
+        (&dates, "2026-01-31T21:00:00Z", "01:00", "2026-01-31T21:00:00Z"),
+        (&offsets, "2026-01-31 21:00", "2026-02-01T00:00:00Z", "2026-01-31T20:00:00Z"),
+        (
+            &table("t", ["46053.75", "46054", "46054.25"]),
+            "46053.875",
+            "2026-02-01 01:00",
+            "2026-01-31T21:00:00Z",
+        ),
+        (&table("t", ["18:00", "00:00", "06:00"]), "21:00", "01:00", "2024-01-01T21:00:00Z"),
+        (&hours, "5", "7h", "2024-01-01T03:00:00Z"),
+    ] {
+        let recording = read(csv, &Selection { from: Some(from), to: Some(to), ..ALL });
+        assert_eq!(points(&recording), [(0, 300), (10_800, 600), (14_400, 500)], "{csv}: {from}");
+        assert_eq!(recording.first.to_string(), first, "{csv}: {from}");
+    }
+    for (from, to, expected) in [
+        (Some("2026-02-01"), None, [(0, 600), (21_600, 0)]),
+        (None, Some("2026-02-01"), [(0, 0), (21_600, 600)]),
+        (Some("1h"), Some("2h"), [(0, 100), (3_600, 200)]),
+    ] {
+        assert_eq!(points(&read(&dates, &Selection { from, to, ..ALL })), expected);
+    }
+    let range = "from 2026-01-31T18:00:00Z to 2026-02-01T06:00:00Z (12h)";
+    for (csv, from, to, cause) in [
+        (&dates, Some("2026-01-31"), None, range),
+        (&dates, None, Some("13h"), range),
+        (&dates, Some("12h"), None, "nothing lies between"),
+        (&dates, Some("2h"), Some("1h"), "nothing lies between"),
+        (&dates, Some("6"), None, "`load.from`: `6` is not a time"),
+        (&hours, None, Some("2026-01-31"), "`load.to`: `2026-01-31` is not a time"),
+    ] {
+        assert_refused(csv, &Selection { from, to, ..ALL }, cause);
+    }
+}
+
+#[test]
+fn a_file_means_the_same_in_every_encoding() {
+    let text = "Zeit;Gäste – €\r\n0;1\r\n";
+    let marked = format!("\u{feff}{text}");
+    let mut files = vec![text.into(), marked.clone().into(), b"Zeit;G\xE4ste \x96 \x80\r\n0;1\r\n".to_vec()];
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        files.extend([text, &marked].map(|text| text.encode_utf16().flat_map(unit).collect()));
+    }
+    for file in files {
+        assert_eq!(decode(&file).unwrap(), text);
+    }
+    for (file, cause) in [
+        (&b"PK\x03\x04\x14\0"[..], "save the sheet as CSV"),
+        (b"\x1F\x8B\x08\0", "unpack"),
+        (b"\x89PNG\r\n\x1A\n\0\0\0\rIHDR", "binary"),
+        (b"\xFF\xFEa", "damaged UTF-16"),
+    ] {
+        assert!(decode(file).unwrap_err().to_string().contains(cause), "{file:?}");
+    }
+}

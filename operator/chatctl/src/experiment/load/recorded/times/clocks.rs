@@ -1,0 +1,70 @@
+//! Times of day without a date.
+
+use anyhow::{Result, bail};
+
+use super::super::{
+    dates::{self, Written},
+    headings::{self, DAY, HOUR},
+    short,
+    table::Table,
+};
+
+/// The cell beside that of the date: a time of day, or an hour.
+pub(super) fn beside_date(cell: &str) -> Option<Written> {
+    let hour =
+        || Some(Written { date: None, clock: f64::from(cell.parse::<u8>().ok()?) * HOUR, offset: None });
+    dates::parse(cell).or_else(hour).filter(|written| written.date.is_none() && written.clock <= DAY)
+}
+
+/// Carries the times across midnight. Returns whether they are those of a stopwatch instead.
+pub(super) fn settle(
+    table: &Table<'_>,
+    column: usize,
+    seconds: &mut [f64],
+    notes: &mut Vec<String>,
+) -> Result<bool> {
+    let heading = table.heading(column).to_lowercase();
+    let is_short =
+        |cell: &str| cell.matches(':').count() == 1 && cell.ends_with(|last: char| last.is_ascii_digit());
+    if table.rows.iter().all(|row| is_short(row.cell(column))) {
+        let says_hours = heading.contains("h:m") || headings::unit(&heading) == Some(HOUR);
+        if !says_hours && (heading.contains("m:ss") || headings::unit(&heading) == Some(60.0)) {
+            seconds.iter_mut().for_each(|time| *time /= 60.0);
+            return Ok(true);
+        }
+        if !says_hours {
+            if let Some((row, _)) = table.rows.iter().zip(&*seconds).find(|(_, time)| **time > DAY) {
+                bail!(
+                    "line {}: `{}` may be hours or minutes: call the column `time (hh:mm)` or `time (mm:ss)`",
+                    row.number,
+                    short(row.cell(column))
+                );
+            }
+            notes.push("The times were read as hours and minutes.".to_owned());
+        }
+    }
+    if seconds.is_sorted() || seconds.iter().any(|time| *time > DAY) {
+        return Ok(false);
+    }
+    let goes_back = |pair: &&[f64]| (pair[1] - pair[0]).rem_euclid(DAY) > DAY / 2.0;
+    let is_newest_first = seconds.windows(2).filter(goes_back).count() * 2 >= seconds.len();
+    if is_newest_first {
+        seconds.reverse();
+    }
+    // A smaller step back is the end of summer time or a wrong order, and is refused later.
+    let (mut days, mut last) = (0.0, 0.0);
+    for time in &mut *seconds {
+        if last - *time >= DAY / 2.0 {
+            days += DAY;
+        }
+        last = *time;
+        *time += days;
+    }
+    if is_newest_first {
+        seconds.reverse();
+    }
+    if days > 0.0 {
+        notes.push("The times have no date, and were continued across midnight.".to_owned());
+    }
+    Ok(false)
+}

@@ -1,0 +1,143 @@
+//! Times that are plain numbers: of seconds, of the unit in the heading, or of a spreadsheet's days.
+
+use std::ops::Range;
+
+use anyhow::{Result, bail, ensure};
+
+use super::{
+    super::{
+        dates::{self, Written},
+        headings::{self, DAY},
+        numbers, short,
+        table::Table,
+    },
+    FIRST_DATE, LAST_DATE, length,
+};
+
+/// The numbers that spreadsheets give the days from 1990 to 2049.
+const SERIALS: Range<f64> = 32_874.0..54_789.0;
+/// The number of 1970-01-01.
+const SERIAL_OF_EPOCH: f64 = 25_569.0;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Meaning {
+    /// So many seconds each.
+    Unit(f64),
+    Serial,
+    /// The digits of a date: `20260131`.
+    Digits,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Counting {
+    mark: char,
+    meaning: Meaning,
+}
+
+impl Counting {
+    pub(super) fn of(table: &Table<'_>, column: usize, notes: &mut Vec<String>) -> Result<Self> {
+        let mark = decimal_mark(table, column)?;
+        let heading = table.heading(column);
+        let unit = headings::unit(heading);
+        let with = |meaning| Ok(Self { mark, meaning });
+        let cells = || table.rows.iter().map(|row| row.cell(column));
+        let values: Vec<_> = cells().filter_map(|cell| plain(cell, mark)).collect();
+        // The others are durations, dates, or refused later.
+        if values.len() < 2 || values.len() * 2 <= table.rows.len() {
+            return with(Meaning::Unit(unit.unwrap_or(1.0)));
+        }
+        let (line, example) = (table.rows[0].number, table.rows[0].cell(column));
+        if cells().all(|cell| {
+            plain(cell, mark).is_none() || cell.len() == example.len() && dates::compact(cell).is_some()
+        }) {
+            notes.push(format!("Times such as {} were read as the digits of a date.", short(example)));
+            return with(Meaning::Digits);
+        }
+        ensure!(
+            !headings::is_calendar(heading),
+            "line {line}: months and years have no fixed length: write dates as 2026-01-31"
+        );
+
+        let (least, most) = values
+            .iter()
+            .fold((f64::MAX, 0.0_f64), |(least, most), value| (least.min(*value), most.max(*value)));
+        let changes = values.windows(2).filter(|pair| pair[0] != pair[1]).count();
+        let step = (most - least) / changes.max(1) as f64;
+        let could_be_serial =
+            SERIALS.contains(&least) && SERIALS.contains(&most) && unit.is_none_or(|unit| unit == DAY);
+        // Nobody records a load several times a second, beginning ten hours after an origin.
+        if could_be_serial && (step < 0.9 || unit.is_some() || headings::is_date(heading)) {
+            notes.push(format!("Times such as {} were read as a spreadsheet's days.", short(example)));
+            return with(Meaning::Serial);
+        }
+        if unit.is_none() {
+            let is_part_of_a_day = most <= 1.0 && values.iter().any(|value| value.fract() != 0.0);
+            if is_part_of_a_day || could_be_serial && (step < 1.5 || step == 7.0) {
+                bail!(
+                    "line {line}: times such as `{}` may be seconds or a spreadsheet's days: call the column \
+                     `seconds` or `days` in the first line",
+                    short(example)
+                );
+            }
+            if could_be_serial || step <= 1.0 && most < FIRST_DATE {
+                notes.push(
+                    "The times were read as seconds; a heading such as `minutes` or `days` changes that."
+                        .to_owned(),
+                );
+            }
+        }
+        if let Some(unit) = unit.filter(|unit| *unit > 1.0 && most < FIRST_DATE) {
+            notes.push(format!(
+                "By the heading `{}`, a time of 1 was read as {}.",
+                short(heading),
+                length(unit)
+            ));
+        }
+        with(Meaning::Unit(unit.unwrap_or(1.0)))
+    }
+
+    /// The cell as a date or a time of day.
+    pub(super) fn date(&self, cell: &str) -> Option<Written> {
+        let digits = || dates::compact(cell).filter(|_| self.meaning == Meaning::Digits);
+        digits().or_else(|| dates::parse(cell))
+    }
+
+    pub(super) fn seconds(&self, cell: &str) -> Option<f64> {
+        let number = plain(cell, self.mark)?;
+        let seconds = match self.meaning {
+            // The last digit of a day is coarse, and would make 18:00:00 into 17:59:59.9.
+            Meaning::Serial => ((number - SERIAL_OF_EPOCH) * DAY).round(),
+            Meaning::Unit(unit) if unit < 1.0 => number / (1.0 / unit).round(),
+            Meaning::Unit(unit) if number < FIRST_DATE => number * unit,
+            Meaning::Unit(_) => [1.0, 1e3, 1e6, 1e9]
+                .into_iter()
+                .map(|per_second| number / per_second)
+                .find(|time| *time < LAST_DATE)?,
+            Meaning::Digits => return None,
+        };
+        (0.0..LAST_DATE).contains(&seconds).then_some(seconds)
+    }
+
+    pub(super) fn is_date(&self, seconds: f64) -> bool {
+        seconds >= FIRST_DATE || self.meaning == Meaning::Serial
+    }
+}
+
+/// Unlike a number of clients, a time has no `K` and is never a little below zero.
+fn plain(cell: &str, mark: char) -> Option<f64> {
+    let is_plain = !cell.ends_with(['k', 'K']) && !cell.contains(':');
+    let number = is_plain.then(|| numbers::number(cell, mark))??;
+    (!cell.starts_with('-') || cell.parse() == Ok(0.0)).then_some(number)
+}
+
+/// Times often have three decimals, so a point is in doubt only in round numbers beside whole ones.
+fn decimal_mark(table: &Table<'_>, column: usize) -> Result<char> {
+    if let Some(mark) = numbers::evident_mark(table, column) {
+        return Ok(mark);
+    }
+    let has_whole = numbers::has_whole(table, column);
+    numbers::unless_unclear(table, column, |cell| match table.separator {
+        ',' => true,
+        _ => !(cell.contains(',') || has_whole && cell.ends_with("00")),
+    })
+}

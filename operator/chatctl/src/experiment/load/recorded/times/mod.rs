@@ -1,0 +1,202 @@
+//! The times of all rows. What one cell leaves open, the whole column decides.
+
+use anyhow::{Context, Error, Result, bail};
+use contract::duration::Span;
+use jiff::{SignedDuration, Timestamp};
+
+use self::counted::Counting;
+use super::{
+    MONDAY,
+    columns::Columns,
+    dates::{self, Order, Written},
+    headings::{DAY, HOUR},
+    numbers, short,
+    table::{Row, Table},
+};
+
+mod clocks;
+mod counted;
+mod order;
+
+/// Larger numbers of seconds count from 1970, and smaller ones from the beginning of the load.
+pub(super) const FIRST_DATE: f64 = 1e9;
+/// Larger numbers count fractions of seconds.
+const LAST_DATE: f64 = 1e11;
+const YEAR: f64 = 365.0 * DAY;
+
+/// What the seconds are counted from.
+#[derive(Clone, Copy, PartialEq)]
+enum Origin {
+    Epoch,
+    Midnight,
+    Any,
+}
+
+pub(super) struct Times {
+    /// Of each row.
+    pub(super) seconds: Vec<f64>,
+    origin: Origin,
+    counting: Counting,
+    order: Option<Order>,
+    /// The offset from UTC, from each time at which it changes.
+    offsets: Vec<(f64, f64)>,
+}
+
+pub(super) fn is_time(cell: &str) -> bool {
+    let is_number = cell.ends_with(|last: char| last.is_ascii_digit()) && numbers::is_number(cell);
+    is_number || duration(cell).is_some() || dates::parse(cell).is_some()
+}
+
+/// `90m`, `1.5 hours`, `PT10M`, or `1 days 02:00:00` of pandas.
+fn duration(text: &str) -> Option<f64> {
+    if let Some((days, clock)) = text.split_once(" days ").or_else(|| text.split_once(" day ")) {
+        let clock = dates::parse(clock).filter(|clock| clock.date.is_none())?.clock;
+        return Some(f64::from(days.parse::<u16>().ok()?) * DAY + clock);
+    }
+    if !text.ends_with(char::is_alphabetic) || text.contains(':') {
+        return None;
+    }
+    let span = text.parse::<Span>().ok().map(|span| span.as_duration().as_secs_f64());
+    let seconds = span.or_else(|| Some(text.parse::<SignedDuration>().ok()?.as_secs_f64()))?;
+    (0.0..FIRST_DATE).contains(&seconds).then_some(seconds)
+}
+
+fn refusal(row: &Row<'_>, cell: &str) -> Error {
+    row.refusal(if cell.contains(|char: char| char.is_ascii_digit()) {
+        "write dates as 2026-01-31 18:00:00, with the year and in UTC or with their offset"
+    } else if cell.starts_with("##") {
+        "widen the column in the spreadsheet, and save it again"
+    } else {
+        "give each line a time, and remove titles and totals"
+    })
+}
+
+impl Times {
+    pub(super) fn of(table: &Table<'_>, columns: &Columns, notes: &mut Vec<String>) -> Result<Self> {
+        let counting = Counting::of(table, columns.time, notes)?;
+        let written = |row: &Row<'_>| {
+            let date = counting.date(row.cell(columns.time));
+            let Some(cell) = columns.time_of_day.map(|column| row.cell(column)) else { return Ok(date) };
+            let both = date
+                .zip(clocks::beside_date(cell))
+                .filter(|(date, _)| date.date.is_some() && date.clock == 0.0);
+            let (date, clock) = both.ok_or_else(|| refusal(row, row.cell(columns.time)))?;
+            Ok(Some(Written { date: date.date, ..clock }))
+        };
+        let written = table.rows.iter().map(written).collect::<Result<Vec<_>>>()?;
+        let order = order::decide(table, columns.time, &written, notes)?;
+
+        let mut times =
+            Self { seconds: Vec::new(), origin: Origin::Any, counting, order, offsets: Vec::new() };
+        for (row, written) in table.rows.iter().zip(&written) {
+            let cell = row.cell(columns.time);
+            let (seconds, origin) = times.read(cell, *written).ok_or_else(|| refusal(row, cell))?;
+            match times.seconds.last() {
+                None => times.origin = origin,
+                // Seconds since 1970 passed `FIRST_DATE` once.
+                Some(last) if origin == times.origin || seconds.min(*last) > FIRST_DATE - YEAR => {}
+                Some(_) => return Err(row.refusal("write its time in the same form as in the lines above")),
+            }
+            if let Some(offset) = written.and_then(|written| written.offset)
+                && times.offsets.last().is_none_or(|(_, last)| *last != offset)
+            {
+                times.offsets.push((seconds, offset));
+            }
+            times.seconds.push(seconds);
+        }
+        if times.origin == Origin::Midnight && clocks::settle(table, columns.time, &mut times.seconds, notes)?
+        {
+            times.origin = Origin::Any;
+        }
+        Ok(times)
+    }
+
+    fn read(&self, cell: &str, written: Option<Written>) -> Option<(f64, Origin)> {
+        if let Some(written) = written {
+            let origin = if written.date.is_some() { Origin::Epoch } else { Origin::Midnight };
+            return Some((written.seconds(self.order.unwrap_or(Order::DayMonthYear))?, origin));
+        }
+        let seconds = self.counting.seconds(cell).or_else(|| duration(cell))?;
+        Some((seconds, if self.counting.is_date(seconds) { Origin::Epoch } else { Origin::Any }))
+    }
+
+    /// The time that `load.from` or `load.to` means. A time of day is the next one from `earliest` on.
+    pub(super) fn bound(&self, text: &str, first: f64, earliest: f64) -> Result<f64> {
+        let text = text.trim();
+        if let Some(duration) = duration(text) {
+            return Ok(first + duration);
+        }
+        let wrong = || {
+            let dates = if self.origin == Origin::Epoch {
+                "a date such as 2026-01-31T18:00:00Z"
+            } else {
+                "a time as in the table"
+            };
+            format!(
+                "`{}` is not a time of this recording: write {dates}, \
+                 or a duration since the first line such as 6h",
+                short(text)
+            )
+        };
+        let Some(written) = self.counting.date(text) else {
+            let read = self.read(text, None).filter(|(_, origin)| *origin == self.origin);
+            return read.map(|(seconds, _)| seconds).with_context(wrong);
+        };
+        let readings = self.order.map_or(vec![Order::DayMonthYear, Order::MonthDayYear], |order| vec![order]);
+        let mut readings: Vec<_> = readings.into_iter().filter_map(|order| written.seconds(order)).collect();
+        readings.dedup();
+        let [seconds] = readings[..] else { bail!(wrong()) };
+        // Without an offset of its own, a time is read from the same clock as those of the table.
+        let offset = |near: f64| {
+            let before = self.offsets.iter().filter(|(since, offset)| since + offset <= near);
+            let found = before.max_by(|one, other| one.0.total_cmp(&other.0)).or(self.offsets.first());
+            found.filter(|_| written.offset.is_none()).map_or(0.0, |(_, offset)| *offset)
+        };
+        match (written.date, self.origin) {
+            (Some(_), Origin::Epoch) => Ok(seconds - offset(seconds)),
+            (None, Origin::Midnight) if written.clock >= DAY => Ok(seconds - offset(seconds)),
+            (None, Origin::Epoch | Origin::Midnight) => {
+                Ok(earliest + (seconds - offset(earliest) - earliest).rem_euclid(DAY))
+            }
+            _ => bail!(wrong()),
+        }
+    }
+
+    /// The date at a time, in a recording whose first line is at `first`.
+    pub(super) fn date(&self, seconds: f64, first: f64) -> Timestamp {
+        let monday = MONDAY.as_duration().as_secs_f64();
+        let seconds = match self.origin {
+            // Programs show durations as dates in 1970 or 1900.
+            Origin::Epoch if first >= YEAR => seconds,
+            Origin::Midnight => monday + seconds,
+            Origin::Epoch | Origin::Any => monday + seconds - first,
+        };
+        Timestamp::from_second(seconds as i64).unwrap_or(Timestamp::MAX)
+    }
+
+    /// A time for a message.
+    pub(super) fn shown(&self, seconds: f64, first: f64) -> String {
+        match self.origin {
+            Origin::Epoch => self.date(seconds, first).to_string(),
+            Origin::Midnight => self.date(seconds, first).strftime("%H:%M:%S").to_string(),
+            Origin::Any => length(seconds - first),
+        }
+    }
+
+    pub(super) fn has_dates(&self) -> bool {
+        self.origin == Origin::Epoch
+    }
+}
+
+/// A duration for a message, as `load.from` takes it: `1d2h30m`.
+pub(super) fn length(seconds: f64) -> String {
+    let mut rest = seconds.round();
+    let mut text = String::new();
+    for (unit, name) in [(DAY, 'd'), (HOUR, 'h'), (60.0, 'm'), (1.0, 's')] {
+        if rest >= unit {
+            text += &format!("{}{name}", (rest / unit).floor());
+            rest %= unit;
+        }
+    }
+    if text.is_empty() { "0s".to_owned() } else { text }
+}

@@ -1,0 +1,92 @@
+//! Decides whether `01/02/2026` is in January or in February.
+
+use anyhow::{Result, bail};
+
+use super::super::{
+    dates::{Date, Order, Written},
+    headings::DAY,
+    short,
+    table::Table,
+};
+
+/// The dates of the column in one order.
+struct Reading {
+    order: Order,
+    seconds: Vec<f64>,
+    /// The sum of all steps, forwards and backwards.
+    length: f64,
+}
+
+/// `None` if no date leaves the order open.
+pub(super) fn decide(
+    table: &Table<'_>,
+    column: usize,
+    written: &[Option<Written>],
+    notes: &mut Vec<String>,
+) -> Result<Option<Order>> {
+    let open = table.rows.iter().zip(written).find_map(|(row, written)| match (*written)?.date? {
+        Date::Open { mark, .. } => Some((row, mark)),
+        Date::Known(_) => None,
+    });
+    let Some((row, mark)) = open else { return Ok(None) };
+    if let Some(order) = told(table.heading(column)) {
+        return Ok(Some(order));
+    }
+    let orders = [Order::YearMonthDay, Order::MonthDayYear, Order::DayMonthYear];
+    let seconds = |order| written.iter().flatten().map_while(move |written| written.seconds(order));
+    let count = written.iter().flatten().count();
+    let reading = |order| {
+        let seconds: Vec<_> = seconds(order).collect();
+        let length = seconds.windows(2).map(|pair| (pair[1] - pair[0]).abs()).sum();
+        (seconds.len() == count).then_some(Reading { order, seconds, length })
+    };
+    let mut readings: Vec<_> = orders.into_iter().filter_map(reading).collect();
+    readings.sort_by(|one, other| one.length.total_cmp(&other.length));
+    // Dates with points begin with the day, and a short year comes last, unless that tears the recording apart.
+    let is_usual = |reading: &Reading| match reading.order {
+        Order::DayMonthYear => true,
+        Order::MonthDayYear => mark != '.',
+        Order::YearMonthDay => false,
+    };
+    if let Some(usual) = readings.iter().find(|reading| is_usual(reading)).map(|reading| reading.length) {
+        let is_rival =
+            |reading: &Reading| mark == '-' && reading.length <= usual + DAY || reading.length + DAY < usual;
+        readings.retain(|reading| is_usual(reading) || is_rival(reading));
+    }
+    readings.dedup_by(|one, other| one.seconds == other.seconds);
+
+    let example = short(row.cell(column));
+    match &readings[..] {
+        // The order that holds longest makes the refusal name the line that is wrong.
+        [] => Ok(orders.into_iter().max_by_key(|order| seconds(*order).count())),
+        [only] => Ok(Some(only.order)),
+        // A recording with several lines a day does not skip a month at midnight.
+        [best, next, ..] if best.length + DAY < next.length && best.length < DAY * (count - 1) as f64 => {
+            let first = match best.order {
+                Order::DayMonthYear => "day",
+                Order::MonthDayYear => "month",
+                Order::YearMonthDay => "year",
+            };
+            notes.push(format!("Dates such as {example} were read with the {first} first."));
+            Ok(Some(best.order))
+        }
+        _ => bail!(
+            "line {}: the order of day and month in `{example}` is unclear: write dates as 2026-01-31, or call the \
+             column `date (dd/mm/yyyy)` or `date (mm/dd/yyyy)` in the first line",
+            row.number
+        ),
+    }
+}
+
+/// The Performance Monitor of Windows writes the month first in every country.
+fn told(heading: &str) -> Option<Order> {
+    let letters: String = heading.to_lowercase().chars().filter(|char| char.is_alphabetic()).collect();
+    let signs = [
+        ("yymmdd", Order::YearMonthDay),
+        ("ddmm", Order::DayMonthYear),
+        ("mmdd", Order::MonthDayYear),
+        ("pdhcsv", Order::MonthDayYear),
+        ("pdhtsv", Order::MonthDayYear),
+    ];
+    signs.into_iter().find(|(sign, _)| letters.contains(sign)).map(|(_, order)| order)
+}

@@ -1,0 +1,210 @@
+//! The recordings are those of kube-controller-manager 1.34.3 with its default timing, a sync every 15 s, and the
+//! feature gate `HPAConfigurableTolerance`. It ran with etcd and kube-apiserver. A program served the metrics
+//! and the scale subresource as aggregated APIs, and noted what each sync read and wrote. The selector of the
+//! scale picked as many `Running` and `Pending` pods as a line says. While none was ready, the request for the
+//! external metric failed. `keda.csv` is described at its test.
+//!
+//! A recording has a paragraph for each autoscaler. Its first line is `metric,min,max,target,behavior`, where the
+//! behavior is `none`, `default`, or `up,down`. The rules of a direction are its window in seconds,
+//! `selectPolicy`, the tolerance, and the policies as `amount/seconds`. Each further line is a sync:
+//! `replicas,ready,connections,decided`. Where the replicas are not those last decided, the program set them.
+
+use super::*;
+
+fn at(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+fn parse_policy(text: &str) -> StepPolicy {
+    let (amount, period) = text.split_once('/').unwrap();
+    let amount = match amount.strip_suffix('%') {
+        Some(percent) => Amount::Percent(percent.parse().unwrap()),
+        None => Amount::Pods(amount.parse().unwrap()),
+    };
+    StepPolicy { amount, period: at(period.parse().unwrap()) }
+}
+
+fn parse_rules(text: &str) -> Rules {
+    let words: Vec<&str> = text.split(' ').collect();
+    Rules {
+        stabilization: at(words[0].parse().unwrap()),
+        select: match words[1] {
+            "Max" => Select::Max,
+            "Min" => Select::Min,
+            "Disabled" => Select::Disabled,
+            other => panic!("{other} is no selectPolicy"),
+        },
+        tolerance: words[2].parse().unwrap(),
+        policies: words[3..].iter().copied().map(parse_policy).collect(),
+    }
+}
+
+fn parse_hpa(line: &str) -> Hpa {
+    let fields: Vec<&str> = line.split(',').collect();
+    let [min, max, target] = [1, 2, 3].map(|field| fields[field].parse().unwrap());
+    let metric = match fields[0] {
+        "External" => Metric::External,
+        "Pods" => Metric::Pods,
+        other => panic!("{other} is no metric"),
+    };
+    let behavior = match fields[4..] {
+        ["none"] => None,
+        ["default"] => Some(Behavior::default()),
+        [up, down] => Some(Behavior { up: parse_rules(up), down: parse_rules(down) }),
+        _ => panic!("{line} has no behavior"),
+    };
+    Hpa::new(Settings { min, max, target, metric, behavior })
+}
+
+/// What a sync saw, and what it decided.
+fn parse_sync(line: &str) -> (Pods, u32) {
+    let numbers: Vec<u32> = line.split(',').map(|number| number.parse().unwrap()).collect();
+    (Pods { replicas: numbers[0], ready: numbers[1], connections: numbers[2].into() }, numbers[3])
+}
+
+/// Returns the number of decisions.
+fn replay(recording: &str) -> usize {
+    let mut decisions = 0;
+    for paragraph in recording.split("\n\n") {
+        let (settings, syncs) = paragraph.split_once('\n').unwrap();
+        let mut hpa = parse_hpa(settings);
+        for (sync, line) in (1..).zip(syncs.lines()) {
+            let (pods, decided) = parse_sync(line);
+            for second in 15 * sync - 14..15 * sync {
+                assert_eq!(hpa.decide(pods, at(second)), pods.replicas, "{settings}: at {second} s");
+            }
+            assert_eq!(hpa.decide(pods, at(15 * sync)), decided, "{settings}: sync {sync}: {line}");
+            decisions += 1;
+        }
+    }
+    decisions
+}
+
+#[test]
+fn it_treats_pending_pods_as_a_real_one() {
+    assert_eq!(replay(include_str!("recordings/pending.csv")), 88);
+}
+
+#[test]
+fn it_decides_as_a_real_one_while_no_pod_is_ready() {
+    assert_eq!(replay(include_str!("recordings/no-ready-pod.csv")), 28);
+}
+
+#[test]
+fn it_decides_as_a_real_one_without_a_behavior() {
+    assert_eq!(replay(include_str!("recordings/without-behavior.csv")), 274);
+}
+
+#[test]
+fn it_decides_as_a_real_one_with_the_default_behavior() {
+    assert_eq!(replay(include_str!("recordings/default-behavior.csv")), 274);
+}
+
+#[test]
+fn it_stabilizes_as_a_real_one() {
+    assert_eq!(replay(include_str!("recordings/stabilization.csv")), 166);
+}
+
+#[test]
+fn it_follows_policies_as_a_real_one() {
+    assert_eq!(replay(include_str!("recordings/policies.csv")), 447);
+}
+
+#[test]
+fn it_tolerates_what_a_real_one_does() {
+    assert_eq!(replay(include_str!("recordings/tolerance.csv")), 190);
+}
+
+#[test]
+fn it_rounds_as_a_real_one() {
+    assert_eq!(replay(include_str!("recordings/rounding.csv")), 92);
+}
+
+#[test]
+fn it_returns_into_its_bounds_as_a_real_one() {
+    assert_eq!(replay(include_str!("recordings/limits.csv")), 76);
+}
+
+#[test]
+fn it_follows_random_walks_as_a_real_one() {
+    assert_eq!(replay(include_str!("recordings/random-walks.csv")), 576);
+}
+
+/// Made by kube-controller-manager 1.37.1 and KEDA 2.21, with a sync every 5 s, for a metric that a program set.
+/// Each line of a sync starts with its time in seconds.
+#[test]
+fn it_decides_as_a_real_one_behind_keda() {
+    let (settings, syncs) = include_str!("recordings/keda.csv").split_once('\n').unwrap();
+    let mut hpa = parse_hpa(settings);
+    for line in syncs.lines() {
+        let (seconds, sync) = line.split_once(',').unwrap();
+        let now = Duration::from_secs_f64(seconds.parse().unwrap());
+        let (pods, decided) = parse_sync(sync);
+        let before = hpa.steps.clone();
+        assert_eq!(hpa.sync(pods, now), decided, "{line}");
+        // It notes a step a little later than it measures, which matters if that was a period ago.
+        hpa.steps = before;
+        let behavior = hpa.settings.behavior.as_ref().unwrap();
+        hpa.steps.note(behavior, pods.replicas, decided, now + Duration::from_millis(20));
+    }
+    assert_eq!(syncs.lines().count(), 67);
+}
+
+fn ready(replicas: u32, connections: u64) -> Pods {
+    Pods { replicas, ready: replicas, connections }
+}
+
+#[test]
+fn it_decides_every_fifteen_seconds_and_limits_its_steps() {
+    let mut hpa = parse_hpa("External,1,30,100,default");
+    assert_eq!(hpa.decide(ready(1, 250), at(14)), 1);
+    assert_eq!(hpa.decide(ready(1, 250), at(15)), 3);
+    assert_eq!(hpa.decide(ready(3, 2700), at(29)), 3);
+    assert_eq!(hpa.decide(ready(3, 2700), at(30)), 7);
+    assert_eq!(hpa.decide(ready(7, 6300), at(45)), 14);
+}
+
+#[test]
+fn small_differences_change_nothing() {
+    let decide = |pods| parse_hpa("External,1,30,100,0 Max 0.1,0 Max 0.1").decide(pods, at(15));
+    assert_eq!(decide(ready(2, 218)), 2);
+    assert_eq!(decide(ready(2, 222)), 3);
+    assert_eq!(decide(ready(20, 1820)), 20);
+    assert_eq!(decide(ready(20, 1780)), 18);
+}
+
+#[test]
+fn it_shrinks_to_the_highest_recommendation_of_its_window() {
+    let mut hpa = parse_hpa("External,1,30,100,0 Max 0.1,60 Max 0.1");
+    assert_eq!(hpa.decide(ready(8, 800), at(15)), 8);
+    assert_eq!(hpa.decide(ready(8, 400), at(30)), 8);
+    assert_eq!(hpa.decide(ready(8, 80), at(60)), 8);
+    assert_eq!(hpa.decide(ready(8, 80), at(75)), 4);
+    assert_eq!(hpa.decide(ready(4, 80), at(90)), 1);
+}
+
+#[test]
+fn rules_without_policies_get_the_default_ones() {
+    assert_eq!(parse_hpa("Pods,1,30,100,0 Max 0.1,300 Max 0.1"), parse_hpa("Pods,1,30,100,default"));
+}
+
+#[test]
+fn extreme_numbers_do_not_overflow() {
+    const MOST: u32 = u32::MAX;
+    let rules = |select| format!("0 {select} 0 {MOST}/{MOST} {MOST}%/{} 0/0", u64::MAX);
+    let behaviors = ["none".into(), "default".into(), format!("{},{}", rules("Max"), rules("Min"))];
+    let bounds = [(0, 0), (0, MOST), (1, MOST), (MOST, MOST), (MOST, 1)];
+    for (metric, target) in ["External", "Pods"].into_iter().flat_map(|it| [(it, 0), (it, 1), (it, MOST)]) {
+        for (behavior, (min, max)) in behaviors.iter().flat_map(|it| bounds.map(|bounds| (it, bounds))) {
+            let mut hpa = parse_hpa(&format!("{metric},{min},{max},{target},{behavior}"));
+            let sizes = [(1, 1), (MOST, MOST), (MOST, 1), (MOST - 1, 0), (0, 0), (1, MOST)];
+            let loads = sizes.into_iter().flat_map(|it| [(it, u64::MAX), (it, 0)]);
+            for (sync, ((replicas, ready), connections)) in (1..).zip(loads) {
+                let decided = hpa.decide(Pods { replicas, ready, connections }, at(15 * sync));
+                assert!((min.min(max)..=max).contains(&decided) || replicas == 0, "{hpa:?}");
+            }
+        }
+    }
+    let mut hpa = parse_hpa(&format!("Pods,1,{MOST},1,default"));
+    assert_eq!(hpa.decide(ready(MOST - 1, u64::MAX), Duration::MAX), MOST);
+}

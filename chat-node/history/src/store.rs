@@ -212,8 +212,9 @@ impl SegmentStore {
     pub fn keep_recent(&self) {
         for shard in self.shards() {
             let (catalog, mut left) = (self.catalog(shard), self.recent_bytes_per_shard);
+            // Of a segment that is too large, the end has the newer messages.
             let newest =
-                catalog.segments.iter().rev().flat_map(|segment| &segment.chunks).map(|chunk| chunk.file);
+                catalog.segments.iter().flat_map(|segment| &segment.chunks).rev().map(|chunk| chunk.file);
             let fits = |file: &ChunkRef| left.checked_sub(file.bytes).inspect(|rest| left = *rest).is_some();
             let mut wanted: Vec<ChunkRef> = newest.take_while(fits).collect();
             {

@@ -324,6 +324,23 @@ fn the_newest_messages_of_every_channel_outlast_the_store_whatever_was_merged() 
 }
 
 #[test]
+fn of_a_segment_that_memory_cannot_hold_newer_messages_stay() {
+    let (mut team, mut node, is_away) = (Team::new(), Node::new(), Arc::new(AtomicBool::new(false)));
+    team.talk(3_000);
+    assert!(team.sweep(&mut node, 0));
+    let away = Arc::clone(&is_away);
+    let flaky = Flaky(node.snapshots.clone(), Box::new(move |_| away.load(Ordering::Relaxed)));
+    let limits = MemoryLimits { cache_bytes: 0, recent_bytes: 3_000 };
+    node.store = Arc::new(SegmentStore::new(Arc::new(flaky), 1, limits));
+    node.store.reload(SHARD).expect("a catalog");
+    node.store.keep_recent();
+    is_away.store(true, Ordering::Relaxed);
+    assert!(
+        team.channels.into_iter().any(|channel| team.page(&node, channel, Page::Latest(None), 1).is_ok())
+    );
+}
+
+#[test]
 fn no_chunk_stays_unverified_because_the_store_was_away() {
     let (mut team, mut node) = (Team::new(), Node::new());
     team.fill(&mut node, 10);

@@ -14,6 +14,7 @@ replicas: null
 autoscaling: null
   # minReplicas: 2
   # maxReplicas: 20
+  # objective: {waitingPercent: 0.1}   # or a target:
   # connectionsPerNode: 5000
 
 # Where the log is stored. Set one of the two; the other one must be left out or null. The choice is

@@ -9,7 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use autoscaler::{Autoscaler, Load, Observation, Policy, Targets};
+use autoscaler::{Autoscaler, Load, Objective, Observation, Policy, Targets};
+use contract::status::{NodeState, NodeStatus};
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::{
     ResourceExt,
@@ -29,6 +30,8 @@ use crate::{
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// What an objective needs changes with each client at the edge of a node, and a dry run never gets that node.
+const DRY_RUN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The autoscalers of all rooms that have one.
 #[derive(Debug, Default)]
@@ -105,7 +108,10 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
         (state.autoscaler.decide(&policy, &observation, now), state.last.clone())
     };
     let to = i32::try_from(decision.replicas).unwrap_or(i32::MAX);
-    let is_repeated = last.is_some_and(|last| (last.from, last.to) == (replicas, to));
+    let is_repeated = last.is_some_and(|last| {
+        let is_recent = now_utc.duration_since(last.at.0).unsigned_abs() < DRY_RUN_INTERVAL;
+        (last.from, last.to) == (replicas, to) || (policy.objective.is_some() && is_recent)
+    });
     let dry_run = room.spec.autoscaling.as_ref().is_some_and(|spec| spec.dry_run);
     if to == replicas || (dry_run && is_repeated) {
         return;
@@ -131,11 +137,37 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
     events::publish(&context.client, room, vec![event]).await;
 }
 
+/// The load of a node, as it reports it.
+pub fn load(status: &NodeStatus) -> Load {
+    Load {
+        connections: status.connections,
+        is_overrun: status.is_overrun,
+        is_closed: status.state != NodeState::Serving,
+        deliveries: status.deliveries_per_second.unwrap_or_default(),
+        cpu: status.cpu_millicores.unwrap_or_default(),
+        delay_ms: status.delay_milliseconds.unwrap_or_default(),
+    }
+}
+
+/// Number of nodes that the room can lose without losing its log.
+fn tolerated(spec: &ChatRoomSpec) -> u32 {
+    match &spec.mode {
+        Mode::Stateful(stateful) => stateful.tolerate.node_failures.into(),
+        Mode::Stateless(_) => 0,
+    }
+}
+
+/// The smallest size of a room, whatever its load is.
+pub fn required_nodes(spec: &ChatRoomSpec) -> u32 {
+    2 * tolerated(spec) + 1
+}
+
 /// The policy of a room; `None` if it has no autoscaler, or its spec is invalid.
 pub fn policy(spec: &ChatRoomSpec) -> Option<Policy> {
     let api::Autoscaling {
         min_replicas,
         max_replicas,
+        objective,
         connections_per_node,
         deliveries_per_node,
         cpu_per_node,
@@ -151,14 +183,15 @@ pub fn policy(spec: &ChatRoomSpec) -> Option<Policy> {
         let span = text.0.parse::<contract::duration::Span>().ok()?;
         (span <= api::MAX_SCALING_DELAY).then(|| span.as_duration())
     };
-    let required = match &spec.mode {
-        Mode::Stateful(stateful) => 2 * u32::from(stateful.tolerate.node_failures) + 1,
-        Mode::Stateless(_) => 1,
-    };
-    let min = (*min_replicas).max(required);
+    let min = (*min_replicas).max(required_nodes(spec));
     Some(Policy {
         min,
         max: (*max_replicas).max(min),
+        max_connections: spec.node.max_connections,
+        objective: objective.as_ref().map(|objective| Objective {
+            waiting_percent: objective.waiting_percent,
+            node_failures: objective.node_failures.unwrap_or_else(|| tolerated(spec)),
+        }),
         targets: Targets {
             connections: *connections_per_node,
             deliveries: *deliveries_per_node,
@@ -218,6 +251,8 @@ mod tests {
         let expected = Policy {
             min: 1,
             max: 8,
+            max_connections: room.spec.node.max_connections,
+            objective: None,
             targets: Targets { connections: Some(500), deliveries: None, cpu: None },
             max_delay_ms: None,
             look_ahead: None,
@@ -229,6 +264,22 @@ mod tests {
         assert_eq!(policy(&testing::small_room().spec), None);
         let late = json!({"maxReplicas": 8, "connectionsPerNode": 500, "scaleDownAfter": "2h"});
         assert_eq!(policy(&autoscaled(&stateless, &late).spec), None, "validation reports this");
+    }
+
+    #[test]
+    fn objective_keeps_places_for_the_failures_that_a_room_tolerates() {
+        let stateless = json!({"stateless": {"store": {"managed": {}}}});
+        let stateful = json!({"stateful": {"tolerate": {"nodeFailures": 2}}});
+        for (mode, objective, node_failures) in [
+            (&stateless, json!({"waitingPercent": 0.1}), 0),
+            (&stateless, json!({"waitingPercent": 0.1, "nodeFailures": 1}), 1),
+            (&stateful, json!({"waitingPercent": 0.1}), 2),
+            (&stateful, json!({"waitingPercent": 0.1, "nodeFailures": 0}), 0),
+        ] {
+            let room = autoscaled(mode, &json!({"maxReplicas": 8, "objective": objective}));
+            let expected = Objective { waiting_percent: 0.1, node_failures };
+            assert_eq!(policy(&room.spec).unwrap().objective, Some(expected));
+        }
     }
 
     #[test]

@@ -104,7 +104,7 @@ pub struct NodeStatus {
     pub reason: String,
     /// Open client connections, whether registered or not.
     pub connections: u32,
-    /// Whether the node has just refused connections because it is full.
+    /// Whether the node has just refused connections because it is full, and still is nearly so.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_overrun: bool,
     /// Connections whose clients can continue on another node without losing anything. Absent while a

@@ -57,6 +57,17 @@ struct Open {
     last_full: Option<Instant>,
 }
 
+impl Open {
+    /// Number of connections up to which new clients are admitted.
+    fn places(&self) -> u32 {
+        match self.pressure {
+            MemoryPressure::Low => self.max,
+            MemoryPressure::High => self.max.min(self.affordable),
+            MemoryPressure::Critical => 0,
+        }
+    }
+}
+
 /// Why a connection is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
@@ -155,11 +166,7 @@ impl Admission {
             let spread = self.refused(Refusal::Busy { seconds: 0 }) % wait.as_secs();
             return Err(self.refuse(Refusal::Busy { seconds: wait.as_secs() + spread }));
         }
-        let max = match open.pressure {
-            MemoryPressure::Low => open.max,
-            MemoryPressure::High => open.max.min(open.affordable),
-            MemoryPressure::Critical => 0,
-        };
+        let max = open.places();
         let must_resume = open.total >= max;
         if must_resume {
             open.last_full = Some(Instant::now());
@@ -181,9 +188,12 @@ impl Admission {
         self.open().draining = true;
     }
 
-    /// Whether more clients want to connect than the node accepts.
+    /// Whether more clients want to connect than the node accepts. A refusal is out of date once a tenth of the
+    /// places are free: those who were refused would have taken them.
     pub(crate) fn is_overrun(&self) -> bool {
-        self.open().last_full.is_some_and(|at| at.elapsed() < OVERRUN_FOR)
+        let open = self.open();
+        let places = open.places();
+        open.last_full.is_some_and(|at| at.elapsed() < OVERRUN_FOR) && open.total >= places - places / 10
     }
 
     /// Number of connections refused for this reason so far.
@@ -302,6 +312,7 @@ mod tests {
         assert!(permits[3].must_resume && admission.is_overrun());
         assert_eq!(admit(&admission, local).expect_err("full"), Refusal::NodeFull);
         drop(permits);
+        assert!(!admission.is_overrun(), "the crowd is gone");
         assert_eq!(admission.open().total, 0);
         assert!(admission.open().by_address.is_empty());
     }

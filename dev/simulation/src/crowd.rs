@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use autoscaler::{MOVE_INTERVAL, clients_to_keep};
+use autoscaler::{MOVE_INTERVAL, Refusals, clients_to_keep};
 use chat_protocol::{Framed, LineFramer};
 use chat_session::{
     BackgroundJobs, ClientInfo, ConnectionId, Framing, Newcomers, Now, SettingsRevision, Worker,
@@ -257,7 +257,10 @@ impl Room {
             (!node.newcomers.is_crowd(now_ms)).then_some(movable)
         };
         let movable: Option<Vec<u32>> = self.nodes.iter().map(|node| movable(node.as_ref()?)).collect();
-        let Some(keep) = movable.and_then(|movable| clients_to_keep(&movable)) else { return false };
+        let Some(keep) = movable.and_then(|movable| clients_to_keep(&movable, Refusals::Nobody, false))
+        else {
+            return false;
+        };
         for node in self.nodes.iter_mut().flatten() {
             node.worker.move_clients(keep as usize, 50, now);
         }

@@ -1,42 +1,41 @@
 //! Decides how many nodes a chat room needs, from the load that its nodes report, and how many clients
-//! each node may keep.
+//! each node may keep (`balance.rs`).
 //!
 //! [`Autoscaler::decide`] has no clock and no I/O: the same observations at the same times give the
-//! same decisions, each with its reason in one line. The rules follow those of Kubernetes'
-//! HorizontalPodAutoscaler where these suit connections that last for hours:
-//!
-//! - The room grows as soon as its load needs more nodes, but at most doubles, or gets four more
-//!   nodes, within 15 seconds. While nodes refuse clients, it grows by half at a time.
-//! - It shrinks to the largest number that was needed within a window, and by at most a quarter each
-//!   minute. It never shrinks while a node is silent or the room is unwell: little load may then just
-//!   mean that clients cannot connect.
+//! same decisions, each with its reason in one line. A room has targets for the load of a node
+//! (`targets.rs`), an objective for its clients (`objective.rs`), or both; then the larger number counts.
+//! It never shrinks while a node is silent or the room is unwell: little load may then just mean that
+//! clients cannot connect.
 
 mod balance;
 mod forecast;
 mod need;
+mod objective;
+mod refusals;
+mod targets;
+mod window;
 
-use std::{collections::VecDeque, time::Duration};
+use std::time::Duration;
 
-pub use balance::{MOVE_INTERVAL, clients_to_keep};
+pub use balance::{MOVE_INTERVAL, clients_to_keep, move_rate};
 pub use need::{Load, Targets};
+pub use objective::Objective;
+pub use refusals::Refusals;
 
-use forecast::Forecast;
-use need::Need;
+use objective::ByObjective;
+use targets::ByTargets;
 
-/// Period in which a room grows at most by [`most_after_growth`].
-const GROWTH_PERIOD: Duration = Duration::from_secs(15);
-/// Period in which a room shrinks at most to [`least_after_shrinking`].
-const SHRINKING_PERIOD: Duration = Duration::from_secs(60);
-/// Time that new nodes have to relieve those that are late, before more of them are added.
-const RELIEF_PERIOD: Duration = Duration::from_secs(30);
-/// Two observations that are further apart leave a gap in which nothing is known about the load.
-const MAX_GAP: Duration = Duration::from_secs(10);
+const INCOMPLETE: &str = "; the room does not shrink while a node is missing or it is unwell";
 
 /// The bounds and targets of a room, as its author sets them.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
     pub min: u32,
     pub max: u32,
+    /// Clients that a node accepts.
+    pub max_connections: u32,
+    pub objective: Option<Objective>,
+    /// The fields below are about the targets alone.
     pub targets: Targets,
     /// The room grows while most of its nodes are later than this, in milliseconds.
     pub max_delay_ms: Option<u32>,
@@ -72,132 +71,58 @@ pub struct Decision {
 /// The observations of one room that still matter.
 #[derive(Clone, Debug, Default)]
 pub struct Autoscaler {
-    samples: VecDeque<Sample>,
-    forecast: Forecast,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Sample {
-    at: Duration,
-    replicas: u32,
-    needed: u32,
+    by_targets: ByTargets,
+    by_objective: Option<Box<ByObjective>>,
 }
 
 impl Autoscaler {
     /// Decides on the number of nodes. `now` is the time since any fixed moment; it never goes back.
     pub fn decide(&mut self, policy: &Policy, observation: &Observation, now: Duration) -> Decision {
-        let Observation { replicas, nodes, is_well } = observation;
-        let mut need = need::need(policy, nodes);
-        // Nobody knows how many clients wait outside. A new estimate follows once the next nodes serve.
-        if *is_well && nodes.iter().flatten().any(|load| load.is_overrun) {
-            let more = (replicas + replicas.div_ceil(2)).min(policy.max);
-            if more > need.replicas {
-                need.replicas = more;
-                need.reason += "; more clients want to connect than the nodes accept";
-            }
+        let Some(objective) = &policy.objective else {
+            self.by_objective = None;
+            return self.by_targets.decide(policy, observation, now);
+        };
+        let by_objective =
+            self.by_objective.get_or_insert_default().decide(policy, objective, observation, now);
+        let has_targets = policy.targets != Targets::default();
+        if !has_targets && policy.max_delay_ms.is_none() {
+            return by_objective;
         }
-        if *is_well {
-            self.relieve(policy, observation, now, &mut need);
-        }
-        self.prepare(policy, now, &mut need);
-        self.record(policy, Sample { at: now, replicas: *replicas, needed: need.replicas }, now);
-        let decision = |replicas, why: &str| Decision { replicas, reason: format!("{}{why}", need.reason) };
-        if *replicas < policy.min || *replicas > policy.max {
-            let replicas = (*replicas).clamp(policy.min, policy.max);
-            return decision(replicas, "; the room is outside of its bounds");
-        }
-        if need.replicas > *replicas {
-            let lasting = self.within(policy.grow_after, now).map(|sample| sample.needed).min();
-            let wanted = lasting.filter(|_| self.covers(policy.grow_after, now)).unwrap_or(*replicas);
-            if wanted <= *replicas {
-                return decision(*replicas, "; the room grows if that lasts");
-            }
-            let before = self.within(GROWTH_PERIOD, now).map(|sample| sample.replicas).min();
-            let most = most_after_growth(before.unwrap_or(*replicas)).max(*replicas);
-            let limited = if wanted > most { "; not all of them at once" } else { "" };
-            return decision(wanted.min(most), limited);
-        }
-        if need.replicas < *replicas {
-            if !is_well || nodes.iter().any(Option::is_none) || nodes.len() < *replicas as usize {
-                return decision(
-                    *replicas,
-                    "; the room does not shrink while a node is missing or it is unwell",
-                );
-            }
-            let lasting = self.within(policy.shrink_after, now).map(|sample| sample.needed).max();
-            let wanted = lasting.filter(|_| self.covers(policy.shrink_after, now)).unwrap_or(*replicas);
-            if wanted >= *replicas {
-                return decision(*replicas, "; the room shrinks if that lasts");
-            }
-            let before = self.within(SHRINKING_PERIOD, now).map(|sample| sample.replicas).max();
-            let least = least_after_shrinking(before.unwrap_or(*replicas)).min(*replicas);
-            let limited = if wanted < least { "; not all of them at once" } else { "" };
-            return decision(wanted.max(least), limited);
-        }
-        decision(*replicas, "")
-    }
-
-    /// Asks for more nodes while most are late. The last ones get time to help first.
-    fn relieve(&self, policy: &Policy, observation: &Observation, now: Duration, need: &mut Need) {
-        let Some(max_delay_ms) = policy.max_delay_ms else { return };
-        let replicas = observation.replicas;
-        let late =
-            observation.nodes.iter().flatten().map(|load| load.delay_ms).filter(|late| *late > max_delay_ms);
-        let (count, longest) = late.fold((0, 0), |(count, longest), late| (count + 1, late.max(longest)));
-        if 2 * count <= observation.nodes.len() || need.replicas > replicas {
-            return;
-        }
-        let is_new = self.within(RELIEF_PERIOD, now).any(|sample| sample.replicas < replicas);
-        let more = if is_new { 0 } else { replicas.div_ceil(4) };
-        need.replicas = (replicas + more).min(policy.max);
-        need.reason = format!("{count} of {} nodes are late by up to {longest} ms", observation.nodes.len());
-    }
-
-    /// Asks for the nodes that will be needed when new ones serve.
-    fn prepare(&mut self, policy: &Policy, now: Duration, need: &mut Need) {
-        let Some(look_ahead) = policy.look_ahead.filter(|look_ahead| !look_ahead.is_zero()) else { return };
-        let Some(foreseen) = self.forecast.foresee(need.exact, now, look_ahead) else { return };
-        // Less than a hundredth of a node is not worth one.
-        let replicas = ((foreseen - 0.01).ceil() as u32).clamp(policy.min, policy.max);
-        if replicas > need.replicas {
-            need.replicas = replicas;
-            need.reason +=
-                &format!("; {replicas} in {} s, if the load goes on to rise", look_ahead.as_secs());
-        }
-    }
-
-    fn record(&mut self, policy: &Policy, sample: Sample, now: Duration) {
-        // After a gap, the load in between is unknown, so the windows start again.
-        if self.samples.back().is_some_and(|last| now.saturating_sub(last.at) > MAX_GAP) {
-            self.samples.clear();
-            self.forecast = Forecast::default();
-        }
-        self.samples.push_back(sample);
-        let longest = policy.grow_after.max(policy.shrink_after).max(SHRINKING_PERIOD);
-        // One older sample stays, which shows that the window is covered.
-        while self.samples.get(1).is_some_and(|second| now.saturating_sub(second.at) > longest) {
-            self.samples.pop_front();
-        }
-    }
-
-    fn within(&self, window: Duration, now: Duration) -> impl Iterator<Item = &Sample> {
-        self.samples.iter().filter(move |sample| now.saturating_sub(sample.at) <= window)
-    }
-
-    /// Whether the load has been known for a whole window.
-    fn covers(&self, window: Duration, now: Duration) -> bool {
-        self.samples.front().is_some_and(|first| now.saturating_sub(first.at) >= window)
+        let by_targets = self.by_targets.decide(policy, observation, now);
+        // Nodes that were added for late ones stay for a while, or the others would be late again at once.
+        let counts = has_targets || self.by_targets.has_needed_more_than_the_minimum(policy, now);
+        if counts && by_targets.replicas > by_objective.replicas { by_targets } else { by_objective }
     }
 }
 
-/// The largest size of a room [`GROWTH_PERIOD`] after it had this one.
-fn most_after_growth(replicas: u32) -> u32 {
-    replicas.saturating_mul(2).max(replicas.saturating_add(4))
+impl Policy {
+    /// The size that an autoscaler without a past gives a room with this load in all.
+    pub fn first_size(&self, load: Load) -> u32 {
+        let by_objective = self.objective.map_or(0, |objective| objective.first_size(self, load.connections));
+        need::need(self, &[Some(load)]).replicas.max(by_objective).min(self.max)
+    }
 }
 
-/// The smallest size of a room [`SHRINKING_PERIOD`] after it had this one.
-fn least_after_shrinking(replicas: u32) -> u32 {
-    replicas - (replicas / 4).max(1).min(replicas)
+impl Observation {
+    /// The nodes that take clients.
+    pub fn open(&self) -> impl Iterator<Item = &Load> + Clone {
+        self.nodes.iter().flatten().filter(|load| !load.is_closed)
+    }
+
+    /// The number of those nodes, and the sum of their connections.
+    pub fn serving(&self) -> (u32, u64) {
+        self.open()
+            .fold((0, 0), |(nodes, connections), load| (nodes + 1, connections + u64::from(load.connections)))
+    }
+
+    fn refusals(&self, policy: &Policy) -> Refusals {
+        Refusals::of(self.open().map(|load| (load.connections, load.is_overrun)), policy.max_connections)
+    }
+
+    /// Whether the load of the nodes is all that there is.
+    fn is_complete(&self) -> bool {
+        self.is_well && self.nodes.iter().all(Option::is_some) && self.nodes.len() >= self.replicas as usize
+    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use crate::Policy;
 
-/// Load that a node has on average, for each signal that counts. At least one is set.
+/// Load that a node has on average, for each signal that counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Targets {
     pub connections: Option<u32>,
@@ -18,6 +18,8 @@ pub struct Load {
     pub connections: u32,
     /// The node refuses clients because it is full: more want to connect than the load shows.
     pub is_overrun: bool,
+    /// The node takes no clients, since it starts or stops.
+    pub is_closed: bool,
     /// Messages delivered to clients per second.
     pub deliveries: u32,
     /// Thousandths of a core.
@@ -39,12 +41,15 @@ pub(crate) struct Need {
 pub(crate) fn need(policy: &Policy, nodes: &[Option<Load>]) -> Need {
     let total = |signal: fn(&Load) -> u32| nodes.iter().flatten().map(signal).map(u64::from).sum::<u64>();
     let signals = [
-        (policy.targets.connections, total(|load| load.connections), "connections"),
-        (policy.targets.deliveries, total(|load| load.deliveries), "deliveries per second"),
-        (policy.targets.cpu, total(|load| load.cpu), "millicores of CPU"),
+        (policy.targets.connections.map(|target| (target, total(|load| load.connections))), "connections"),
+        (
+            policy.targets.deliveries.map(|target| (target, total(|load| load.deliveries))),
+            "deliveries per second",
+        ),
+        (policy.targets.cpu.map(|target| (target, total(|load| load.cpu))), "millicores of CPU"),
     ];
-    let needs = signals.into_iter().filter_map(|(target, total, name)| {
-        let target = target.filter(|target| *target > 0)?;
+    let needs = signals.into_iter().filter_map(|(signal, name)| {
+        let (target, total) = signal.filter(|(target, _)| *target > 0)?;
         let with_headroom = u128::from(total) * (100 + u128::from(policy.headroom_percent));
         let needed = with_headroom.div_ceil(100 * u128::from(target));
         let exact = with_headroom as f64 / (100.0 * f64::from(target));

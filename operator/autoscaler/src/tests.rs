@@ -8,6 +8,8 @@ fn policy() -> Policy {
     Policy {
         min: 1,
         max: 50,
+        max_connections: 200,
+        objective: None,
         targets: Targets { connections: Some(100), deliveries: None, cpu: None },
         max_delay_ms: None,
         look_ahead: None,
@@ -139,6 +141,20 @@ fn a_room_that_refuses_clients_grows_although_its_load_is_low() {
     assert!(decision.reason.contains("more clients want to connect"), "{}", decision.reason);
     observation.is_well = false;
     assert_eq!(Room::new(policy(), 2).observe(&observation).replicas, 2, "a node is starting already");
+}
+
+#[test]
+fn one_newcomer_at_a_full_node_does_not_grow_a_room_with_free_places() {
+    let targets = Targets { connections: Some(32), ..Targets::default() };
+    let policy = Policy { max_connections: 40, targets, ..policy() };
+    let node = |connections| Some(Load { connections, is_overrun: connections == 40, ..Load::default() });
+    let decide = |nodes: Vec<Option<Load>>| {
+        Room::new(policy.clone(), 5).observe(&Observation { replicas: 5, nodes, is_well: true }).replicas
+    };
+    assert_eq!(decide([40, 40, 40, 16, 15].map(node).into()), 5);
+    assert_eq!(decide([40, 40, 40, 39, 38].map(node).into()), 8);
+    let leaving = Some(Load { is_closed: true, ..Load::default() });
+    assert_eq!(decide(vec![node(40), node(40), node(40), node(40), leaving]), 8, "it takes no clients");
 }
 
 #[test]

@@ -10,6 +10,9 @@ use super::{DurationText, shared_schemas};
 /// The longest `scaleUpAfter` and `scaleDownAfter`.
 pub const MAX_SCALING_DELAY: Span = Span::from_secs(3600);
 
+/// The bounds of `objective.waitingPercent`.
+pub const WAITING_PERCENT: std::ops::RangeInclusive<f64> = 0.001..=50.0;
+
 /// The built-in autoscaler: it sets `spec.replicas` from the load that the nodes report every
 /// second. Use no other autoscaler for the same room.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -20,8 +23,8 @@ pub const MAX_SCALING_DELAY: Span = Span::from_secs(3600);
         "message": "minReplicas is larger than maxReplicas"
     },
     {
-        "rule": "has(self.connectionsPerNode) || has(self.deliveriesPerNode) || has(self.cpuPerNode)",
-        "message": "set connectionsPerNode, deliveriesPerNode, cpuPerNode or several: the load that a node has on average"
+        "rule": "has(self.objective) || has(self.connectionsPerNode) || has(self.deliveriesPerNode) || has(self.cpuPerNode)",
+        "message": "set an objective, such as {waitingPercent: 0.1}, or the load that a node has on average: connectionsPerNode, deliveriesPerNode, cpuPerNode or several"
     }
 ]))]
 pub struct Autoscaling {
@@ -33,6 +36,11 @@ pub struct Autoscaling {
     /// Maximum number of nodes.
     #[schemars(range(min = 1, max = 10_000))]
     pub max_replicas: u32,
+
+    /// What the clients get. The autoscaler finds the spare capacity for it by itself, for nodes that accept
+    /// `node.maxConnections`. With targets too, the larger number of nodes counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objective: Option<ScalingObjective>,
 
     /// Target for the average number of client connections per node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,6 +92,22 @@ pub struct Autoscaling {
     /// While true, decisions are only written to status.autoscaling, and the room keeps its size.
     #[serde(default)]
     pub dry_run: bool,
+}
+
+/// What a room promises its clients. `headroomPercent`, `lookAhead`, `scaleUpAfter` and `scaleDownAfter` are
+/// settings of targets, and do not apply to it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ScalingObjective {
+    /// Part of their time that clients may spend without a place, in percent, such as 0.1.
+    #[schemars(range(min = *WAITING_PERCENT.start(), max = *WAITING_PERCENT.end()))]
+    pub waiting_percent: f64,
+
+    /// So many nodes may be lost, and the others still have places for all clients. By default those that a stateful
+    /// room tolerates, and 0 in a stateless one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 100))]
+    pub node_failures: Option<u32>,
 }
 
 /// A minimum number of nodes for a part of the day.

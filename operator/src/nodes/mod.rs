@@ -241,13 +241,7 @@ impl NodeMonitor {
         let mut loads = HashMap::<_, Vec<_>>::new();
         for monitored_node in self.lock().values().filter(|monitored_node| !monitored_node.is_gone()) {
             let load = match &monitored_node.view {
-                NodeView::Reported(status) => Some(Load {
-                    connections: status.connections,
-                    is_overrun: status.is_overrun,
-                    deliveries: status.deliveries_per_second.unwrap_or_default(),
-                    cpu: status.cpu_millicores.unwrap_or_default(),
-                    delay_ms: status.delay_milliseconds.unwrap_or_default(),
-                }),
+                NodeView::Reported(status) => Some(crate::autoscaling::load(status)),
                 NodeView::Connecting | NodeView::Unreachable(_) | NodeView::Stopped => None,
             };
             loads.entry(monitored_node.room.clone()).or_default().push(load);

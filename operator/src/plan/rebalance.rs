@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use contract::status::{MoveClientsRequest, NodeState};
+use autoscaler::{MOVE_INTERVAL, Refusals};
+use contract::status::{MoveClientsRequest, NodeState, NodeStatus};
 use k8s_openapi::{
     api::core::v1::Pod,
     jiff::{SignedDuration, Timestamp},
@@ -15,11 +16,6 @@ use crate::{names, nodes::NodeView, observe::Observed, pods, validate::Room};
 
 /// Labels in which Kubernetes names the revision of a pod's template.
 const REVISION_LABELS: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
-
-/// Time in seconds in which a node sends its surplus away, unless the rate of the room is lower.
-const MOVE_WITHIN: u32 = 4;
-/// A few clients per second are always fine.
-const MIN_RATE: u32 = 50;
 
 /// Time until every Kubernetes node sends new connections to a pod that is ready.
 const ROUTED_AFTER: SignedDuration = SignedDuration::from_secs(2);
@@ -51,15 +47,19 @@ pub(super) fn relocations(
     if room.rebalance_rate == 0 || !is_settled {
         return Vec::new();
     }
-    let nodes: Option<Vec<(&Pod, u32)>> =
-        pods.into_iter().map(|pod| Some((pod, movable(&service, pod, observed)?))).collect();
-    let Some(nodes) = nodes else { return Vec::new() };
-    let clients: Vec<u32> = nodes.iter().map(|(_, clients)| *clients).collect();
-    let Some(keep) = autoscaler::clients_to_keep(&clients) else { return Vec::new() };
-    let is_due = nodes
-        .iter()
-        .all(|(pod, _)| pods::ready_since(pod).is_none_or(|since| now.duration_since(since) >= ROUTED_AFTER));
-    let above = nodes.into_iter().filter(|(_, clients)| *clients > keep);
+    let statuses: Option<Vec<&NodeStatus>> =
+        pods.iter().map(|pod| serving(&service, pod, observed)).collect();
+    let Some(statuses) = statuses else { return Vec::new() };
+    // A node moves no clients while those of a lost one return.
+    let clients: Option<Vec<u32>> = statuses.iter().map(|status| status.movable).collect();
+    let Some(clients) = clients else { return Vec::new() };
+    let loads = statuses.iter().map(|status| (status.connections, status.is_overrun));
+    let refusals = Refusals::of(loads, room.config.limits.max_connections);
+    let ready_for = pods.iter().filter_map(|pod| Some(now.duration_since(pods::ready_since(pod)?))).min();
+    let has_new_node = ready_for.is_some_and(|time| time.as_secs_f64() < MOVE_INTERVAL.as_secs_f64());
+    let Some(keep) = autoscaler::clients_to_keep(&clients, refusals, has_new_node) else { return Vec::new() };
+    let is_due = ready_for.is_none_or(|time| time >= ROUTED_AFTER);
+    let above = pods.into_iter().zip(clients).filter(|(_, clients)| *clients > keep);
     above
         .map(|(pod, clients)| Relocation {
             pod: pod.name_any(),
@@ -67,7 +67,7 @@ pub(super) fn relocations(
             is_due,
             request: MoveClientsRequest {
                 keep,
-                per_second: ((clients - keep) / MOVE_WITHIN).max(MIN_RATE).min(room.rebalance_rate),
+                per_second: autoscaler::move_rate(clients - keep, room.rebalance_rate),
             },
         })
         .collect()
@@ -78,18 +78,14 @@ fn has_one_revision(pods: &[&Pod]) -> bool {
     pods.iter().map(|pod| revision(pod)).collect::<BTreeSet<_>>().len() == 1
 }
 
-/// Clients of a node that can move; `None` if the node does not serve, gets no clients from the Service, or
-/// moves no clients, such as while those of a lost node return. While more clients want to connect than there is room for, one that moves would
-/// lose its place to another.
-fn movable(service: &str, pod: &Pod, observed: &Observed) -> Option<u32> {
+/// The status of a node that serves, and gets clients from the Service.
+fn serving<'a>(service: &str, pod: &Pod, observed: &'a Observed) -> Option<&'a NodeStatus> {
     if !pods::is_ready(pod) || pod.metadata.deletion_timestamp.is_some() || !observed.routes_to(service, pod)
     {
         return None;
     }
     match observed.nodes.get(&pod.uid()?)? {
-        NodeView::Reported(status) if status.state == NodeState::Serving && !status.is_overrun => {
-            status.movable
-        }
+        NodeView::Reported(status) if status.state == NodeState::Serving => Some(status),
         NodeView::Reported(_) | NodeView::Unreachable(_) | NodeView::Stopped | NodeView::Connecting => None,
     }
 }
@@ -182,10 +178,28 @@ mod tests {
         let status = NodeStatus { movable: None, ..serving_node() };
         old.nodes.insert("1".into(), NodeView::Reported(status.into()));
         assert_eq!(relocations(&room(500), &old, 2, now()), [], "a node of an earlier version");
-        let mut full = nodes(&clients);
-        let status = NodeStatus { is_overrun: true, movable: Some(900), ..serving_node() };
-        full.nodes.insert("0".into(), NodeView::Reported(status.into()));
-        assert_eq!(relocations(&room(500), &full, 2, now()), [], "others would take the places");
+    }
+
+    #[test]
+    fn a_full_node_is_relieved_unless_the_room_is_full() {
+        let mut room = room(500);
+        room.config.limits.max_connections = 40;
+        let moving = |loads: [(u32, u32); 3]| {
+            let mut observed = nodes(&[0; 3]);
+            for (n, (connections, movable)) in loads.into_iter().enumerate() {
+                let status = NodeStatus {
+                    connections,
+                    is_overrun: connections == 40,
+                    movable: Some(movable),
+                    ..serving_node()
+                };
+                observed.nodes.insert(n.to_string(), NodeView::Reported(status.into()));
+            }
+            relocations(&room, &observed, 3, now()).len()
+        };
+        assert_eq!(moving([(39, 39), (28, 28), (25, 25)]), 0, "even enough");
+        assert_ne!(moving([(40, 40), (28, 28), (25, 25)]), 0);
+        assert_eq!(moving([(40, 40), (40, 5), (39, 5)]), 0, "others would take the places");
     }
 
     #[test]

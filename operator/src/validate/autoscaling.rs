@@ -13,6 +13,14 @@ pub(super) fn check(autoscaling: &api::Autoscaling, errors: &mut Errors) {
     if let Some(look_ahead) = &autoscaling.look_ahead {
         check_delay("spec.autoscaling.lookAhead", look_ahead, errors);
     }
+    let waiting = autoscaling.objective.as_ref().map(|objective| objective.waiting_percent);
+    if waiting.is_some_and(|percent| !api::WAITING_PERCENT.contains(&percent)) {
+        let (least, most) = api::WAITING_PERCENT.into_inner();
+        errors.spec(
+            "spec.autoscaling.objective.waitingPercent",
+            format!("write a number from {least} to {most}"),
+        );
+    }
     if let Err((at, problem)) = Schedule::of(&autoscaling.schedule) {
         errors.spec("spec.autoscaling.schedule", format!("entry {}: {problem}", at + 1));
     }

@@ -1,0 +1,234 @@
+use std::collections::VecDeque;
+
+use super::*;
+use crate::{Autoscaler, Load, Targets};
+
+/// A room whose clients spread evenly over nodes with 100 places.
+struct Room {
+    autoscaler: Autoscaler,
+    policy: Policy,
+    start: u64,
+    /// Clients for which a node has memory.
+    places: u32,
+    /// When each node serves.
+    nodes: VecDeque<u64>,
+    now: u64,
+    is_well: bool,
+    /// Nodes whose reports do not arrive.
+    silent: u32,
+    changes: Vec<Decision>,
+    waited: u64,
+}
+
+impl Room {
+    fn new(clients: u32, waiting_percent: f64, node_failures: u32) -> Self {
+        let policy = Policy {
+            min: 1,
+            max: 500,
+            max_connections: 100,
+            objective: Some(Objective { waiting_percent, node_failures }),
+            targets: Targets::default(),
+            max_delay_ms: None,
+            look_ahead: None,
+            headroom_percent: 0,
+            grow_after: Duration::ZERO,
+            shrink_after: Duration::from_secs(300),
+        };
+        let nodes =
+            vec![0; policy.first_size(Load { connections: clients, ..Load::default() }) as usize].into();
+        let autoscaler = Autoscaler::default();
+        Self {
+            autoscaler,
+            policy,
+            start: 90,
+            places: u32::MAX,
+            nodes,
+            now: 0,
+            is_well: true,
+            silent: 0,
+            changes: Vec::new(),
+            waited: 0,
+        }
+    }
+
+    fn size(&self) -> u32 {
+        self.nodes.len() as u32
+    }
+
+    /// `clients` gets the seconds since this call.
+    fn pass(&mut self, seconds: u64, clients: impl Fn(u64) -> u32) {
+        for second in 0..seconds {
+            self.now += 1;
+            let (clients, serving) =
+                (clients(second), self.nodes.iter().filter(|at| **at <= self.now).count() as u32);
+            let connected = clients.min(self.policy.max_connections.min(self.places) * serving);
+            self.waited += u64::from(clients - connected);
+            let load = |at: u32| {
+                let connections = || (connected + at) / serving;
+                (self.silent..serving).contains(&at).then(|| Load {
+                    connections: connections(),
+                    is_overrun: connected < clients,
+                    ..Load::default()
+                })
+            };
+            let nodes = (0..self.size()).map(load).collect();
+            let observation = Observation { replicas: self.size(), nodes, is_well: self.is_well };
+            let decision = self.autoscaler.decide(&self.policy, &observation, Duration::from_secs(self.now));
+            if decision.replicas != self.size() {
+                self.nodes.resize(decision.replicas as usize, self.now + self.start);
+                self.changes.push(decision);
+            }
+        }
+    }
+}
+
+const HOUR: u64 = 3_600;
+
+#[test]
+fn a_load_at_rest_gets_few_spare_places_and_no_further_changes() {
+    let mut room = Room::new(10_000, 0.1, 0);
+    assert_eq!(room.size(), 125);
+    room.pass(6 * HOUR, |_| 10_000);
+    assert!((103..=106).contains(&room.size()), "{}", room.size());
+    room.changes.clear();
+    room.pass(12 * HOUR, |second| 10_000 + second as u32 % 7);
+    assert_eq!((room.changes, room.waited), (Vec::new(), 0));
+}
+
+#[test]
+fn after_a_restart_the_room_keeps_its_nodes_for_a_while() {
+    let mut room = Room::new(5_000, 0.1, 0);
+    let size = room.size();
+    room.pass(390, |_| 1_000);
+    assert_eq!(room.size(), size);
+    room.pass(60, |_| 1_000);
+    assert!((12..=20).contains(&room.size()), "still cautious: {}", room.size());
+}
+
+#[test]
+fn an_unwell_room_does_not_shrink() {
+    let mut room = Room::new(1_000, 0.1, 0);
+    room.pass(HOUR, |_| 1_000);
+    let size = room.size();
+    room.is_well = false;
+    room.pass(HOUR, |_| 0);
+    assert!(room.size() >= size);
+    room.is_well = true;
+    room.pass(HOUR, |_| 0);
+    assert_eq!(room.size(), 1);
+}
+
+#[test]
+fn a_steady_rise_is_foreseen_for_the_time_that_nodes_really_need() {
+    for (start, seconds) in [(20, "in 19 s"), (300, "in 299 s")] {
+        let mut room = Room { start, ..Room::new(2_000, 0.1, 0) };
+        room.pass(HOUR, |second| 2_000 + 2 * second as u32);
+        room.waited = 0;
+        room.pass(HOUR, |second| 9_200 + 2 * second as u32);
+        let reason = &room.changes.last().unwrap().reason;
+        assert!(reason.contains(seconds) && reason.contains("at most 0.1% waiting"), "{reason}");
+        assert!(room.waited == 0 && room.size() <= 185, "{} waited, {} nodes", room.waited, room.size());
+    }
+}
+
+#[test]
+fn a_stricter_objective_buys_less_waiting() {
+    let bursts =
+        |second: u64| if second % 1_800 < 200 { 3_000 + 400 * (second / 1_800 % 4) as u32 } else { 3_000 };
+    let waiting_percent = |objective| {
+        let mut room = Room::new(3_000, objective, 0);
+        room.pass(24 * HOUR, bursts);
+        100.0 * room.waited as f64 / (0..24 * HOUR).map(|second| f64::from(bursts(second))).sum::<f64>()
+    };
+    let (strict, lax) = (waiting_percent(0.1), waiting_percent(2.0));
+    assert!(strict <= 0.1 && (0.2..=2.0).contains(&lax), "{strict}, {lax}");
+}
+
+#[test]
+fn a_full_room_grows_until_all_have_a_place() {
+    let mut room = Room::new(500, 0.1, 0);
+    room.pass(HOUR, |_| 500);
+    room.changes.clear();
+    room.pass(400, |_| 3_000);
+    assert!(room.changes[0].reason.contains("more clients want to connect"), "{:?}", room.changes[0]);
+    room.waited = 0;
+    room.pass(2 * HOUR, |_| 3_000);
+    assert!(room.waited == 0 && room.size() <= 63, "{} waited, {} nodes", room.waited, room.size());
+}
+
+#[test]
+fn a_huge_burst_gets_its_places_in_three_steps_and_is_not_paid_for_long() {
+    let mut room = Room::new(50, 0.1, 0);
+    room.pass(HOUR, |_| 50);
+    room.pass(290, |_| 2_200);
+    room.waited = 0;
+    room.pass(HOUR, |_| 2_200);
+    assert_eq!(room.waited, 0, "{:?}", room.changes);
+    room.pass(900, |_| 50);
+    assert!(room.size() <= 3, "{} nodes", room.size());
+}
+
+#[test]
+fn places_for_the_loss_of_a_node_are_kept_where_the_room_asks() {
+    for (node_failures, has_waiting) in [(0, true), (1, false)] {
+        let mut room = Room::new(330, 1.0, node_failures);
+        room.pass(2 * HOUR, |_| 330);
+        room.nodes.pop_front();
+        room.nodes.push_back(room.now + room.start);
+        room.pass(300, |_| 330);
+        assert_eq!(room.waited > 0, has_waiting, "{node_failures}");
+    }
+}
+
+#[test]
+fn bounds_and_targets_hold_too() {
+    let mut room = Room::new(1_000, 0.1, 0);
+    room.policy.targets.connections = Some(50);
+    room.pass(HOUR, |_| 1_000);
+    assert_eq!(room.size(), 20);
+    room.policy.max = 8;
+    room.pass(HOUR, |_| 1_000);
+    assert_eq!(room.size(), 8);
+}
+
+#[test]
+fn nodes_that_report_late_or_are_silent_for_a_while_do_not_grow_the_room() {
+    for (before, silent) in [(0, 13), (0, 7), (60, 13), (60, 7)] {
+        let mut room = Room::new(1_000, 0.1, 0);
+        room.pass(before, |_| 1_000);
+        room.silent = silent;
+        room.pass(8, |_| 1_000);
+        room.silent = 0;
+        room.pass(HOUR, |_| 1_000);
+        assert!(room.changes.iter().all(|change| change.replicas <= 14), "{before} s: {:?}", room.changes);
+    }
+}
+
+#[test]
+fn nodes_that_got_more_places_are_trusted_with_them() {
+    let crowded = |places| {
+        let mut room = Room { places, ..Room::new(100, 1.0, 0) };
+        room.pass(HOUR, |_| 2_000);
+        room.places = u32::MAX;
+        room
+    };
+    let mut room = crowded(100);
+    room.policy.max_connections = 500;
+    room.pass(600, |_| 2_000);
+    assert!(room.size() <= 9, "a higher limit: {}", room.size());
+    let mut room = crowded(30);
+    assert!(room.size() >= 67, "little memory: {}", room.size());
+    room.pass(7 * HOUR, |_| 2_000);
+    assert!(room.size() <= 43, "more memory: {}", room.size());
+}
+
+#[test]
+fn a_latency_limit_that_is_kept_changes_nothing() {
+    let changes = |max_delay_ms| {
+        let mut room = Room::new(5_000, 0.1, 0);
+        room.policy.max_delay_ms = max_delay_ms;
+        room.pass(HOUR, |second| if second < 600 { 5_000 } else { 1_000 });
+        room.changes
+    };
+    assert_eq!(changes(Some(50)), changes(None));
+}

@@ -123,6 +123,29 @@ spec:
                     maximum: 10000.0
                     minimum: 1.0
                     type: integer
+                  objective:
+                    description: |-
+                      What the clients get. The autoscaler finds the spare capacity for it by itself, for nodes that accept
+                      `node.maxConnections`. With targets too, the larger number of nodes counts.
+                    properties:
+                      nodeFailures:
+                        description: |-
+                          So many nodes may be lost, and the others still have places for all clients. By default those that a stateful
+                          room tolerates, and 0 in a stateless one.
+                        maximum: 100.0
+                        minimum: 0.0
+                        type: integer
+                      waitingPercent:
+                        description: >-
+                          Part of their time that clients may spend without a place, in percent, such as
+                          0.1.
+                        format: double
+                        maximum: 50.0
+                        minimum: 0.001
+                        type: number
+                    required:
+                    - waitingPercent
+                    type: object
                   scaleDownAfter:
                     default: 5m
                     description: >-
@@ -195,10 +218,10 @@ spec:
                 x-kubernetes-validations:
                 - message: minReplicas is larger than maxReplicas
                   rule: self.minReplicas <= self.maxReplicas
-                - message: "set connectionsPerNode, deliveriesPerNode, cpuPerNode or several: the load that a node has on average"
+                - message: "set an objective, such as {waitingPercent: 0.1}, or the load that a node has on average: connectionsPerNode, deliveriesPerNode, cpuPerNode or several"
                   rule: >-
-                    has(self.connectionsPerNode) || has(self.deliveriesPerNode) ||
-                    has(self.cpuPerNode)
+                    has(self.objective) || has(self.connectionsPerNode) ||
+                    has(self.deliveriesPerNode) || has(self.cpuPerNode)
               backup:
                 description: Scheduled backups, to S3 or to a volume.
                 properties:
@@ -2573,7 +2596,7 @@ spec:
                   Set by the API server. An operator that misses its revision here is newer than
                   the CRD, and changes nothing.
                 properties:
-                  rd7049372:
+                  r719f788c:
                     default: true
                     description: Always true.
                     type: boolean
@@ -3047,9 +3070,126 @@ spec:
                 items:
                   description: A room of an experiment.
                   properties:
+                    hindsight:
+                      description: "An autoscaler that knows the future: exactly the nodes that the clients need, each started just in time."
+                      properties:
+                        lead:
+                          description: |-
+                            How long before a node is needed it is started. By default the 95th percentile of `nodeStart`; in a cluster,
+                            give the time that its pods need.
+                          maxLength: 12
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                            rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                      type: object
                     hpa:
                       description: A HorizontalPodAutoscaler that scales the room.
                       properties:
+                        behavior:
+                          description: |-
+                            As in a HorizontalPodAutoscaler, with the same defaults. Set its `scaleDown.stabilizationWindowSeconds` or
+                            `scaleDownStabilization`, not both.
+                          properties:
+                            scaleDown:
+                              description: Rules for shrinking.
+                              properties:
+                                policies:
+                                  description: Limits for the change within a period.
+                                  items:
+                                    description: A limit for the change within a period.
+                                    properties:
+                                      periodSeconds:
+                                        description: Length of the period.
+                                        maximum: 1800.0
+                                        minimum: 1.0
+                                        type: integer
+                                      type:
+                                        description: The unit of `value`.
+                                        enum:
+                                        - Pods
+                                        - Percent
+                                        type: string
+                                      value:
+                                        description: The largest change.
+                                        minimum: 1.0
+                                        type: integer
+                                    required:
+                                    - periodSeconds
+                                    - type
+                                    - value
+                                    type: object
+                                  maxItems: 20
+                                  minItems: 1
+                                  type: array
+                                selectPolicy:
+                                  description: "Which of the policies counts: the one that allows the largest change, the smallest, or no change at all."
+                                  enum:
+                                  - Max
+                                  - Min
+                                  - Disabled
+                                  type: string
+                                stabilizationWindowSeconds:
+                                  description: How long the change must have been recommended.
+                                  maximum: 3600.0
+                                  minimum: 0.0
+                                  type: integer
+                                tolerance:
+                                  description: >-
+                                    Relative distance from the target that changes nothing, such as 0.05 or 50m;
+                                    0.1 by default.
+                                  x-kubernetes-preserve-unknown-fields: true
+                              type: object
+                            scaleUp:
+                              description: Rules for growing.
+                              properties:
+                                policies:
+                                  description: Limits for the change within a period.
+                                  items:
+                                    description: A limit for the change within a period.
+                                    properties:
+                                      periodSeconds:
+                                        description: Length of the period.
+                                        maximum: 1800.0
+                                        minimum: 1.0
+                                        type: integer
+                                      type:
+                                        description: The unit of `value`.
+                                        enum:
+                                        - Pods
+                                        - Percent
+                                        type: string
+                                      value:
+                                        description: The largest change.
+                                        minimum: 1.0
+                                        type: integer
+                                    required:
+                                    - periodSeconds
+                                    - type
+                                    - value
+                                    type: object
+                                  maxItems: 20
+                                  minItems: 1
+                                  type: array
+                                selectPolicy:
+                                  description: "Which of the policies counts: the one that allows the largest change, the smallest, or no change at all."
+                                  enum:
+                                  - Max
+                                  - Min
+                                  - Disabled
+                                  type: string
+                                stabilizationWindowSeconds:
+                                  description: How long the change must have been recommended.
+                                  maximum: 3600.0
+                                  minimum: 0.0
+                                  type: integer
+                                tolerance:
+                                  description: >-
+                                    Relative distance from the target that changes nothing, such as 0.05 or 50m;
+                                    0.1 by default.
+                                  x-kubernetes-preserve-unknown-fields: true
+                              type: object
+                          type: object
                         connectionsPerNode:
                           description: |-
                             Target for the average number of connections. Clusters have no such metric by themselves, so the
@@ -3066,6 +3206,14 @@ spec:
                           description: Maximum number of nodes.
                           minimum: 1.0
                           type: integer
+                        metricType:
+                          description: |-
+                            The type of the metric for `connectionsPerNode`: `External`, the default, is the sum of the room, as with
+                            KEDA. `Pods` is that of each pod, as with the Prometheus adapter.
+                          enum:
+                          - External
+                          - Pods
+                          type: string
                         minReplicas:
                           description: Minimum number of nodes.
                           minimum: 1.0
@@ -3079,6 +3227,11 @@ spec:
                           x-kubernetes-validations:
                           - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                        withoutBehavior:
+                          description: >-
+                            A HorizontalPodAutoscaler without any `behavior`, which grows to at most twice
+                            its size or 4 at a time.
+                          type: boolean
                       required:
                       - maxReplicas
                       type: object
@@ -3090,6 +3243,56 @@ spec:
                       maxLength: 100
                       minLength: 1
                       type: string
+                    nodeStart:
+                      description: Replaces `spec.nodeStart` for this arm.
+                      properties:
+                        median:
+                          description: Half of the nodes serve within this time, such as 90s.
+                          maxLength: 12
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                            rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                        p95:
+                          description: >-
+                            95 of 100 nodes serve within this time. By default the median, so that all need
+                            equally long.
+                          maxLength: 12
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                            rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                      required:
+                      - median
+                      type: object
+                    policy:
+                      description: A program that scales the room. It runs only on the user's host.
+                      properties:
+                        command:
+                          description: >-
+                            The program and its arguments. It starts in the directory of the experiment's
+                            file.
+                          items:
+                            type: string
+                          maxItems: 100
+                          minItems: 1
+                          type: array
+                        maxReplicas:
+                          description: Maximum number of nodes.
+                          minimum: 1.0
+                          type: integer
+                        minReplicas:
+                          description: Minimum number of nodes.
+                          minimum: 1.0
+                          type: integer
+                        parameters:
+                          description: Settings of the program, which it gets with each observation.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                      required:
+                      - command
+                      - maxReplicas
+                      type: object
                     room:
                       description: |-
                         Additions to `spec.room`, and changes of it: fields of a ChatRoom's spec. `replicas` is a
@@ -3099,9 +3302,20 @@ spec:
                   required:
                   - name
                   type: object
+                  x-kubernetes-validations:
+                  - message: "a cluster runs no program of an experiment: use `chatctl experiment run` or `simulate` for an arm with a policy"
+                    rule: "!has(self.policy)"
                 maxItems: 50
                 minItems: 1
                 type: array
+              begin:
+                description: |-
+                  How the rooms begin. `warm`, the default: with the nodes that their autoscalers choose for the first load, and
+                  its clients connected. `cold`: with their minimum, and empty.
+                enum:
+                - warm
+                - cold
+                type: string
               faults:
                 description: Faults that are injected into every room at given times.
                 items:
@@ -3143,11 +3357,29 @@ spec:
                     maximum: 100.0
                     minimum: 2.0
                     type: integer
+                  column:
+                    anyOf:
+                    - {}
+                    - {}
+                    description: "The column of a recorded load that counts the clients: its heading, or its number from 1."
+                    x-kubernetes-int-or-string: true
                   csv:
                     description: |-
                       A recorded load: lines with a time and the number of clients, such as `10,250`. Times are seconds,
                       durations such as 90m, or dates such as 2026-01-31T18:00:00Z; the first one is the beginning.
                     maxLength: 500000
+                    minLength: 1
+                    type: string
+                  file:
+                    description: >-
+                      A file with a recorded load, relative to the experiment. `chatctl experiment
+                      manifest` turns it into `csv`.
+                    maxLength: 4096
+                    minLength: 1
+                    type: string
+                  from:
+                    description: "Beginning of the part of a recorded load that is used: a date, or the time since its first line, such as 6h."
+                    maxLength: 100
                     minLength: 1
                     type: string
                   messagesPerSecond:
@@ -3185,6 +3417,11 @@ spec:
                           none, 50m of CPU and 64Mi of memory.
                         type: object
                     type: object
+                  scale:
+                    description: Factor for the numbers of clients.
+                    format: double
+                    minimum: 0.0
+                    type: number
                   speed:
                     description: |-
                       How many times faster than written the load changes: 60 replays an hour within a minute. The times of
@@ -3222,10 +3459,56 @@ spec:
                     description: Number of clients at the beginning of the stages.
                     minimum: 0.0
                     type: integer
+                  to:
+                    description: End of that part, written as `from` is.
+                    maxLength: 100
+                    minLength: 1
+                    type: string
+                  visits:
+                    description: >-
+                      Clients arrive and leave by chance, and the stages or the recording give their
+                      mean number.
+                    properties:
+                      stay:
+                        description: Mean length of a visit, such as 20m. Lengths are distributed exponentially.
+                        maxLength: 12
+                        type: string
+                        x-kubernetes-validations:
+                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                    required:
+                    - stay
+                    type: object
                 type: object
                 x-kubernetes-validations:
                 - message: set exactly one of stages and csv
-                  rule: has(self.stages) != has(self.csv)
+                  rule: has(self.file) || has(self.stages) != has(self.csv)
+                - message: "a cluster cannot read load.file: apply the output of `chatctl experiment manifest FILE`"
+                  rule: "!has(self.file)"
+              nodeStart:
+                description: >-
+                  Time that a new node needs until it serves, in a simulation and on a host. Pods
+                  take their own time.
+                properties:
+                  median:
+                    description: Half of the nodes serve within this time, such as 90s.
+                    maxLength: 12
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                  p95:
+                    description: >-
+                      95 of 100 nodes serve within this time. By default the median, so that all need
+                      equally long.
+                    maxLength: 12
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      rule: self.matches('^([0-9]{1,9}[smhd])+$')
+                required:
+                - median
+                type: object
               repeats:
                 default: 1
                 description: How often each arm runs.
@@ -3238,6 +3521,12 @@ spec:
                   mode is `stateless` with a managed store if it is missing.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              seed:
+                description: |-
+                  Seed of all that is left to chance in the first repeat; each further repeat takes the next number. All arms
+                  get the same seeds.
+                minimum: 0.0
+                type: integer
               slo:
                 description: The service level objective (SLO). The results show for how long it was missed.
                 properties:
@@ -3248,9 +3537,55 @@ spec:
                     maximum: 60000.0
                     minimum: 1.0
                     type: integer
-                required:
-                - acknowledgedWithinMilliseconds
+                  waitingPercent:
+                    description: |-
+                      Part of their time that clients may spend without a connection, in percent; 0.1 by default. The results name
+                      the cheapest arm that keeps it.
+                    format: double
+                    maximum: 100.0
+                    minimum: 0.0
+                    type: number
                 type: object
+              thresholds:
+                description: Limits for figures of the results. An experiment that exceeds one fails.
+                items:
+                  description: A limit for a figure of the results. An experiment that exceeds one fails.
+                  properties:
+                    arm:
+                      description: Name of the arm. By default every arm.
+                      maxLength: 100
+                      minLength: 1
+                      type: string
+                    figure:
+                      description: |-
+                        A key of a run's summary in results.json, such as waitingPercent or nodeMinutes. The median of the repeats
+                        counts.
+                      maxLength: 100
+                      minLength: 1
+                      type: string
+                    max:
+                      description: Largest value that passes.
+                      format: double
+                      type: number
+                    min:
+                      description: Smallest value that passes.
+                      format: double
+                      type: number
+                    versus:
+                      description: |-
+                        Name of another arm. The limits then apply to the difference to it, and are crossed only if its whole 95%
+                        interval is beyond them.
+                      maxLength: 100
+                      minLength: 1
+                      type: string
+                  required:
+                  - figure
+                  type: object
+                  x-kubernetes-validations:
+                  - message: set max, min or both
+                    rule: has(self.max) || has(self.min)
+                maxItems: 100
+                type: array
             required:
             - arms
             - load
@@ -3320,7 +3655,7 @@ spec:
                   Set by the API server. An operator that misses its revision here is newer than
                   the CRD, and changes nothing.
                 properties:
-                  r1f0aa831:
+                  r14eba808:
                     default: true
                     description: Always true.
                     type: boolean
@@ -3651,6 +3986,7 @@ rules:
   verbs:
   - get
   - create
+  - patch
   - delete
 - apiGroups:
   - chatroom.dev

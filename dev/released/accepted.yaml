@@ -142,3 +142,15 @@
 - sample: crd.yaml
   finding: "v1alpha1 spec.restore.backup: new validation rule: self.matches('^[-._a-zA-Z0-9]+[.]tar[.]gz([.]age)?$') (write the name of the file without its folder, such as 20261225T030000Z-5f3a9c1e.tar.gz, or omit it for the newest backup)"
   reason: It replaces a rule that accepted the same names, but for those of encrypted backups.
+- sample: crd.yaml
+  finding: "v1alpha1 spec.autoscaling: new validation rule: has(self.objective) || has(self.connectionsPerNode) || has(self.deliveriesPerNode) || has(self.cpuPerNode) (set an objective, such as {waitingPercent: 0.1}, or the load that a node has on average: connectionsPerNode, deliveriesPerNode, cpuPerNode or several)"
+  reason: It replaces a rule that accepted the same, but for an objective without any target.
+- sample: experiment-crd.yaml
+  finding: "v1alpha1 spec.arms[]: new validation rule: !has(self.policy) (a cluster runs no program of an experiment: use `chatctl experiment run` or `simulate` for an arm with a policy)"
+  reason: &new-field It only refuses a field that the release did not have.
+- sample: experiment-crd.yaml
+  finding: "v1alpha1 spec.load: new validation rule: !has(self.file) (a cluster cannot read load.file: apply the output of `chatctl experiment manifest FILE`)"
+  reason: *new-field
+- sample: experiment-crd.yaml
+  finding: "v1alpha1 spec.load: new validation rule: has(self.file) || has(self.stages) != has(self.csv) (set exactly one of stages and csv)"
+  reason: It replaces a rule that was the same for a load without a file.

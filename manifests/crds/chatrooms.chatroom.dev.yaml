@@ -123,6 +123,29 @@ spec:
                     maximum: 10000.0
                     minimum: 1.0
                     type: integer
+                  objective:
+                    description: |-
+                      What the clients get. The autoscaler finds the spare capacity for it by itself, for nodes that accept
+                      `node.maxConnections`. With targets too, the larger number of nodes counts.
+                    properties:
+                      nodeFailures:
+                        description: |-
+                          So many nodes may be lost, and the others still have places for all clients. By default those that a stateful
+                          room tolerates, and 0 in a stateless one.
+                        maximum: 100.0
+                        minimum: 0.0
+                        type: integer
+                      waitingPercent:
+                        description: >-
+                          Part of their time that clients may spend without a place, in percent, such as
+                          0.1.
+                        format: double
+                        maximum: 50.0
+                        minimum: 0.001
+                        type: number
+                    required:
+                    - waitingPercent
+                    type: object
                   scaleDownAfter:
                     default: 5m
                     description: >-
@@ -195,10 +218,10 @@ spec:
                 x-kubernetes-validations:
                 - message: minReplicas is larger than maxReplicas
                   rule: self.minReplicas <= self.maxReplicas
-                - message: "set connectionsPerNode, deliveriesPerNode, cpuPerNode or several: the load that a node has on average"
+                - message: "set an objective, such as {waitingPercent: 0.1}, or the load that a node has on average: connectionsPerNode, deliveriesPerNode, cpuPerNode or several"
                   rule: >-
-                    has(self.connectionsPerNode) || has(self.deliveriesPerNode) ||
-                    has(self.cpuPerNode)
+                    has(self.objective) || has(self.connectionsPerNode) ||
+                    has(self.deliveriesPerNode) || has(self.cpuPerNode)
               backup:
                 description: Scheduled backups, to S3 or to a volume.
                 properties:
@@ -2573,7 +2596,7 @@ spec:
                   Set by the API server. An operator that misses its revision here is newer than
                   the CRD, and changes nothing.
                 properties:
-                  rd7049372:
+                  r719f788c:
                     default: true
                     description: Always true.
                     type: boolean

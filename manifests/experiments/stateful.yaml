@@ -10,6 +10,7 @@ spec:
     node:
       maxConnections: 100
       resources: {requests: {cpu: 50m, memory: 64Mi}}
+  begin: cold
   slo: {acknowledgedWithinMilliseconds: 100}
   load:
     start: 60

@@ -18,6 +18,7 @@
   verbs:
   - get
   - create
+  - patch
   - delete
 - apiGroups:
   - chatroom.dev

@@ -117,6 +117,12 @@ impl ClientGroup {
         }
     }
 
+    /// Moves one client to a group of its own.
+    pub fn take(&mut self, at: usize) -> Self {
+        self.clients[at..].rotate_left(1);
+        self.split_off(self.clients.len() - 1)
+    }
+
     /// Waits until every writer has got further acknowledgements.
     pub async fn wait_progress(&self, within: Duration) -> Result<()> {
         self.wait_progress_of(within, |_| true).await

@@ -11,13 +11,15 @@ use crate::step::heading;
 /// A program, by its possible names, and the Debian package that contains it.
 pub(crate) type Program = (&'static [&'static str], &'static str);
 
-pub(crate) const NEEDED: [Program; 13] = [
+pub(crate) const NEEDED: [Program; 15] = [
     // Tests send signals with it.
     (&["kill"], "procps"),
     // A static program, from which the tests of the development cluster make an image.
     (&["busybox"], "busybox-static"),
     (&["node"], "nodejs"),
     (&["npm"], "npm"),
+    (&["flake8"], "flake8"),
+    (&["mypy"], "mypy"),
     (&["chromium", "chromium-browser", "google-chrome"], "chromium"),
     // Makes certificates as people do.
     (&["openssl"], "openssl"),

@@ -9,6 +9,7 @@ use std::{
     process::ExitCode,
 };
 
+use anstream::eprintln;
 use anyhow::Result;
 use chatctl::plugin;
 use clap::{Parser, Subcommand};
@@ -40,6 +41,11 @@ enum Experiment {
     Calibrate(experiment::CalibrateOptions),
     /// Simulate an experiment, which may be larger than one host can run.
     Simulate(experiment::SimulateOptions),
+    /// Print an experiment for `kubectl apply`, with its recorded load and an arm for each setting of a sweep.
+    Manifest {
+        /// The experiment.
+        file: PathBuf,
+    },
     /// Run a ChatExperiment of the cluster that this process runs in. The operator uses this command.
     #[command(hide = true)]
     Job(experiment::JobOptions),
@@ -56,6 +62,9 @@ enum Experiment {
     },
 }
 
+/// The exit code of an experiment that is complete, but not good enough.
+const THRESHOLDS_CROSSED: u8 = 3;
+
 fn main() -> ExitCode {
     if env::args_os().next().is_some_and(|program| Path::new(&program).ends_with(plugin::PROGRAM)) {
         return plugin::main();
@@ -68,7 +77,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
-            ExitCode::FAILURE
+            if error.is::<experiment::Crossed>() { THRESHOLDS_CROSSED.into() } else { ExitCode::FAILURE }
         }
     }
 }
@@ -78,7 +87,8 @@ fn run(experiment: Experiment) -> Result<()> {
         Experiment::Run(options) => runtime()?.block_on(experiment::run(&options)),
         Experiment::Calibrate(options) => runtime()?.block_on(experiment::calibrate(&options)),
         Experiment::Job(options) => runtime()?.block_on(experiment::run_job(&options)),
-        Experiment::Simulate(options) => experiment::simulate(&options),
+        Experiment::Simulate(options) => runtime()?.block_on(experiment::simulate(&options)),
+        Experiment::Manifest { file } => experiment::print_manifest(&file),
         Experiment::Compare { before, after } => experiment::compare(&before, &after),
         Experiment::Report { directory } => experiment::report_again(&directory),
     }

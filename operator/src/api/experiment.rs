@@ -1,12 +1,12 @@
 //! The ChatExperiment resource. `chatctl` reads the same manifest and runs it on one host.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::{apis::meta::v1::Condition, util::intstr::IntOrString};
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{DurationText, Resources, shared_schemas};
+use super::{Arm, DurationText, NodeStart, Resources, shared_schemas};
 
 /// Several rooms that get the same load, one after the other.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -48,6 +48,32 @@ pub struct ChatExperimentSpec {
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 100))]
     pub repeats: u32,
+
+    /// Seed of all that is left to chance in the first repeat; each further repeat takes the next number. All arms
+    /// get the same seeds.
+    #[serde(default = "one", skip_serializing_if = "is_one")]
+    pub seed: u32,
+
+    /// How the rooms begin. `warm`, the default: with the nodes that their autoscalers choose for the first load, and
+    /// its clients connected. `cold`: with their minimum, and empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub begin: Option<Begin>,
+
+    /// Time that a new node needs until it serves, in a simulation and on a host. Pods take their own time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_start: Option<NodeStart>,
+
+    /// Limits for figures of the results. An experiment that exceeds one fails.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100))]
+    pub thresholds: Vec<Threshold>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Begin {
+    Warm,
+    Cold,
 }
 
 /// A service level objective.
@@ -56,20 +82,30 @@ pub struct ChatExperimentSpec {
 pub struct Slo {
     /// Latency objective: in each second, 99 % of the messages are acknowledged within this time, and 99 % of
     /// the clients are connected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 60_000))]
-    pub acknowledged_within_milliseconds: u32,
+    pub acknowledged_within_milliseconds: Option<u32>,
+
+    /// Part of their time that clients may spend without a connection, in percent; 0.1 by default. The results name
+    /// the cheapest arm that keeps it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 100))]
+    pub waiting_percent: Option<f64>,
 }
 
 /// Clients that come and go.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
-    "rule": "has(self.stages) != has(self.csv)",
+    "rule": "has(self.file) || has(self.stages) != has(self.csv)",
     "message": "set exactly one of stages and csv"
+}, {
+    "rule": "!has(self.file)",
+    "message": "a cluster cannot read load.file: apply the output of `chatctl experiment manifest FILE`"
 }]))]
 pub struct Load {
     /// Number of clients in each channel, one of which writes.
-    #[serde(default = "twenty")]
+    #[serde(default = "channel_size")]
     #[schemars(range(min = 2, max = 100))]
     pub channel_size: u32,
 
@@ -93,6 +129,35 @@ pub struct Load {
     #[schemars(length(min = 1, max = 500_000))]
     pub csv: Option<String>,
 
+    /// A file with a recorded load, relative to the experiment. `chatctl experiment manifest` turns it into `csv`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 4_096))]
+    pub file: Option<String>,
+
+    /// The column of a recorded load that counts the clients: its heading, or its number from 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "shared_schemas::number_or_text")]
+    pub column: Option<IntOrString>,
+
+    /// Factor for the numbers of clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub scale: Option<f64>,
+
+    /// Beginning of the part of a recorded load that is used: a date, or the time since its first line, such as 6h.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 100))]
+    pub from: Option<String>,
+
+    /// End of that part, written as `from` is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 100))]
+    pub to: Option<String>,
+
+    /// Clients arrive and leave by chance, and the stages or the recording give their mean number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub visits: Option<Visits>,
+
     /// How many times faster than written the load changes: 60 replays an hour within a minute. The times of
     /// faults are those of the experiment.
     #[serde(default = "one", skip_serializing_if = "is_one")]
@@ -102,6 +167,14 @@ pub struct Load {
     /// CPU and memory of the pod that runs the clients. It has no effect outside of a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
+}
+
+/// Visits that begin independently of each other.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Visits {
+    /// Mean length of a visit, such as 20m. Lengths are distributed exponentially.
+    pub stay: DurationText,
 }
 
 /// A part of the load.
@@ -137,60 +210,40 @@ pub struct Fault {
     pub kill_nodes: Option<u32>,
 }
 
-/// A room of an experiment.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Arm {
-    /// Name of the arm in the results.
-    #[schemars(length(min = 1, max = 100))]
-    pub name: String,
-
-    /// Additions to `spec.room`, and changes of it: fields of a ChatRoom's spec. `replicas` is a
-    /// fixed number of nodes, and `autoscaling` the built-in autoscaler.
-    #[serde(default, skip_serializing_if = "Map::is_empty")]
-    #[schemars(schema_with = "shared_schemas::any_object")]
-    pub room: Map<String, Value>,
-
-    /// A HorizontalPodAutoscaler that scales the room.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hpa: Option<Hpa>,
-}
-
-/// A HorizontalPodAutoscaler.
+/// A limit for a figure of the results. An experiment that exceeds one fails.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
-    "rule": "has(self.cpuPercent) != has(self.connectionsPerNode)",
-    "message": "set exactly one of cpuPercent and connectionsPerNode"
+    "rule": "has(self.max) || has(self.min)",
+    "message": "set max, min or both"
 }]))]
-pub struct Hpa {
-    /// Minimum number of nodes.
-    #[serde(default = "one")]
-    #[schemars(range(min = 1))]
-    pub min_replicas: u32,
-
-    /// Maximum number of nodes.
-    #[schemars(range(min = 1))]
-    pub max_replicas: u32,
-
-    /// Target for the CPU of the nodes, in percent of the CPU request. Needs a cluster with a metrics server.
+pub struct Threshold {
+    /// Name of the arm. By default every arm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1))]
-    pub cpu_percent: Option<u32>,
+    #[schemars(length(min = 1, max = 100))]
+    pub arm: Option<String>,
 
-    /// Target for the average number of connections. Clusters have no such metric by themselves, so the
-    /// autoscaler is emulated.
+    /// A key of a run's summary in results.json, such as waitingPercent or nodeMinutes. The median of the repeats
+    /// counts.
+    #[schemars(length(min = 1, max = 100))]
+    pub figure: String,
+
+    /// Name of another arm. The limits then apply to the difference to it, and are crossed only if its whole 95%
+    /// interval is beyond them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1))]
-    pub connections_per_node: Option<u32>,
+    #[schemars(length(min = 1, max = 100))]
+    pub versus: Option<String>,
 
-    /// How long fewer nodes must have been enough before the room scales down, such as 5m; at most 1h. In a
-    /// HorizontalPodAutoscaler this is `behavior.scaleDown.stabilizationWindowSeconds`.
-    #[serde(default = "five_minutes")]
-    pub scale_down_stabilization: DurationText,
+    /// Largest value that passes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max: Option<f64>,
+
+    /// Smallest value that passes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min: Option<f64>,
 }
 
-fn one() -> u32 {
+pub(super) fn one() -> u32 {
     1
 }
 
@@ -199,12 +252,13 @@ fn is_one(number: &u32) -> bool {
     *number == 1
 }
 
-fn twenty() -> u32 {
-    20
+impl Load {
+    /// The default of `channelSize`.
+    pub const CHANNEL_SIZE: u32 = 20;
 }
 
-fn five_minutes() -> DurationText {
-    DurationText("5m".into())
+fn channel_size() -> u32 {
+    Load::CHANNEL_SIZE
 }
 
 /// Progress of an experiment.

@@ -17,6 +17,7 @@ mod crd;
 mod crd_revision;
 mod data;
 mod experiment;
+mod experiment_arm;
 mod mode;
 mod network;
 mod node;
@@ -27,7 +28,9 @@ mod spec;
 mod status;
 mod validation_rules;
 
-pub use autoscaling::{Autoscaling, Day, MAX_SCALING_DELAY, ScalingDecision, ScheduledMinimum};
+pub use autoscaling::{
+    Autoscaling, Day, MAX_SCALING_DELAY, ScalingDecision, ScalingObjective, ScheduledMinimum, WAITING_PERCENT,
+};
 pub use backup::{
     Backup, BackupEncryption, BackupPlace, BackupVolume, LastBackup, OtherBackup, Restore, RestoreResult,
     S3Bucket,
@@ -37,7 +40,12 @@ pub use crd::{custom_resource_definition, experiment_definition};
 pub use crd_revision::{CRD_REVISIONS, CrdRevisions, Revised};
 pub use data::{DataLoss, RoomData};
 pub use experiment::{
-    Arm, ChatExperiment, ChatExperimentSpec, ChatExperimentStatus, Fault, Hpa, Load, Slo, Stage,
+    Begin, ChatExperiment, ChatExperimentSpec, ChatExperimentStatus, Fault, Load, Slo, Stage, Threshold,
+    Visits,
+};
+pub use experiment_arm::{
+    Arm, Hindsight, Hpa, HpaBehavior, HpaMetric, HpaPolicy, HpaPolicyType, HpaRules, HpaSelect, NodeStart,
+    Program, Tolerance,
 };
 pub use mode::{
     CaSource, JetStreamStore, KeyRef, ManagedStore, Mode, PostgresStore, Retain, SecretSource, Stateful,

@@ -59,3 +59,13 @@ pub(super) fn quantity(_: &mut SchemaGenerator) -> Schema {
 pub(super) fn quantities(generator: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "object", "additionalProperties": quantity(generator)})
 }
+
+/// Schema of a whole number or a text.
+pub(super) fn number_or_text(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({"anyOf": [{"type": "integer"}, {"type": "string"}], "x-kubernetes-int-or-string": true})
+}
+
+/// Schema of a fraction with or without quotes, which no single type of a CRD allows.
+pub(super) fn any_value(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({"x-kubernetes-preserve-unknown-fields": true})
+}

@@ -89,7 +89,8 @@ pub(super) fn experiment_pod_rules() -> Vec<PolicyRule> {
     vec![
         rule("chatroom.dev", &["chatexperiments"], &["get"]),
         rule("chatroom.dev", &["chatexperiments/status"], &["patch"]),
-        rule("chatroom.dev", &["chatrooms"], &["get", "create", "delete"]),
+        // `patch` lets the autoscaler of a room begin together with the load.
+        rule("chatroom.dev", &["chatrooms"], &["get", "create", "patch", "delete"]),
         rule("chatroom.dev", &["chatrooms/scale"], &["patch"]),
         rule("autoscaling", &["horizontalpodautoscalers"], &["get", "create"]),
         rule("batch", &["jobs"], &["get"]),

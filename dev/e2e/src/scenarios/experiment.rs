@@ -85,3 +85,67 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
     cluster.delete_namespaces(&[NAMESPACE]).await?;
     Ok(String::new())
 }
+
+/// A crowd that needs more nodes than either shape begins with. It has left long enough for a new autoscaler to shrink.
+const OBJECTIVE: &str = "
+apiVersion: chatroom.dev/v1alpha1
+kind: ChatExperiment
+metadata: {name: objective, namespace: objective}
+spec:
+  room:
+    node: {maxConnections: 50}
+    autoscaling: {maxReplicas: 6, objective: {waitingPercent: 1}}
+  load:
+    start: 20
+    stages: [{duration: 30s, target: 170}, {duration: 30s, target: 170}, {duration: 10s, target: 20}, {duration: 140s, target: 20}]
+    visits: {stay: 2m}
+  arms:
+    - {name: stateless}
+    - {name: stateful, room: {mode: {stateful: {}}}}
+  thresholds: [{figure: waitingPercent, max: 25}]
+";
+
+pub(super) async fn objective_scales_both_shapes(world: &mut World) -> Result<String> {
+    let cluster = world.cluster.clone();
+    let kubectl =
+        async |args: &[&str]| cluster.kubectl(&[args, &["--namespace", "objective"]].concat()).await;
+    cluster.kubectl(&["create", "namespace", "objective"]).await?;
+    cluster.apply(OBJECTIVE).await?;
+    let status = async |field: &str| {
+        kubectl(&["get", "chatexperiment", "objective", &format!("--output=jsonpath={{.status.{field}}}")])
+            .await
+    };
+    let has_ended = || async {
+        let summary = status("summary").await?;
+        Ok(if ["Complete", "Failed"].contains(&summary.trim()) { Ok(()) } else { Err(summary) })
+    };
+    cluster.until("the experiment has ended", 30 * WITHIN, has_ended).await?;
+    // It fails if a message is lost.
+    ensure!(status("summary").await?.trim() == "Complete", "{}", status("message").await?);
+    let template = r"--output=jsonpath={.data.summary\.txt}";
+    let summary = kubectl(&["get", "configmap", "objective-results", template]).await?;
+    for room in ["objective-1", "objective-2"] {
+        let selector = format!("--field-selector=reason=Autoscaled,involvedObject.name={room}");
+        let notes = kubectl(&[
+            "get",
+            "events",
+            &selector,
+            r#"--output=jsonpath={range .items[*]}{.message}{"\n"}{end}"#,
+        ])
+        .await?;
+        let has_grown = |note: &str| {
+            let mut sizes = note.split(' ').filter_map(|word| word.parse::<u32>().ok());
+            sizes.next() < sizes.next()
+        };
+        ensure!(
+            notes.lines().any(has_grown) && !notes.lines().all(has_grown),
+            "{room} did not grow and shrink: {notes}"
+        );
+        ensure!(
+            notes.lines().all(|note| note.contains("at most 1% waiting")),
+            "a decision lacks its reason: {notes}"
+        );
+    }
+    cluster.delete_namespaces(&["objective"]).await?;
+    Ok(summary)
+}

@@ -189,6 +189,7 @@ scenarios! {
     multi_node::room_uses_postgres [] "a room with its log in PostgreSQL outside of the cluster is scaled and rolled out, and the database restarts",
     multi_node::room_uses_jetstream [] "the same with a log in NATS JetStream",
     experiment::experiment_compares_rooms [] "where all traffic is denied, an experiment compares a stateless and a stateful room, reports a mistake in its spec, and leaves no room when it is killed",
+    experiment::objective_scales_both_shapes [Long] "told only its objective, the autoscaler grows and shrinks a stateless and a stateful room, and no message is lost",
     cluster_rules::quota_refuses_the_pods [] "a quota refuses the pods: the rooms report it, and start once it is raised",
     plugin::plugin_operates_a_room [Long] "with the role `edit`, `kubectl chatroom` restarts a room, takes and lists backups, shows its status and writes a report",
     // The API server of Kubernetes 1.34 panics when such a policy adds a list.

@@ -40,7 +40,8 @@ fn compile_and_test(parts: &Parts) -> Result<Tools> {
         || parts.run("the program that gets tools", LONG, || Compiler::Clippy.build(&["devcluster"])),
         || {
             parts.run("system packages", SHORT, || packages::install(parts, false))?;
-            sources::javascript(parts)
+            sources::javascript(parts)?;
+            sources::python(parts)
         },
     )?;
     sources::dependencies(parts)?;
@@ -96,7 +97,13 @@ fn processes(parts: &Parts, tools: &Tools) -> Result<()> {
         },
         || {
             parts.run("examples in comments", SHORT, examples)?;
-            packages::run_with(&["redis-tools"], parts, "an autoscaling experiment", SHORT, experiment)?;
+            packages::run_with(
+                &[packages::PYTHON, &["redis-tools"]].concat(),
+                parts,
+                "an autoscaling experiment",
+                SHORT,
+                experiment,
+            )?;
             faults::STORES.into_iter().try_for_each(faults)
         },
     )

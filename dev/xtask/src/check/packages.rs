@@ -12,6 +12,7 @@ use crate::{
 };
 
 pub(super) const JAVASCRIPT: &[&str] = &["nodejs", "npm"];
+pub(super) const PYTHON: &[&str] = &["flake8", "mypy"];
 
 /// Packages, the tests in Rust that need all of them, and these tests as a filterset of cargo-nextest.
 const RUST_TESTS: [(&[&str], &str, &str); 7] = [
@@ -136,8 +137,12 @@ mod tests {
 
     #[test]
     fn every_package_says_which_tests_need_it() {
-        let named =
-            RUST_TESTS.iter().flat_map(|(packages, ..)| *packages).chain(JAVASCRIPT).chain(&["chromium"]);
+        let named = RUST_TESTS
+            .iter()
+            .flat_map(|(packages, ..)| *packages)
+            .chain(JAVASCRIPT)
+            .chain(PYTHON)
+            .chain(&["chromium"]);
         let mut named: Vec<_> = named.copied().collect();
         let mut needed: Vec<_> = NEEDED.iter().chain(&[GO]).map(|(_, package)| *package).collect();
         named.sort_unstable();

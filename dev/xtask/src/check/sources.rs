@@ -16,6 +16,9 @@ const JAVASCRIPT: &str = "dev/javascript";
 /// Folders with tests for `node --test`.
 const NODE_TESTS: [&str; 2] = ["chat-node/web/tests", "dev/javascript/tests"];
 
+const PYTHON_SOURCES: &str = "manifests/experiments";
+const PYTHON_TESTS: &str = "chat-node/tests";
+
 pub(super) fn rust(parts: &Parts) -> Result<()> {
     parts.run("formatting", SHORT, || Step::cargo().args(["fmt", "--all", "--check"]).run())?;
     // The program that pushes images has a lock file of its own, which names versions of this workspace.
@@ -32,6 +35,13 @@ pub(super) fn javascript(parts: &Parts) -> Result<()> {
     packages::run_with(packages::JAVASCRIPT, parts, "unit tests in JavaScript", SHORT, || {
         let limit = format!("--import=./{JAVASCRIPT}/time-limit.mjs");
         Step::new("node").args([&limit, "--test"]).args(node_tests()?).run()
+    })
+}
+
+pub(super) fn python(parts: &Parts) -> Result<()> {
+    packages::run_with(packages::PYTHON, parts, "lints and types of Python", SHORT, || {
+        Step::new("flake8").args(["--max-line-length=120", PYTHON_SOURCES, PYTHON_TESTS]).run()?;
+        Step::new("mypy").args(["--strict", "--cache-dir=/dev/null", PYTHON_SOURCES]).run()
     })
 }
 

@@ -1,57 +1,170 @@
-//! Runs one arm: the load of the experiment, in a room that scales in the arm's way.
+//! An arm of an experiment: a room, and what sets its number of nodes.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::Result;
-use tokio::time::{MissedTickBehavior, interval};
-
-use super::{
-    conditions::Watch,
-    file::{Arm, Experiment, Fault},
-    place::{Place, Room},
-    population::Population,
-    results::{Run, Sample},
+use anyhow::{Context, Result, bail, ensure};
+use autoscaler::Policy;
+use elasticity::start_time::StartTime;
+use operator::{
+    api::{self, ChatExperimentSpec, ChatRoomSpec, Mode},
+    autoscaling, quantity,
+    schedule::Schedule,
 };
+use serde_json::{Map, Value, json};
 
-/// The nodes are asked, and the decisions made, every second.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// How often people are told what happens, in seconds.
-const REPORT_EVERY: usize = 5;
+use super::{file::duration, hpa::Hpa, yaml::strict};
 
-pub(crate) async fn run(experiment: &Experiment, arm: &Arm, repeat: u32, place: &impl Place) -> Result<Run> {
-    let mut room = place.start_room(arm).await?;
-    let watch = Watch::begin(room.programs().await).await;
-    let mut were_kills_stops = false;
-    let mut population = Population::new(room.endpoints(), &experiment.load);
-    let mut faults = experiment.faults.iter().peekable();
-    let mut samples = Vec::new();
-    let mut last = Instant::now();
-    let start = last;
-    let mut ticks = interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The first one is over at once.
-    ticks.tick().await;
-    while start.elapsed() < experiment.load.duration() {
-        population.resize(experiment.load.clients_at(start.elapsed()));
-        while let Some((_, fault)) = faults.next_if(|(at, _)| start.elapsed() >= *at) {
-            match fault {
-                Fault::ReconnectPercent(percent) => population.reconnect(*percent),
-                Fault::KillNodes(nodes) => were_kills_stops |= !room.kill(*nodes).await?,
+const MAX_START: Duration = Duration::from_secs(3_600);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Arm {
+    pub(crate) name: String,
+    pub(crate) room: ChatRoomSpec,
+    /// The same as the author of the experiment wrote it, without defaults.
+    pub(crate) written: Map<String, Value>,
+    pub(crate) scaler: Scaler,
+    /// Bounds of the number of nodes.
+    pub(crate) min: u32,
+    pub(crate) max: u32,
+    /// Clients that a node accepts.
+    pub(crate) capacity: u32,
+    /// CPU that a node may use, in thousandths of a core.
+    pub(crate) cpu_limit: Option<u32>,
+    /// `None` if nodes take their own time.
+    pub(crate) start_time: Option<StartTime>,
+    /// Whether a fault kills some of its nodes.
+    pub(crate) has_kills: bool,
+}
+
+/// What sets the number of nodes.
+#[derive(Clone, Debug)]
+pub(crate) enum Scaler {
+    Fixed,
+    BuiltIn { policy: Policy, schedule: Schedule, is_dry_run: bool },
+    Hpa(Hpa),
+    Program(api::Program),
+    Hindsight { lead: Option<Duration> },
+}
+
+/// Adds the fields of an arm to those that all arms have in common. A mode replaces the other one.
+fn merge(common: &mut Map<String, Value>, own: &Map<String, Value>) {
+    for (key, value) in own {
+        match (common.get_mut(key), value) {
+            (Some(Value::Object(common)), Value::Object(own)) if key != "mode" => merge(common, own),
+            _ => {
+                common.insert(key.clone(), value.clone());
             }
         }
-        ticks.tick().await;
-        room.observe().await?;
-        let experience = population.experience(last);
-        last = Instant::now();
-        let sample = Sample::new(start.elapsed(), population.len(), &experience, &room.nodes());
-        if samples.len() % REPORT_EVERY == 0 {
-            place.progress(&format!("{}, repeat {repeat}: {}", arm.name, sample.describe())).await;
-        }
-        samples.push(sample);
-        room.scale(start.elapsed()).await?;
     }
-    let conditions = Some(watch.end(were_kills_stops));
-    let checked = population.check().await?;
-    room.end().await?;
-    Ok(Run { conditions, ..Run::new(arm, experiment.spec.slo.as_ref(), repeat, samples, checked) })
+}
+
+/// The paths of all fields that have a value.
+fn fields(path: &str, value: &Value, found: &mut Vec<String>) {
+    match value {
+        Value::Object(object) if !object.is_empty() => {
+            object.iter().for_each(|(key, value)| fields(&format!("{path}.{key}"), value, found));
+        }
+        _ => found.push(path.to_owned()),
+    }
+}
+
+pub(super) fn start_time(written: &api::NodeStart) -> Result<StartTime> {
+    let median = duration(&written.median.0, "nodeStart.median")?;
+    let p95 = written.p95.as_ref().map_or(Ok(median), |p95| duration(&p95.0, "nodeStart.p95"))?;
+    ensure!(p95 >= median, "nodeStart.p95 must be at least the median");
+    ensure!(!median.is_zero() || p95.is_zero(), "nodeStart.median must be at least 1s");
+    ensure!(p95 <= MAX_START, "nodeStart: a node starts within at most 1h");
+    Ok(StartTime { median, p95 })
+}
+
+fn built_in(room: &ChatRoomSpec, written: &api::Autoscaling) -> Result<(Scaler, u32, u32)> {
+    let schedule = match Schedule::of(&written.schedule) {
+        Ok(schedule) => schedule,
+        Err((at, problem)) => bail!("room.autoscaling.schedule[{at}]: {problem}"),
+    };
+    let policy =
+        autoscaling::policy(room).context("room.autoscaling: the delays are durations of at most 1h")?;
+    ensure!(
+        policy.objective.is_some()
+            || policy.targets != autoscaler::Targets::default()
+            || !written.schedule.is_empty(),
+        "room.autoscaling: set an objective, such as {{waitingPercent: 0.1}}, or a target, such as connectionsPerNode"
+    );
+    let (least, most) = api::WAITING_PERCENT.into_inner();
+    ensure!(
+        policy.objective.is_none_or(|objective| api::WAITING_PERCENT.contains(&objective.waiting_percent)),
+        "room.autoscaling.objective.waitingPercent must be from {least} to {most}"
+    );
+    let scaler = Scaler::BuiltIn { policy, schedule, is_dry_run: written.dry_run };
+    Ok((scaler, written.min_replicas, written.max_replicas))
+}
+
+/// The scaler of an arm, and its bounds.
+fn scaler(room: &ChatRoomSpec, arm: &api::Arm) -> Result<(Scaler, u32, u32)> {
+    let (field, (scaler, min, max)) =
+        match (room.replicas, &room.autoscaling, &arm.hpa, &arm.policy, &arm.hindsight) {
+            (Some(replicas), None, None, None, None) => {
+                let nodes = u32::try_from(replicas).ok().filter(|nodes| *nodes > 0);
+                let nodes = nodes.context("room.replicas must be at least 1")?;
+                ("room.replicas", (Scaler::Fixed, nodes, nodes))
+            }
+            (None, Some(written), None, None, None) => ("room.autoscaling", built_in(room, written)?),
+            (None, None, Some(hpa), None, None) => {
+                ("hpa", (Scaler::Hpa(Hpa::of(hpa)?), hpa.min_replicas, hpa.max_replicas))
+            }
+            (None, None, None, Some(program), None) => {
+                ensure!(
+                    !program.command.is_empty(),
+                    "policy.command is empty: write it as [python3, policy.py]"
+                );
+                ("policy", (Scaler::Program(program.clone()), program.min_replicas, program.max_replicas))
+            }
+            (None, None, None, None, Some(hindsight)) => {
+                let lead = hindsight.lead.as_ref().map(|lead| duration(&lead.0, "hindsight.lead"));
+                ("hindsight", (Scaler::Hindsight { lead: lead.transpose()? }, 1, u32::MAX))
+            }
+            _ => bail!("set exactly one of room.replicas, room.autoscaling, hpa, policy and hindsight"),
+        };
+    ensure!((1..=max).contains(&min), "{field}: minReplicas must be from 1 to maxReplicas");
+    let min = min.max(autoscaling::required_nodes(room));
+    Ok((scaler, min, max.max(min)))
+}
+
+impl Arm {
+    pub(super) fn of(spec: &ChatExperimentSpec, arm: &api::Arm) -> Result<Self> {
+        let mut written = spec.room.clone();
+        merge(&mut written, &arm.room);
+        let mut complete = written.clone();
+        complete.entry("mode").or_insert_with(|| json!({"stateless": {"store": {"managed": {}}}}));
+        let capacity = complete.get("node").and_then(|node| node.get("maxConnections"));
+        ensure!(
+            capacity.is_some(),
+            "room.node.maxConnections is missing: the number of clients that a node accepts"
+        );
+        let room: ChatRoomSpec = strict(Value::Object(complete), "room.")?;
+        let capacity = room.node.max_connections;
+        ensure!(capacity > 0, "room.node.maxConnections must be at least 1");
+        let (scaler, min, max) = scaler(&room, arm)?;
+        let cpu_limit = match room.node.resources.limits.get("cpu") {
+            None => None,
+            Some(cpu) => Some(
+                quantity::millicores(cpu).context("room.node.resources.limits.cpu is no amount of CPU")?,
+            ),
+        };
+        let has_kills = spec.faults.iter().any(|fault| fault.kill_nodes.is_some());
+        let start_time = arm.node_start.as_ref().or(spec.node_start.as_ref()).map(start_time).transpose()?;
+        let name = arm.name.clone();
+        Ok(Self { name, room, written, scaler, min, max, capacity, cpu_limit, start_time, has_kills })
+    }
+
+    pub(crate) fn is_stateful(&self) -> bool {
+        matches!(self.room.mode, Mode::Stateful(_))
+    }
+
+    /// The paths of all fields of the room that the experiment sets.
+    pub(crate) fn fields(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        self.written.iter().for_each(|(key, value)| fields(key, value, &mut found));
+        found
+    }
 }

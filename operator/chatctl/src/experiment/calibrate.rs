@@ -5,20 +5,20 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anstream::{eprintln, println};
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use operator::api::Slo;
 use tokio::time::sleep;
 
 use super::{
-    file::{Arm, MAX_CLIENTS, Scaler},
-    host,
+    arm::{Arm, Scaler},
+    file, host,
+    limits::{self, MAX_CLIENTS},
     load::Load,
     local_room::LocalRoom,
     place::Room,
     population::{self, Population},
-    read,
-    results::{Sample, is_kept},
+    scaling::{ASSUMED_START, Trial},
 };
 
 #[derive(Args)]
@@ -44,10 +44,10 @@ const PRECISION: u32 = 10;
 const MIN_IDLE_PERCENT: f64 = 10.0;
 
 pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
-    let experiment = read(&options.file)?;
-    experiment.check_without_cluster()?;
-    let slo = experiment.spec.slo.as_ref().context(
-        "spec.slo is missing: the service that clients should get, such as {acknowledgedWithinMilliseconds: 100}",
+    let experiment = file::read(&options.file)?;
+    limits::needs_no_cluster(&experiment)?;
+    let within = experiment.spec.slo.as_ref().and_then(|slo| slo.acknowledged_within_milliseconds).context(
+        "spec.slo has no delay: write the service that clients should get, such as {acknowledgedWithinMilliseconds: 100}",
     )?;
     let arm = match &options.arm {
         None => &experiment.arms[0],
@@ -58,16 +58,22 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
             .with_context(|| format!("--arm: the experiment has no arm {name:?}"))?,
     };
     let program = host::chat_node(options.chat_node.as_deref())?;
-    let one_node = Arm { scaler: Scaler::Fixed(1), capacity: MAX_CLIENTS, ..arm.clone() };
-    let room = LocalRoom::start(&program, &one_node).await?;
-    let population = Population::new(room.endpoints(), &experiment.load);
-    let mut trial = Trial { room, population, slo };
-    let found = trial.search(experiment.load.channel_size).await?;
-    let violations = trial.population.check().await?.violations;
+    let nodes = operator::autoscaling::required_nodes(&arm.room);
+    let smallest =
+        Arm { scaler: Scaler::Fixed, min: nodes, max: nodes, capacity: MAX_CLIENTS, ..arm.clone() };
+    let demand = &experiment.load.demand(experiment.seed(1));
+    let trial =
+        Trial { experiment: &experiment, arm: &smallest, repeat: 1, demand, start_time: ASSUMED_START };
+    let room = LocalRoom::start(&program, &trial).await?;
+    let population = Population::new(room.endpoints(), &experiment.load, trial.seed());
+    let mut search = Search { room, population, within };
+    let mut found = search.find(experiment.load.channel_size).await?;
+    found.clients /= nodes;
+    let violations = search.population.check().await?.violations;
     if !violations.is_empty() {
         bail!("{} messages were lost, duplicated or reordered: {}", violations.len(), violations[0]);
     }
-    println!("{}", found.describe(arm, &experiment.load, slo));
+    println!("{}", found.describe(arm, &experiment.load, within));
     Ok(())
 }
 
@@ -80,16 +86,17 @@ struct Found {
     host_was_busy: bool,
 }
 
-/// A room with one node, and the clients that try it.
-struct Trial<'a> {
+/// The smallest room, and the clients that try it.
+struct Search {
     room: LocalRoom,
     population: Population,
-    slo: &'a Slo,
+    /// Milliseconds in which messages have to be acknowledged.
+    within: u32,
 }
 
-impl Trial<'_> {
+impl Search {
     /// Doubles the number of channels until the objective is missed, and then looks between the last two.
-    async fn search(&mut self, channel_size: u32) -> Result<Found> {
+    async fn find(&mut self, channel_size: u32) -> Result<Found> {
         let most = population::raise_limit(MAX_CLIENTS) / channel_size;
         let (mut kept, mut missed, mut host_was_busy) = (0, None, false);
         loop {
@@ -120,10 +127,9 @@ impl Trial<'_> {
             let second = Instant::now();
             sleep(Duration::from_secs(1)).await;
             self.room.observe().await?;
-            let experience = self.population.experience(second);
-            let sample = Sample::new(start.elapsed(), self.population.len(), &experience, &self.room.nodes());
-            missed += usize::from(!is_kept(self.slo, &sample));
-            slowest = slowest.max(sample.p99_ms);
+            let totals = self.population.experience(second).totals(start.elapsed(), &self.room.nodes());
+            missed += usize::from(!totals.keeps(Some(self.within)));
+            slowest = slowest.max(totals.p99_ms);
         }
         let cores = std::thread::available_parallelism()?.get() as f64;
         let idle = (idle_time()? - before).as_secs_f64() / start.elapsed().as_secs_f64();
@@ -141,9 +147,9 @@ fn idle_time() -> Result<Duration> {
 }
 
 impl Found {
-    fn describe(&self, arm: &Arm, load: &Load, slo: &Slo) -> String {
+    fn describe(&self, arm: &Arm, load: &Load, within: u32) -> String {
         let cpu = arm.cpu_limit.map(|cpu| format!(" with {cpu}m of CPU")).unwrap_or_default();
-        let (name, within) = (&arm.name, slo.acknowledged_within_milliseconds);
+        let name = &arm.name;
         let conditions = format!(
             "channels of {} with {} messages per second, 99 of 100 acknowledged within {within} ms",
             load.channel_size, load.messages_per_second

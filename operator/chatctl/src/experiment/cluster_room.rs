@@ -1,5 +1,5 @@
 //! A ChatRoom of a cluster. The operator scales it, or a HorizontalPodAutoscaler; only autoscalers on
-//! connections are emulated, because clusters have no such metric by themselves.
+//! connections are emulated, because clusters have no such metric by themselves. Each begins with the load.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -7,8 +7,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use autoscaler::{Load, Observation};
 use clients::endpoints::Endpoints;
 use contract::{config, metrics, ports, process::MAY_CRASH_VARIABLE};
+use elasticity::sample::Node;
 use futures::future::join_all;
 use harness::{Deadline, admin::Admin};
 use k8s_openapi::{
@@ -36,10 +38,11 @@ use tokio::{net::lookup_host, time::sleep};
 
 use super::{
     admin::ask,
+    arm::{Arm, Scaler},
     conditions,
-    file::{Arm, Hpa, HpaTarget, Scaler},
-    hpa::EmulatedHpa,
-    place::{Node, Room},
+    hpa::Target,
+    place::Room,
+    scaling::{Scaling, Trial},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,15 +64,17 @@ pub(crate) struct ClusterRoom {
     nodes: Vec<Node>,
     /// When the API server last told which pods there are.
     seen: Instant,
-    emulated: Option<EmulatedHpa>,
+    arm: Arm,
+    scaling: Scaling,
     replicas: u32,
 }
 
 /// The ChatRoom of an arm, with the settings that an experiment needs.
-fn chat_room(arm: &Arm, name: &str, experiment: &str, owner: &OwnerReference) -> ChatRoom {
-    let mut spec = arm.room.clone();
-    let first = i32::try_from(arm.scaler.first()).unwrap_or(i32::MAX);
-    spec.replicas.get_or_insert(first);
+fn chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &OwnerReference) -> ChatRoom {
+    let arm = trial.arm;
+    let replicas = Some(i32::try_from(trial.first_size()).unwrap_or(i32::MAX));
+    // An autoscaler would shrink the room before its clients are there.
+    let mut spec = ChatRoomSpec { replicas, autoscaling: None, ..arm.room.clone() };
     // All clients come from one pod, also those that return to a full node.
     spec.node.max_connections_per_address = config::MAX_CONNECTIONS;
     if let Mode::Stateful(stateful) = &mut spec.mode {
@@ -117,51 +122,24 @@ impl ClusterRoom {
         client: &Client,
         namespace: &str,
         (name, experiment, owner): (&str, &str, &OwnerReference),
-        arm: &Arm,
+        trial: &Trial<'_>,
         progress: impl AsyncFn(&str),
     ) -> Result<Self> {
+        let arm = trial.arm;
         let rooms = Api::<ChatRoom>::namespaced(client.clone(), namespace);
-        let room = chat_room(arm, name, experiment, owner);
+        let room = chat_room(trial, name, experiment, owner);
         let created = rooms.create(&PostParams::default(), &room).await;
-        let created = created.map_err(plain).with_context(|| format!("cannot create the ChatRoom {name}"))?;
-        let deadline = Deadline::after(READY_WITHIN);
-        loop {
-            let room = rooms
-                .get(name)
-                .await
-                .map_err(plain)
-                .with_context(|| format!("cannot read the ChatRoom {name}"))?;
-            let status = room.status.unwrap_or_default();
-            let is_true = |type_| find(&status.conditions, type_).is_some_and(|found| found.status == "True");
-            let is_current = Some(status.observed_generation) == room.metadata.generation;
-            if is_current && is_true(condition_types::READY) && !is_true(condition_types::RECONCILING) {
-                break;
-            }
-            ensure!(!is_true(condition_types::STALLED), "the ChatRoom {name}: {}", status.message);
-            deadline.check(&format!("the ChatRoom {name} is ready: {}", status.message))?;
-            if !status.message.is_empty() {
-                progress(&format!("{}: {}", arm.name, status.message)).await;
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+        created.map_err(plain).with_context(|| format!("cannot create the ChatRoom {name}"))?;
+        wait_until_ready(&rooms, name, async |text| progress(&format!("{}: {text}", arm.name)).await).await?;
         let port = arm.room.listeners.irc.port;
         let host = format!("{}.{namespace}.svc", names::client_service(name));
         let address =
             lookup_host((host.as_str(), port)).await.with_context(|| format!("cannot find {host}"))?;
         let address = address.into_iter().next().with_context(|| format!("{host} has no address"))?;
-        let emulated = match &arm.scaler {
-            Scaler::Hpa(hpa) => match hpa.target {
-                HpaTarget::ConnectionsPerNode(target) => Some(EmulatedHpa::new(hpa, target)),
-                HpaTarget::CpuPercent(percent) => {
-                    create_autoscaler(client, namespace, &created, hpa, percent).await?;
-                    let waits = format!("{}: waiting for the autoscaler's first measurement", arm.name);
-                    wait_for_autoscaler(client, namespace, name, async || progress(&waits).await).await?;
-                    None
-                }
-            },
-            Scaler::Fixed(_) | Scaler::BuiltIn(_) => None,
+        let scaling = match arm.scaler {
+            Scaler::BuiltIn { .. } => Scaling::None,
+            _ => trial.scaling()?,
         };
-        let replicas = arm.scaler.first();
         Ok(Self {
             client: client.clone(),
             namespace: namespace.to_owned(),
@@ -169,20 +147,64 @@ impl ClusterRoom {
             address,
             nodes: Vec::new(),
             seen: Instant::now(),
-            emulated,
-            replicas,
+            arm: arm.clone(),
+            scaling,
+            replicas: trial.first_size(),
         })
     }
 
-    async fn exists(&self) -> bool {
-        let rooms = Api::<ChatRoom>::namespaced(self.client.clone(), &self.namespace);
-        !matches!(rooms.get_metadata(&self.name).await, Err(kube::Error::Api(status)) if status.code == 404)
+    fn rooms(&self) -> Api<ChatRoom> {
+        Api::namespaced(self.client.clone(), &self.namespace)
+    }
+
+    /// The room, unless it was deleted, and its pods.
+    async fn look(&self) -> Result<(Option<ChatRoom>, Vec<Pod>)> {
+        let rooms = self.rooms();
+        let (room, pods) = tokio::join!(rooms.get_opt(&self.name), self.pods());
+        Ok((room.map_err(plain).with_context(|| format!("cannot read the ChatRoom {}", self.name))?, pods?))
     }
 
     async fn pods(&self) -> Result<Vec<Pod>> {
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
         let of_room = ListParams::default().labels(&names::selector_text(&self.name));
         Ok(pods.list(&of_room).await.map_err(plain).context("cannot list the pods of the room")?.items)
+    }
+}
+
+fn is_true(room: &ChatRoom, type_: &str) -> bool {
+    let found = room.status.as_ref().and_then(|status| find(&status.conditions, type_));
+    found.is_some_and(|found| found.status == "True")
+}
+
+/// Fails if the operator cannot go on with the room. Returns what it says about it.
+fn message(room: &ChatRoom) -> Result<&str> {
+    let message = room.status.as_ref().map_or("", |status| &status.message);
+    ensure!(!is_true(room, condition_types::STALLED), "the ChatRoom {}: {message}", room.name_any());
+    Ok(message)
+}
+
+async fn wait_until_ready(rooms: &Api<ChatRoom>, name: &str, progress: impl AsyncFn(&str)) -> Result<()> {
+    let deadline = Deadline::after(READY_WITHIN);
+    loop {
+        let room = rooms
+            .get(name)
+            .await
+            .map_err(plain)
+            .with_context(|| format!("cannot read the ChatRoom {name}"))?;
+        let is_current =
+            room.status.as_ref().map(|status| status.observed_generation) == room.metadata.generation;
+        if is_current
+            && is_true(&room, condition_types::READY)
+            && !is_true(&room, condition_types::RECONCILING)
+        {
+            return Ok(());
+        }
+        let message = message(&room)?;
+        deadline.check(&format!("the ChatRoom {name} is ready: {message}"))?;
+        if !message.is_empty() {
+            progress(message).await;
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -199,15 +221,39 @@ impl Room for ClusterRoom {
         Endpoints::fixed(vec![self.address])
     }
 
+    async fn begin(&mut self, progress: impl AsyncFn(&str)) -> Result<()> {
+        let Self { client, namespace, name, arm, .. } = &*self;
+        if let Some(autoscaling) = &arm.room.autoscaling {
+            let patch = Patch::Merge(json!({"spec": {"autoscaling": autoscaling}}));
+            let patched = self.rooms().patch(name, &PatchParams::default(), &patch).await;
+            patched
+                .map_err(plain)
+                .with_context(|| format!("cannot give the ChatRoom {name} its autoscaler"))?;
+        }
+        if let Scaler::Hpa(hpa) = &arm.scaler
+            && matches!(hpa.target, Target::CpuPercent(_))
+        {
+            let room = self.rooms().get(name).await.map_err(plain);
+            let room = room.with_context(|| format!("cannot read the ChatRoom {name}"))?;
+            create_autoscaler(client, namespace, &room, hpa.spec(arm.min, arm.max)).await?;
+            let waits = format!("{}: waiting for the autoscaler's first measurement", arm.name);
+            wait_for_autoscaler(client, namespace, name, async || progress(&waits).await).await?;
+        }
+        Ok(())
+    }
+
     async fn observe(&mut self) -> Result<()> {
-        let pods = match self.pods().await {
-            Ok(pods) => pods,
+        let (room, pods) = match self.look().await {
+            Ok(seen) => seen,
             // A short failure of the API server says nothing about the room.
             Err(_) if self.seen.elapsed() < UNSEEN_FOR => return Ok(()),
             Err(error) => return Err(error),
         };
         self.seen = Instant::now();
-        ensure!(!pods.is_empty() || self.exists().await, "somebody deleted the ChatRoom {}", self.name);
+        let room = room.with_context(|| format!("somebody deleted the ChatRoom {}", self.name))?;
+        message(&room)?;
+        self.replicas =
+            room.spec.replicas.and_then(|replicas| replicas.try_into().ok()).unwrap_or(self.replicas);
         let has_ended = |pod: &Pod| {
             let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
             matches!(phase, Some("Failed" | "Succeeded"))
@@ -216,7 +262,7 @@ impl Room for ClusterRoom {
         let counts = join_all(running.iter().map(|pod| connections(pod))).await;
         let before = std::mem::take(&mut self.nodes);
         for (pod, connections) in running.into_iter().zip(counts) {
-            let name = pod.name_any();
+            let name = pod.name_any().into();
             // A node that is slow to answer still has its clients.
             let known = || before.iter().find(|node| node.name == name).map(|node| node.connections);
             self.nodes.push(Node {
@@ -232,17 +278,24 @@ impl Room for ClusterRoom {
         self.nodes.clone()
     }
 
+    fn replicas(&self) -> u32 {
+        self.replicas
+    }
+
     async fn scale(&mut self, now: Duration) -> Result<()> {
-        let Some(hpa) = &mut self.emulated else { return Ok(()) };
-        let serving = self.nodes.iter().filter(|node| node.serves);
-        let connections: Vec<u32> = serving.map(|node| node.connections).collect();
-        let replicas = hpa.decide(self.replicas, &connections, now);
+        let load =
+            |node: &Node| node.serves.then(|| Load { connections: node.connections, ..Load::default() });
+        let observation = Observation {
+            replicas: self.replicas,
+            nodes: self.nodes.iter().map(load).collect(),
+            is_well: self.nodes.iter().all(|node| node.serves),
+        };
+        let replicas = self.scaling.decide(&observation, now)?;
         if replicas == self.replicas {
             return Ok(());
         }
-        let rooms = Api::<ChatRoom>::namespaced(self.client.clone(), &self.namespace);
         let patch = Patch::Merge(json!({"spec": {"replicas": replicas}}));
-        rooms
+        self.rooms()
             .patch_scale(&self.name, &PatchParams::default(), &patch)
             .await
             .map_err(plain)
@@ -268,7 +321,7 @@ impl Room for ClusterRoom {
     async fn kill(&mut self, nodes: u32) -> Result<bool> {
         let chosen: Vec<&Node> = self.nodes.iter().filter(|node| node.serves).take(nodes as usize).collect();
         let all = self.pods().await?;
-        let doomed = all.iter().filter(|pod| chosen.iter().any(|node| node.name == pod.name_any()));
+        let doomed = all.iter().filter(|pod| chosen.iter().any(|node| *node.name == pod.name_any()));
         // Older nodes do not know the route.
         let crashes = doomed.filter_map(admin_address).map(|admin| ask(admin, Admin::crash));
         let have_crashed = join_all(crashes).await.into_iter().all(|has_crashed| has_crashed);
@@ -304,27 +357,13 @@ pub(crate) async fn delete(client: &Client, namespace: &str, name: &str) -> Resu
     }
 }
 
-async fn create_autoscaler(
-    client: &Client,
-    namespace: &str,
-    room: &ChatRoom,
-    hpa: &Hpa,
-    percent: u32,
-) -> Result<()> {
+async fn create_autoscaler(client: &Client, namespace: &str, room: &ChatRoom, mut spec: Value) -> Result<()> {
     let name = room.name_any();
-    let autoscaler: HorizontalPodAutoscaler = serde_json::from_value(json!({
-        "metadata": {"name": name, "ownerReferences": [room.owner_ref(&())]},
-        "spec": {
-            "scaleTargetRef": {"apiVersion": ChatRoom::api_version(&()), "kind": ChatRoom::kind(&()), "name": name},
-            "minReplicas": hpa.min,
-            "maxReplicas": hpa.max,
-            "metrics": [{
-                "type": "Resource",
-                "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": percent}},
-            }],
-            "behavior": {"scaleDown": {"stabilizationWindowSeconds": hpa.stabilization.as_secs()}},
-        },
-    }))?;
+    spec["scaleTargetRef"] =
+        json!({"apiVersion": ChatRoom::api_version(&()), "kind": ChatRoom::kind(&()), "name": name});
+    let metadata = json!({"name": name, "ownerReferences": [room.owner_ref(&())]});
+    let autoscaler: HorizontalPodAutoscaler =
+        serde_json::from_value(json!({"metadata": metadata, "spec": spec}))?;
     let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), namespace);
     let created = api.create(&PostParams::default(), &autoscaler).await;
     created

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 
 use released::data;
 
-use super::{ASSUMED_START, file::parse, report, results::Results, simulation::simulate};
+use super::{file::parse, report, results::Results, simulation::tests::simulated};
 
 /// Fields that the examples leave out.
 const OTHER_FIELDS: &str = "\
@@ -36,11 +36,14 @@ fn experiments_of_every_release_are_still_accepted() {
     for release in released::releases() {
         release.write("experiments/other-fields.yaml", OTHER_FIELDS);
         for example in fs::read_dir(&examples).unwrap().map(|file| file.unwrap()) {
+            if example.path().extension().is_none_or(|extension| extension != "yaml") {
+                continue;
+            }
             let text = fs::read_to_string(example.path()).unwrap();
             release.write(&format!("experiments/{}", example.file_name().display()), &text);
         }
         for (file, text) in release.samples("experiments") {
-            let parsed = parse(&text);
+            let parsed = parse(&text, &examples);
             assert!(parsed.is_ok(), "{file} of {} is rejected now: {parsed:?}", release.version);
             accepted += 1;
         }
@@ -50,7 +53,7 @@ fn experiments_of_every_release_are_still_accepted() {
 
 #[test]
 fn results_of_every_release_are_still_read_and_written() {
-    let mut results = simulate(&parse(OTHER_FIELDS).unwrap(), ASSUMED_START);
+    let mut results = simulated(&parse(OTHER_FIELDS, Path::new(".")).unwrap());
     results.cores = 2;
     results.runs[0].samples.truncate(1);
     let today = serde_json::to_string_pretty(&results).unwrap() + "\n";

@@ -1,20 +1,15 @@
 //! Runs experiments on this host, and writes their results to a directory.
 
 use std::{
-    env, fs,
+    env,
     path::{Path, PathBuf},
 };
 
+use anstream::eprintln;
 use anyhow::{Context, Result, bail};
 use harness::process::find_program;
 
-use super::{
-    file::Arm,
-    local_room::LocalRoom,
-    place::Place,
-    report,
-    results::{self, Results},
-};
+use super::{local_room::LocalRoom, output, place::Place, results::Results, scaling::Trial};
 
 pub(crate) struct Host {
     /// The program `chat-node`.
@@ -25,7 +20,7 @@ pub(crate) struct Host {
 impl Host {
     pub(crate) fn new(program: Option<&Path>, out: &Path) -> Result<Self> {
         let program = chat_node(program)?;
-        create(out)?;
+        output::prepare_for_runs(out)?;
         Ok(Self { program, out: out.to_owned() })
     }
 }
@@ -33,8 +28,8 @@ impl Host {
 impl Place for Host {
     type Room = LocalRoom;
 
-    async fn start_room(&self, arm: &Arm) -> Result<LocalRoom> {
-        LocalRoom::start(&self.program, arm).await
+    async fn start_room(&self, trial: &Trial<'_>) -> Result<LocalRoom> {
+        LocalRoom::start(&self.program, trial).await
     }
 
     async fn progress(&self, text: &str) {
@@ -42,32 +37,8 @@ impl Place for Host {
     }
 
     async fn save(&self, results: &Results) -> Result<()> {
-        write(results, &self.out)
+        output::write(results, &self.out)
     }
-}
-
-fn create(directory: &Path) -> Result<()> {
-    fs::create_dir_all(directory)
-        .with_context(|| format!("cannot create the directory {}", directory.display()))
-}
-
-/// Writes all files of an experiment.
-pub(crate) fn write(results: &Results, out: &Path) -> Result<()> {
-    create(out)?;
-    for (name, text) in files(results)? {
-        let file = out.join(name);
-        fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
-    }
-    Ok(())
-}
-
-/// Name and content of each file with results.
-pub(crate) fn files(results: &Results) -> Result<[(&'static str, String); 3]> {
-    Ok([
-        (results::FILE, serde_json::to_string_pretty(results)? + "\n"),
-        ("samples.csv", results.csv()),
-        (report::FILE, report::html(results)),
-    ])
 }
 
 /// The program in `given`, beside this one, or in the PATH.

@@ -1,136 +1,156 @@
-//! An emulated HorizontalPodAutoscaler on connections: the algorithm of Kubernetes' horizontal controller with
-//! its default settings. A test compares it with the decisions of a real one.
+//! The HorizontalPodAutoscaler of an arm: as settings of the emulated one, and as Kubernetes takes it.
 
-use std::{collections::VecDeque, time::Duration};
+use std::time::Duration;
 
-use super::file::Hpa;
+use anyhow::{Context, Result, bail, ensure};
+use elasticity::hpa::{Amount, Behavior, Metric, Rules, Select, Settings, StepPolicy};
+use operator::{
+    api::{self, HpaMetric, HpaPolicyType, HpaSelect, Tolerance},
+    quantity,
+};
+use serde_json::{Value, json};
 
-/// `--horizontal-pod-autoscaler-sync-period`.
-const SYNC_PERIOD: Duration = Duration::from_secs(15);
-/// `--horizontal-pod-autoscaler-tolerance`.
-const TOLERANCE: f64 = 0.1;
-/// `periodSeconds` of the default policies.
-const POLICY_PERIOD: Duration = Duration::from_secs(15);
+use super::file::duration;
+
+const MAX_WINDOW: Duration = Duration::from_secs(3_600);
+const MAX_PERIOD_SECONDS: u32 = 1_800;
 
 #[derive(Clone, Debug)]
-pub(crate) struct EmulatedHpa {
-    settings: Hpa,
-    connections_per_node: u32,
-    next_sync: Duration,
-    /// The number of nodes that the connections needed at each sync.
-    recommendations: VecDeque<(Duration, u32)>,
-    /// How each decision changed the number of replicas.
-    changes: VecDeque<(Duration, i64)>,
+pub(crate) struct Hpa {
+    pub(crate) target: Target,
+    metric: Metric,
+    behavior: Option<Behavior>,
+    /// The same as it was written, for a real one.
+    written_behavior: Option<Value>,
 }
 
-impl EmulatedHpa {
-    /// `connections_per_node` is the `averageValue` of its metric.
-    pub(crate) fn new(settings: &Hpa, connections_per_node: u32) -> Self {
-        Self {
-            settings: *settings,
-            connections_per_node,
-            next_sync: SYNC_PERIOD,
-            recommendations: VecDeque::new(),
-            changes: VecDeque::new(),
-        }
-    }
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Target {
+    /// A HorizontalPodAutoscaler of the cluster.
+    CpuPercent(u32),
+    /// An emulated one.
+    ConnectionsPerNode(u32),
+}
 
-    /// Returns the number of replicas to set. `connections` are those of the ready pods.
-    pub(crate) fn decide(&mut self, replicas: u32, connections: &[u32], now: Duration) -> u32 {
-        if now < self.next_sync || connections.is_empty() {
-            return replicas;
-        }
-        self.next_sync = now + SYNC_PERIOD;
-        self.sync(replicas, connections.iter().sum(), connections.len(), now)
-    }
-
-    fn sync(&mut self, replicas: u32, total: u32, ready: usize, now: Duration) -> u32 {
-        let Hpa { min, max, stabilization, target: _ } = self.settings;
-        let ratio = f64::from(total) / (ready as f64 * f64::from(self.connections_per_node));
-        let needed = if (ratio - 1.0).abs() <= TOLERANCE {
-            replicas
-        } else {
-            total.div_ceil(self.connections_per_node)
+impl Hpa {
+    pub(super) fn of(written: &api::Hpa) -> Result<Self> {
+        let target = match (written.cpu_percent, written.connections_per_node) {
+            (Some(percent), None) if percent > 0 => Target::CpuPercent(percent),
+            (None, Some(connections)) if connections > 0 => Target::ConnectionsPerNode(connections),
+            _ => bail!("hpa: set exactly one of cpuPercent and connectionsPerNode, to at least 1"),
         };
-        self.recommendations.retain(|(at, _)| now.saturating_sub(*at) < stabilization);
-        self.recommendations.push_back((now, needed));
-        let highest = self.recommendations.iter().map(|(_, needed)| *needed).max().unwrap_or(needed);
-        let wanted = if needed > replicas { needed } else { highest.min(replicas) };
-        let decided = wanted.min(self.most(replicas, now)).clamp(min, max);
-        if decided != replicas {
-            self.changes.push_back((now, i64::from(decided) - i64::from(replicas)));
+        let metric = match (written.metric_type, target) {
+            (Some(_), Target::CpuPercent(_)) => {
+                bail!("hpa.metricType is that of connectionsPerNode: remove it")
+            }
+            (Some(HpaMetric::Pods), _) => Metric::Pods,
+            (Some(HpaMetric::External) | None, _) => Metric::External,
+        };
+        let window = duration(&written.scale_down_stabilization.0, "hpa.scaleDownStabilization")?;
+        ensure!(window <= MAX_WINDOW, "hpa.scaleDownStabilization is at most 1h");
+        let mut behavior = Behavior::default();
+        if written.without_behavior {
+            ensure!(
+                written.behavior.is_none() && window == behavior.down.stabilization,
+                "hpa.withoutBehavior leaves nothing to set: remove it, or behavior and scaleDownStabilization"
+            );
+            return Ok(Self { target, metric, behavior: None, written_behavior: None });
         }
-        decided
+        let is_in_behavior =
+            written.behavior.as_ref().and_then(|own| own.scale_down.as_ref()?.stabilization_window_seconds);
+        ensure!(
+            is_in_behavior.is_none() || window == behavior.down.stabilization,
+            "hpa: scaleDownStabilization and behavior.scaleDown.stabilizationWindowSeconds are the same setting: remove one"
+        );
+        behavior.down.stabilization = window;
+        let mut for_kubernetes =
+            written.behavior.as_ref().map_or_else(|| json!({}), |behavior| json!(behavior));
+        let own = written.behavior.as_ref();
+        for (name, rules, own) in [
+            ("scaleUp", &mut behavior.up, own.and_then(|own| own.scale_up.as_ref())),
+            ("scaleDown", &mut behavior.down, own.and_then(|own| own.scale_down.as_ref())),
+        ] {
+            own.map(|own| apply(own, rules)).transpose().with_context(|| format!("hpa.behavior.{name}"))?;
+        }
+        for_kubernetes["scaleDown"]["stabilizationWindowSeconds"] =
+            behavior.down.stabilization.as_secs().into();
+        Ok(Self { target, metric, behavior: Some(behavior), written_behavior: Some(for_kubernetes) })
     }
 
-    /// At most twice the replicas that there were a period ago, or four more, whichever is larger.
-    fn most(&mut self, replicas: u32, now: Duration) -> u32 {
-        // A real one sometimes counts a change of exactly a period ago, and sometimes not.
-        self.changes.retain(|(at, _)| now.saturating_sub(*at) < POLICY_PERIOD);
-        let changed: i64 = self.changes.iter().map(|(_, change)| change).sum();
-        let before = u32::try_from(i64::from(replicas) - changed).unwrap_or_default();
-        (2 * before).max(before + 4).max(replicas)
+    /// `None` for one that is not emulated.
+    pub(crate) fn settings(&self, min: u32, max: u32) -> Option<Settings> {
+        let Target::ConnectionsPerNode(target) = self.target else { return None };
+        Some(Settings { min, max, target, metric: self.metric, behavior: self.behavior.clone() })
+    }
+
+    /// The average number of connections that a node must exceed before the room grows.
+    pub(crate) fn grows_above(&self) -> Option<f64> {
+        let Target::ConnectionsPerNode(target) = self.target else { return None };
+        let tolerance = self.behavior.clone().unwrap_or_default().up.tolerance;
+        Some(f64::from(target) * (1.0 + tolerance))
+    }
+
+    /// The spec of a HorizontalPodAutoscaler, but for its `scaleTargetRef`.
+    pub(crate) fn spec(&self, min: u32, max: u32) -> Value {
+        let average = |name: &str, connections: u32| json!({"metric": {"name": name}, "target": {"type": "AverageValue", "averageValue": connections.to_string()}});
+        let metric = match (self.target, self.metric) {
+            (Target::CpuPercent(percent), _) => json!({
+                "type": "Resource",
+                "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": percent}},
+            }),
+            (Target::ConnectionsPerNode(connections), Metric::Pods) => {
+                json!({"type": "Pods", "pods": average(contract::metrics::CONNECTIONS, connections)})
+            }
+            (Target::ConnectionsPerNode(connections), Metric::External) => {
+                let mut external = average("chatroom_operator_room_connections", connections);
+                external["metric"]["selector"] = json!({"matchLabels": {"chatroom": "NAME"}});
+                json!({"type": "External", "external": external})
+            }
+        };
+        let mut spec = json!({"minReplicas": min, "maxReplicas": max, "metrics": [metric]});
+        if let Some(behavior) = &self.written_behavior {
+            spec["behavior"] = behavior.clone();
+        }
+        spec
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::{super::file::HpaTarget, *};
-
-    fn hpa(stabilization: u64) -> EmulatedHpa {
-        let target = HpaTarget::ConnectionsPerNode(100);
-        EmulatedHpa::new(&Hpa { min: 1, max: 30, target, stabilization: at(stabilization) }, 100)
+/// Replaces the defaults by what is written.
+fn apply(written: &api::HpaRules, rules: &mut Rules) -> Result<()> {
+    let api::HpaRules { stabilization_window_seconds, select_policy, policies, tolerance } = written;
+    if let Some(seconds) = stabilization_window_seconds {
+        rules.stabilization = Duration::from_secs((*seconds).into());
+        ensure!(rules.stabilization <= MAX_WINDOW, "stabilizationWindowSeconds is at most 3600");
     }
-
-    fn at(seconds: u64) -> Duration {
-        Duration::from_secs(seconds)
+    rules.select = match select_policy {
+        Some(HpaSelect::Max) | None => Select::Max,
+        Some(HpaSelect::Min) => Select::Min,
+        Some(HpaSelect::Disabled) => Select::Disabled,
+    };
+    if let Some(policies) = policies {
+        ensure!(!policies.is_empty(), "policies is empty: leave it out for Kubernetes' defaults");
+        rules.policies = policies.iter().map(policy).collect::<Result<_>>()?;
     }
-
-    /// Made by kube-controller-manager 1.37.1 and KEDA 2.21, with a sync every 5 s, for a metric that a program set.
-    const REAL_DECISIONS: &str = include_str!("hpa-decisions.csv");
-
-    #[test]
-    fn it_decides_as_a_real_one() {
-        let target = HpaTarget::ConnectionsPerNode(10);
-        let mut hpa = EmulatedHpa::new(&Hpa { min: 1, max: 25, target, stabilization: at(30) }, 10);
-        for line in REAL_DECISIONS.lines().skip(1) {
-            let numbers: Vec<f64> = line.split(',').map(|number| number.parse().unwrap()).collect();
-            let (now, connections) = (Duration::from_secs_f64(numbers[0]), numbers[1] as u32);
-            let (replicas, decided) = (numbers[2] as u32, numbers[3] as u32);
-            // It notes its changes a little later than it measures, which matters if that was a period ago.
-            let mut late = hpa.clone();
-            late.changes.iter_mut().for_each(|(at, _)| *at += Duration::from_millis(20));
-            let fits =
-                |hpa: &mut EmulatedHpa| hpa.sync(replicas, connections, replicas as usize, now) == decided;
-            hpa = [hpa, late].into_iter().find_map(|mut hpa| fits(&mut hpa).then_some(hpa)).expect(line);
-        }
-        assert_eq!(REAL_DECISIONS.lines().count(), 68);
+    if let Some(tolerance) = tolerance {
+        let part = match tolerance {
+            Tolerance::Number(part) => Some(*part),
+            Tolerance::Text(text) => text.parse().ok().or_else(|| Some(quantity::milli(text)? as f64 / 1e3)),
+        };
+        let part = part.filter(|part| *part >= 0.0 && part.is_finite());
+        rules.tolerance = part.context("tolerance must be a number from 0 on, such as 0.05 for 5%")?;
     }
+    Ok(())
+}
 
-    #[test]
-    fn it_decides_every_fifteen_seconds_and_limits_its_steps() {
-        let mut hpa = hpa(300);
-        assert_eq!(hpa.decide(1, &[250], at(14)), 1);
-        assert_eq!(hpa.decide(1, &[250], at(15)), 3);
-        assert_eq!(hpa.decide(3, &[250, 0, 0], at(20)), 3);
-        assert_eq!(hpa.decide(3, &[900, 900, 900], at(30)), 7);
-        assert_eq!(hpa.decide(7, &[900; 7], at(45)), 14);
-    }
-
-    #[test]
-    fn small_differences_change_nothing() {
-        assert_eq!(hpa(300).decide(2, &[109, 109], at(15)), 2);
-        assert_eq!(hpa(300).decide(2, &[111, 111], at(15)), 3);
-        assert_eq!(hpa(0).decide(2, &[91, 91], at(15)), 2);
-    }
-
-    #[test]
-    fn it_shrinks_to_the_highest_recommendation_of_its_window() {
-        let mut hpa = hpa(60);
-        assert_eq!(hpa.decide(8, &[100; 8], at(15)), 8);
-        assert_eq!(hpa.decide(8, &[50; 8], at(30)), 8);
-        assert_eq!(hpa.decide(8, &[10; 8], at(60)), 8);
-        assert_eq!(hpa.decide(8, &[10; 8], at(75)), 4);
-        assert_eq!(hpa.decide(4, &[20; 4], at(90)), 1);
-    }
+fn policy(written: &api::HpaPolicy) -> Result<StepPolicy> {
+    let api::HpaPolicy { type_, value, period_seconds } = *written;
+    ensure!(
+        value > 0 && (1..=MAX_PERIOD_SECONDS).contains(&period_seconds),
+        "a policy has a value of at least 1, and periodSeconds from 1 to {MAX_PERIOD_SECONDS}"
+    );
+    let amount = match type_ {
+        HpaPolicyType::Pods => Amount::Pods(value),
+        HpaPolicyType::Percent => Amount::Percent(value),
+    };
+    Ok(StepPolicy { amount, period: Duration::from_secs(period_seconds.into()) })
 }

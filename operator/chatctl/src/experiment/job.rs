@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anstream::{eprintln, println};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use flate2::{Compression, write::GzEncoder};
@@ -30,11 +31,13 @@ use operator::{
 
 use super::{
     cluster_room::{self, ClusterRoom, plain},
-    file::{Arm, Experiment},
-    host,
+    file::Experiment,
+    limits, output,
     place::Place,
-    results::Results,
-    run_all, table,
+    results::{self, Results},
+    run_all,
+    scaling::Trial,
+    table, thresholds,
 };
 
 /// Shortest time between two writes of the status.
@@ -115,15 +118,16 @@ impl InCluster {
     /// Returns where the results are.
     async fn run(&self, found: ChatExperiment) -> Result<String> {
         let experiment = Experiment::of(self.experiment.clone(), found.spec)?;
-        experiment.check_clients()?;
-        let mut results = Results::new(&experiment);
+        limits::fits_cluster(&experiment)?;
+        let mut results = Results::new(&experiment, results::intervals(&experiment, experiment.runs()));
         let interrupted = run_all(&experiment, self, &mut results).await;
         let place = format!("the report is in ConfigMap {}", names::experiment_results(&self.experiment));
         let so_far = if results.runs.is_empty() { "there are no results".to_owned() } else { place.clone() };
         let interrupted = interrupted.with_context(|| so_far.clone())?;
         println!("{}", table::summary(&results));
         ensure!(!interrupted, "interrupted: {so_far}");
-        results.failure().map_or(Ok(place.clone()), |failure| bail!("{failure}: {place}"))
+        let failure = results.failure().or_else(|| Some(thresholds::check(&results).err()?.to_string()));
+        failure.map_or(Ok(place.clone()), |failure| bail!("{failure}: {place}"))
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
@@ -157,7 +161,7 @@ impl InCluster {
 impl Place for InCluster {
     type Room = ClusterRoom;
 
-    async fn start_room(&self, arm: &Arm) -> Result<ClusterRoom> {
+    async fn start_room(&self, trial: &Trial<'_>) -> Result<ClusterRoom> {
         let name = {
             let mut state = self.state();
             state.started += 1;
@@ -167,7 +171,7 @@ impl Place for InCluster {
         };
         let names = (name.as_str(), self.experiment.as_str(), &self.job);
         let progress = async |text: &str| self.progress(text).await;
-        ClusterRoom::start(&self.client, &self.namespace, names, arm, progress).await
+        ClusterRoom::start(&self.client, &self.namespace, names, trial, progress).await
     }
 
     async fn progress(&self, text: &str) {
@@ -228,37 +232,21 @@ fn compressed(results: &Results) -> Result<BTreeMap<String, ByteString>> {
         compressed.write_all(text.as_bytes())?;
         Ok((format!("{name}.gz"), ByteString(compressed.finish()?)))
     };
-    host::files(results)?.into_iter().map(compress).collect()
+    output::files(results)?.into_iter().map(compress).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{
-            file::tests::experiment,
-            population::Checked,
-            results::{Run, tests::sample},
-        },
+        super::{file::tests::experiment, simulation::tests::simulated},
         *,
     };
 
     #[test]
     fn results_of_long_experiments_fit_into_a_config_map() {
-        let experiment =
-            experiment(10, "{stages: [{duration: 10s, target: 30}]}", "[{name: one, room: {replicas: 1}}]");
-        let mut results = Results::new(&experiment);
-        for run in 1..=2 {
-            // Numbers that cannot be compressed well.
-            let number = |n: u32| n.wrapping_mul(2_654_435_761).wrapping_add(run) >> 8;
-            let samples = (1..=1_000).map(|n| sample(f64::from(n), number(n), number(n), 1 + number(n) % 9));
-            results.runs.push(Run::new(
-                &experiment.arms[0],
-                None,
-                run,
-                samples.collect(),
-                Checked::default(),
-            ));
-        }
+        // Numbers that cannot be compressed well.
+        let load = "{start: 9000, stages: [{duration: 1h, target: 9000}], visits: {stay: 1s}}";
+        let results = simulated(&experiment(1_000, load, "[{name: fixed, room: {replicas: [9, 10]}}]"));
         let owner = OwnerReference::default();
         let size = |max_bytes| {
             serde_json::to_string(&config_map(&results, &owner, max_bytes).unwrap()).unwrap().len()

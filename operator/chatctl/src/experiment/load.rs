@@ -1,14 +1,19 @@
-//! The number of clients at each time of an experiment: written in stages, or recorded.
+//! The clients of an experiment: their number is written in stages, or recorded.
 
-use std::time::Duration;
+use std::{fmt::Write as _, path::Path, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::jiff::Timestamp;
+use elasticity::demand::{Curve, Demand};
+use k8s_openapi::{apimachinery::pkg::util::intstr::IntOrString, jiff::Timestamp};
+use operator::api;
 
-use self::recorded::{MONDAY, Stages, recorded};
-use super::file::duration;
+use self::recorded::{MONDAY, Recording, Selection, recorded};
+use super::file::{self, duration};
 
 mod recorded;
+
+/// A simulation keeps the clients of each second in memory.
+const MAX_DAYS: u64 = 400;
 
 /// The date at each time of an experiment, for autoscalers with a schedule.
 #[derive(Clone, Copy, Debug)]
@@ -29,155 +34,169 @@ pub(crate) struct Load {
     pub(crate) channel_size: u32,
     /// Messages of each channel.
     pub(crate) messages_per_second: u32,
-    start: u32,
-    stages: Stages,
+    pub(crate) curve: Curve,
+    /// Mean length of a visit, if clients come and go by chance.
+    pub(crate) stay: Option<Duration>,
+    /// What was assumed about a recording.
+    pub(crate) notes: Vec<String>,
+}
+
+/// Replaces `file` by the part of it that is used, so that the experiment needs nothing else. Returns what was
+/// assumed about it.
+pub(super) fn inline_file(written: &mut api::Load, directory: &Path) -> Result<Vec<String>> {
+    let Some(name) = written.file.take() else { return Ok(Vec::new()) };
+    ensure!(
+        written.stages.is_empty() && written.csv.is_none() && written.start == 0,
+        "spec.load: set exactly one of stages, csv and file"
+    );
+    let path = directory.join(&name);
+    let read = || read(&recorded::decode(&file::bytes(&path)?)?, written);
+    let Recording { first, start, stages, mut notes } =
+        read().with_context(|| format!("spec.load.file {name}"))?;
+    let (mut csv, mut at) = (format!("time,clients\n{first},{start}\n"), first);
+    for (duration, clients) in stages {
+        at = at.checked_add(duration)?;
+        writeln!(csv, "{at},{clients}")?;
+    }
+    let scale = written.scale.take().map(|scale| format!(", times {scale}")).unwrap_or_default();
+    let dates = if first == MONDAY { String::new() } else { format!(" from {first} to {at}") };
+    notes.insert(0, format!("The load is that of {name}{dates}{scale}."));
+    (written.csv, written.column, written.from, written.to) = (Some(csv), None, None, None);
+    Ok(notes)
+}
+
+fn scale(written: &api::Load) -> Result<f64> {
+    let scale = written.scale.unwrap_or(1.0);
+    ensure!(scale > 0.0 && scale.is_finite(), "spec.load.scale must be a number above 0");
+    Ok(scale)
+}
+
+fn read(csv: &str, written: &api::Load) -> Result<Recording> {
+    let column = written.column.as_ref().map(|column| match column {
+        IntOrString::Int(number) => number.to_string(),
+        IntOrString::String(heading) => heading.clone(),
+    });
+    let (from, to) = (written.from.as_deref(), written.to.as_deref());
+    recorded(csv, &Selection { column: column.as_deref(), scale: scale(written)?, from, to })
+}
+
+fn in_stages(written: &api::Load) -> Result<Recording> {
+    ensure!(
+        written.column.is_none() && written.from.is_none() && written.to.is_none(),
+        "spec.load: column, from and to select a part of a recording, so they need file or csv"
+    );
+    let scale = scale(written)?;
+    let scaled = |clients: u32| (f64::from(clients) * scale).round() as u32;
+    let stage = |(at, stage): (usize, &api::Stage)| {
+        Ok((duration(&stage.duration.0, &format!("spec.load.stages[{at}].duration"))?, scaled(stage.target)))
+    };
+    let stages = written.stages.iter().enumerate().map(stage).collect::<Result<_>>()?;
+    Ok(Recording { first: MONDAY, start: scaled(written.start), stages, notes: Vec::new() })
 }
 
 impl Load {
-    pub(crate) fn of(written: &operator::api::Load) -> Result<Self> {
-        let operator::api::Load {
-            channel_size,
-            messages_per_second,
-            start,
-            stages,
-            csv,
-            speed,
-            resources: _,
-        } = written;
-        ensure!((2..=100).contains(channel_size), "spec.load.channelSize must be between 2 and 100");
-        ensure!((1..=3).contains(messages_per_second), "spec.load.messagesPerSecond must be between 1 and 3");
-        ensure!(*speed > 0, "spec.load.speed must be at least 1");
-        let (first, start, mut stages) = match csv {
-            None => {
-                let stage = |(at, stage): (usize, &operator::api::Stage)| {
-                    Ok((
-                        duration(&stage.duration.0, &format!("spec.load.stages[{at}].duration"))?,
-                        stage.target,
-                    ))
-                };
-                (MONDAY, *start, stages.iter().enumerate().map(stage).collect::<Result<_>>()?)
-            }
+    pub(crate) fn of(written: &api::Load) -> Result<Self> {
+        let api::Load { channel_size, messages_per_second, speed, .. } = *written;
+        ensure!((2..=100).contains(&channel_size), "spec.load.channelSize must be between 2 and 100");
+        ensure!(
+            (1..=3).contains(&messages_per_second),
+            "spec.load.messagesPerSecond must be between 1 and 3"
+        );
+        ensure!(speed > 0, "spec.load.speed must be at least 1");
+        let Recording { first, start, mut stages, notes } = match &written.csv {
+            None => in_stages(written)?,
             Some(csv) => {
-                ensure!(stages.is_empty() && *start == 0, "spec.load: set exactly one of stages and csv");
-                recorded(csv).context("spec.load.csv")?
+                ensure!(
+                    written.stages.is_empty() && written.start == 0,
+                    "spec.load: set exactly one of stages, csv and file"
+                );
+                read(csv, written).context("spec.load.csv")?
             }
         };
         for (duration, _) in &mut stages {
-            *duration /= *speed;
+            *duration /= speed;
         }
-        let clock = Clock { start: first, speed: *speed };
-        let load = Self {
-            clock,
-            channel_size: *channel_size,
-            messages_per_second: *messages_per_second,
-            start,
-            stages,
-        };
-        ensure!(load.duration() > Duration::ZERO, "spec.load: the load lasts no time");
-        ensure!(load.most_clients() > 0, "spec.load: there is never a client");
-        Ok(load)
+        let curve = Curve { start, stages };
+        ensure!(curve.duration() > Duration::ZERO, "spec.load: the load lasts no time");
+        ensure!(curve.most_clients() > 0, "spec.load: there is never a client");
+        let days = curve.duration().as_secs() / 86_400;
+        ensure!(
+            days < MAX_DAYS,
+            "spec.load: the load lasts {days} days, and the limit is {MAX_DAYS}: select a part with from and to"
+        );
+        let stay = written.visits.as_ref().map(|visits| duration(&visits.stay.0, "spec.load.visits.stay"));
+        let stay = stay.transpose()?.map(|stay| stay / speed);
+        ensure!(
+            stay.is_none_or(|stay| stay >= Duration::from_secs(1)),
+            "spec.load.visits.stay: a visit lasts at least 1s, also when it is divided by speed"
+        );
+        Ok(Self {
+            clock: Clock { start: first, speed },
+            channel_size,
+            messages_per_second,
+            curve,
+            stay,
+            notes,
+        })
     }
 
-    pub(crate) fn most_clients(&self) -> u32 {
-        self.stages.iter().map(|(_, target)| *target).chain([self.start]).max().unwrap_or_default()
-    }
-
-    pub(crate) fn duration(&self) -> Duration {
-        self.stages.iter().map(|(duration, _)| *duration).sum()
-    }
-
-    /// Number of clients at a time since the start.
-    pub(crate) fn clients_at(&self, time: Duration) -> u32 {
-        let mut from = self.start;
-        let mut begin = Duration::ZERO;
-        for (duration, target) in &self.stages {
-            if time < begin + *duration {
-                let part = (time - begin).as_secs_f64() / duration.as_secs_f64();
-                let clients = f64::from(from) + (f64::from(*target) - f64::from(from)) * part;
-                // Between two numbers of clients, so it is one as well.
-                return clients.round() as u32;
-            }
-            (from, begin) = (*target, begin + *duration);
+    pub(crate) fn demand(&self, seed: u64) -> Demand {
+        match self.stay {
+            Some(stay) => Demand::visits(&self.curve, stay, seed),
+            None => Demand::exact(&self.curve),
         }
-        from
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
-    fn load(json: serde_json::Value) -> Result<Load> {
-        Load::of(&serde_json::from_value(json).unwrap())
+    fn clients(written: &api::Load) -> Result<Vec<u32>> {
+        let demand = Load::of(written)?.demand(1);
+        Ok([demand.first].into_iter().chain(demand.seconds.iter().map(|crowd| crowd.clients)).collect())
     }
 
-    fn numbers(csv: &str, speed: u32) -> [u32; 4] {
-        let load = load(serde_json::json!({"csv": csv, "speed": speed})).unwrap();
-        [0, 10, 15, 20].map(|second| load.clients_at(Duration::from_secs(second)))
-    }
-
-    #[test]
-    fn recorded_loads_are_read_as_monitoring_writes_them() {
-        let expected = [100, 200, 150, 100];
-        for csv in [
-            "0,100\n10,200\n20,100\n",
-            "\u{feff}\"Time\";\"chat connections\"\r\n\"1769882400\";\"100\"\r\n\"1769882410\";\"199.6\"\r\n\"1769882420\";\"100\"\r\n",
-            "2026-01-31T18:00:00Z,100\n2026-01-31T18:00:10Z,200\n2026-01-31T18:00:20.000Z,100",
-            "time\tclients\n2026-01-31 18:00:00\t100\n2026-01-31 18:00:10\t2e2\n\n2026-01-31 18:00:20\t100",
-        ] {
-            assert_eq!(numbers(csv, 1), expected, "{csv}");
-        }
-        assert_eq!(numbers("0m,100\n10m,200\n20m,100", 60), expected);
+    fn written(json: Value) -> api::Load {
+        serde_json::from_value(json).unwrap()
     }
 
     #[test]
-    fn numbers_of_dashboards_and_spreadsheets_are_read_as_people_read_them() {
-        for csv in [
-            "sep=,\nTime,Connections\n0,120\n10,\"1,250\"\n20,250.4\n,\n",
-            "Zeit;Anzahl\r0;120\r10;1.250\r20;250,4\r",
-            "0\t120\n10\t1,250\n20\t250",
-            "0;120\n10;1\u{202f}250,2\n20;250",
-            "0;120\n10;1'250\n20;250",
-            "0,120\n10,1.25 K\n20,250",
-            "1769882400000,120\n1769882410000,1250\n1769882420000,250",
-            "2026/01/31 18:00:20,250\n2026/01/31 18:00:10,1250\n2026/01/31 18:00:00,120",
-            "Timestamp,Requests/s,User Count,Name\n0,1.5,120,all\n10,2,1250,all\n20,3,250,all",
-            "2026-10-25T02:59:50+02:00,120\n2026-10-25T02:00:00+01:00,1250\n2026-10-25T02:00:10+01:00,250",
-        ] {
-            assert_eq!(numbers(csv, 1), [120, 1250, 750, 250], "{csv}");
-        }
-        assert_eq!(numbers("0,120.000\n10,199.750\n20,100.125", 1), [120, 200, 150, 100]);
-    }
-
-    #[test]
-    fn what_could_be_misread_is_refused() {
-        for (csv, cause) in [
-            ("Time,node-a,node-b\n0,100,100\n10,100,100", "export their sum"),
-            ("Time,clients\n0,120\n10,1,250", "needs quotes"),
-            ("0;120\n10;1.250", "line 2: the mark in `1.250`"),
-            ("0,120\n10,1.250", "line 2: the mark in `1.250`"),
-            ("0;120\n10;133,333", "line 2: the mark in `133,333`"),
-            ("Time,Online,CPU user %\n0,500,12\n10,900,20", "unclear which"),
-            ("Time,clients,cpu\n0,,5\n10,,7", "line 2: `0,,5` is not"),
-            ("Time,clients,note\n0,120,ok\n10,1,250,ok", "needs quotes"),
-            ("0;1,5\n10;2.5", "line 2: `10;2.5` is not"),
-            ("0,1\n10,2\nTotal,3", "remove titles and totals"),
-            ("t,n\n31.01.2026,1\n01.02.2026,2", "write dates as 2026-01-31"),
-            ("2026-10-25 02:00,3\n2026-10-25 02:30,2\n2026-10-25 02:00,1", "summer time"),
-            ("trace.csv", "not the name of a file"),
-        ] {
-            let error = format!("{:#}", load(serde_json::json!({"csv": csv})).unwrap_err());
-            assert!(error.contains(cause), "{csv}: {error}");
+    fn speed_and_scale_apply_to_stages_and_recordings() {
+        let stages =
+            json!({"start": 10, "stages": [{"duration": "2m", "target": 20}], "speed": 60, "scale": 2});
+        let recording = json!({"csv": "0m,10\n2m,20", "speed": 60, "scale": 2});
+        for load in [stages, recording] {
+            assert_eq!(clients(&written(load)).unwrap(), [20, 30, 40]);
         }
     }
 
     #[test]
-    fn errors_name_the_line() {
-        let error = |csv: &str| format!("{:#}", load(serde_json::json!({"csv": csv})).unwrap_err());
-        assert!(error("0,1\n10,many").contains("line 2: `10,many` is not a time"));
-        assert!(error("10,1\n0,2").contains("line 2: the time is before"));
-        assert!(error("time,clients\n0,3").contains("at least two lines"));
-        assert!(error("0,0\n9,0").contains("never a client"));
-        assert!(error("0,-1\n9,0\n10,1").contains("line 1: `0,-1`"));
+    fn a_part_of_a_file_becomes_a_part_of_the_experiment() {
+        let directory = tempfile::tempdir().unwrap();
+        let table = b"Zeit;G\xE4ste;CPU\r\n31.01.2026 18:00:00;10;1\r\n31.01.2026 18:00:02;;1\r\n31.01.2026 18:00:04;50;1\r\n";
+        std::fs::write(directory.path().join("day.csv"), table).unwrap();
+        let mut load =
+            written(json!({"file": "day.csv", "column": "Gäste", "scale": 10, "from": "1s", "to": "3s"}));
+        let notes = inline_file(&mut load, directory.path()).unwrap();
+        assert!(notes[0].contains("day.csv from 2026-01-31T18:00:01Z"), "{notes:?}");
+        assert_eq!((clients(&load).unwrap(), load.file), (vec![200, 300, 400], None));
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        let stages = json!([{"duration": "1s", "target": 1}]);
+        for (load, cause) in [
+            (json!({"csv": "0,0\n9,0"}), "never a client"),
+            (json!({"stages": stages, "from": "1h"}), "need file or csv"),
+            (json!({"stages": stages, "scale": 0}), "above 0"),
+            (json!({"stages": stages, "visits": {"stay": "0s"}}), "at least 1s"),
+            (json!({"stages": [{"duration": "500d", "target": 1}]}), "500 days"),
+        ] {
+            let error = format!("{:#}", clients(&written(load)).unwrap_err());
+            assert!(error.contains(cause), "{error}");
+        }
     }
 }

@@ -1,105 +1,76 @@
-//! A stateless room whose nodes are processes on this host. It grows and shrinks as in a cluster: a new
-//! node gets clients when it serves, and one that has to go moves its clients first.
+//! A room whose nodes are processes on this host. It grows and shrinks as in a cluster: a new node gets clients when
+//! it serves, and one that has to go hands over its shards and moves its clients first.
 
 use std::{
-    fs,
+    iter,
     path::{Path, PathBuf},
-    process::Command,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
-use autoscaler::{Load, MOVE_INTERVAL};
+use anyhow::{Context, Result};
+use autoscaler::{MOVE_INTERVAL, Observation, Refusals};
 use clients::endpoints::{Endpoint, Endpoints};
 use contract::{
-    config::{ConnectionLimits, LogConfig, NodeConfig, StoreLog},
+    config::{ConnectionLimits, NodeConfig},
     duration::Span,
-    status::{MoveClientsRequest, NodeState, NodeStatus},
+    status::MoveClientsRequest,
 };
+use elasticity::sample::Node;
 use futures::future::join_all;
 use harness::{
     Deadline,
     admin::{Admin, AdminError, StatusCode},
     node::NodeSpec,
-    process::{Process, Signal},
-    valkey,
+    process::Process,
 };
-use operator::api::{Mode, Stateless};
 use tempfile::TempDir;
 use tokio::{sync::watch, time::sleep};
 
 use super::{
     admin::ask,
-    conditions, cpu_limit,
-    file::Arm,
-    place::{Node, Room},
-    scaling::{Scaling, SeenNode},
+    arm::Arm,
+    conditions, local_log,
+    local_node::{LocalNode, Phase},
+    place::Room,
+    scaling::{Scaling, Trial},
 };
 
-const START_WITHIN: Duration = Duration::from_secs(30);
+const START_WITHIN: Duration = Duration::from_secs(60);
 
 pub(crate) struct LocalRoom {
     program: PathBuf,
+    arm: Arm,
     /// Configuration that the nodes share.
     config: NodeConfig,
     scaling: Scaling,
-    /// CPU that each node may use, in thousandths of a core.
-    cpu_limit: Option<u32>,
-    /// How many clients each node may send to others per second.
-    rebalance_rate: u32,
+    start_times: Box<dyn Iterator<Item = Duration> + Send + Sync>,
     evened_out: Option<Instant>,
+    /// When the newest node began to serve.
+    grown: Instant,
+    /// The oldest first.
     nodes: Vec<LocalNode>,
     started: u32,
     endpoints: watch::Sender<Vec<Endpoint>>,
     /// Ends after the nodes.
-    _store: Process,
+    _store: Option<Process>,
     /// Removed after the processes have ended.
     directory: TempDir,
 }
 
-struct LocalNode {
-    spec: NodeSpec,
-    running: harness::node::Node,
-    /// Was told to end, or killed.
-    is_leaving: bool,
-    is_killed: bool,
-    /// Its last status; `None` before the first.
-    status: Option<NodeStatus>,
-}
-
-impl LocalNode {
-    fn serves(&self) -> bool {
-        !self.is_leaving && self.status.as_ref().is_some_and(|status| status.state == NodeState::Serving)
-    }
-
-    fn is_overrun(&self) -> bool {
-        self.status.as_ref().is_some_and(|status| status.is_overrun)
-    }
-
-    fn connections(&self) -> u32 {
-        self.status.as_ref().map_or(0, |status| status.connections)
-    }
+fn spec(directory: &TempDir, number: u32) -> NodeSpec {
+    NodeSpec::new(directory.path(), format!("node-{number}"))
 }
 
 impl LocalRoom {
     /// Starts the room of an arm, and waits until its nodes serve.
-    pub(crate) async fn start(program: &Path, arm: &Arm) -> Result<Self> {
-        let shards = match &arm.room.mode {
-            Mode::Stateless(Stateless { shards, .. }) => *shards,
-            Mode::Stateful(_) => bail!("stateful rooms need a cluster"),
-        };
+    pub(crate) async fn start(program: &Path, trial: &Trial<'_>) -> Result<Self> {
+        let (arm, (scaling, started)) = (trial.arm, trial.start()?);
         let directory = tempfile::Builder::new().prefix("chat-experiment-").tempdir()?;
-        let (address, url_file) = (harness::reserve(), directory.path().join("url"));
-        let store =
-            valkey::start(address, directory.path(), &["--appendonly", "yes", "--appendfsync", "everysec"])?;
-        fs::write(&url_file, format!("redis://{address}\n"))?;
+        let nodes: Vec<_> =
+            (1..=started).map(|number| LocalNode::new(spec(&directory, number), Duration::ZERO)).collect();
+        let (log, store) = local_log::start(&arm.room.mode, directory.path(), &nodes)?;
         let config = NodeConfig {
-            log: LogConfig::Valkey(StoreLog {
-                shards,
-                room: "experiment".to_owned(),
-                url_file,
-                ca_file: None,
-            }),
+            log,
             limits: ConnectionLimits { max_connections: arm.capacity, ..ConnectionLimits::default() },
             workers: arm.room.node.workers.into(),
             drain_deadline: Span::from_secs(10),
@@ -107,20 +78,27 @@ impl LocalRoom {
         };
         let mut room = Self {
             program: program.to_owned(),
+            arm: arm.clone(),
             config,
-            scaling: Scaling::of(arm),
-            cpu_limit: arm.cpu_limit,
-            rebalance_rate: arm.room.node.rebalance_rate,
+            scaling,
+            start_times: match arm.start_time {
+                Some(start_time) => Box::new(start_time.times(trial.seed())),
+                None => Box::new(iter::empty()),
+            },
             evened_out: None,
-            nodes: Vec::new(),
-            started: 0,
+            grown: Instant::now(),
+            nodes,
+            started,
             endpoints: watch::Sender::new(Vec::new()),
             _store: store,
             directory,
         };
-        room.resize(arm.scaler.first())?;
+        room.start_processes()?;
+        if let Some(first) = room.nodes.first().filter(|_| arm.is_stateful()) {
+            local_log::bootstrap(first.spec.admin).await?;
+        }
         let deadline = Deadline::after(START_WITHIN);
-        while !room.is_settled() {
+        while !room.is_settled() || !room.has_its_voters() {
             deadline.check("the nodes serve")?;
             sleep(Duration::from_millis(100)).await;
             room.observe().await?;
@@ -128,83 +106,83 @@ impl LocalRoom {
         Ok(room)
     }
 
-    /// The nodes as an autoscaler sees them.
-    fn seen(&self) -> Vec<SeenNode> {
-        let load = |status: &NodeStatus| Load {
-            connections: status.connections,
-            deliveries: status.deliveries_per_second.unwrap_or_default(),
-            cpu: status.cpu_millicores.unwrap_or_default(),
-            delay_ms: status.delay_milliseconds.unwrap_or_default(),
-            is_overrun: status.is_overrun,
-        };
-        let seen = |node: &LocalNode| SeenNode {
-            load: node.status.as_ref().map(load),
-            serves: node.serves(),
-            is_leaving: node.is_leaving,
-        };
-        self.nodes.iter().map(seen).collect()
-    }
-
-    /// Number of nodes, without those that are leaving.
-    fn replicas(&self) -> u32 {
-        u32::try_from(self.nodes.iter().filter(|node| !node.is_leaving).count()).unwrap_or(u32::MAX)
-    }
-
     /// Whether no node is starting or leaving.
     fn is_settled(&self) -> bool {
-        self.nodes.iter().all(LocalNode::serves)
+        self.nodes.iter().all(|node| node.serves() && node.phase == Phase::Staying)
     }
 
-    /// Starts nodes, or ends those with the fewest clients.
+    /// Whether a stateful room would survive the failures that it is to tolerate.
+    fn has_its_voters(&self) -> bool {
+        let required = operator::autoscaling::required_nodes(&self.arm.room) as usize;
+        let clusters = self.nodes.iter().filter_map(|node| node.status.as_ref()?.cluster.as_ref());
+        clusters.flat_map(|cluster| &cluster.groups).all(|group| group.voters.len() >= required)
+    }
+
+    fn add_node(&mut self) {
+        self.started += 1;
+        let start_time = self.start_times.next().unwrap_or_default();
+        self.nodes.push(LocalNode::new(spec(&self.directory, self.started), start_time));
+    }
+
+    fn start_processes(&mut self) -> Result<()> {
+        self.nodes
+            .iter_mut()
+            .try_for_each(|node| node.start_if_due(&self.program, &self.config, self.arm.cpu_limit))
+    }
+
+    /// A stateful room loses its newest nodes, and a stateless one those with the fewest clients.
     fn resize(&mut self, replicas: u32) -> Result<()> {
         while self.replicas() < replicas {
-            self.start_node()?;
+            self.add_node();
         }
         while self.replicas() > replicas {
-            let staying = self.nodes.iter_mut().filter(|node| !node.is_leaving);
-            let Some(node) = staying.min_by_key(|node| node.connections()) else { break };
-            node.running.process.signal(Signal::TERM)?;
-            node.is_leaving = true;
-        }
-        self.publish();
-        Ok(())
-    }
-
-    fn start_node(&mut self) -> Result<()> {
-        self.started += 1;
-        let spec = NodeSpec::new(self.directory.path(), format!("node-{}", self.started));
-        let running = harness::node::Node::start(Command::new(&self.program), &spec.config(&self.config))?;
-        if let Some(millicores) = self.cpu_limit {
-            cpu_limit::limit(&running.process, millicores).context("cannot limit the CPU of a node")?;
-        }
-        self.nodes.push(LocalNode { spec, running, is_leaving: false, is_killed: false, status: None });
-        Ok(())
-    }
-
-    /// Forgets the nodes that have ended.
-    fn check_processes(&mut self) -> Result<()> {
-        for at in (0..self.nodes.len()).rev() {
-            let node = &mut self.nodes[at];
-            let Some(status) = node.running.process.exit_status() else { continue };
-            if !node.is_killed && (!node.is_leaving || !status.success()) {
-                let log = node.running.log_output();
-                bail!(
-                    "{} ended with {status}: {}",
-                    node.spec.name,
-                    log.lines().last().unwrap_or("it logged nothing")
-                );
+            let mut staying = self.nodes.iter_mut().filter(|node| node.phase == Phase::Staying).rev();
+            let node = match self.arm.is_stateful() {
+                true => staying.next(),
+                false => staying.min_by_key(|node| (node.serves(), node.connections())),
+            };
+            let Some(node) = node else { break };
+            // With data it may be a member, also while it is down.
+            if self.arm.is_stateful() && (node.has_process() || node.spec.data.exists()) {
+                node.phase = Phase::HandingOver;
+            } else {
+                node.end()?;
             }
-            self.nodes.remove(at);
         }
         Ok(())
     }
 
-    fn publish(&self) {
+    /// Removes one member at a time.
+    async fn hand_over(&mut self) -> Result<()> {
+        let other = self.nodes.iter().find(|node| node.serves() && node.phase == Phase::Staying);
+        let other = other.map(|node| node.spec.admin);
+        let leaving = self.nodes.iter_mut().rfind(|node| node.phase == Phase::HandingOver);
+        if let Some((node, other)) = leaving.zip(other)
+            && local_log::has_handed_over(node, other).await?
+        {
+            node.end()?;
+        }
+        Ok(())
+    }
+
+    fn forget_ended(&mut self) -> Result<()> {
+        for at in (0..self.nodes.len()).rev() {
+            if self.nodes[at].has_ended()? {
+                self.nodes.remove(at);
+            }
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self) {
         let serving = self.nodes.iter().filter(|node| node.serves());
         let endpoints: Vec<_> = serving
             .map(|node| Endpoint { pod: Some(node.spec.name.clone()), address: node.spec.irc })
             .collect();
         self.endpoints.send_if_modified(|known| {
+            if endpoints.iter().any(|endpoint| !known.contains(endpoint)) {
+                self.grown = Instant::now();
+            }
             let is_new = *known != endpoints;
             *known = endpoints;
             is_new
@@ -213,20 +191,24 @@ impl LocalRoom {
 
     /// Lets nodes with too many clients send some away. Returns whether there are any.
     async fn even_out(&self) -> Result<bool> {
-        let serving: Vec<_> = self.nodes.iter().filter(|node| node.serves()).collect();
-        // While others wait, a client that moves would lose its place to one of them.
-        if serving.iter().any(|node| node.is_overrun()) {
-            return Ok(false);
-        }
+        let statuses = self.nodes.iter().filter_map(|node| node.status.as_ref());
         // `None` while a crowd is connecting: whoever is connected then stays.
-        let movable = |node: &&LocalNode| node.status.as_ref().and_then(|status| status.movable);
-        let Some(clients) = serving.iter().map(movable).collect::<Option<Vec<u32>>>() else {
+        let Some(clients) = statuses.clone().map(|status| status.movable).collect::<Option<Vec<u32>>>()
+        else {
             return Ok(false);
         };
-        let Some(keep) = autoscaler::clients_to_keep(&clients) else { return Ok(false) };
-        let request = MoveClientsRequest { keep, per_second: self.rebalance_rate };
-        let above = serving.iter().zip(&clients).filter(|(_, clients)| **clients > keep);
-        let requests = above.map(|(node, _)| ask(node.spec.admin, move |admin| admin.move_clients(request)));
+        let refusals =
+            Refusals::of(statuses.map(|status| (status.connections, status.is_overrun)), self.arm.capacity);
+        let Some(keep) =
+            autoscaler::clients_to_keep(&clients, refusals, self.grown.elapsed() < MOVE_INTERVAL)
+        else {
+            return Ok(false);
+        };
+        let above = self.nodes.iter().zip(clients).filter(|(_, clients)| *clients > keep);
+        let requests = above.map(|(node, clients)| {
+            let per_second = autoscaler::move_rate(clients - keep, self.arm.room.node.rebalance_rate);
+            ask(node.spec.admin, move |admin| admin.move_clients(MoveClientsRequest { keep, per_second }))
+        });
         for answer in join_all(requests).await {
             match answer {
                 // A node that is slow, or has just stopped serving, is asked again in a later turn.
@@ -246,31 +228,44 @@ impl Room for LocalRoom {
         Endpoints::following(self.endpoints.subscribe())
     }
 
+    async fn begin(&mut self, _: impl AsyncFn(&str)) -> Result<()> {
+        Ok(())
+    }
+
     async fn observe(&mut self) -> Result<()> {
-        self.check_processes()?;
-        let statuses = join_all(self.nodes.iter().map(|node| ask(node.spec.admin, Admin::status))).await;
-        for (node, status) in self.nodes.iter_mut().zip(statuses) {
+        self.forget_ended()?;
+        let look = async |node: &mut LocalNode| {
             // A node that is slow to answer still has its clients.
-            node.status = status.ok().or(node.status.take());
-        }
+            node.status = ask(node.spec.admin, Admin::status).await.ok().or(node.status.take());
+        };
+        join_all(self.nodes.iter_mut().filter(|node| node.has_process()).map(look)).await;
         self.publish();
         Ok(())
     }
 
     fn nodes(&self) -> Vec<Node> {
         let node = |node: &LocalNode| Node {
-            name: node.spec.name.clone(),
+            name: node.spec.name.as_str().into(),
             connections: node.connections(),
             serves: node.serves(),
         };
         self.nodes.iter().map(node).collect()
     }
 
+    fn replicas(&self) -> u32 {
+        self.nodes.iter().map(|node| u32::from(node.phase == Phase::Staying)).sum()
+    }
+
     async fn scale(&mut self, now: Duration) -> Result<()> {
-        let replicas = self.scaling.decide(&self.seen(), now);
+        let nodes = self.nodes.iter().map(LocalNode::load).collect();
+        let observation = Observation { replicas: self.replicas(), nodes, is_well: self.is_settled() };
+        let replicas = self.scaling.decide(&observation, now)?;
         self.resize(replicas)?;
-        let may_even_out =
-            self.rebalance_rate > 0 && self.evened_out.is_none_or(|at| at.elapsed() >= MOVE_INTERVAL);
+        self.start_processes()?;
+        self.hand_over().await?;
+        self.publish();
+        let may_even_out = self.arm.room.node.rebalance_rate > 0
+            && self.evened_out.is_none_or(|at| at.elapsed() >= MOVE_INTERVAL);
         if may_even_out && self.is_settled() && self.even_out().await? {
             self.evened_out = Some(Instant::now());
         }
@@ -283,11 +278,19 @@ impl Room for LocalRoom {
 
     async fn kill(&mut self, nodes: u32) -> Result<bool> {
         for _ in 0..nodes {
-            let Some(node) = self.nodes.iter_mut().find(|node| node.serves()) else { break };
-            node.running.process.signal(Signal::KILL)?;
-            (node.is_leaving, node.is_killed) = (true, true);
-            self.start_node()?;
+            let Some(at) = self.nodes.iter().position(|node| node.serves() && node.phase == Phase::Staying)
+            else {
+                break;
+            };
+            // The process ends with its node.
+            let spec = self.nodes.remove(at).spec.clone();
+            if self.arm.is_stateful() {
+                self.nodes.insert(at, LocalNode::new(spec, self.start_times.next().unwrap_or_default()));
+            } else {
+                self.add_node();
+            }
         }
+        self.start_processes()?;
         self.publish();
         Ok(true)
     }

@@ -6,7 +6,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::load::Load;
 use anyhow::Result;
 use clients::{
     checkers,
@@ -16,12 +15,20 @@ use clients::{
     history,
     record::{Record, SeenMessage},
 };
+use elasticity::{
+    Chance,
+    demand::Crowd,
+    sample::{Node, Totals},
+};
 use futures::future::try_join_all;
+use rand::{RngExt, rngs::Xoshiro256PlusPlus, seq::SliceRandom};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
     task::JoinHandle,
     time::{sleep, timeout},
 };
+
+use super::load::Load;
 
 const READER: ClientBehavior = ClientBehavior { send_interval: None, resumes: true };
 /// Time for the last messages to reach everybody.
@@ -29,6 +36,9 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 /// Time to read the history of a channel, once most of its clients have left.
 const HISTORY_WITHIN: Duration = Duration::from_secs(20);
 const LEAVE_WITHIN: Duration = Duration::from_secs(5);
+
+/// A channel keeps at least so many of the writers' messages.
+const FULL_HISTORY: usize = 10_000;
 
 /// Files that are no clients, such as connections that read a history.
 const OTHER_FILES: u64 = 500;
@@ -44,6 +54,8 @@ pub(crate) struct Population {
     arrivals: u32,
     /// CPU time of this process when it was last asked for.
     cpu_time: Duration,
+    /// Picks those who leave.
+    chance: Xoshiro256PlusPlus,
 }
 
 struct Channel {
@@ -97,13 +109,17 @@ fn acknowledged(records: &[Record]) -> usize {
     records.iter().map(|record| record.acknowledged.len()).sum()
 }
 
+/// Counts those that a fault asked for too.
+fn reconnects(record: &Record) -> usize {
+    record.connection_records.iter().filter(|connection| connection.ended.is_some()).count()
+}
+
 impl Channel {
-    /// Lets the last readers go.
-    fn shrink(&mut self, size: u32) {
-        let leaving = self.clients.split_off(size as usize);
-        self.size = size;
+    fn let_a_reader_go(&mut self, chance: &mut Xoshiro256PlusPlus) {
+        let leaving = self.clients.take(chance.random_range(1..self.size) as usize);
+        self.size -= 1;
         for mut record in leaving.records() {
-            self.former_reconnects += record.reconnects();
+            self.former_reconnects += reconnects(&record);
             if let Some(connection) = record.connection_records.last_mut() {
                 connection.ended.get_or_insert_with(|| "left".to_owned());
             }
@@ -122,7 +138,7 @@ impl Channel {
         }
         sleep(Duration::from_millis(500)).await;
         let mut records = self.clients.records();
-        let reconnects = self.former_reconnects + records.iter().map(Record::reconnects).sum::<usize>();
+        let reconnects = self.former_reconnects + records.iter().map(reconnects).sum::<usize>();
         records.extend(self.former.iter().cloned());
         // A channel and its history end with the last member.
         let last = self.clients.connected().into_iter().next().unwrap_or_default();
@@ -154,23 +170,43 @@ impl Channel {
             |record: &Record| self.joined_after.get(&record.name).is_some_and(|before| *before < all);
         let records: Vec<Record> =
             records.iter().filter_map(|record| comparable(record, &history, missed(record))).collect();
-        Some(checkers::check(&records, &history))
+        Some(checkers::check(&checkers::without_dropped(records, &history, FULL_HISTORY), &history))
     }
 }
 
 /// The service that the clients get at the moment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Experience {
+    clients: u32,
     /// Clients with a connection.
     pub(crate) connected: u32,
     /// Delays of the acknowledgements since the last call, sorted.
-    pub(crate) delays: Vec<Duration>,
+    delays: Vec<Duration>,
     /// Cores that this process used.
-    pub(crate) cpu: f64,
+    cpu: f64,
+}
+
+impl Experience {
+    pub(crate) fn totals(&self, time: Duration, nodes: &[Node]) -> Totals {
+        let percentile = |percent: usize| {
+            let at = self.delays.len() * percent / 100;
+            self.delays.get(at).map_or(0.0, |delay| delay.as_secs_f64() * 1e3)
+        };
+        Totals {
+            seconds: time.as_secs_f64(),
+            clients: self.clients,
+            connected: self.connected,
+            serving: nodes.iter().map(|node| u32::from(node.serves)).sum(),
+            running: u32::try_from(nodes.len()).unwrap_or(u32::MAX),
+            p50_ms: percentile(50),
+            p99_ms: percentile(99),
+            clients_cpu: self.cpu,
+        }
+    }
 }
 
 impl Population {
-    pub(crate) fn new(endpoints: Endpoints, load: &Load) -> Self {
+    pub(crate) fn new(endpoints: Endpoints, load: &Load, seed: u64) -> Self {
         let send_interval = Some(Duration::from_secs(1) / load.messages_per_second);
         let writer = ClientBehavior { send_interval, resumes: true };
         Self {
@@ -181,17 +217,39 @@ impl Population {
             left: Vec::new(),
             arrivals: 0,
             cpu_time: cpu_time(),
+            chance: Chance::WhoLeaves.generator(seed),
         }
     }
 
     /// Number of clients that want to chat.
-    pub(crate) fn len(&self) -> u32 {
+    fn len(&self) -> u32 {
         self.channels.iter().map(|channel| channel.size).sum()
+    }
+
+    /// Lets a second pass. Visits that end beyond the fall of the load are those of readers, and others come for them.
+    pub(crate) fn follow(&mut self, Crowd { clients, left }: Crowd) {
+        let before = self.len();
+        self.resize(clients.min(before));
+        for _ in before.saturating_sub(clients)..left {
+            let readers: u32 = self.channels.iter().map(|channel| channel.size - 1).sum();
+            let mut rest = self.chance.random_range(0..readers.max(1));
+            let has_it = |channel: &&mut Channel| {
+                rest.checked_sub(channel.size - 1).map(|later| rest = later).is_none()
+            };
+            let Some(channel) = self.channels.iter_mut().find(has_it) else { break };
+            channel.let_a_reader_go(&mut self.chance);
+        }
+        self.resize(clients);
     }
 
     /// Lets clients come or go, so that this number is there.
     pub(crate) fn resize(&mut self, clients: u32) {
         let channels = clients.div_ceil(self.channel_size) as usize;
+        if channels < self.channels.len() {
+            // Otherwise the newest clients would leave first, who wait or are on the newest nodes.
+            let full = self.channels.len() - 1;
+            self.channels[..full].shuffle(&mut self.chance);
+        }
         let leaving = self.channels.split_off(channels.min(self.channels.len()));
         let endpoints = &self.endpoints;
         self.left.extend(leaving.into_iter().map(|channel| tokio::spawn(channel.leave(endpoints.clone()))));
@@ -214,9 +272,10 @@ impl Population {
         for channel in &mut self.channels {
             let size = rest.min(self.channel_size);
             rest -= size;
-            if size < channel.size {
-                channel.shrink(size);
-            } else if size > channel.size {
+            while size < channel.size {
+                channel.let_a_reader_go(&mut self.chance);
+            }
+            if size > channel.size {
                 self.arrivals += 1;
                 let more = (size - channel.size) as usize;
                 channel.clients.join(&format!("reader{}-", self.arrivals), more, endpoints, READER);
@@ -238,7 +297,7 @@ impl Population {
     }
 
     pub(crate) fn experience(&mut self, since: Instant) -> Experience {
-        let mut experience = Experience::default();
+        let mut experience = Experience { clients: self.len(), ..Experience::default() };
         for Channel { clients, joined_after, .. } in &mut self.channels {
             let connected = clients.connected();
             experience.connected += u32::try_from(connected.len()).unwrap_or(u32::MAX);
@@ -300,12 +359,29 @@ mod tests {
     async fn there_are_as_many_clients_as_the_load_says() {
         let load =
             experiment(10, "{stages: [{duration: 1s, target: 1}]}", "[{name: a, room: {replicas: 1}}]").load;
-        let mut population = Population::new(Endpoints::fixed(Vec::new()), &load);
-        for clients in [10, 1, 90, 41, 40, 47, 3] {
-            population.resize(clients);
+        let mut population = Population::new(Endpoints::fixed(Vec::new()), &load, 1);
+        for (clients, left) in
+            [(10, 0), (1, 9), (1, 1), (90, 0), (90, 30), (41, 60), (40, 1), (47, 40), (3, 44)]
+        {
+            population.follow(Crowd { clients, left });
             let started: usize =
                 population.channels.iter().map(|channel| channel.clients.records().len()).sum();
             assert_eq!((population.len(), started), (clients, clients as usize));
         }
+    }
+
+    #[tokio::test]
+    async fn visits_end_while_the_number_of_clients_stays() {
+        let load =
+            experiment(10, "{stages: [{duration: 1s, target: 1}]}", "[{name: a, room: {replicas: 1}}]").load;
+        let mut population = Population::new(Endpoints::fixed(Vec::new()), &load, 1);
+        let names = |population: &Population| -> Vec<String> {
+            let records = population.channels.iter().flat_map(|channel| channel.clients.records());
+            records.map(|record| record.name).collect()
+        };
+        population.resize(100);
+        let before = names(&population);
+        population.follow(Crowd { clients: 100, left: 30 });
+        assert_eq!(names(&population).iter().filter(|name| !before.contains(name)).count(), 30);
     }
 }

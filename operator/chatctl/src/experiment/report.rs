@@ -1,92 +1,186 @@
 //! The report of an experiment: one HTML file that needs nothing else.
 
-use std::fmt::Write as _;
+use operator::api::Begin;
 
 use super::{
-    charts::{self, Scale},
+    charts::{self, escaped},
+    columns::{Column, LOST, SYMBOLS, lost},
     conditions::Conditions,
-    results::Results,
-    table::{self, Column, LOST, by_arm, lost},
+    front::Front,
+    results::{Results, Run},
+    table::DIFFERENCES,
+    thresholds, warnings,
 };
 
 pub(crate) const FILE: &str = "report.html";
 
-const FITS: &str = "writing to a String cannot fail";
 const STYLE: &str = include_str!("report.css");
 const SCRIPT: &str = include_str!("report.js");
 
 pub(crate) fn html(results: &Results) -> String {
-    let name = escaped(&results.name);
+    let (name, front) = (escaped(&results.name), Front::of(results));
     let mut text = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
-         <title>{name}</title>\n<style>{STYLE}</style>\n<h1>{name}</h1>\n<p>{}</p>\n",
-        conditions(results)
+         <title>{name}</title>\n<style>{STYLE}</style>\n<h1>{name}</h1>\n"
     );
-    for fact in facts(results) {
-        writeln!(text, "<p>{}</p>", escaped(&fact)).expect(FITS);
+    let about = [conditions(results)].into_iter().chain(facts(results)).chain(results.notes.iter().cloned());
+    text.extend(about.map(|fact| paragraph(&fact)));
+    let crossed = thresholds::check(results).err().map(|crossed| format!("Failed: {crossed}."));
+    text.extend(
+        warnings::about(results)
+            .iter()
+            .chain(&crossed)
+            .map(|warning| format!("<p><b>{}</b></p>\n", escaped(warning))),
+    );
+    text.extend(charts::of_front(&front).map(|chart| chart.svg));
+    for (sentence, yaml) in front.verdicts() {
+        text += &paragraph(&sentence);
+        text.extend(yaml.map(|yaml| format!("<pre>{}</pre>\n", escaped(&yaml))));
     }
-    text += "<table><tr><th>Arm</th>";
-    for Column { heading, meaning, .. } in Column::all(results) {
-        write!(text, "<th title=\"{meaning}\">{heading}</th>").expect(FITS);
+    text += &figures(results, &front);
+    text += &differences(results, &front);
+    if let Some(check) = &results.check {
+        let rows = check.rows().into_iter().map(|row| row.iter().map(|cell| escaped(cell)).collect());
+        text += &format!(
+            "<h2>Simulated against real</h2>\n{}{}",
+            paragraph(&check.introduction()),
+            table("", rows)
+        );
     }
-    writeln!(text, "<th>{LOST}</th></tr>").expect(FITS);
-    for (arm, runs) in by_arm(results) {
-        write!(text, "<tr><td>{}</td>", escaped(arm)).expect(FITS);
-        for column in Column::all(results) {
-            let interval = column.interval(results, &runs);
-            let interval =
-                interval.map(|interval| format!("<br><small>{interval}</small>")).unwrap_or_default();
-            write!(text, "<td>{}{interval}</td>", column.median(results, &runs)).expect(FITS);
-        }
-        writeln!(text, "<td>{}</td></tr>", lost(results, &runs)).expect(FITS);
+    let charted = charts::of_arms(results, &front);
+    let which = if charted.len() < front.points.len() { "the best arms" } else { "each arm" };
+    text += &format!(
+        "<h2>Over time</h2>\n<p>The first run of {which}, with red lines at the times of faults. A long run has the worst \
+         second of each interval. The numbers are in samples.csv.</p>\n"
+    );
+    for (arm, charts) in charted {
+        text += &format!("<h3>{}</h3>\n", escaped(arm));
+        text.extend(charts.into_iter().map(|chart| chart.svg));
     }
-    text += "</table>\n";
-    for warning in table::warnings(results) {
-        writeln!(text, "<p><b>{}</b></p>", escaped(&warning)).expect(FITS);
+    text + &definitions(results) + &format!("<script>{SCRIPT}</script>\n</html>\n")
+}
+
+fn paragraph(text: &str) -> String {
+    format!("<p>{}</p>\n", escaped(text))
+}
+
+/// The first row has the headings. Cells are HTML.
+fn table(class: &str, rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let row = |(at, cells): (usize, Vec<String>)| {
+        let tag = if at == 0 { "th" } else { "td" };
+        format!("<tr><{tag}>{}</{tag}></tr>\n", cells.join(&format!("</{tag}><{tag}>")))
+    };
+    format!(
+        "<div class=\"table {class}\"><table>{}</table></div>\n",
+        rows.into_iter().enumerate().map(row).collect::<String>()
+    )
+}
+
+fn headings(columns: &[&Column]) -> Vec<String> {
+    let heading = |column: &&Column| format!("<span title=\"{}\">{}</span>", column.meaning, column.heading);
+    ["Arm".to_owned()].into_iter().chain(columns.iter().map(heading)).collect()
+}
+
+fn figures(results: &Results, front: &Front<'_>) -> String {
+    let columns: Vec<&Column> = Column::all(results).collect();
+    let rows = front.points.iter().map(|point| {
+        let cell = |column: &&Column| {
+            let interval = column
+                .interval(results, &point.runs)
+                .map(|interval| format!("<br><small>{interval}</small>"));
+            column.cell(results, &point.runs) + &interval.unwrap_or_default()
+        };
+        let cells = columns.iter().map(cell).chain([lost(results, &point.runs)]);
+        [escaped(&point.runs.arm.name)].into_iter().chain(cells).collect()
+    });
+    let headings = [headings(&columns), vec![LOST.to_owned()]].concat();
+    format!("<h2>Figures</h2>\n{}", table("", [headings].into_iter().chain(rows)))
+}
+
+fn differences(results: &Results, front: &Front<'_>) -> String {
+    let [base, others @ ..] = &front.points[..] else { return String::new() };
+    if others.is_empty() || base.runs.all.len() < 2 {
+        return String::new();
     }
-    text += "<ul>\n";
-    for Column { heading, meaning, .. } in Column::all(results) {
-        writeln!(text, "<li><b>{heading}</b>: {}</li>", meaning.to_lowercase()).expect(FITS);
-    }
-    text += "</ul>\n";
-    let scale = Scale::of(results);
-    for (arm, runs) in by_arm(results) {
-        writeln!(text, "<h2>{}</h2>", escaped(arm)).expect(FITS);
-        text += &charts::nodes(runs[0], &scale);
-        text += &charts::clients(&runs[0].samples, &scale);
-        if results.simulated_start_seconds.is_none() {
-            text += &charts::delays(&runs[0].samples, &scale);
-        }
-    }
-    text += "<p>Charts show the first run of each arm, with red lines at the times of faults. The numbers are in samples.csv.</p>\n";
-    writeln!(text, "<script>{SCRIPT}</script>\n</html>").expect(FITS);
-    text
+    let is_known = |column: &&Column| column.is_important && column.median(results, &base.runs).is_some();
+    let columns: Vec<&Column> = Column::all(results).filter(is_known).collect();
+    let rows = others.iter().map(|point| {
+        let cell = |column: &&Column| match column.difference(results, &base.runs, &point.runs) {
+            text if text.contains(" (") => text.replacen(" (", "<br><small>(", 1) + "</small>",
+            text => text,
+        };
+        [escaped(&point.runs.arm.name)].into_iter().chain(columns.iter().map(cell)).collect()
+    });
+    let about = paragraph(&format!("Each arm less {}: {DIFFERENCES}.", base.runs.arm.name));
+    format!("<h2>Differences</h2>\n{about}{}", table("", [headings(&columns)].into_iter().chain(rows)))
+}
+
+fn definitions(results: &Results) -> String {
+    let headings = ["figure", "key", "meaning", "formula", "source"];
+    let lost = [
+        LOST,
+        "violations",
+        "Acknowledged messages that a client missed, or got twice or out of order",
+        "what each client received, compared with the history of its channel",
+        "this project",
+    ];
+    let rows = Column::all(results)
+        .map(|column| [column.heading, column.key, column.meaning, column.formula, column.source]);
+    let rows = [headings].into_iter().chain(rows).chain([lost]).map(|row| row.map(escaped).to_vec());
+    format!("<h2>Definitions</h2>\n{}{}", paragraph(SYMBOLS), table("words", rows))
 }
 
 /// How the numbers came about.
 fn conditions(results: &Results) -> String {
-    if let Some(start) = results.simulated_start_seconds {
-        return format!(
-            "The runs were simulated, with nodes that need {start:.1} s to start. HorizontalPodAutoscalers are emulated."
-        );
-    }
-    let repeats = results.experiment.repeats;
-    let samples = results.runs.iter().flat_map(|run| &run.samples);
-    let cpu = samples.map(|sample| sample.clients_cpu).fold(0.0, f64::max);
+    let spec = &results.experiment;
+    let repeats = results.runs.iter().map(|run| run.repeat).max().unwrap_or_default();
     let table = match repeats {
-        1 => "Each arm ran once.".to_owned(),
+        ..=1 => "Each arm ran once.".to_owned(),
         2..6 => format!(
             "Each arm ran {repeats} times: the table has the medians, and below them the smallest and the largest value."
         ),
         _ => format!(
-            "Each arm ran {repeats} times: the table has the medians, and below them their 95% confidence intervals."
+            "Each arm ran {repeats} times: the table has the medians, and below them their 95% confidence intervals \
+             (sign test)."
         ),
     };
-    format!(
-        "Each arm had the same clients, one arm after the other. {table} The clients used up to {cpu:.1} of {} cores. \
-         HorizontalPodAutoscalers on connections are emulated.",
-        results.cores
-    )
+    let begin = match results.begin {
+        Begin::Warm => "Rooms began warm, with the nodes for the first load.",
+        Begin::Cold => "Rooms began cold, at their minimum.",
+    };
+    let visits = spec.load.visits.as_ref().map(|visits| {
+        format!(
+            " Clients came by chance and stayed for {} on average, with seeds from {}.",
+            visits.stay.0, spec.seed
+        )
+    });
+    let start = match (&spec.node_start, results.simulated_start_seconds) {
+        (Some(operator::api::NodeStart { median, p95: Some(p95) }), _) => {
+            Some(format!("{} (median; 95% within {})", median.0, p95.0))
+        }
+        (Some(start), _) => Some(start.median.0.clone()),
+        (None, seconds) => seconds.map(|seconds| format!("{seconds:.1} s")),
+    };
+    let own = if spec.arms.iter().any(|arm| arm.node_start.is_some()) {
+        ", unless their arm has its own time"
+    } else {
+        ""
+    };
+    let start = start.map(|start| format!(" New nodes needed {start} to start{own}."));
+    let is_emulated =
+        spec.arms.iter().any(|arm| arm.hpa.as_ref().is_some_and(|hpa| hpa.cpu_percent.is_none()));
+    let emulated = if is_emulated { " HorizontalPodAutoscalers on connections are emulated." } else { "" };
+    let how = if results.is_simulated() {
+        concat!("The runs were simulated by chatctl ", env!("CARGO_PKG_VERSION"), ".").to_owned()
+    } else {
+        let cpu =
+            results.runs.iter().flat_map(Run::totals).map(|totals| totals.clients_cpu).fold(0.0, f64::max);
+        format!(
+            "Each arm had the same clients, one arm after the other. They used up to {cpu:.1} of {} cores.",
+            results.cores
+        )
+    };
+    format!("{how} {begin}{}{} {table}{emulated}", visits.unwrap_or_default(), start.unwrap_or_default())
 }
 
 /// Facts that somebody needs to cite the runs, or to repeat them.
@@ -99,7 +193,7 @@ fn facts(results: &Results) -> Vec<String> {
             programs.push(program);
         }
     }
-    let samples = || results.runs.iter().flat_map(|run| &run.samples);
+    let samples = || results.runs.iter().flat_map(Run::totals);
     let clients = samples().map(|sample| sample.clients).max().unwrap_or_default();
     let connected = samples().map(|sample| sample.connected).max().unwrap_or_default();
     let most = |value: fn(&Conditions) -> Option<f64>| {
@@ -117,36 +211,25 @@ fn facts(results: &Results) -> Vec<String> {
     ]
 }
 
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::{
-        super::{
-            file::tests::experiment,
-            population::Checked,
-            results::{Run, tests::sample},
-        },
+        super::{columns::COLUMNS, conditions::Conditions, simulation},
         *,
     };
 
+    /// Passes for a real run, whose node is too small after a quarter of the time.
     pub(crate) fn results(name: &str) -> Results {
-        let mut experiment =
-            experiment(10, "{stages: [{duration: 10s, target: 30}]}", "[{name: one, room: {replicas: 1}}]");
-        name.clone_into(&mut experiment.spec.arms[0].name);
-        name.clone_into(&mut experiment.arms[0].name);
-        let mut results = Results::new(&experiment);
-        let samples = vec![sample(1.0, 10, 10, 1), sample(2.0, 30, 10, 1), sample(3.0, 30, 30, 3)];
-        results.runs.push(Run::new(&experiment.arms[0], None, 1, samples, Checked::default()));
-        results
+        let load = "{start: 50, stages: [{duration: 10s, target: 50}, {duration: 0s, target: 300}, {duration: 30s, target: 300}]}";
+        let results =
+            simulation::tests::results(load, &format!("[{{name: {name:?}, room: {{replicas: 1}}}}]"), &[]);
+        Results { simulated_start_seconds: None, ..results }
     }
 
     #[test]
     fn names_stay_text() {
         let html = html(&results("<script>alert(1)</script> & \"x\""));
-        assert!(!html.contains("<script>alert"));
+        assert!(!html.contains("<script>alert") && !html.contains("NaN"));
         assert!(html.contains("&lt;script&gt;alert(1)&lt;/script&gt; &amp; &quot;x&quot;"));
     }
 
@@ -161,16 +244,19 @@ pub(crate) mod tests {
             were_kills_stops: false,
         });
         let html = html(&results);
-        for fact in ["2026-01-31", "chat-node 0.3.0 (optimised)", "Up to 30 clients", "up to 95%", "was busy"]
+        for fact in
+            ["2026-01-31", "chat-node 0.3.0 (optimised)", "Up to 300 clients", "up to 95%", "was busy"]
         {
             assert!(html.contains(fact), "{fact}");
         }
     }
 
     #[test]
-    fn shading_shows_when_nodes_were_missing() {
+    fn each_figure_is_explained() {
         let html = html(&results("one"));
-        assert_eq!(html.matches("#f4b6b0").count(), 1, "only the second sample lacks nodes");
-        assert!(!html.contains("NaN"));
+        for column in COLUMNS.iter().filter(|column| !column.key.starts_with("slo.")) {
+            assert!(html.contains(column.key), "{}", column.key);
+        }
+        assert!(html.contains("θO") && html.contains("SPEC"));
     }
 }

@@ -3,62 +3,146 @@
 use std::time::Duration;
 
 use autoscaler::{Autoscaler, Load, Observation, Policy};
-use operator::{api::ChatRoomSpec, autoscaling};
+use elasticity::{
+    demand::Demand,
+    figures::Yardstick,
+    hindsight::Hindsight,
+    hpa::{Hpa, Pods},
+    start_time::StartTime,
+};
+use operator::{api::Begin, autoscaling::required_nodes, schedule::Schedule};
 
 use super::{
-    file::{Arm, HpaTarget, Scaler},
-    hpa::EmulatedHpa,
+    arm::{Arm, Scaler},
+    file::Experiment,
+    hpa::Target,
     load::Clock,
+    program::{PolicyFailed, Program},
 };
 
+/// The start time of a node where neither the experiment nor a measurement gives one: that of a process.
+pub(crate) const ASSUMED_START: StartTime = StartTime::always(Duration::from_secs(2));
+
+/// One run of an arm, before it begins.
+#[derive(Clone, Copy)]
+pub(crate) struct Trial<'a> {
+    pub(crate) experiment: &'a Experiment,
+    pub(crate) arm: &'a Arm,
+    pub(crate) repeat: u32,
+    pub(crate) demand: &'a Demand,
+    pub(crate) start_time: StartTime,
+}
+
 pub(crate) enum Scaling {
-    Fixed(u32),
-    BuiltIn(Box<Autoscaler>, Policy, Box<ChatRoomSpec>, Clock),
-    Hpa(EmulatedHpa),
+    /// The room keeps its size, or something else sets it.
+    None,
+    BuiltIn {
+        autoscaler: Box<Autoscaler>,
+        policy: Policy,
+        min: u32,
+        schedule: Schedule,
+        clock: Clock,
+    },
+    Hpa(Hpa),
+    Program(Program),
+    Hindsight(Hindsight),
 }
 
-/// A node as an autoscaler sees it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SeenNode {
-    /// `None` if it has reported nothing yet.
-    pub(crate) load: Option<Load>,
-    /// Whether it serves, and is to stay.
-    pub(crate) serves: bool,
-    pub(crate) is_leaving: bool,
-}
+impl Trial<'_> {
+    pub(crate) fn seed(&self) -> u64 {
+        self.experiment.seed(self.repeat)
+    }
 
-impl Scaling {
-    pub(crate) fn of(arm: &Arm) -> Self {
-        match &arm.scaler {
-            Scaler::Fixed(nodes) => Self::Fixed(*nodes),
-            Scaler::BuiltIn(policy) => {
-                Self::BuiltIn(Box::default(), policy.clone(), Box::new(arm.room.clone()), arm.clock)
-            }
-            Scaler::Hpa(hpa) => match hpa.target {
-                HpaTarget::ConnectionsPerNode(target) => Self::Hpa(EmulatedHpa::new(hpa, target)),
-                // Refused where there is no cluster.
-                HpaTarget::CpuPercent(_) => Self::Fixed(hpa.min),
-            },
+    fn hindsight(&self, lead: Option<Duration>) -> Hindsight {
+        let lead = lead.unwrap_or(self.start_time.p95.max(Duration::from_secs(1)));
+        Hindsight::new(self.demand, self.arm.capacity, lead, required_nodes(&self.arm.room))
+    }
+
+    pub(crate) fn yardstick(&self) -> Yardstick {
+        let slo = self.experiment.spec.slo.as_ref();
+        let lead_of = |arm: &Arm| if let Scaler::Hindsight { lead } = arm.scaler { Some(lead) } else { None };
+        let lead = self.experiment.arms.iter().find_map(lead_of).flatten();
+        Yardstick {
+            capacity: self.arm.capacity,
+            has_slo: slo.is_some(),
+            acknowledged_within_ms: slo.and_then(|slo| slo.acknowledged_within_milliseconds),
+            hindsight_nodes: Some(self.hindsight(lead).mean_replicas()),
         }
     }
 
-    pub(crate) fn decide(&mut self, nodes: &[SeenNode], now: Duration) -> u32 {
-        let replicas = nodes.iter().filter(|node| !node.is_leaving).count();
-        let replicas = u32::try_from(replicas).unwrap_or(u32::MAX);
-        match self {
-            Self::Fixed(nodes) => *nodes,
-            Self::BuiltIn(autoscaler, policy, spec, clock) => {
-                let policy = autoscaling::scheduled(policy.clone(), spec, clock.at(now));
-                let is_well = nodes.iter().all(|node| node.serves);
-                let nodes = nodes.iter().map(|node| node.load).collect();
-                autoscaler.decide(&policy, &Observation { replicas, nodes, is_well }, now).replicas
+    /// Number of nodes at the beginning, unless a program wants more.
+    pub(crate) fn first_size(&self) -> u32 {
+        let Self { experiment, arm, demand, .. } = self;
+        if experiment.begin() == Begin::Cold {
+            return arm.min;
+        }
+        let clients = demand.first;
+        let chosen = match &arm.scaler {
+            Scaler::BuiltIn { is_dry_run: true, .. } => return arm.min,
+            Scaler::BuiltIn { policy, schedule, .. } => {
+                let deliveries = clients.saturating_mul(experiment.load.messages_per_second);
+                let for_load =
+                    policy.first_size(Load { connections: clients, deliveries, ..Load::default() });
+                for_load.max(schedule.minimum(experiment.load.clock.at(Duration::ZERO)))
+            }
+            Scaler::Hpa(hpa) => match hpa.target {
+                Target::ConnectionsPerNode(target) => clients.div_ceil(target),
+                Target::CpuPercent(_) => 0,
+            },
+            Scaler::Hindsight { lead } => self.hindsight(*lead).replicas(Duration::ZERO),
+            Scaler::Fixed | Scaler::Program(_) => 0,
+        };
+        chosen.max(clients.div_ceil(arm.capacity)).clamp(arm.min, arm.max)
+    }
+
+    /// The scaling, and the number of nodes at the beginning. For a warm room, a program is asked for it.
+    pub(crate) fn start(&self) -> Result<(Scaling, u32), PolicyFailed> {
+        let (mut scaling, mut replicas) = (self.scaling()?, self.first_size());
+        if let (Scaling::Program(program), Begin::Warm) = (&mut scaling, self.experiment.begin()) {
+            let load = |at: u32| {
+                let share = self.demand.first.saturating_add(at) / replicas;
+                Some(Load { connections: share.min(self.arm.capacity), ..Load::default() })
+            };
+            let room = Observation { replicas, nodes: (0..replicas).map(load).collect(), is_well: true };
+            replicas = replicas.max(program.decide(&room, Duration::ZERO)?);
+        }
+        Ok((scaling, replicas))
+    }
+
+    pub(crate) fn scaling(&self) -> Result<Scaling, PolicyFailed> {
+        let Self { experiment, arm, .. } = self;
+        Ok(match &arm.scaler {
+            Scaler::Fixed | Scaler::BuiltIn { is_dry_run: true, .. } => Scaling::None,
+            Scaler::BuiltIn { policy, schedule, .. } => Scaling::BuiltIn {
+                autoscaler: Box::default(),
+                policy: policy.clone(),
+                min: policy.min,
+                schedule: schedule.clone(),
+                clock: experiment.load.clock,
+            },
+            Scaler::Hpa(hpa) => {
+                hpa.settings(arm.min, arm.max).map(Hpa::new).map_or(Scaling::None, Scaling::Hpa)
+            }
+            Scaler::Program(written) => Scaling::Program(Program::start(written, self)?),
+            Scaler::Hindsight { lead } => Scaling::Hindsight(self.hindsight(*lead)),
+        })
+    }
+}
+
+impl Scaling {
+    pub(crate) fn decide(&mut self, observation: &Observation, now: Duration) -> Result<u32, PolicyFailed> {
+        Ok(match self {
+            Self::None => observation.replicas,
+            Self::BuiltIn { autoscaler, policy, min, schedule, clock } => {
+                policy.min = schedule.minimum(clock.at(now)).clamp(*min, policy.max);
+                autoscaler.decide(policy, observation, now).replicas
             }
             Self::Hpa(hpa) => {
-                let ready = nodes.iter().filter(|node| node.serves);
-                let connections: Vec<u32> =
-                    ready.filter_map(|node| Some(node.load.as_ref()?.connections)).collect();
-                hpa.decide(replicas, &connections, now)
+                let (ready, connections) = observation.serving();
+                hpa.decide(Pods { replicas: observation.replicas, ready, connections }, now)
             }
-        }
+            Self::Program(program) => program.decide(observation, now)?,
+            Self::Hindsight(plan) => plan.replicas(now),
+        })
     }
 }

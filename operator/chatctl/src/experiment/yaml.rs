@@ -2,8 +2,9 @@
 
 use anyhow::{Result, anyhow, bail};
 use contract::yaml::{self, Mistake};
+use operator::api::{custom_resource_definition, experiment_definition};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(super) fn parse(text: &str) -> Result<Value> {
     serde_yaml::from_str(text).map_err(|error| {
@@ -23,16 +24,60 @@ pub(super) fn strict<T: DeserializeOwned>(value: Value, place: &str) -> Result<T
     let parsed = parsed.map_err(|error| {
         let place = path(&track.path().to_string());
         let place = place.trim_end_matches('.');
-        anyhow!("{place}: {}", yaml::explain_value(&error.to_string(), text_at(place)))
+        let problem = yaml::explain_value(&error.to_string(), text_at(place));
+        let problem = problem.replace("must be f64", "must be a number, without quotes or a unit");
+        anyhow!("{place}: {problem}{}", example_at(place))
     })?;
     match unknown {
-        Some(unknown) => bail!("{}: there is no such field", path(&unknown)),
+        Some(unknown) => bail!("{}", no_such_field(&path(&unknown))),
         None => Ok(parsed),
+    }
+}
+
+/// The schema of an experiment's spec, with that of a room in its arms.
+pub(super) fn schema() -> Value {
+    let spec =
+        |crd| json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
+    let mut schema = spec(experiment_definition());
+    schema["properties"]["arms"]["items"]["properties"]["room"] = spec(custom_resource_definition());
+    schema
+}
+
+/// `path` begins with `spec` or `room`, and has points before the numbers of list items too.
+fn no_such_field(path: &str) -> String {
+    let (all, mut place) = (schema(), String::new());
+    let (mut schema, mut parent) = (&all["properties"]["arms"]["items"], &Value::Null);
+    for key in path.split('.') {
+        let is_item = schema["type"] == "array";
+        parent = schema;
+        schema = match key {
+            "spec" if place.is_empty() => &all,
+            _ if is_item => &schema["items"],
+            _ => &schema["properties"][key],
+        };
+        place += &if is_item { format!("[{key}]") } else { format!(".{key}") };
+    }
+    let known = parent["properties"].as_object().map(|fields| {
+        format!("; there are {}", fields.keys().map(String::as_str).collect::<Vec<_>>().join(", "))
+    });
+    format!("{}: there is no such field{}", &place[1..], known.unwrap_or_default())
+}
+
+fn example_at(place: &str) -> &'static str {
+    match place.rsplit('.').next() {
+        Some("connectionsPerNode") => {
+            ": the connections themselves, such as 800 for 80% of maxConnections: 1000"
+        }
+        Some("nodeStart") => ": {median: 90s}",
+        Some("visits") => ": {stay: 20m}",
+        Some("objective") => ": {waitingPercent: 0.1}",
+        _ => "",
     }
 }
 
 /// Describes the string that the field at `place` takes.
 fn text_at(place: &str) -> &'static str {
-    let is_duration = [".duration", ".at", "After", "Stabilization"].iter().any(|end| place.ends_with(end));
+    let ends = [".duration", ".at", ".stay", ".median", ".p95", ".lead", "After", "Ahead", "Stabilization"];
+    let is_duration = ends.iter().any(|end| place.ends_with(end));
     if is_duration { "a duration with its unit, such as 90s" } else { "a text: write it in quotes" }
 }

@@ -74,7 +74,8 @@ impl<'a> Curve<'a> {
         let (from, to) = (from.map(|from| from.max(begin.time)), to.map(|to| to.min(end.time)));
         ensure!(
             from.or(to).is_none() || from.unwrap_or(begin.time) < to.unwrap_or(end.time),
-            "nothing lies between `load.from` and `load.to`: the recording has numbers {}",
+            "nothing lies between `load.from` and `load.to`, where a date means the beginning of its day: the recording has \
+             numbers {}",
             self.range(begin.time, end.time)
         );
 

@@ -1,0 +1,217 @@
+//! Charts of a run over time.
+
+use std::{collections::BTreeMap, fmt::Write as _};
+
+use contract::duration::Span;
+use elasticity::sample::Totals;
+
+use super::{
+    super::results::{Results, Run},
+    COLOURS, FITS, WIDTH, short, svg,
+};
+
+const HEIGHT: f64 = 150.0;
+/// Space for the title and the labels of the axes.
+const TOP: f64 = 20.0;
+const LEFT: f64 = 44.0;
+const BOTTOM: f64 = 20.0;
+/// Distances between the labels of the time axis, of which the first is taken that gives at most six.
+const TICKS: [u32; 15] =
+    [5, 10, 15, 20, 30, 60, 120, 300, 600, 1_800, 3_600, 14_400, 86_400, 604_800, 5_184_000];
+/// The axes, which all arms share, so that they can be compared.
+pub(super) struct Scale {
+    seconds: f64,
+    nodes: f64,
+    clients: f64,
+    delay_ms: f64,
+    /// The delay that the objective allows.
+    slo_ms: Option<f64>,
+    /// Vertical lines in all charts, at the times of the faults.
+    faults: String,
+}
+
+impl Scale {
+    pub(super) fn of(results: &Results, runs: &[&Run]) -> Self {
+        let samples = || runs.iter().flat_map(|run| &run.samples);
+        let most = |value: &dyn Fn(&Totals) -> f64| {
+            samples().map(|sample| value(&sample.totals)).fold(1.0, f64::max)
+        };
+        let nodes = runs
+            .iter()
+            .flat_map(|run| run.totals().map(|totals| totals.serving.max(totals.needed(run.capacity))));
+        let clients = samples().map(|sample| sample.totals.clients.max(sample.nodes.values().sum()));
+        let slo_ms = results
+            .experiment
+            .slo
+            .as_ref()
+            .and_then(|slo| slo.acknowledged_within_milliseconds)
+            .map(f64::from);
+        let mut scale = Self {
+            seconds: most(&|totals| totals.seconds),
+            nodes: nodes.fold(1, u32::max).into(),
+            clients: clients.fold(1, u32::max).into(),
+            delay_ms: most(&|totals| totals.p99_ms).max(slo_ms.unwrap_or_default()),
+            slo_ms,
+            faults: String::new(),
+        };
+        let times = results.experiment.faults.iter().filter_map(|fault| fault.at.0.parse::<Span>().ok());
+        let line = |at: Span| {
+            let x = scale.x(at.as_duration().as_secs_f64());
+            format!(
+                "<path d=\"M{x:.1} {TOP}V{}\" stroke=\"#c33\" stroke-dasharray=\"2 2\"/>",
+                HEIGHT - BOTTOM
+            )
+        };
+        scale.faults = times.map(line).collect();
+        scale
+    }
+
+    fn x(&self, seconds: f64) -> f64 {
+        LEFT + (WIDTH - LEFT) * seconds / self.seconds
+    }
+}
+
+fn y(value: f64, most: f64) -> f64 {
+    TOP + (HEIGHT - BOTTOM - TOP) * (1.0 - value / most)
+}
+
+fn chart(title: &str, most: f64, scale: &Scale, content: &str) -> String {
+    let (bottom, top) = (y(0.0, most), y(most, most));
+    let mut text = format!(
+        "{content}{}<path d=\"M{LEFT} {top}V{bottom}H{WIDTH}\" fill=\"none\" stroke=\"#999\"/>\
+         <text x=\"{LEFT}\" y=\"{}\">{title}</text>\
+         <text x=\"{2}\" y=\"{3}\" text-anchor=\"end\">{4}</text>\
+         <text x=\"{2}\" y=\"{bottom}\" text-anchor=\"end\">0</text>",
+        scale.faults,
+        TOP - 7.0,
+        LEFT - 4.0,
+        top + 8.0,
+        short(most)
+    );
+    let step = TICKS.iter().copied().find(|step| scale.seconds / f64::from(*step) <= 6.0).unwrap_or(u32::MAX);
+    for seconds in
+        (step..=u32::MAX).step_by(step as usize).take_while(|seconds| f64::from(*seconds) <= scale.seconds)
+    {
+        let x = scale.x(f64::from(seconds));
+        let label = Span::from_secs(seconds.into());
+        write!(text, "<text x=\"{x:.1}\" y=\"{}\" text-anchor=\"end\">{label}</text>", HEIGHT - 4.0)
+            .expect(FITS);
+    }
+    svg(title, HEIGHT, &text)
+}
+
+/// Values that each hold for a stretch of the chart: from where, to where, and how high.
+type Steps = Vec<(f64, f64, f64)>;
+
+/// A sample describes the time before it.
+fn stretches(run: &Run, scale: &Scale) -> Vec<(f64, f64)> {
+    let ends = || run.totals().map(|totals| scale.x(totals.seconds));
+    [LEFT].into_iter().chain(ends()).zip(ends()).collect()
+}
+
+fn steps(run: &Run, scale: &Scale, most: f64, value: impl Fn(&Totals) -> f64) -> Steps {
+    stretches(run, scale)
+        .into_iter()
+        .zip(run.totals())
+        .map(|((from, to), totals)| (from, to, y(value(totals), most)))
+        .collect()
+}
+
+/// The commands of a path along these steps. Equal heights make one stroke, which keeps the chart of a day small.
+fn along(steps: impl Iterator<Item = (f64, f64, f64)>, first: char) -> String {
+    let (mut path, mut end, mut height) = (String::new(), 0.0, f64::NAN);
+    for (from, to, y) in steps {
+        let y = (y * 2.0).round() / 2.0;
+        if path.is_empty() {
+            write!(path, "{first}{from:.1} {y}").expect(FITS);
+        } else if y != height {
+            write!(path, "H{from:.1}V{y}").expect(FITS);
+        }
+        (end, height) = (to, y);
+    }
+    if path.is_empty() { path } else { format!("{path}H{end:.1}") }
+}
+
+fn line(steps: Steps, style: &str) -> String {
+    format!("<path d=\"{}\" fill=\"none\" {style}/>", along(steps.into_iter(), 'M'))
+}
+
+fn area(upper: &Steps, lower: &Steps, colour: &str) -> String {
+    if upper == lower {
+        return String::new();
+    }
+    let back = lower.iter().rev().map(|(from, to, y)| (*to, *from, *y));
+    format!("<path d=\"{}{}Z\" fill=\"{colour}\"/>", along(upper.iter().copied(), 'M'), along(back, 'L'))
+}
+
+const DASHED: &str = "stroke=\"#222\" stroke-dasharray=\"4 3\"";
+
+/// Nodes that the clients needed, and nodes that served, with the difference shaded.
+pub(super) fn nodes(run: &Run, scale: &Scale) -> String {
+    let of = |value: fn(u32, u32) -> u32| {
+        steps(run, scale, scale.nodes, |totals| value(totals.needed(run.capacity), totals.serving).into())
+    };
+    let (needed, serving, fewer) = (of(|needed, _| needed), of(|_, serving| serving), of(u32::min));
+    let content = [
+        area(&needed, &fewer, "#f4b6b0"),
+        area(&serving, &fewer, "#d5e3f0"),
+        line(needed, DASHED),
+        line(serving, "stroke=\"#4477aa\" stroke-width=\"2\""),
+    ];
+    chart(
+        "nodes: needed (dashed) and serving; red: too few, blue: too many",
+        scale.nodes,
+        scale,
+        &content.concat(),
+    )
+}
+
+/// Connections of each node, stacked, below the number of clients.
+pub(super) fn clients(run: &Run, scale: &Scale) -> String {
+    /// More strokes than that cannot be told apart.
+    const MAX_STACKED: usize = 5_000;
+    let most = scale.clients;
+    let all = steps(run, scale, most, |totals| totals.clients.into());
+    let stacked: usize = run.samples.iter().map(|sample| sample.nodes.len()).sum();
+    if stacked > MAX_STACKED
+        || run.samples.iter().any(|sample| sample.nodes.is_empty() && sample.totals.running > 0)
+    {
+        let connected = steps(run, scale, most, |totals| totals.connected.into());
+        let content = [
+            area(&connected, &steps(run, scale, most, |_| 0.0), "#d5e3f0"),
+            area(&all, &connected, "#f4b6b0"),
+            line(all, DASHED),
+        ];
+        return chart("clients (dashed); blue: connected, red: waiting", most, scale, &content.concat());
+    }
+    // For each node its upper and lower edge, in the order of their first samples.
+    let mut bands: Vec<(Steps, Steps)> = Vec::new();
+    let mut current: BTreeMap<&str, usize> = BTreeMap::new();
+    for ((from, to), sample) in stretches(run, scale).into_iter().zip(&run.samples) {
+        current.retain(|name, _| sample.nodes.contains_key(*name));
+        let mut below = 0.0;
+        for (name, connections) in &sample.nodes {
+            let at = *current.entry(name).or_insert_with(|| {
+                bands.push(Default::default());
+                bands.len() - 1
+            });
+            bands[at].1.push((from, to, y(below, most)));
+            below += f64::from(*connections);
+            bands[at].0.push((from, to, y(below, most)));
+        }
+    }
+    let areas =
+        bands.iter().zip(COLOURS.iter().cycle()).map(|((upper, lower), colour)| area(upper, lower, colour));
+    let content: String = areas.chain([line(all, DASHED)]).collect();
+    chart("clients (dashed), and the connections of each node", most, scale, &content)
+}
+
+/// The 99th percentile of the time until a message was acknowledged.
+pub(super) fn delays(run: &Run, scale: &Scale) -> String {
+    let most = scale.delay_ms;
+    let mut content = line(steps(run, scale, most, |totals| totals.p99_ms), "stroke=\"#4477aa\"");
+    if let Some(slo) = scale.slo_ms {
+        content += &line(vec![(LEFT, WIDTH, y(slo, most))], "stroke=\"#c33\" stroke-dasharray=\"6 3\"");
+    }
+    chart("99 of 100 messages were acknowledged within so many ms", most, scale, &content)
+}

@@ -1,0 +1,113 @@
+//! The chart of cost against waiting, with a point for each arm.
+
+use std::fmt::Write as _;
+
+use super::{
+    super::{
+        columns::{COST, WAITING},
+        front::{Front, Point},
+    },
+    COLOURS, FITS, WIDTH, escaped, short, svg,
+};
+
+const HEIGHT: f64 = 380.0;
+const TOP: f64 = 26.0;
+const LEFT: f64 = 54.0;
+/// The legend is to the right of this.
+const RIGHT: f64 = WIDTH - 170.0;
+const BOTTOM: f64 = HEIGHT - 36.0;
+/// Waiting has a logarithmic axis, whose lowest line has all that is less.
+const LINES: [(f64, &str); 6] =
+    [(0.001, "≤0.001%"), (0.01, "0.01%"), (0.1, "0.1%"), (1.0, "1%"), (10.0, "10%"), (100.0, "100%")];
+const MAX_LEGEND: usize = 20;
+const MAX_LEGEND_CHARS: usize = 24;
+
+fn y(waiting: f64) -> f64 {
+    let (least, most) = (LINES[0].0, LINES[LINES.len() - 1].0);
+    BOTTOM - 8.0 - (BOTTOM - 8.0 - TOP) * (waiting.max(least) / least).ln() / (most / least).ln()
+}
+
+/// A round distance that gives about five labels.
+fn tick(range: f64) -> f64 {
+    let power = 10_f64.powf((range / 5.0).log10().floor());
+    [1.0, 2.0, 5.0]
+        .map(|factor| factor * power)
+        .into_iter()
+        .find(|step| range / step <= 6.0)
+        .unwrap_or(10.0 * power)
+}
+
+pub(super) fn chart(front: &Front<'_>) -> String {
+    let costs = || front.points.iter().map(|point| point.cost);
+    let (least, most) = (costs().fold(f64::INFINITY, f64::min), costs().fold(0.0, f64::max));
+    let margin = ((most - least) / 20.0).max(most / 200.0).max(0.1);
+    let (from, to) = ((least - margin).max(0.0), most + margin);
+    let x = |cost: f64| LEFT + (RIGHT - LEFT) * (cost - from) / (to - from);
+
+    let title = "waiting against cost; the line joins the arms that no other one beats in both";
+    let mut text = format!("<text x=\"{LEFT}\" y=\"13\">{title}</text>");
+    for (waiting, label) in LINES {
+        let y = y(waiting);
+        let beside = format!("x=\"{}\" y=\"{:.1}\" text-anchor=\"end\"", LEFT - 4.0, y + 4.0);
+        write!(text, "<path d=\"M{LEFT} {y:.1}H{RIGHT}\" stroke=\"#e5e5e5\"/><text {beside}>{label}</text>")
+            .expect(FITS);
+    }
+    let step = tick(to - from);
+    for cost in ((from / step).ceil() as u64..=(to / step) as u64).map(|count| count as f64 * step) {
+        let label = if step < 1.0 {
+            format!("{cost:.2}")
+        } else if step < 1e3 {
+            format!("{cost:.0}")
+        } else {
+            short(cost)
+        };
+        write!(
+            text,
+            "<text x=\"{:.1}\" y=\"{}\" text-anchor=\"middle\">{label}</text>",
+            x(cost),
+            BOTTOM + 14.0
+        )
+        .expect(FITS);
+    }
+    let objective = y(front.objective);
+    write!(
+        text,
+        "<path d=\"M{LEFT} {TOP}V{BOTTOM}H{RIGHT}\" fill=\"none\" stroke=\"#999\"/>\
+         <text x=\"{RIGHT}\" y=\"{}\" text-anchor=\"end\">{}</text>\
+         <path d=\"M{LEFT} {objective:.1}H{RIGHT}\" stroke=\"#c33\" stroke-dasharray=\"6 3\"/>\
+         <text x=\"{RIGHT}\" y=\"{:.1}\" text-anchor=\"end\" fill=\"#c33\">objective</text>",
+        HEIGHT - 6.0,
+        COST.heading,
+        objective - 4.0
+    )
+    .expect(FITS);
+
+    let mut best: Vec<&Point<'_>> = front.points.iter().filter(|point| point.is_on_front).collect();
+    best.sort_by(|a, b| a.cost.total_cmp(&b.cost));
+    let corners: Vec<String> =
+        best.iter().map(|point| format!("{:.1},{:.1}", x(point.cost), y(point.waiting))).collect();
+    write!(text, "<polyline points=\"{}\" fill=\"none\" stroke=\"#222\"/>", corners.join(" ")).expect(FITS);
+    for (at, (family, colour)) in front.families().into_iter().zip(COLOURS.iter().cycle()).enumerate() {
+        for point in front.points.iter().filter(|point| point.family == family) {
+            let (radius, edge) = if point.is_on_front { (4.5, " stroke=\"#222\"") } else { (3.5, "") };
+            write!(
+                text,
+                "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"{radius}\" fill=\"{colour}\"{edge}><title>{}: {}, {} {}</title></circle>",
+                x(point.cost),
+                y(point.waiting),
+                escaped(&point.runs.arm.name),
+                WAITING.text(point.waiting),
+                COST.text(point.cost),
+                COST.heading
+            )
+            .expect(FITS);
+        }
+        if at < MAX_LEGEND {
+            let (y, name) =
+                (TOP + 16.0 * at as f64, escaped(&family.chars().take(MAX_LEGEND_CHARS).collect::<String>()));
+            let dot = format!("<circle cx=\"{}\" cy=\"{y}\" r=\"4\" fill=\"{colour}\"/>", RIGHT + 18.0);
+            write!(text, "{dot}<text x=\"{}\" y=\"{}\">{name}</text>", RIGHT + 27.0, y + 4.0).expect(FITS);
+        }
+    }
+    svg(title, HEIGHT, &text)
+}

@@ -1,0 +1,208 @@
+//! Checks the simulation against real runs. Its one fitted number is the start time of nodes, and each run is
+//! predicted with that of the other runs.
+
+use std::{sync::atomic::AtomicBool, time::Duration};
+
+use anyhow::{Context, Result, bail, ensure};
+use elasticity::{
+    recorder::{Intervals, Starts},
+    start_time::StartTime,
+    statistics::median,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    arm::Scaler,
+    columns::COLUMNS,
+    file::Experiment,
+    limits,
+    results::{Results, Run},
+    scaling::Trial,
+    simulation::{Stopped, simulate_run},
+};
+
+/// A simulation whose number of nodes is further off than this cannot be trusted, in percent.
+pub(crate) const MAX_ERROR_PERCENT: f64 = 15.0;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Check {
+    /// Name of the real experiment.
+    pub(crate) experiment: String,
+    /// Median of the times that its nodes needed to start.
+    pub(crate) start_seconds: f64,
+    pub(crate) arms: Vec<CheckedArm>,
+    /// Arms that the simulation cannot follow.
+    pub(crate) left_out: Vec<String>,
+}
+
+/// Means over the runs of an arm.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct CheckedArm {
+    pub(crate) arm: String,
+    /// Distance between the real and the simulated number of serving nodes in each second, in percent of the real one.
+    pub(crate) nodes_error_percent: f64,
+    pub(crate) figures: Vec<Figure>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Figure {
+    pub(crate) key: String,
+    pub(crate) real: f64,
+    pub(crate) simulated: f64,
+}
+
+fn has_scaled(run: &Run) -> bool {
+    let first = run.totals().next().map(|totals| totals.running);
+    run.summary
+        .scaling_actions
+        .map_or_else(|| run.totals().any(|totals| Some(totals.running) != first), |count| count > 0)
+}
+
+fn starts(run: &Run) -> Vec<f64> {
+    run.start_seconds.clone().unwrap_or_else(|| {
+        let mut starts = Starts::default();
+        run.totals().for_each(|totals| starts.take(totals));
+        starts.measured
+    })
+}
+
+fn median_start<'a>(runs: impl Iterator<Item = &'a Run>) -> Option<f64> {
+    let mut all: Vec<f64> = runs.flat_map(starts).collect();
+    all.sort_by(f64::total_cmp);
+    median(&all).filter(|seconds| (0.0..1e6).contains(seconds))
+}
+
+fn mean(values: impl Iterator<Item = f64>) -> Option<f64> {
+    let (count, sum) = values.fold((0.0, 0.0), |(count, sum), value| (count + 1.0, sum + value));
+    (count > 0.0).then(|| sum / count)
+}
+
+fn nodes_error(real: &Run, simulated: &Run) -> f64 {
+    let errors = real.totals().filter_map(|totals| {
+        let other = simulated.rows.get((totals.seconds as usize).checked_sub(1)?)?;
+        Some(100.0 * f64::from(other.serving.abs_diff(totals.serving)) / f64::from(totals.serving.max(1)))
+    });
+    mean(errors).unwrap_or(100.0)
+}
+
+impl Check {
+    pub(crate) fn of(measured: &Results) -> Result<Self> {
+        ensure!(!measured.is_simulated() && !measured.runs.is_empty(), "it has no runs with real nodes");
+        let mut experiment = Experiment::of(measured.name.clone(), measured.experiment.clone())?;
+        experiment.spec.begin = Some(measured.begin);
+        let start_seconds = median_start(measured.runs.iter().filter(|run| has_scaled(run))).context(
+            "no room grew in it, so it says nothing about the simulation: run an experiment with an autoscaler and a load \
+             that rises",
+        )?;
+        let (mut arms, mut left_out, mut has_checked_scaling) = (Vec::new(), Vec::new(), false);
+        for arm in &experiment.arms {
+            // The results do not have a user's program, and must not make this process run one.
+            let is_real_hpa = matches!(&arm.scaler, Scaler::Hpa(hpa) if hpa.settings(1, 1).is_none());
+            if is_real_hpa
+                || matches!(arm.scaler, Scaler::Program(_))
+                || limits::can_be_simulated(arm).is_err()
+            {
+                left_out.push(arm.name.clone());
+                continue;
+            }
+            let mut pairs = Vec::new();
+            for real in measured.runs.iter().filter(|run| run.arm == arm.name) {
+                let others = measured.runs.iter().filter(|run| !std::ptr::eq(*run, real));
+                let fitted = || Some(StartTime::always(Duration::from_secs_f64(median_start(others)?)));
+                let Some(start_time) = arm.start_time.or_else(fitted) else { continue };
+                let demand = experiment.load.demand(experiment.seed(real.repeat));
+                let trial =
+                    Trial { experiment: &experiment, arm, repeat: real.repeat, demand: &demand, start_time };
+                match simulate_run(
+                    &trial,
+                    Intervals { samples: usize::MAX, rows: 1 },
+                    &AtomicBool::new(false),
+                ) {
+                    Ok(simulated) => pairs.push((real, simulated)),
+                    Err(Stopped::Failed(cause)) => bail!("arm {:?}: {cause}", arm.name),
+                    Err(Stopped::Interrupted) => {}
+                }
+                has_checked_scaling |= has_scaled(real) && !matches!(arm.scaler, Scaler::Hindsight { .. });
+            }
+            match CheckedArm::of(&arm.name, measured, &pairs) {
+                Some(checked) => arms.push(checked),
+                None => left_out.push(arm.name.clone()),
+            }
+        }
+        ensure!(
+            has_checked_scaling,
+            "the simulation has to predict a run that scaled from the start times of other runs, and there is no such \
+             pair: run the experiment with `repeats: 2`, and with a built-in autoscaler or an HPA on connections"
+        );
+        Ok(Self { experiment: measured.name.clone(), start_seconds, arms, left_out })
+    }
+
+    /// The arm whose nodes were predicted worst, if that is too far off.
+    pub(crate) fn failure(&self) -> Option<String> {
+        let worst =
+            self.arms.iter().max_by(|a, b| a.nodes_error_percent.total_cmp(&b.nodes_error_percent))?;
+        (worst.nodes_error_percent > MAX_ERROR_PERCENT).then(|| {
+            format!(
+                "the simulated number of nodes is off by {:.0}% in the arm {}, and at most {MAX_ERROR_PERCENT}% are allowed",
+                worst.nodes_error_percent, worst.arm
+            )
+        })
+    }
+
+    pub(crate) fn introduction(&self) -> String {
+        let left_out = match &self.left_out[..] {
+            [] => String::new(),
+            arms => format!(" It cannot follow {}.", arms.join(", ")),
+        };
+        format!(
+            "In the real runs of {}, nodes needed {:.1} s to start. The simulation predicts each run without its start \
+             times.{left_out} Real → simulated (error), as means over the repeats:",
+            self.experiment, self.start_seconds
+        )
+    }
+
+    /// A row for each figure, and a column for each arm.
+    pub(crate) fn rows(&self) -> Vec<Vec<String>> {
+        let row = |first: &str, cell: &dyn Fn(&CheckedArm) -> String| {
+            [first.to_owned()].into_iter().chain(self.arms.iter().map(cell)).collect::<Vec<_>>()
+        };
+        let mut rows = vec![
+            row("", &|arm| arm.arm.clone()),
+            row("serving nodes, each second", &|arm| format!("off by {:.0}%", arm.nodes_error_percent)),
+        ];
+        for column in COLUMNS {
+            let cell = |arm: &CheckedArm| {
+                let Figure { real, simulated, .. } =
+                    arm.figures.iter().find(|figure| figure.key == column.key)?;
+                Some(format!(
+                    "{} → {} ({})",
+                    column.text(*real),
+                    column.text(*simulated),
+                    column.signed(simulated - real)
+                ))
+            };
+            if self.arms.iter().any(|arm| cell(arm).is_some()) {
+                rows.push(row(column.heading, &|arm| cell(arm).unwrap_or_else(|| "–".to_owned())));
+            }
+        }
+        rows
+    }
+}
+
+impl CheckedArm {
+    fn of(arm: &str, measured: &Results, pairs: &[(&Run, Run)]) -> Option<Self> {
+        let figures = COLUMNS.into_iter().filter(|column| column.is_simulated()).filter_map(|column| {
+            Some(Figure {
+                key: column.key.to_owned(),
+                real: mean(pairs.iter().filter_map(|(real, _)| column.of(measured, real)))?,
+                simulated: mean(
+                    pairs.iter().filter_map(|(_, simulated)| (column.value)(&simulated.summary)),
+                )?,
+            })
+        });
+        let nodes_error_percent = mean(pairs.iter().map(|(real, simulated)| nodes_error(real, simulated)))?;
+        Some(Self { arm: arm.to_owned(), nodes_error_percent, figures: figures.collect() })
+    }
+}

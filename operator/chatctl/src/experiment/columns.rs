@@ -1,0 +1,342 @@
+//! The figures of an experiment as people see them: each with its name, formula and source.
+
+use elasticity::{figures::Summary, statistics};
+
+use super::results::{Results, Run, Runs};
+
+/// With a larger part of the time in which enough nodes missed the objective, in percent, the number of nodes
+/// that the clients needed is unknown.
+const MAX_MISSED_PERCENT: f64 = 10.0;
+
+/// The symbols of the formulas.
+pub(crate) const SYMBOLS: &str = "Each sum is over the samples of a run, a second Δt apart; T is its length. In a sample, c \
+    clients want to chat, k are connected, s nodes serve and r run. They need d = ⌈c / maxConnections⌉ nodes. [x] is 1 \
+    if x holds, otherwise 0.";
+
+const OWN: &str = "this project";
+const SPEC: &str = "SPEC Research Group's elasticity metrics (Herbst et al.)";
+
+/// A column of the tables.
+pub(crate) struct Column {
+    pub(crate) heading: &'static str,
+    /// Its key in results.json.
+    pub(crate) key: &'static str,
+    pub(crate) meaning: &'static str,
+    pub(crate) formula: &'static str,
+    pub(crate) source: &'static str,
+    pub(crate) value: fn(&Summary) -> Option<f64>,
+    /// Digits after the point, and what follows them.
+    format: (usize, &'static str),
+    about: About,
+    /// Whether a terminal has space for it.
+    pub(crate) is_important: bool,
+}
+
+/// The subject of a column, which decides when it has a value.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum About {
+    Room,
+    /// The number of nodes, compared with the needed one.
+    Need,
+    /// Messages, which a simulation does not have.
+    Messages,
+}
+
+pub(crate) const WAITING: Column = Column {
+    heading: "waiting",
+    key: "waitingPercent",
+    meaning: "Part of their time that clients spent without a connection",
+    formula: "100 · Σ (c − k) Δt / Σ c Δt",
+    source: OWN,
+    value: |of| Some(of.waiting_percent),
+    format: (1, "%"),
+    about: About::Room,
+    is_important: true,
+};
+
+const MISSED: Column = Column {
+    heading: "SLO missed",
+    key: "slo.missedPercent",
+    meaning: "Part of the time in which messages were too slow, or more than 1 of 100 clients had no connection",
+    formula: "100 / T · Σ [p99 > limit or c − k > c / 100] Δt",
+    source: OWN,
+    value: |of| Some(of.slo?.missed_percent),
+    format: (1, "%"),
+    about: About::Room,
+    is_important: true,
+};
+
+const KEPT: Column = Column {
+    heading: "kept with",
+    key: "slo.keptWith",
+    meaning: "Most clients of one node while the objective was kept",
+    formula: "the largest number of connections of a node in a sample that kept it",
+    source: OWN,
+    value: |of| Some(of.slo?.kept_with.into()),
+    format: (0, ""),
+    about: About::Room,
+    is_important: false,
+};
+
+const UNDER: Column = Column {
+    heading: "too few nodes",
+    key: "underPercent",
+    meaning: "Part of the time with fewer nodes than the clients needed",
+    formula: "τU = 100 / T · Σ [s < d] Δt",
+    source: SPEC,
+    value: |of| Some(of.under_percent),
+    format: (0, "%"),
+    about: About::Need,
+    is_important: true,
+};
+
+const LONGEST: Column = Column {
+    heading: "for at most",
+    key: "longestUnderSeconds",
+    meaning: "Longest time without enough nodes",
+    formula: "the longest stretch with s < d",
+    source: OWN,
+    value: |of| Some(of.longest_under_seconds),
+    format: (0, " s"),
+    about: About::Need,
+    is_important: true,
+};
+
+const MISSING: Column = Column {
+    heading: "missing nodes",
+    key: "missingPercent",
+    meaning: "Nodes too few, as a part of the needed ones",
+    formula: "θU = 100 / T · Σ max(d − s, 0) / max(d, 1) · Δt",
+    source: SPEC,
+    value: |of| Some(of.missing_percent),
+    format: (0, "%"),
+    about: About::Need,
+    is_important: false,
+};
+
+const OVER: Column = Column {
+    heading: "too many nodes",
+    key: "overPercent",
+    meaning: "Part of the time with more nodes than the clients needed",
+    formula: "τO = 100 / T · Σ [s > d] Δt",
+    source: SPEC,
+    value: |of| Some(of.over_percent),
+    format: (0, "%"),
+    about: About::Need,
+    is_important: true,
+};
+
+const EXCESS: Column = Column {
+    heading: "excess nodes",
+    key: "excessPercent",
+    meaning: "Nodes too many, as a part of the needed ones",
+    formula: "θO = 100 / T · Σ max(s − d, 0) / max(d, 1) · Δt",
+    source: SPEC,
+    value: |of| of.excess_percent,
+    format: (0, "%"),
+    about: About::Need,
+    is_important: false,
+};
+
+const SPARE: Column = Column {
+    heading: "spare nodes",
+    key: "sparePercent",
+    meaning: "Nodes too many, as a part of the serving ones",
+    formula: "100 / T · Σ max(s − d, 0) / max(s, 1) · Δt",
+    source: OWN,
+    value: |of| Some(of.spare_percent),
+    format: (0, "%"),
+    about: About::Need,
+    is_important: false,
+};
+
+const UNEVEN: Column = Column {
+    heading: "uneven",
+    key: "longestUnevenSeconds",
+    meaning: "Longest time in which the nodes had clearly different numbers of clients",
+    formula: "the longest stretch with (Σ x)² / (s · Σ x²) < 0.95, for the connections x of each serving node",
+    source: "the fairness index of Jain, Chiu and Hawe",
+    value: |of| Some(of.longest_uneven_seconds),
+    format: (0, " s"),
+    about: About::Room,
+    is_important: false,
+};
+
+pub(crate) const COST: Column = Column {
+    heading: "node minutes",
+    key: "nodeMinutes",
+    meaning: "What the room cost, also while nodes started and stopped",
+    formula: "Σ r Δt / 60",
+    source: OWN,
+    value: |of| Some(of.node_minutes),
+    format: (1, ""),
+    about: About::Room,
+    is_important: true,
+};
+
+pub(crate) const MULTIPLE: Column = Column {
+    heading: "× hindsight",
+    key: "costMultiple",
+    meaning: "The cost as a multiple of that of an autoscaler that knows the future",
+    formula: "Σ r Δt / Σ h Δt, where h is the largest d from now until a node that starts now serves, and at least the smallest size of the room",
+    source: OWN,
+    value: |of| of.cost_multiple,
+    format: (2, ""),
+    about: About::Need,
+    is_important: true,
+};
+
+const ACTIONS: Column = Column {
+    heading: "scalings",
+    key: "scalingActions",
+    meaning: "How often the room was given another size",
+    formula: "Σ [replicas differs from the sample before]",
+    source: OWN,
+    value: |of| of.scaling_actions.map(f64::from),
+    format: (0, ""),
+    about: About::Room,
+    is_important: false,
+};
+
+pub(crate) const RECONNECTS: Column = Column {
+    heading: "reconnects",
+    key: "reconnectsPerClientHour",
+    meaning: "How often each client had to connect again per hour: because it was moved, or by a fault",
+    formula: "3600 · ended connections / Σ c Δt",
+    source: OWN,
+    value: |of| Some(of.reconnects_per_client_hour),
+    format: (1, "/h"),
+    about: About::Room,
+    is_important: true,
+};
+
+const P99: Column = Column {
+    heading: "p99",
+    key: "p99Ms",
+    meaning: "99 of 100 messages were acknowledged within this time",
+    formula: "the median, over the samples with messages, of each one's 99th percentile",
+    source: OWN,
+    value: |of| Some(of.p99_ms),
+    format: (1, " ms"),
+    about: About::Messages,
+    is_important: true,
+};
+
+pub(crate) const COLUMNS: [&Column; 15] = [
+    &WAITING,
+    &MISSED,
+    &KEPT,
+    &UNDER,
+    &LONGEST,
+    &MISSING,
+    &OVER,
+    &EXCESS,
+    &SPARE,
+    &UNEVEN,
+    &COST,
+    &MULTIPLE,
+    &ACTIONS,
+    &RECONNECTS,
+    &P99,
+];
+
+pub(crate) const LOST: &str = "lost messages";
+
+impl Column {
+    /// The columns that these results have.
+    pub(crate) fn all(results: &Results) -> impl Iterator<Item = &'static Self> {
+        let is_there = |column: &&Self| results.runs.iter().any(|run| (column.value)(&run.summary).is_some());
+        COLUMNS.into_iter().filter(is_there)
+    }
+
+    pub(crate) fn is_simulated(&self) -> bool {
+        self.about != About::Messages
+    }
+
+    /// `None` if it is unknown.
+    pub(crate) fn of(&self, results: &Results, run: &Run) -> Option<f64> {
+        let is_known = match self.about {
+            About::Room => true,
+            About::Need => !capacity_is_refuted(run),
+            About::Messages => !results.is_simulated(),
+        };
+        (self.value)(&run.summary).filter(|_| is_known)
+    }
+
+    /// The values of these runs, sorted. There are none if one is unknown.
+    fn values(&self, results: &Results, runs: &Runs<'_>) -> Vec<f64> {
+        let values: Option<Vec<f64>> = runs.all.iter().map(|run| self.of(results, run)).collect();
+        let mut values = values.unwrap_or_default();
+        values.sort_by(f64::total_cmp);
+        values
+    }
+
+    pub(crate) fn median(&self, results: &Results, runs: &Runs<'_>) -> Option<f64> {
+        statistics::median(&self.values(results, runs))
+    }
+
+    pub(crate) fn text(&self, value: f64) -> String {
+        // Good arms differ by a hundredth of a percent of waiting.
+        let is_small = self.key == WAITING.key && value != 0.0 && value.abs() < 1.0;
+        format!("{value:.*}{}", if is_small { 3 } else { self.format.0 }, self.format.1)
+    }
+
+    pub(crate) fn signed(&self, value: f64) -> String {
+        let text = self.text(value.abs());
+        let is_visible = text.contains(|digit| ('1'..='9').contains(&digit));
+        format!("{}{text}", if value < 0.0 && is_visible { "−" } else { "+" })
+    }
+
+    pub(crate) fn cell(&self, results: &Results, runs: &Runs<'_>) -> String {
+        self.median(results, runs).map_or_else(|| "–".to_owned(), |median| self.text(median))
+    }
+
+    /// The interval around the median, if the runs differ.
+    pub(crate) fn interval(&self, results: &Results, runs: &Runs<'_>) -> Option<String> {
+        let (least, most) = statistics::interval_of_median(&self.values(results, runs))?;
+        (least < most).then(|| format!("{} – {}", self.text(least), self.text(most)))
+    }
+
+    /// By how much these runs exceed those of `base` that had the same seeds.
+    pub(crate) fn paired(
+        &self,
+        results: &Results,
+        base: &Runs<'_>,
+        runs: &Runs<'_>,
+    ) -> Option<statistics::Difference> {
+        let within_pair = |run: &&Run| {
+            let partner = base.all.iter().find(|other| other.repeat == run.repeat)?;
+            Some(self.of(results, run)? - self.of(results, partner)?)
+        };
+        let differences: Vec<f64> = runs.all.iter().filter_map(within_pair).collect();
+        statistics::Difference::paired(&differences)
+    }
+
+    /// The same as a text, with a star if it is no chance.
+    pub(crate) fn difference(&self, results: &Results, base: &Runs<'_>, runs: &Runs<'_>) -> String {
+        self.paired(results, base, runs).map_or_else(
+            || "–".to_owned(),
+            |difference| {
+                let [mean, least, most] =
+                    [difference.mean, difference.least, difference.most].map(|value| self.signed(value));
+                format!("{mean} ({least} to {most}){}", if difference.is_significant() { " *" } else { "" })
+            },
+        )
+    }
+}
+
+/// Whether nodes missed the objective although there were enough of them. So they cannot serve as many clients
+/// as they accept.
+pub(crate) fn capacity_is_refuted(run: &Run) -> bool {
+    run.summary.slo.is_some_and(|slo| slo.missed_with_enough_nodes_percent > MAX_MISSED_PERCENT)
+}
+
+pub(crate) fn lost(results: &Results, runs: &Runs<'_>) -> String {
+    let lost: usize = runs.all.iter().map(|run| run.violations.len()).sum();
+    match runs.all.iter().any(|run| run.unread_channels > 0) {
+        _ if results.is_simulated() => "–".to_owned(),
+        true if lost == 0 => "unknown".to_owned(),
+        true => format!("{lost} or more"),
+        false => lost.to_string(),
+    }
+}

@@ -1,0 +1,160 @@
+//! Cost against waiting: the arms that no other one beats in both, and the cheapest that keep the objective.
+
+use serde_json::json;
+
+use super::{
+    arm::{Arm, Scaler},
+    columns::{COST, WAITING},
+    results::{Results, Runs},
+    sweep,
+};
+
+const DEFAULT_WAITING_PERCENT: f64 = 0.1;
+/// Up to so many arms are all shown in a terminal and in charts.
+const FEW: usize = 12;
+
+pub(crate) struct Point<'a> {
+    pub(crate) runs: Runs<'a>,
+    pub(crate) cost: f64,
+    pub(crate) waiting: f64,
+    /// Its sweep, or else its kind of autoscaler.
+    pub(crate) family: &'a str,
+    pub(crate) is_on_front: bool,
+    /// Whether it failed in a later repeat.
+    has_failed: bool,
+    /// `None` if this version does not accept it.
+    arm: Option<Arm>,
+}
+
+pub(crate) struct Front<'a> {
+    /// In the order of the experiment.
+    pub(crate) points: Vec<Point<'a>>,
+    /// Waiting that the objective allows, in percent.
+    pub(crate) objective: f64,
+}
+
+fn kind(arm: Option<&Arm>) -> &'static str {
+    match arm.map(|arm| &arm.scaler) {
+        Some(Scaler::Fixed) => "fixed size",
+        Some(Scaler::BuiltIn { policy, .. }) if policy.objective.is_some() => "built-in, by objective",
+        Some(Scaler::BuiltIn { .. }) => "built-in, by targets",
+        Some(Scaler::Hpa(_)) => "HPA",
+        Some(Scaler::Program(_)) => "policy",
+        Some(Scaler::Hindsight { .. }) => "hindsight",
+        None => "other",
+    }
+}
+
+impl Point<'_> {
+    /// Nobody can run an autoscaler that knows the future, or one that fails.
+    fn is_possible(&self) -> bool {
+        self.runs.arm.hindsight.is_none() && !self.has_failed
+    }
+
+    /// Where its setting belongs, and the setting.
+    pub(crate) fn setting(&self) -> Option<(&'static str, String)> {
+        let arm = self.arm.as_ref()?;
+        let (place, value) = match &arm.scaler {
+            Scaler::Hpa(hpa) => ("the HorizontalPodAutoscaler of a room NAME", hpa.spec(arm.min, arm.max)),
+            Scaler::Program(program) => ("an arm", json!({"policy": program})),
+            _ => ("the spec of a ChatRoom", json!(arm.written)),
+        };
+        Some((place, serde_yaml::to_string(&value).ok()?))
+    }
+}
+
+impl<'a> Front<'a> {
+    pub(crate) fn of(results: &'a Results) -> Self {
+        let point = |runs: Runs<'a>| {
+            let (cost, waiting) = (COST.median(results, &runs)?, WAITING.median(results, &runs)?);
+            let arm = Arm::of(&results.experiment, runs.arm).ok();
+            let family = sweep::family(&runs.arm.name).unwrap_or_else(|| kind(arm.as_ref()));
+            let has_failed = results.failed.iter().any(|failed| failed.arm == runs.arm.name);
+            Some(Point { runs, cost, waiting, family, is_on_front: false, has_failed, arm })
+        };
+        let mut points: Vec<_> = results.by_arm().into_iter().filter_map(point).collect();
+        let mut by_cost: Vec<_> = points.iter_mut().filter(|point| point.is_possible()).collect();
+        by_cost.sort_by(|a, b| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting)));
+        let mut least = f64::INFINITY;
+        for point in by_cost {
+            point.is_on_front = point.waiting < least;
+            least = least.min(point.waiting);
+        }
+        let objective = results.experiment.slo.as_ref().and_then(|slo| slo.waiting_percent);
+        Self { points, objective: objective.unwrap_or(DEFAULT_WAITING_PERCENT) }
+    }
+
+    pub(crate) fn families(&self) -> Vec<&'a str> {
+        let mut families = Vec::new();
+        for point in &self.points {
+            if !families.contains(&point.family) {
+                families.push(point.family);
+            }
+        }
+        families
+    }
+
+    /// The cheapest arm of each family that keeps the objective, the cheapest of all first.
+    pub(crate) fn cheapest(&self) -> Vec<&Point<'a>> {
+        let order =
+            |a: &&Point<'_>, b: &&Point<'_>| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting));
+        let keeping =
+            || self.points.iter().filter(|point| point.is_possible() && point.waiting <= self.objective);
+        let of = |family| keeping().filter(|point| point.family == family).min_by(order);
+        let mut cheapest: Vec<_> = self.families().into_iter().filter_map(of).collect();
+        cheapest.sort_by(order);
+        cheapest
+    }
+
+    /// All arms if they are few. Otherwise the cheapest, those that stand alone, and the front near the objective.
+    pub(crate) fn most_interesting(&self) -> Vec<&Point<'a>> {
+        let cheapest = self.cheapest();
+        let rank = |point: &Point<'_>| {
+            let is_alone = self.points.iter().filter(|other| other.family == point.family).count() == 1;
+            let is_cheapest = cheapest.iter().any(|other| std::ptr::eq(*other, point));
+            let distance = ((point.waiting + 1e-3) / (self.objective + 1e-3)).ln().abs();
+            ((!is_cheapest, !is_alone, !point.is_on_front), distance)
+        };
+        let mut ranked: Vec<_> =
+            self.points.iter().enumerate().map(|(at, point)| (rank(point), at)).collect();
+        ranked.sort_by(|(a, _), (b, _)| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
+        ranked.truncate(FEW);
+        ranked.sort_by_key(|(_, at)| *at);
+        ranked.into_iter().map(|(_, at)| &self.points[at]).collect()
+    }
+
+    /// Sentences about the cheapest arms, each with its setting if that is a choice among several.
+    pub(crate) fn verdicts(&self) -> Vec<(String, Option<String>)> {
+        let possible = || self.points.iter().filter(|point| point.is_possible());
+        if possible().count() < 2 {
+            return Vec::new();
+        }
+        let (cheapest, objective) = (self.cheapest(), self.objective);
+        if cheapest.is_empty() {
+            let best = possible().min_by(|a, b| a.waiting.total_cmp(&b.waiting));
+            let best = best
+                .map(|best| format!("{} has the least, {}", best.runs.arm.name, WAITING.text(best.waiting)));
+            return vec![(
+                format!("No arm keeps waiting at or below {objective}%: {}.", best.unwrap_or_default()),
+                None,
+            )];
+        }
+        let verdict = |(at, point): (usize, &Point<'_>)| {
+            let is_choice = possible().filter(|other| other.family == point.family).count() > 1;
+            let name = &point.runs.arm.name;
+            let sentence = match at {
+                0 => format!("The cheapest arm with at most {objective}% waiting is {name}."),
+                _ if !is_choice => return None,
+                _ => {
+                    let more = 100.0 * (point.cost / cheapest[0].cost - 1.0);
+                    format!("Among those of {}, it is {name}, for {more:.1}% more.", point.family)
+                }
+            };
+            Some(match point.setting().filter(|_| is_choice || self.points.len() > FEW) {
+                Some((place, yaml)) => (format!("{sentence} For {place}:"), Some(yaml)),
+                None => (sentence, None),
+            })
+        };
+        cheapest.iter().copied().enumerate().filter_map(verdict).collect()
+    }
+}

@@ -1,0 +1,102 @@
+//! What an experiment may ask for in each of the places where it runs.
+
+use anyhow::{Result, bail, ensure};
+
+use super::{
+    arm::{Arm, Scaler},
+    file::Experiment,
+    hpa::Target,
+};
+
+/// More nodes than that do not fit on one host.
+const MAX_NODES: u32 = 20;
+/// More clients than that do not fit into one process.
+pub(crate) const MAX_CLIENTS: u32 = 20_000;
+
+/// Fields of a ChatRoom that nodes on one host can follow. The last ones are about pods, of which there are none.
+const FIELDS_WITHOUT_CLUSTER: [&str; 15] = [
+    "replicas",
+    "autoscaling.",
+    "mode.stateless.shards",
+    "mode.stateless.store.managed",
+    "mode.stateful",
+    "mode.stateful.shards",
+    "mode.stateful.tolerate",
+    "mode.stateful.tolerate.nodeFailures",
+    "node.maxConnections",
+    "node.rebalanceRate",
+    "node.workers",
+    "node.resources.",
+    "mode.stateful.storage.",
+    "podTemplate.",
+    "networkPolicy.",
+];
+
+pub(crate) fn needs_no_cluster(experiment: &Experiment) -> Result<()> {
+    let is_known = |field: &String| {
+        let known =
+            |known: &str| if known.ends_with('.') { field.starts_with(known) } else { field == known };
+        FIELDS_WITHOUT_CLUSTER.into_iter().any(known)
+    };
+    for arm in &experiment.arms {
+        let name = &arm.name;
+        if let Some(field) = arm.fields().into_iter().find(|field| !is_known(field)) {
+            bail!(
+                "arm {name:?}: room.{field} has no effect without a cluster: run it there with kubectl apply"
+            );
+        }
+        if matches!(&arm.scaler, Scaler::Hpa(hpa) if matches!(hpa.target, Target::CpuPercent(_))) {
+            bail!("arm {name:?}: hpa.cpuPercent needs a cluster: run it there with kubectl apply");
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn can_be_simulated(arm: &Arm) -> Result<()> {
+    let needs_cpu = matches!(
+        &arm.scaler,
+        Scaler::BuiltIn { policy, .. } if policy.targets.cpu.is_some() || policy.max_delay_ms.is_some()
+    );
+    ensure!(
+        !needs_cpu,
+        "arm {:?}: the simulation has no CPU, so it cannot follow cpuPerNode and maxDelayMilliseconds",
+        arm.name
+    );
+    Ok(())
+}
+
+fn fits_process(experiment: &Experiment) -> Result<()> {
+    let clients = experiment.load.curve.most_clients();
+    ensure!(clients <= MAX_CLIENTS, "load: {clients} clients are too many: at most {MAX_CLIENTS}");
+    Ok(())
+}
+
+pub(crate) fn fits_host(experiment: &Experiment) -> Result<()> {
+    fits_process(experiment)?;
+    for arm in &experiment.arms {
+        let nodes = match arm.scaler {
+            Scaler::Hindsight { .. } => experiment.load.curve.most_clients().div_ceil(arm.capacity),
+            _ => arm.max,
+        };
+        ensure!(
+            nodes <= MAX_NODES,
+            "arm {:?}: {nodes} nodes are too many for one host: at most {MAX_NODES}",
+            arm.name
+        );
+    }
+    Ok(())
+}
+
+pub(crate) fn fits_cluster(experiment: &Experiment) -> Result<()> {
+    for Arm { name, scaler, start_time, .. } in &experiment.arms {
+        ensure!(
+            !matches!(scaler, Scaler::Program(_)),
+            "arm {name:?}: a cluster runs no program of an experiment: use `chatctl experiment run` or `simulate`"
+        );
+        ensure!(
+            start_time.is_none(),
+            "arm {name:?}: pods take their own time to start, so remove nodeStart for a cluster"
+        );
+    }
+    fits_process(experiment)
+}

@@ -1,0 +1,114 @@
+//! A node of a room on this host, from the moment when it is asked for until its process has ended.
+
+use std::{
+    path::Path,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, bail};
+use autoscaler::Load;
+use contract::{
+    config::NodeConfig,
+    status::{Membership, NodeState, NodeStatus},
+};
+use harness::{
+    node::{Node, NodeSpec},
+    process::Signal,
+};
+
+use super::cpu_limit;
+
+/// The process of a node with a start time begins so long before it is to serve.
+const PROCESS_START: Duration = Duration::from_millis(1_500);
+/// Nodes are looked at once a second. One whose time ends between two looks serves from the nearer one.
+const HALF_A_LOOK: Duration = Duration::from_millis(500);
+
+pub(super) struct LocalNode {
+    pub(super) spec: NodeSpec,
+    running: Option<Node>,
+    /// It gets no clients before then.
+    due: Instant,
+    pub(super) phase: Phase,
+    /// `None` before its first answer.
+    pub(super) status: Option<NodeStatus>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Staying,
+    /// It serves until others have its shards.
+    HandingOver,
+    /// It moves its clients, and ends.
+    Ending,
+}
+
+impl LocalNode {
+    pub(super) fn new(spec: NodeSpec, start_time: Duration) -> Self {
+        let due = Instant::now() + start_time.saturating_sub(HALF_A_LOOK);
+        Self { spec, running: None, due, phase: Phase::Staying, status: None }
+    }
+
+    pub(super) fn has_process(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub(super) fn serves(&self) -> bool {
+        self.phase != Phase::Ending
+            && self.status.as_ref().is_some_and(|status| status.state == NodeState::Serving)
+            && self.due <= Instant::now()
+    }
+
+    pub(super) fn connections(&self) -> u32 {
+        self.status.as_ref().map_or(0, |status| status.connections)
+    }
+
+    pub(super) fn membership(&self) -> Option<Membership> {
+        Some(self.status.as_ref()?.cluster.as_ref()?.membership)
+    }
+
+    /// What an autoscaler sees of it.
+    pub(super) fn load(&self) -> Option<Load> {
+        let load = operator::autoscaling::load(self.status.as_ref()?);
+        (self.serves() || load.connections > 0).then_some(Load { is_closed: !self.serves(), ..load })
+    }
+
+    /// `cpu_limit` is in thousandths of a core.
+    pub(super) fn start_if_due(
+        &mut self,
+        program: &Path,
+        shared: &NodeConfig,
+        cpu_limit: Option<u32>,
+    ) -> Result<()> {
+        if self.has_process() || self.phase == Phase::Ending || Instant::now() + PROCESS_START < self.due {
+            return Ok(());
+        }
+        let running = self.running.insert(Node::start(Command::new(program), &self.spec.config(shared))?);
+        if let Some(millicores) = cpu_limit {
+            cpu_limit::limit(&running.process, millicores).context("cannot limit the CPU of a node")?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn end(&mut self) -> Result<()> {
+        self.phase = Phase::Ending;
+        // A process that has not answered yet may not handle the signal yet, and has no clients.
+        self.running.take_if(|_| self.status.is_none());
+        self.running.as_ref().map_or(Ok(()), |running| running.process.signal(Signal::TERM))
+    }
+
+    /// Fails if its process ended although nobody asked for that, or with an error.
+    pub(super) fn has_ended(&mut self) -> Result<bool> {
+        let Some(running) = &mut self.running else { return Ok(self.phase == Phase::Ending) };
+        let Some(status) = running.process.exit_status() else { return Ok(false) };
+        if self.phase == Phase::Staying || !status.success() {
+            let log = running.log_output();
+            bail!(
+                "{} ended with {status}: {}",
+                self.spec.name,
+                log.lines().last().unwrap_or("it logged nothing")
+            );
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,153 @@
+//! The files with the results of an experiment.
+
+use std::{fmt::Write as _, fs, path::Path};
+
+use anstream::eprintln;
+use anyhow::{Context, Result, bail};
+use elasticity::sample::Totals;
+
+use super::{
+    charts,
+    columns::Column,
+    front::Front,
+    report,
+    results::{self, Results},
+};
+
+const SAMPLES: &str = "samples.csv";
+const SUMMARY: &str = "summary.csv";
+const CHARTS: &str = "charts";
+const FITS: &str = "writing to a String cannot fail";
+
+pub(crate) fn create(directory: &Path) -> Result<()> {
+    fs::create_dir_all(directory)
+        .with_context(|| format!("cannot create the directory {}", directory.display()))
+}
+
+fn has_real_runs(directory: &Path) -> bool {
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Kind {
+        simulated_start_seconds: Option<f64>,
+    }
+    let text = fs::read_to_string(directory.join(results::FILE));
+    text.is_ok_and(|text| {
+        !serde_json::from_str(&text).is_ok_and(|kind: Kind| kind.simulated_start_seconds.is_some())
+    })
+}
+
+/// Real runs take their time, so nothing overwrites them.
+pub(crate) fn prepare_for_simulation(directory: &Path) -> Result<()> {
+    if has_real_runs(directory) {
+        bail!(
+            "--out: {} has the results of real runs, which would be lost: name another directory",
+            directory.display()
+        );
+    }
+    create(directory)
+}
+
+/// Moves the results of earlier real runs into a directory of their own.
+pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
+    create(directory)?;
+    let mut names = (1..).map(|number| directory.join(format!("earlier-{number}")));
+    let Some(earlier) = names.find(|name| !name.exists()).filter(|_| has_real_runs(directory)) else {
+        return Ok(());
+    };
+    create(&earlier)?;
+    for name in [SAMPLES, SUMMARY, CHARTS, report::FILE, results::FILE] {
+        let file = directory.join(name);
+        if file.exists() {
+            fs::rename(&file, earlier.join(name))
+                .with_context(|| format!("cannot move {}", file.display()))?;
+        }
+    }
+    eprintln!("The earlier results are now in {}.", earlier.display());
+    Ok(())
+}
+
+/// Name and content of each file but the charts, which the report has too.
+pub(crate) fn files(results: &Results) -> Result<[(&'static str, String); 4]> {
+    Ok([
+        (results::FILE, serde_json::to_string_pretty(results)? + "\n"),
+        (SAMPLES, samples(results)),
+        (SUMMARY, summary(results)),
+        (report::FILE, report::html(results)),
+    ])
+}
+
+pub(crate) fn write(results: &Results, out: &Path) -> Result<()> {
+    files(results)?.iter().try_for_each(|(name, text)| replace(&out.join(name), text))?;
+    write_charts(results, out)
+}
+
+/// Writes what follows from results.json. That has fewer samples than the table of a long run, which stays.
+pub(crate) fn write_again(results: &Results, out: &Path) -> Result<()> {
+    for (name, text) in files(results)? {
+        let file = out.join(name);
+        if ![results::FILE, SAMPLES].contains(&name) || !file.exists() {
+            replace(&file, &text)?;
+        }
+    }
+    write_charts(results, out)
+}
+
+fn write_charts(results: &Results, out: &Path) -> Result<()> {
+    let directory = out.join(CHARTS);
+    create(&directory)?;
+    // Those of arms that are gone would be taken for new ones.
+    for file in fs::read_dir(&directory)?.flatten().map(|entry| entry.path()) {
+        if file.is_file() && fs::read_to_string(&file).is_ok_and(|text| text.starts_with(charts::OPENING)) {
+            fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
+        }
+    }
+    let front = Front::of(results);
+    let of_arms = charts::of_arms(results, &front).into_iter().flat_map(|(_, charts)| charts);
+    let mut all = charts::of_front(&front).into_iter().chain(of_arms);
+    all.try_for_each(|chart| replace(&directory.join(chart.file), &chart.svg))
+}
+
+/// A process that is killed meanwhile leaves the earlier content.
+fn replace(file: &Path, text: &str) -> Result<()> {
+    let new = file.with_added_extension("new");
+    let written = fs::write(&new, text).and_then(|()| fs::rename(&new, file));
+    written.with_context(|| format!("cannot write {}", file.display()))
+}
+
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('"', "\"\""))
+}
+
+fn samples(results: &Results) -> String {
+    let mut text =
+        "arm,repeat,seconds,clients,connected,needed,serving,running,p50_ms,p99_ms,clients_cpu\n".to_owned();
+    for run in &results.runs {
+        let (arm, repeat) = (quoted(&run.arm), run.repeat);
+        for totals in run.rows.iter().chain(run.totals().filter(|_| run.rows.is_empty())) {
+            let Totals { seconds, clients, connected, serving, running, p50_ms, p99_ms, clients_cpu } =
+                totals;
+            let needed = totals.needed(run.capacity);
+            writeln!(
+                text,
+                "{arm},{repeat},{seconds:.1},{clients},{connected},{needed},{serving},{running},{p50_ms:.2},{p99_ms:.2},{clients_cpu:.2}"
+            )
+            .expect(FITS);
+        }
+    }
+    text
+}
+
+/// A line for each run.
+fn summary(results: &Results) -> String {
+    let columns: Vec<&Column> = Column::all(results).collect();
+    let keys: Vec<&str> = columns.iter().map(|column| column.key).collect();
+    let mut text = format!("arm,repeat,seed,{}\n", keys.join(","));
+    for run in &results.runs {
+        let seed = run.seed.map(|seed| seed.to_string()).unwrap_or_default();
+        let cell =
+            |column: &&Column| column.of(results, run).map(|value| value.to_string()).unwrap_or_default();
+        let cells: Vec<String> = columns.iter().map(cell).collect();
+        writeln!(text, "{},{},{seed},{}", quoted(&run.arm), run.repeat, cells.join(",")).expect(FITS);
+    }
+    text
+}

@@ -1,0 +1,241 @@
+//! The policy of a user: a program that reads one observation a line, and answers each with a number of nodes.
+
+use std::{
+    io::{self, BufRead, BufReader, ErrorKind, Read, Write},
+    os::{fd::AsFd, unix::process::CommandExt},
+    process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio},
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+use anstream::eprint;
+use autoscaler::Observation;
+use operator::api;
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    io::ioctl_fionbio,
+    process::{Pid, Signal, kill_process_group},
+};
+use serde_json::{Value, json};
+
+use super::scaling::Trial;
+
+/// The first answer may wait for imports and models.
+const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// After its last observation a program has this time to save what it has learned.
+const END_WITHIN: Duration = Duration::from_secs(2);
+const MAX_LINE_BYTES: usize = 4_096;
+const MAX_QUOTED_CHARS: usize = 200;
+
+/// Fails the arm, and no other one.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct PolicyFailed(pub(crate) String);
+
+pub(crate) struct Program {
+    child: Child,
+    input: Option<ChildStdin>,
+    output: ChildStdout,
+    /// Passes on what the program writes to its standard error, and returns the last line.
+    errors: Option<JoinHandle<String>>,
+    /// The fields that all observations have, without the closing brace.
+    constants: String,
+    bounds: (u32, u32),
+    within: Duration,
+}
+
+enum Failure {
+    Silent,
+    Ended,
+    Rubbish(String),
+}
+
+impl Program {
+    pub(crate) fn start(written: &api::Program, trial: &Trial<'_>) -> Result<Self, PolicyFailed> {
+        let (arm, directory) = (trial.arm, &trial.experiment.directory);
+        let name = &written.command[0];
+        let failed = |error: io::Error| {
+            PolicyFailed(format!(
+                "cannot start {name:?}: {error}. Write the command as a list, such as [python3, policy.py]"
+            ))
+        };
+        let program = if name.contains('/') {
+            std::path::absolute(directory.join(name)).map_err(failed)?
+        } else {
+            name.into()
+        };
+        let mut child = Command::new(program)
+            .args(&written.command[1..])
+            .current_dir(directory)
+            // Python would keep its answers in a buffer.
+            .env("PYTHONUNBUFFERED", "1")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            // Ctrl-C is for the experiment, and what the program starts ends with it.
+            .process_group(0)
+            .spawn()
+            .map_err(failed)?;
+        let (input, output) = (child.stdin.take(), child.stdout.take().expect("it is piped"));
+        let errors = child.stderr.take().map(|errors| thread::spawn(|| pass_on(errors)));
+        let mut constants = json!({
+            "maxConnections": arm.capacity,
+            "minReplicas": arm.min,
+            "maxReplicas": arm.max,
+            "seed": trial.seed(),
+            "parameters": written.parameters,
+        })
+        .to_string();
+        constants.pop();
+        let program = Self {
+            child,
+            input,
+            output,
+            errors,
+            constants,
+            bounds: (arm.min, arm.max),
+            within: FIRST_ANSWER_WITHIN,
+        };
+        // A program that does not read must not block the experiment.
+        program
+            .input
+            .iter()
+            .try_for_each(|input| ioctl_fionbio(input, true))
+            .map_err(|error| failed(error.into()))?;
+        Ok(program)
+    }
+
+    pub(crate) fn decide(&mut self, observation: &Observation, now: Duration) -> Result<u32, PolicyFailed> {
+        let (serving, connections) = observation.serving();
+        let line = format!(
+            "{},\"seconds\":{},\"replicas\":{},\"serving\":{serving},\"connections\":{connections},\"refusing\":{},\"nodes\":{:?}}}\n",
+            self.constants,
+            now.as_secs(),
+            observation.replicas,
+            observation.open().filter(|load| load.is_overrun).count(),
+            observation.open().map(|load| load.connections).collect::<Vec<_>>(),
+        );
+        let within = std::mem::replace(&mut self.within, ANSWER_WITHIN);
+        let deadline = Instant::now() + within;
+        // What a program said before it ended may explain more than its end.
+        let answer = match self.write(line.as_bytes(), deadline) {
+            Err(Failure::Silent) => Err(Failure::Silent),
+            _ => self.read(deadline),
+        };
+        let cause = match answer.and_then(|answer| replicas(&answer).ok_or(Failure::Rubbish(answer))) {
+            Ok(replicas) => return Ok(replicas.clamp(self.bounds.0, self.bounds.1)),
+            Err(Failure::Silent) => format!(
+                "gave no answer within {} s: it has to read each line, answer with a line, and flush its output",
+                within.as_secs()
+            ),
+            Err(Failure::Rubbish(answer)) => format!(
+                "answered {:?}, which is not one line with a whole number of nodes: write anything else to standard error",
+                shortened(&answer)
+            ),
+            Err(Failure::Ended) => self.describe_end(),
+        };
+        Err(PolicyFailed(format!("at {} s, its program {cause}", now.as_secs())))
+    }
+
+    fn write(&mut self, mut line: &[u8], deadline: Instant) -> Result<(), Failure> {
+        let input = self.input.as_mut().ok_or(Failure::Ended)?;
+        while !line.is_empty() {
+            match input.write(line) {
+                Ok(written) => line = &line[written..],
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    wait(&*input, PollFlags::OUT, deadline)?;
+                }
+                Err(_) => return Err(Failure::Ended),
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads until the end of a line. More than one line would be taken for the answer to the next observation, so
+    /// they are returned together, which is no number.
+    fn read(&mut self, deadline: Instant) -> Result<String, Failure> {
+        let (mut bytes, mut length) = ([0; MAX_LINE_BYTES], 0);
+        while length < MAX_LINE_BYTES && !bytes[..length].contains(&b'\n') {
+            wait(&self.output, PollFlags::IN, deadline)?;
+            length +=
+                self.output.read(&mut bytes[length..]).ok().filter(|read| *read > 0).ok_or(Failure::Ended)?;
+        }
+        Ok(String::from_utf8_lossy(&bytes[..length]).trim().to_owned())
+    }
+
+    fn describe_end(&mut self) -> String {
+        let how =
+            self.end().map_or_else(|| "closed its output".to_owned(), |status| format!("ended ({status})"));
+        // A process that left the group may hold the pipe for ever.
+        let errors =
+            self.errors.take().filter(|errors| becomes(|| errors.is_finished().then_some(())).is_some());
+        let last = errors.and_then(|errors| errors.join().ok()).filter(|last| !last.is_empty());
+        last.map_or(how.clone(), |last| format!("{how}: {}", shortened(&last)))
+    }
+
+    /// Returns how the program ended, unless it had to be killed.
+    fn end(&mut self) -> Option<std::process::ExitStatus> {
+        self.input.take()?;
+        let status = becomes(|| self.child.try_wait().ok().flatten());
+        // The group may be empty by now.
+        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
+        let _ = self.child.wait();
+        status
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+fn becomes<T>(mut result: impl FnMut() -> Option<T>) -> Option<T> {
+    let deadline = Instant::now() + END_WITHIN;
+    loop {
+        let result = result();
+        if result.is_some() || Instant::now() >= deadline {
+            return result;
+        }
+        thread::sleep(Duration::from_millis(5));
+    }
+}
+
+fn wait(pipe: impl AsFd, flags: PollFlags, deadline: Instant) -> Result<(), Failure> {
+    loop {
+        let left = Timespec::try_from(deadline.saturating_duration_since(Instant::now())).ok();
+        match poll(&mut [PollFd::new(&pipe, flags)], left.as_ref()) {
+            Ok(0) => return Err(Failure::Silent),
+            Ok(_) => return Ok(()),
+            Err(rustix::io::Errno::INTR) => {}
+            Err(_) => return Err(Failure::Ended),
+        }
+    }
+}
+
+fn pass_on(errors: ChildStderr) -> String {
+    let (mut errors, mut line, mut last) = (BufReader::new(errors), Vec::new(), String::new());
+    while (&mut errors).take(MAX_LINE_BYTES as u64).read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
+        let text = String::from_utf8_lossy(&line);
+        eprint!("{text}");
+        if !text.trim().is_empty() {
+            text.trim().clone_into(&mut last);
+        }
+        line.clear();
+    }
+    last
+}
+
+/// Reads `3`, `3.0` or `{"replicas": 3}`.
+fn replicas(answer: &str) -> Option<u32> {
+    let answer: Value = serde_json::from_str(answer).ok()?;
+    let number = answer.get("replicas").unwrap_or(&answer).as_f64()?;
+    (number >= 0.0 && number.fract() == 0.0).then_some(number as u32)
+}
+
+fn shortened(text: &str) -> String {
+    text.char_indices()
+        .nth(MAX_QUOTED_CHARS)
+        .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}

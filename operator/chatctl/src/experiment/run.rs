@@ -1,0 +1,88 @@
+//! One real run of an arm: the load of the experiment, in a room that scales in the arm's way.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use elasticity::{recorder::Intervals, sample::Totals, simulation::Fault};
+use operator::api::Begin;
+use tokio::time::{MissedTickBehavior, interval_at, sleep};
+
+use super::{
+    conditions::Watch,
+    place::{Place, Room},
+    population::{Checked, Population},
+    results::Run,
+    scaling::Trial,
+};
+
+/// The nodes are asked, and the decisions made, every second.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How often people are told what happens, in seconds.
+const REPORT_EVERY: usize = 5;
+/// The first clients of a warm room are waited for until none has got in for so long.
+const ENTER_WITHIN: Duration = Duration::from_secs(3);
+
+pub(crate) async fn run(trial: &Trial<'_>, intervals: Intervals, place: &impl Place) -> Result<Run> {
+    let Trial { experiment, arm, repeat, demand, .. } = *trial;
+    let mut room = place.start_room(trial).await?;
+    let mut population = Population::new(room.endpoints(), &experiment.load, trial.seed());
+    if experiment.begin() == Begin::Warm {
+        enter(&mut population, demand.first).await;
+    }
+    room.begin(async |text| place.progress(text).await).await?;
+
+    let watch = Watch::begin(room.programs().await).await;
+    let mut were_kills_stops = false;
+    let mut faults = experiment.faults.iter().peekable();
+    let mut recorder = trial.recorder(intervals);
+    let start = Instant::now();
+    population.experience(start);
+    let mut ticks = interval_at((start + INTERVAL).into(), INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let (mut last, mut done) = (start, 0);
+    while done < demand.seconds.len() {
+        // A busy host may have missed some seconds.
+        let due = (start.elapsed().as_secs() as usize + 1).clamp(done + 1, demand.seconds.len());
+        demand.seconds[done..due].iter().for_each(|crowd| population.follow(*crowd));
+        done = due;
+        while let Some((_, fault)) = faults.next_if(|(at, _)| (at.as_secs() as usize) < done) {
+            match fault {
+                Fault::ReconnectPercent(percent) => population.reconnect(*percent),
+                Fault::KillNodes(nodes) => were_kills_stops |= !room.kill(*nodes).await?,
+            }
+        }
+        ticks.tick().await;
+        room.observe().await?;
+        let nodes = room.nodes();
+        let totals = population.experience(last).totals(start.elapsed(), &nodes);
+        last = Instant::now();
+        if done % REPORT_EVERY == 1 {
+            place.progress(&format!("{}, repeat {repeat}: {}", arm.name, describe(&totals))).await;
+        }
+        recorder.take(totals, &nodes, room.replicas());
+        room.scale(start.elapsed()).await?;
+    }
+    let conditions = Some(watch.end(were_kills_stops));
+    let Checked { reconnects, violations, unread_channels } = population.check().await?;
+    room.end().await?;
+    let mut recording = recorder.finish(reconnects as u64);
+    let start_seconds = Some(std::mem::take(&mut recording.starts));
+    Ok(Run { conditions, violations, unread_channels, start_seconds, ..Run::new(trial, recording) })
+}
+
+async fn enter(population: &mut Population, clients: u32) {
+    population.resize(clients);
+    let (mut most, mut since) = (0, Instant::now());
+    while most < clients && since.elapsed() < ENTER_WITHIN {
+        sleep(Duration::from_millis(200)).await;
+        let connected = population.experience(Instant::now()).connected;
+        if connected > most {
+            (most, since) = (connected, Instant::now());
+        }
+    }
+}
+
+fn describe(totals: &Totals) -> String {
+    let Totals { seconds, connected, clients, serving, running, .. } = totals;
+    format!("{seconds:.0} s: {connected} of {clients} clients connected, {serving} of {running} nodes serve")
+}

@@ -1,0 +1,101 @@
+//! The command `simulate`.
+
+use std::{
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use anstream::println;
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use contract::duration::Span;
+use elasticity::start_time::StartTime;
+use operator::api::{DurationText, NodeStart};
+
+use super::{
+    Interruptions,
+    check::Check,
+    conclude,
+    file::{self, Experiment},
+    limits, output,
+    results::Results,
+    scaling::ASSUMED_START,
+    simulation, table,
+};
+
+#[derive(Args)]
+pub(crate) struct SimulateOptions {
+    /// The experiment. It may be larger than one host can run.
+    file: PathBuf,
+    /// Directory for the results, which is created.
+    #[arg(long, default_value = "simulation")]
+    out: PathBuf,
+    /// The directory of a real experiment in which rooms scaled. The simulation has to predict it, and takes the start
+    /// time of nodes from it unless the file has `nodeStart`.
+    #[arg(long)]
+    measured: Option<PathBuf>,
+    /// Time that nodes need to start, such as 90s, instead of `spec.nodeStart`: pods take longer than processes,
+    /// above all if they need a new Kubernetes node.
+    #[arg(long)]
+    node_start: Option<Span>,
+}
+
+pub(crate) async fn simulate(options: &SimulateOptions) -> Result<()> {
+    let mut experiment = file::read(&options.file)?;
+    if let Some(time) = options.node_start {
+        let node_start = NodeStart { median: DurationText(time.to_string()), p95: None };
+        experiment.set_node_start(node_start).context("--node-start")?;
+    }
+    limits::needs_no_cluster(&experiment)?;
+    experiment.arms.iter().try_for_each(limits::can_be_simulated)?;
+    let check = options.measured.as_ref().map(|directory| {
+        Check::of(&Results::read(directory)?).with_context(|| format!("--measured {}", directory.display()))
+    });
+    let check = check.transpose()?;
+    if let Some(check) = &check {
+        println!("{}\n{}\n", check.introduction(), table::aligned(&check.rows()));
+        if let Some(failure) = check.failure().filter(|_| limits::fits_host(&experiment).is_err()) {
+            bail!("the simulation is too inexact for an experiment that no host can run: {failure}");
+        }
+    }
+    output::prepare_for_simulation(&options.out)?;
+
+    let is_interrupted = Arc::new(AtomicBool::new(false));
+    let (mut interruptions, flag) = (Interruptions::listen()?, is_interrupted.clone());
+    tokio::spawn(async move {
+        interruptions.next().await;
+        flag.store(true, Ordering::Relaxed);
+    });
+    let measured =
+        check.as_ref().map(|check| StartTime::always(Duration::from_secs_f64(check.start_seconds)));
+    let start_time = experiment.start_time()?.or(measured).unwrap_or(ASSUMED_START);
+    let mut results = simulation::simulate(&experiment, start_time, &is_interrupted);
+    results.notes.extend(doubts(&experiment, check.as_ref()));
+    results.check = check;
+    let is_interrupted = is_interrupted.load(Ordering::Relaxed);
+    if is_interrupted {
+        results.note_interruption();
+    }
+    if !results.runs.is_empty() {
+        output::write(&results, &options.out)?;
+    }
+    conclude(&results, &options.out, is_interrupted)
+}
+
+fn doubts(experiment: &Experiment, check: Option<&Check>) -> Option<String> {
+    if let Some(check) = check {
+        return check.failure().map(|failure| format!("Warning: in the check against real runs, {failure}."));
+    }
+    let start = match experiment.arms.iter().all(|arm| arm.start_time.is_some()) {
+        true => String::new(),
+        false => format!(
+            " Nodes start within {} s unless nodeStart says otherwise.",
+            ASSUMED_START.median.as_secs()
+        ),
+    };
+    Some(format!("This simulation was not checked against real runs: --measured does that.{start}"))
+}

@@ -1,0 +1,256 @@
+use std::path::Path;
+
+use elasticity::figures::Summary;
+
+use super::{
+    super::{
+        check::Check,
+        file::{parse, tests::manifest},
+        scaling::ASSUMED_START,
+        table,
+    },
+    *,
+};
+
+pub(crate) fn simulated(experiment: &Experiment) -> Results {
+    simulate(experiment, ASSUMED_START, &AtomicBool::new(false))
+}
+
+/// Nodes have 100 places. `more` are further fields of the spec.
+pub(crate) fn results(load: &str, arms: &str, more: &[&str]) -> Results {
+    let text = more.iter().fold(manifest(100, load, arms), |text, field| format!("{text}  {field}\n"));
+    simulated(&parse(&text, Path::new(".")).unwrap())
+}
+
+fn summaries(results: &Results) -> Vec<Summary> {
+    results.runs.iter().map(|run| run.summary).collect()
+}
+
+const STEP: &str = "{start: 80, stages: [{duration: 10s, target: 80}, {duration: 0s, target: 360}, {duration: 50s, target: 360}]}";
+const STEADY: &str = "{start: 1500, stages: [{duration: 10m, target: 1500}]}";
+const BUILT_IN: &str = "{name: built-in, room: {autoscaling: {maxReplicas: 20, connectionsPerNode: 80}}}";
+const HPA: &str = "{name: HPA, hpa: {maxReplicas: 20, connectionsPerNode: 80}}";
+const FIXED: &str = "{name: fixed, room: {replicas: 1}}";
+
+#[test]
+fn a_fixed_room_lets_clients_wait() {
+    let run = &results(STEP, &format!("[{FIXED}]"), &[]).runs[0];
+    let last = run.totals().next_back().unwrap();
+    assert_eq!((last.clients, last.connected, last.serving), (360, 100, 1));
+    assert_eq!(run.summary.longest_under_seconds, 50.0);
+}
+
+#[test]
+fn an_autoscaled_room_follows_after_the_start_of_its_nodes() {
+    let run = &results(STEP, &format!("[{BUILT_IN}]"), &["nodeStart: {median: 4s}"]).runs[0];
+    let last = run.totals().next_back().unwrap();
+    assert_eq!((last.connected, last.serving), (360, 5));
+    // The room grows three times, and waits for its new nodes each time.
+    assert!((12.0..=18.0).contains(&run.summary.longest_under_seconds), "{:?}", run.summary);
+}
+
+#[test]
+fn a_newcomer_at_a_full_node_does_not_grow_a_room_with_free_places() {
+    let load = "{start: 75, stages: [{duration: 3s, target: 75}, {duration: 5s, target: 375}, {duration: 12s, target: 375}, \
+                {duration: 20s, target: 400}]}";
+    let arms = "[{name: a, room: {node: {rebalanceRate: [0, 500]}, autoscaling: {maxReplicas: 14, connectionsPerNode: 80}}}]";
+    for run in results(load, arms, &[]).runs {
+        assert_eq!(run.totals().map(|totals| totals.running).max(), Some(5), "{}", run.arm);
+    }
+}
+
+#[test]
+fn arms_begin_warm_unless_the_file_says_otherwise() {
+    let arms = format!("[{BUILT_IN}, {HPA}, {{name: best, hindsight: {{}}}}]");
+    let warm = results(STEADY, &arms, &["nodeStart: {median: 90s}"]);
+    let cold = results(STEADY, &arms, &["nodeStart: {median: 90s}", "begin: cold"]);
+    assert!(summaries(&warm).iter().all(|summary| summary.waiting_percent == 0.0));
+    assert!(summaries(&cold).iter().all(|summary| summary.waiting_percent > 10.0));
+    assert!(table::comparison(&cold, &warm).unwrap().contains("began cold before and warm after"));
+}
+
+#[test]
+fn nobody_waits_in_the_arm_that_knows_the_future() {
+    let load = "{start: 80, stages: [{duration: 5m, target: 80}, {duration: 0s, target: 950}, {duration: 5m, target: 0}]}";
+    let summary =
+        summaries(&results(load, "[{name: best, hindsight: {}}]", &["nodeStart: {median: 90s}"]))[0];
+    assert_eq!(summary.waiting_percent, 0.0);
+    assert!((summary.cost_multiple.unwrap() - 1.0).abs() < 0.001, "{summary:?}");
+}
+
+#[test]
+fn each_option_is_honoured_or_named() {
+    let arms = "[{name: a, room: {replicas: 1, node: {workers: 2}}}]";
+    let results = results(STEP, arms, &["slo: {acknowledgedWithinMilliseconds: 100}", "repeats: 6"]);
+    assert_eq!(results.runs[0].summary.slo.unwrap().missed_percent.round(), 83.0);
+    let text = table::summary(&results);
+    for named in ["room.node.workers", "slo.acknowledgedWithinMilliseconds", "ran once, not 6 times"] {
+        assert!(text.contains(named), "{named}: {text}");
+    }
+}
+
+#[test]
+fn all_arms_of_a_repeat_meet_the_same_clients() {
+    let load = "{start: 300, stages: [{duration: 5m, target: 900}], visits: {stay: 1m}}";
+    let run = || {
+        results(load, &format!("[{BUILT_IN}, {HPA}]"), &["repeats: 3", "nodeStart: {median: 20s, p95: 1m}"])
+    };
+    let results = run();
+    let clients: Vec<Vec<u32>> =
+        results.runs.iter().map(|run| run.rows.iter().map(|row| row.clients).collect()).collect();
+    assert!(clients[0] == clients[1] && clients[1] != clients[2] && clients[2] == clients[3]);
+    assert_eq!(summaries(&results), summaries(&run()));
+    assert!(table::summary(&results).contains("Differences to built-in"));
+}
+
+#[test]
+fn settings_that_mislead_get_a_warning() {
+    let hpa = |target| format!("[{{name: a, hpa: {{maxReplicas: 20, connectionsPerNode: {target}}}}}]");
+    assert_eq!(results(STEP, &hpa(90), &[]).notes, [""; 0]);
+    assert!(results(STEP, &hpa(91), &[]).notes[0].contains("never grows"));
+    assert!(results(&STEADY.replace("]}", "], speed: 60}"), &hpa(80), &[]).notes[0].contains("speed 60"));
+    let idle =
+        "[{name: a, room: {autoscaling: {maxReplicas: 9, lookAhead: 1m, objective: {waitingPercent: 1}}}}]";
+    assert!(results(STEP, idle, &[]).notes[0].contains("lookAhead has no effect"));
+}
+
+#[test]
+fn a_sweep_names_its_cheapest_setting_that_keeps_the_objective() {
+    let results = results(STEP, "[{name: a, room: {replicas: [3, 4, 5]}}]", &[]);
+    let text = table::summary(&results);
+    assert!(text.contains("waiting is a (replicas 4)") && text.contains("\nreplicas: 4"), "{text}");
+}
+
+#[test]
+fn thresholds_name_the_arms_that_cross_them() {
+    let check = |threshold: &str| {
+        let results =
+            results(STEP, "[{name: a, room: {replicas: [3, 4]}}]", &[&format!("thresholds: [{threshold}]")]);
+        thresholds::check(&results).map_err(|crossed| crossed.to_string())
+    };
+    let error = check("{figure: waitingPercent, max: 1}").unwrap_err();
+    assert!(error.contains("a (replicas 3)") && !error.contains("replicas 4"), "{error}");
+    assert_eq!(check("{figure: waitingPercent, max: 1, arm: a (replicas 4)}"), Ok(()));
+}
+
+#[test]
+fn a_threshold_on_a_difference_is_crossed_only_beyond_chance() {
+    let check = |load: &str, arms: &str| {
+        let more = ["repeats: 4", "thresholds: [{figure: waitingPercent, versus: base, max: 0}]"];
+        let results = results(load, &format!("[{{name: base, room: {{replicas: 3}}}}, {arms}]"), &more);
+        thresholds::check(&results).map_err(|crossed| crossed.to_string())
+    };
+    for load in [STEP.to_owned(), STEP.replace("]}", "], visits: {stay: 1m}}")] {
+        let error = check(&load, FIXED).unwrap_err();
+        assert!(error.contains("of fixed is +") && error.contains("against base"), "{error}");
+        assert_eq!(check(&load, "{name: others, room: {replicas: [3, 4]}}"), Ok(()));
+    }
+}
+
+#[test]
+fn ordinary_mistakes_get_their_remedy() {
+    for (arm, remedy) in [
+        (
+            "hpa: {maxReplicas: 9, connectionPerNode: 80}",
+            "arms[0].hpa.connectionPerNode: there is no such field; there are behavior, conn",
+        ),
+        ("room: {replicas: 1, node: {worker: 2}}", "workers"),
+        ("hpa: {maxReplicas: 9, connectionsPerNode: 80%}", "800 for 80%"),
+        ("hindsight: {}, nodeStart: 90s", "{median: 90s}"),
+        (
+            "room: {autoscaling: {maxReplicas: 9, objective: {waitingPercent: 1%}}}",
+            "without quotes or a unit",
+        ),
+        (
+            "hpa: {maxReplicas: 9, connectionsPerNode: 80, scaleDownStabilization: 1m, behavior: {scaleDown: {stabilizationWindowSeconds: 9}}}",
+            "remove one",
+        ),
+    ] {
+        let error =
+            parse(&manifest(100, STEP, &format!("[{{name: a, {arm}}}]")), Path::new(".")).unwrap_err();
+        assert!(format!("{error:#}").contains(remedy), "{error:#}");
+    }
+}
+
+fn with_policy(script: &str) -> Results {
+    let arms = format!("[{{name: own, policy: {{command: [sh, -c, {script:?}], maxReplicas: 9}}}}, {FIXED}]");
+    results(STEP, &arms, &[])
+}
+
+#[test]
+fn a_policy_sees_the_room_and_sets_its_size() {
+    let script = r#"while read line; do case "$line" in *'"refusing":1'*|*'"replicas":9'*) echo 50;; *) echo 1;; esac; done"#;
+    let results = with_policy(script);
+    let sizes: Vec<u32> = results.runs[0].totals().map(|totals| totals.running).collect();
+    assert_eq!((sizes[9], sizes[59]), (1, 9), "at most maxReplicas: {:?}", results.failed);
+}
+
+#[test]
+fn a_policy_chooses_the_first_size_of_a_warm_room() {
+    assert_eq!(with_policy("while read line; do echo 6; done").runs[0].rows[0].serving, 6);
+}
+
+#[test]
+fn an_arm_that_failed_is_not_recommended() {
+    let mut results = results(STEP, "[{name: a, room: {replicas: [4, 5, 6]}}]", &[]);
+    results.failed.push(FailedRun { arm: "a (replicas 4)".to_owned(), repeat: 2, cause: String::new() });
+    assert!(table::summary(&results).contains("waiting is a (replicas 5)"));
+}
+
+#[test]
+fn a_fixed_stateful_room_has_the_nodes_that_it_needs() {
+    let arms = "[{name: a, room: {replicas: 1, mode: {stateful: {tolerate: {nodeFailures: 1}}}}}]";
+    assert_eq!(results(STEP, arms, &[]).runs[0].rows[0].running, 3);
+}
+
+#[test]
+fn a_bad_policy_fails_its_arm_alone_and_says_why() {
+    for (script, cause) in [
+        ("read line; echo 2; read line; echo no model >&2; exit 7", "no model"),
+        ("read line; echo many; cat", "\"many\""),
+        ("read line; echo -1; cat", "\"-1\""),
+        ("yes | tr -d '\\n'", "yyy"),
+        ("read line; echo 2; sleep 600", "10 s"),
+    ] {
+        let results = with_policy(script);
+        assert!(results.failed[0].cause.contains(cause), "{script}: {:?}", results.failed);
+        assert_eq!((&*results.runs[0].arm, results.runs.len()), ("fixed", 1));
+        assert!(results.failure().is_some());
+    }
+}
+
+#[test]
+fn an_interrupted_simulation_has_no_incomplete_run() {
+    let experiment = parse(&manifest(100, STEP, &format!("[{FIXED}]")), Path::new(".")).unwrap();
+    assert!(simulate(&experiment, ASSUMED_START, &AtomicBool::new(true)).runs.is_empty());
+}
+
+/// Results that pass for real ones, in which nodes needed 5 s.
+fn measured(arms: &str) -> Results {
+    let experiment = parse(&manifest(100, STEP, arms), Path::new(".")).unwrap();
+    let results = simulate(&experiment, StartTime::always(Duration::from_secs(5)), &AtomicBool::new(false));
+    Results { simulated_start_seconds: None, ..results }
+}
+
+#[test]
+fn the_check_predicts_each_run_from_the_others() {
+    let mut measured = measured(&format!("[{BUILT_IN}, {HPA}]"));
+    let check = Check::of(&measured).unwrap();
+    assert_eq!((check.start_seconds, check.arms.len(), check.failure()), (5.0, 2, None));
+    assert!(check.arms.iter().flat_map(|arm| &arm.figures).all(|figure| figure.real == figure.simulated));
+    assert!(table::aligned(&check.rows()).contains("reconnects"));
+    measured.runs[0].samples.iter_mut().skip(40).for_each(|sample| sample.totals.serving = 2);
+    assert!(Check::of(&measured).unwrap().failure().unwrap().contains("built-in"));
+}
+
+#[test]
+fn the_check_fails_where_there_is_nothing_to_check() {
+    for (arms, cause) in [
+        (format!("[{FIXED}]"), "no room grew"),
+        ("[{name: a, hindsight: {lead: [5s, 9s]}}]".to_owned(), "an HPA"),
+        (format!("[{BUILT_IN}, {FIXED}]"), "repeats: 2"),
+    ] {
+        let error = Check::of(&measured(&arms)).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}

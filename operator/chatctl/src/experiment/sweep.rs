@@ -1,0 +1,182 @@
+//! Turns an arm with lists of values into an arm for each combination. A list is a sweep wherever the schema of the
+//! resource has a single value.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use super::yaml;
+
+const MAX_ARMS: usize = 1_000;
+/// Stands between the name of a sweep and the setting of one of its arms.
+const BEFORE_SETTING: &str = " (";
+
+/// A value without lists, and what was chosen from each: the path to it, and a text for the choice.
+#[derive(Clone)]
+struct Variant {
+    value: Value,
+    choices: Vec<(String, String)>,
+}
+
+/// The name of the sweep that this arm belongs to.
+pub(crate) fn family(arm: &str) -> Option<&str> {
+    Some(arm.strip_suffix(')')?.rsplit_once(BEFORE_SETTING)?.0)
+}
+
+pub(super) fn expand(spec: &mut Value) -> Result<()> {
+    // Parsing reports any other shape.
+    let Some(arms) = spec.get_mut("arms").and_then(Value::as_array_mut) else { return Ok(()) };
+    let schema = schema_of_an_arm();
+    for (at, arm) in std::mem::take(arms).into_iter().enumerate() {
+        let variants = variants(&arm, &schema, "").with_context(|| format!("spec.arms[{at}]"))?;
+        arms.extend(variants.into_iter().map(named));
+        ensure!(
+            arms.len() <= MAX_ARMS,
+            "spec.arms: with all combinations there are more than {MAX_ARMS}: shorten the lists"
+        );
+    }
+    Ok(())
+}
+
+fn schema_of_an_arm() -> Value {
+    let mut arm = yaml::schema()["properties"]["arms"]["items"].take();
+    arm["properties"]["name"] = Value::Null;
+    arm["properties"]["policy"]["properties"]["parameters"] = json!({"additionalProperties": {}});
+    arm
+}
+
+fn variants(value: &Value, schema: &Value, path: &str) -> Result<Vec<Variant>> {
+    let plain = |value: Value| vec![Variant { value, choices: Vec::new() }];
+    match value {
+        // Where any fields are allowed, as in the template of a pod, a list is a list.
+        _ if schema.is_null() => Ok(plain(value.clone())),
+        Value::Array(items) if schema["type"] != "array" || items.first().is_some_and(Value::is_array) => {
+            alternatives(items, schema, path)
+        }
+        Value::Array(items) => items.iter().enumerate().try_fold(plain(value.clone()), |all, (at, item)| {
+            combined(&all, &variants(item, &schema["items"], path)?, |value, item| value[at] = item)
+        }),
+        Value::Object(fields) => fields.iter().try_fold(plain(value.clone()), |all, (key, field)| {
+            let schema = schema["properties"].get(key).unwrap_or(&schema["additionalProperties"]);
+            let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+            combined(&all, &variants(field, schema, &path)?, |value, field| value[key] = field)
+        }),
+        _ => Ok(plain(value.clone())),
+    }
+}
+
+fn alternatives(items: &[Value], schema: &Value, path: &str) -> Result<Vec<Variant>> {
+    ensure!(!items.is_empty(), "{path}: the list is empty: write one value, or several for a sweep");
+    let label = |item: &Value| match item {
+        Value::String(text) => Some(text.replace(BEFORE_SETTING, " ")),
+        Value::Object(fields) => fields.keys().next().filter(|_| fields.len() == 1).cloned(),
+        Value::Array(_) => None,
+        other => Some(other.to_string()),
+    };
+    let mut all = Vec::new();
+    for (at, item) in items.iter().enumerate() {
+        let is_clear =
+            |own: &String| items.iter().all(|other| other == item || label(other).as_ref() != Some(own));
+        let label = label(item).filter(is_clear).unwrap_or_else(|| format!("no. {}", at + 1));
+        let inner = if item.is_array() && schema["type"] != "array" { &Value::Null } else { schema };
+        for mut variant in variants(item, inner, path)? {
+            variant.choices.insert(0, (path.to_owned(), label.clone()));
+            all.push(variant);
+        }
+        ensure!(all.len() <= MAX_ARMS, "{path}: more than {MAX_ARMS} values: shorten the list");
+    }
+    Ok(all)
+}
+
+fn combined(wholes: &[Variant], parts: &[Variant], set: impl Fn(&mut Value, Value)) -> Result<Vec<Variant>> {
+    ensure!(
+        wholes.len() * parts.len() <= MAX_ARMS,
+        "the lists have more than {MAX_ARMS} combinations: shorten them"
+    );
+    let with = |whole: &Variant, part: &Variant| {
+        let mut whole = whole.clone();
+        set(&mut whole.value, part.value.clone());
+        whole.choices.extend_from_slice(&part.choices);
+        whole
+    };
+    Ok(wholes.iter().flat_map(|whole| parts.iter().map(|part| with(whole, part))).collect())
+}
+
+/// Adds the setting to the name, such as `HPA (connectionsPerNode 600, scaleUp.tolerance 0.05)`.
+fn named(Variant { mut value, choices }: Variant) -> Value {
+    let end = |path: &str, keys: usize| {
+        path.rmatch_indices('.').nth(keys - 1).map_or(path, |(at, _)| &path[at + 1..]).to_owned()
+    };
+    let setting = |(path, label): &(String, String)| {
+        let is_clear = |keys: &usize| {
+            choices.iter().all(|(other, _)| other == path || end(other, *keys) != end(path, *keys))
+        };
+        format!("{} {label}", end(path, (1..4).find(is_clear).unwrap_or(4)))
+    };
+    if let Some(Value::String(name)) = value.get_mut("name").filter(|_| !choices.is_empty()) {
+        *name =
+            format!("{name}{BEFORE_SETTING}{})", choices.iter().map(setting).collect::<Vec<_>>().join(", "));
+    }
+    value
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::yaml, *};
+
+    fn expanded(arm: &str) -> Result<Vec<Value>> {
+        let mut spec = json!({"arms": [yaml::parse(arm).unwrap()]});
+        expand(&mut spec)?;
+        Ok(spec["arms"].as_array().unwrap().clone())
+    }
+
+    fn names(arm: &str) -> Vec<String> {
+        expanded(arm).unwrap().iter().map(|arm| arm["name"].as_str().unwrap().to_owned()).collect()
+    }
+
+    #[test]
+    fn each_combination_is_an_arm() {
+        let arms = expanded("{name: a, hpa: {connectionsPerNode: [6, 8], scaleDownStabilization: [1m, 5m]}}")
+            .unwrap();
+        let last = json!({
+            "name": "a (connectionsPerNode 8, scaleDownStabilization 5m)",
+            "hpa": {"connectionsPerNode": 8, "scaleDownStabilization": "5m"},
+        });
+        assert_eq!((arms.len(), &arms[3]), (4, &last));
+        assert_eq!(family(last["name"].as_str().unwrap()), Some("a"));
+        assert_eq!(
+            names("{name: a, room: {mode: [{stateful: {}}, {stateless: {}}]}}"),
+            ["a (mode stateful)", "a (mode stateless)"]
+        );
+        assert_eq!(
+            names("{name: a, hpa: {behavior: {scaleDown: {tolerance: [0.1]}, scaleUp: {tolerance: [0]}}}}"),
+            ["a (scaleDown.tolerance 0.1, scaleUp.tolerance 0)"]
+        );
+        assert_eq!(names("{name: a, policy: {parameters: {spare: [1, 2]}}}"), ["a (spare 1)", "a (spare 2)"]);
+    }
+
+    #[test]
+    fn lists_of_the_resource_stay_lists() {
+        for arm in [
+            "{name: a, room: {autoscaling: {schedule: [{days: [Mon, Tue]}, {days: [Wed]}]}}}",
+            "{name: a, room: {podTemplate: {spec: {tolerations: [{key: a}, {key: b}]}}}}",
+            "{name: a, policy: {command: [python3, policy.py]}}",
+            "{name: a, hpa: {behavior: {scaleUp: {policies: [{value: 1}, {value: 2}]}}}}",
+        ] {
+            assert_eq!(expanded(arm).unwrap(), [yaml::parse(arm).unwrap()]);
+        }
+        assert_eq!(names("{name: a, hpa: {behavior: {scaleUp: {policies: [{value: [1, 2]}]}}}}").len(), 2);
+        assert_eq!(
+            names("{name: a, policy: {command: [[x, y], [z]]}}"),
+            ["a (command no. 1)", "a (command no. 2)"]
+        );
+    }
+
+    #[test]
+    fn too_many_combinations_are_refused_before_they_are_made() {
+        let list = format!("{:?}", Vec::from_iter(1..=900));
+        let arm = format!(
+            "{{name: a, hpa: {{minReplicas: {list}, maxReplicas: {list}, connectionsPerNode: {list}}}}}"
+        );
+        assert!(format!("{:#}", expanded(&arm).unwrap_err()).contains("more than 1000 combinations"));
+    }
+}

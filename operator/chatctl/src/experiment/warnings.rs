@@ -1,0 +1,69 @@
+//! What went wrong in the runs of an experiment.
+
+use super::{
+    columns::capacity_is_refuted,
+    conditions::Conditions,
+    results::{Results, Run},
+};
+
+/// Explanations that the numbers need.
+pub(crate) fn about(results: &Results) -> Vec<String> {
+    let mut collapsed = results
+        .runs
+        .iter()
+        .filter(|_| !results.is_simulated())
+        .filter_map(|run| Some((run, run.collapse()?)));
+    let collapsed = collapsed.next().map(|(run, end)| {
+        format!(
+            "The room of the arm {} did not recover: at the end, {} of {} clients were connected, although {} nodes had \
+             places for {}.",
+            run.arm,
+            end.connected,
+            end.clients,
+            end.serving,
+            run.capacity.saturating_mul(end.serving)
+        )
+    });
+    let stops = results.runs.iter().find(|run| run.conditions.as_ref().is_some_and(|of| of.were_kills_stops));
+    let stops = stops.map(|run| {
+        format!(
+            "The nodes of the arm {} were shut down gracefully, not killed: that needs chat-node 0.3.0.",
+            run.arm
+        )
+    });
+    let failed = results
+        .failed
+        .iter()
+        .map(|run| format!("The arm {} failed in repeat {}: {}", run.arm, run.repeat, run.cause));
+    let others = [collapsed, stops, busy_host(results), missing_columns(results)];
+    failed.chain(others.into_iter().flatten()).collect()
+}
+
+fn is_disturbed(run: &Run) -> bool {
+    run.conditions.as_ref().is_some_and(Conditions::is_disturbed)
+}
+
+fn busy_host(results: &Results) -> Option<String> {
+    let run = results.runs.iter().find(|run| is_disturbed(run))?;
+    Some(format!(
+        "The host of the clients was busy while the arm {} ran, so delays may be its own: repeat on a \
+         quiet or larger one.",
+        run.arm
+    ))
+}
+
+/// Why some columns are empty.
+fn missing_columns(results: &Results) -> Option<String> {
+    let run = results.runs.iter().find(|run| capacity_is_refuted(run))?;
+    // On a busy host, it would measure the other work.
+    let remedy = if is_disturbed(run) {
+        ""
+    } else {
+        " `chatctl experiment calibrate` finds how many clients a node can serve."
+    };
+    Some(format!(
+        "A node that accepts {} clients was too slow although there were enough nodes, so it is unknown how many the \
+         clients needed.{remedy}",
+        run.capacity
+    ))
+}

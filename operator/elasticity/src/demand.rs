@@ -1,0 +1,142 @@
+//! The clients of each second: exactly those of a curve, or visits by chance whose mean is the curve.
+
+use std::time::Duration;
+
+use rand_distr::{Binomial, Distribution, Poisson};
+
+use crate::Chance;
+
+/// A number of clients that changes steadily from point to point.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Curve {
+    pub start: u32,
+    /// Duration of each stage, and the number of clients at its end.
+    pub stages: Vec<(Duration, u32)>,
+}
+
+/// The clients in the second that ends at each whole second of a run.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Demand {
+    /// Clients at the beginning.
+    pub first: u32,
+    pub seconds: Vec<Crowd>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Crowd {
+    pub clients: u32,
+    /// Clients of the second before who are gone. Others may have come for them.
+    pub left: u32,
+}
+
+impl Curve {
+    pub fn duration(&self) -> Duration {
+        self.stages.iter().fold(Duration::ZERO, |sum, (duration, _)| sum.saturating_add(*duration))
+    }
+
+    pub fn most_clients(&self) -> u32 {
+        self.stages.iter().map(|(_, target)| *target).fold(self.start, u32::max)
+    }
+
+    fn first(&self) -> u32 {
+        let jumps = self.stages.iter().take_while(|(duration, _)| duration.is_zero());
+        jumps.last().map_or(self.start, |(_, target)| *target)
+    }
+
+    /// The value at the end of each second. A jump belongs to the second that it begins.
+    fn each_second(&self) -> impl Iterator<Item = f64> {
+        let mut stages = self.stages.iter().peekable();
+        let (mut from, mut begin) = (f64::from(self.start), Duration::ZERO);
+        let end = self.duration();
+        (1..=end.as_secs_f64().ceil() as u64).map(move |second| {
+            let time = Duration::from_secs(second).min(end);
+            while let Some((duration, target)) = stages.next_if(|(duration, _)| begin + *duration < time) {
+                (from, begin) = (f64::from(*target), begin + *duration);
+            }
+            stages.peek().map_or(from, |(duration, target)| {
+                from + (f64::from(*target) - from) * (time - begin).div_duration_f64(*duration)
+            })
+        })
+    }
+}
+
+impl Demand {
+    /// Clients leave only when the curve falls.
+    pub fn exact(curve: &Curve) -> Self {
+        let first = curve.first();
+        let mut before = first;
+        let crowd = |clients: f64| {
+            let clients = clients.round() as u32;
+            Crowd { clients, left: std::mem::replace(&mut before, clients).saturating_sub(clients) }
+        };
+        Self { first, seconds: curve.each_second().map(crowd).collect() }
+    }
+
+    /// Clients arrive independently of each other (a Poisson process), and stay for an exponentially distributed
+    /// time with the mean `stay`; shorter where the curve falls faster than that allows. So their number has a
+    /// Poisson distribution around the curve.
+    pub fn visits(curve: &Curve, stay: Duration, seed: u64) -> Self {
+        let mut chance = Chance::Visits.generator(seed);
+        let arrivals =
+            |mean: f64, chance: &mut _| Poisson::new(mean).map_or(0, |of| of.sample(chance) as u32);
+        let leaves = -(-1.0 / stay.as_secs_f64()).exp_m1();
+        let mut mean = f64::from(curve.first());
+        let first = arrivals(mean, &mut chance);
+        let mut clients = first;
+        let crowd = |next: f64| {
+            let leaves = if next < mean { leaves.max(1.0 - next / mean) } else { leaves };
+            let left = Binomial::new(clients.into(), leaves).map_or(0, |of| of.sample(&mut chance) as u32);
+            clients = (clients - left).saturating_add(arrivals(next - mean * (1.0 - leaves), &mut chance));
+            mean = next;
+            Crowd { clients, left }
+        };
+        Self { first, seconds: curve.each_second().map(crowd).collect() }
+    }
+
+    pub fn most_clients(&self) -> u32 {
+        self.seconds.iter().map(|crowd| crowd.clients).fold(self.first, u32::max)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn curve(start: u32, stages: &[(u64, u32)]) -> Curve {
+        let stages = stages.iter().map(|(seconds, target)| (Duration::from_secs(*seconds), *target));
+        Curve { start, stages: stages.collect() }
+    }
+
+    fn clients(demand: &Demand) -> Vec<u32> {
+        demand.seconds.iter().map(|crowd| crowd.clients).collect()
+    }
+
+    #[test]
+    fn every_target_is_reached_also_the_last() {
+        let demand = Demand::exact(&curve(10, &[(2, 30), (0, 100), (1, 100), (2, 0)]));
+        assert_eq!((demand.first, clients(&demand)), (10, vec![20, 30, 100, 50, 0]));
+        assert_eq!(demand.seconds[3].left, 50);
+        assert_eq!(Demand::exact(&curve(0, &[(0, 70), (1, 70)])).first, 70);
+    }
+
+    #[test]
+    fn visits_scatter_around_the_curve_and_last_as_long_as_they_should() {
+        let day = curve(400, &[(86_400, 400)]);
+        let demand = Demand::visits(&day, Duration::from_secs(60), 1);
+        let all = || demand.seconds.iter().map(|crowd| f64::from(crowd.clients));
+        let mean = all().sum::<f64>() / 86_400.0;
+        let variance = all().map(|clients| (clients - mean).powi(2)).sum::<f64>() / 86_400.0;
+        assert!((mean - 400.0).abs() < 3.0 && (variance - 400.0).abs() < 60.0, "{mean}, {variance}");
+        let visits: f64 = demand.seconds.iter().map(|crowd| f64::from(crowd.left)).sum();
+        assert!((all().sum::<f64>() / visits - 60.0).abs() < 1.0);
+        assert_eq!(demand, Demand::visits(&day, Duration::from_secs(60), 1));
+        assert_ne!(demand, Demand::visits(&day, Duration::from_secs(60), 2));
+    }
+
+    #[test]
+    fn visits_follow_a_curve_that_falls_faster_than_they_end() {
+        let demand = Demand::visits(&curve(10_000, &[(10, 1_000), (5, 0)]), Duration::from_secs(3_600), 1);
+        assert!(demand.seconds[9].clients.abs_diff(1_000) < 130, "{:?}", clients(&demand));
+        assert_eq!(demand.seconds[14].clients, 0);
+    }
+}

@@ -1,0 +1,53 @@
+//! An autoscaler that knows the future: it runs exactly the nodes that the clients need, each started just in time.
+
+use std::{collections::VecDeque, time::Duration};
+
+use crate::demand::Demand;
+
+#[derive(Clone, Debug)]
+pub struct Hindsight {
+    /// The nodes that run in each second.
+    replicas: Vec<u32>,
+}
+
+impl Hindsight {
+    /// `lead` is the time that a node needs until it serves, and `min` the smallest size of the room.
+    pub fn new(demand: &Demand, capacity: u32, lead: Duration, min: u32) -> Self {
+        let lead = lead.as_secs_f64().ceil() as usize;
+        // The needs of the coming seconds that no earlier one of them reaches, the largest first.
+        let mut coming: VecDeque<(usize, u32)> = VecDeque::new();
+        let mut replicas = vec![0; demand.seconds.len()];
+        for (at, crowd) in demand.seconds.iter().enumerate().rev() {
+            let needed = crowd.clients.div_ceil(capacity).max(min);
+            while coming.pop_back_if(|(_, later)| *later <= needed).is_some() {}
+            coming.push_back((at, needed));
+            coming.pop_front_if(|(later, _)| *later - at > lead);
+            replicas[at] = coming[0].1;
+        }
+        Self { replicas }
+    }
+
+    /// The size for the second that begins now.
+    pub fn replicas(&self, now: Duration) -> u32 {
+        let at = (now.as_secs() as usize).min(self.replicas.len().saturating_sub(1));
+        self.replicas.get(at).copied().unwrap_or(1)
+    }
+
+    pub fn mean_replicas(&self) -> f64 {
+        self.replicas.iter().copied().map(f64::from).sum::<f64>() / self.replicas.len().max(1) as f64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::demand::tests::curve;
+
+    #[test]
+    fn nodes_start_just_in_time_and_end_at_once() {
+        let demand = Demand::exact(&curve(0, &[(4, 0), (0, 25), (2, 25), (0, 11), (2, 11)]));
+        let plan = Hindsight::new(&demand, 10, Duration::from_secs(2), 1);
+        assert_eq!(plan.replicas, [1, 1, 3, 3, 3, 3, 2, 2]);
+        assert_eq!(plan.mean_replicas(), 18.0 / 8.0);
+    }
+}

@@ -1,0 +1,136 @@
+//! Takes each second of a run. The figures count all of them; where fewer samples are kept, each is the worst of its
+//! interval, so that no crowd and no outage is missing.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use crate::{
+    figures::{Summary, Sums, Yardstick},
+    sample::{Node, Sample, Totals},
+};
+
+/// Rooms with more nodes are not shown node by node.
+const MAX_SHOWN_NODES: usize = 20;
+/// So many start times of a run are kept.
+const MAX_STARTS: usize = 100;
+
+/// Each node with its connections.
+type Connections = Vec<(Arc<str>, u32)>;
+
+/// Seconds of which one is kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Intervals {
+    pub samples: usize,
+    pub rows: usize,
+}
+
+#[derive(Clone, Debug)]
+pub struct Recording {
+    pub summary: Summary,
+    pub samples: Vec<Sample>,
+    /// More often than the samples, but without single nodes.
+    pub rows: Vec<Totals>,
+    /// Seconds that new nodes needed until they served.
+    pub starts: Vec<f64>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Recorder {
+    yardstick: Yardstick,
+    intervals: Intervals,
+    taken: usize,
+    sums: Sums,
+    samples: Vec<(Totals, Connections)>,
+    rows: Vec<Totals>,
+    starts: Starts,
+}
+
+impl Recorder {
+    pub fn new(yardstick: Yardstick, intervals: Intervals) -> Self {
+        let (sums, samples, rows, starts) = Default::default();
+        Self { yardstick, intervals, taken: 0, sums, samples, rows, starts }
+    }
+
+    /// `replicas` is the size that the room is to have.
+    pub fn take(&mut self, totals: Totals, nodes: &[Node], replicas: u32) {
+        self.sums.add(&self.yardstick, &totals, nodes, replicas);
+        self.starts.take(&totals);
+        match self.rows.get_mut(self.taken / self.intervals.rows) {
+            Some(row) if totals.is_worse_than(row) => *row = totals,
+            Some(_) => {}
+            None => self.rows.push(totals),
+        }
+        let at = self.taken / self.intervals.samples;
+        if self.samples.get(at).is_none_or(|(worst, _)| totals.is_worse_than(worst)) {
+            let shown = if nodes.len() <= MAX_SHOWN_NODES { nodes } else { &[] };
+            self.samples.truncate(at);
+            self.samples
+                .push((totals, shown.iter().map(|node| (node.name.clone(), node.connections)).collect()));
+        }
+        self.taken += 1;
+    }
+
+    pub fn finish(self, reconnects: u64) -> Recording {
+        let sample = |(totals, nodes): (_, Vec<_>)| Sample { totals, nodes: nodes.into_iter().collect() };
+        Recording {
+            summary: self.sums.summary(&self.yardstick, reconnects),
+            samples: self.samples.into_iter().map(sample).collect(),
+            rows: self.rows,
+            starts: self.starts.measured,
+        }
+    }
+}
+
+/// Measures the time from the growth of a room until its new nodes serve.
+#[derive(Clone, Debug, Default)]
+pub struct Starts {
+    last: Option<Totals>,
+    /// Sizes that are not reached yet, each with the time when it was asked for.
+    orders: VecDeque<(u32, f64)>,
+    pub measured: Vec<f64>,
+}
+
+impl Starts {
+    pub fn take(&mut self, totals: &Totals) {
+        self.orders.retain(|(size, _)| *size <= totals.running);
+        let grown = self.last.replace(*totals).filter(|last| totals.running > last.running);
+        if let Some(last) = grown.filter(|_| self.measured.len() + self.orders.len() < MAX_STARTS) {
+            // The node was asked for right after the sample before.
+            self.orders.push_back((totals.running, last.seconds));
+        }
+        while let Some((_, at)) = self.orders.pop_front_if(|(size, _)| *size <= totals.serving) {
+            self.measured.push(totals.seconds - at);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::figures::tests::totals;
+
+    #[test]
+    fn a_short_crowd_is_in_the_samples_of_a_day() {
+        let yardstick = Yardstick { capacity: 100, ..Yardstick::default() };
+        let mut recorder = Recorder::new(yardstick, Intervals { samples: 87, rows: 1 });
+        for second in 1..=86_400 {
+            let clients = if second == 40_000 { 900 } else { 50 };
+            recorder.take(totals(second.into(), clients, clients.min(100), 1), &[], 1);
+        }
+        let Recording { samples, rows, .. } = recorder.finish(0);
+        assert_eq!((samples.len(), rows.len()), (994, 86_400));
+        assert!(samples.iter().any(|sample| sample.totals == totals(40_000.0, 900, 100, 1)));
+    }
+
+    #[test]
+    fn a_start_lasts_from_the_decision_until_the_node_serves() {
+        let mut starts = Starts::default();
+        for (second, (serving, running)) in (1..).zip([(1, 1), (1, 2), (1, 3), (2, 3), (2, 2), (3, 3)]) {
+            starts.take(&Totals { running, ..totals(second.into(), 0, 0, serving) });
+        }
+        assert_eq!(
+            starts.measured,
+            [3.0, 1.0],
+            "the third node was ended before it served, and started again"
+        );
+    }
+}

@@ -1,0 +1,245 @@
+//! A room that consists of numbers. It moves in steps of a second, and its clients behave as those of a real run: a
+//! load balancer takes the nodes in turn, and whoever is refused tries again after a fifth of a second.
+
+use autoscaler::{Load, MOVE_INTERVAL, Observation, Refusals};
+use rand::{RngExt, rngs::Xoshiro256PlusPlus};
+
+use crate::{count, sample::Node};
+
+const ATTEMPTS_PER_SECOND: usize = 5;
+/// A node reports for so many seconds that it has refused a client.
+const OVERRUN_FOR: u64 = 3;
+/// A full node has one more place for each of so many, for clients that resume a session.
+const PLACES_PER_RETURNING: u32 = 10;
+
+pub(crate) struct Room {
+    capacity: u32,
+    /// The oldest first.
+    pub(crate) nodes: Vec<Node>,
+    /// For each node.
+    states: Vec<State>,
+    started: u32,
+    /// Clients without a connection: those that never had one, and those that had.
+    new: u32,
+    returning: u32,
+    /// The node that the load balancer takes next.
+    turn: usize,
+    evened_out_at: Option<u64>,
+    pub(crate) connected: u32,
+    pub(crate) reconnects: u64,
+    pub(crate) now: u64,
+    chance: Xoshiro256PlusPlus,
+}
+
+#[derive(Clone, Copy, Default)]
+struct State {
+    serves_at: u64,
+    overrun_until: u64,
+    /// Clients that it still has to send away, and how many each second.
+    to_move: u32,
+    rate: u32,
+}
+
+impl Room {
+    pub(crate) fn new(capacity: u32, nodes: u32, chance: Xoshiro256PlusPlus) -> Self {
+        let mut room = Self {
+            capacity,
+            nodes: Vec::new(),
+            states: Vec::new(),
+            started: 0,
+            new: 0,
+            returning: 0,
+            turn: 0,
+            evened_out_at: None,
+            connected: 0,
+            reconnects: 0,
+            now: 0,
+            chance,
+        };
+        (0..nodes).for_each(|_| room.start_node(0));
+        room
+    }
+
+    pub(crate) fn clients(&self) -> u32 {
+        self.connected + self.new + self.returning
+    }
+
+    pub(crate) fn replicas(&self) -> u32 {
+        count(self.nodes.len())
+    }
+
+    pub(crate) fn start_node(&mut self, seconds: u64) {
+        self.started += 1;
+        let name = format!("node-{}", self.started).into();
+        self.nodes.push(Node { name, connections: 0, serves: seconds == 0 });
+        self.states.push(State { serves_at: self.now.saturating_add(seconds), ..State::default() });
+    }
+
+    /// Ends the newest node; or else the one that would serve last, or has the fewest clients.
+    pub(crate) fn end_node(&mut self, is_newest_first: bool) {
+        let worth = |at: &usize| {
+            let node = &self.nodes[*at];
+            (node.serves, node.connections, std::cmp::Reverse(self.states[*at].serves_at))
+        };
+        let all = 0..self.nodes.len();
+        if let Some(at) = if is_newest_first { all.last() } else { all.min_by_key(worth) } {
+            self.remove(at);
+        }
+    }
+
+    /// Ends the oldest node that serves. Returns whether there was one.
+    pub(crate) fn kill_node(&mut self) -> bool {
+        self.nodes.iter().position(|node| node.serves).map(|at| self.remove(at)).is_some()
+    }
+
+    fn remove(&mut self, at: usize) {
+        self.disconnect(at, self.nodes[at].connections);
+        self.nodes.remove(at);
+        self.states.remove(at);
+    }
+
+    fn disconnect(&mut self, at: usize, clients: u32) {
+        self.nodes[at].connections -= clients;
+        self.connected -= clients;
+        self.returning += clients;
+        self.reconnects += u64::from(clients);
+    }
+
+    /// Ends so many of 100 connections. Their clients connect again.
+    pub(crate) fn reconnect(&mut self, percent: u32) {
+        let clients = (u64::from(self.connected) * u64::from(percent)).div_ceil(100) as u32;
+        self.take_from_nodes(clients);
+        self.returning += clients;
+        self.reconnects += u64::from(clients);
+    }
+
+    pub(crate) fn arrive(&mut self, clients: u32) {
+        self.new += clients;
+    }
+
+    /// Every client is as likely to be among them, whether it has a connection or not.
+    pub(crate) fn leave(&mut self, mut clients: u32) {
+        let mut all = u64::from(self.clients());
+        for waiting in [&mut self.new, &mut self.returning] {
+            if *waiting > 0 && clients > 0 {
+                let part = ((u64::from(clients) * u64::from(*waiting) + self.chance.random_range(0..all))
+                    / all) as u32;
+                all -= u64::from(*waiting);
+                *waiting -= part;
+                clients -= part;
+            }
+        }
+        self.take_from_nodes(clients);
+    }
+
+    /// Takes every so-manyth connection, from a first one that chance picks.
+    fn take_from_nodes(&mut self, clients: u32) {
+        if clients == 0 {
+            return;
+        }
+        let all = u64::from(self.connected);
+        let mut rest = self.chance.random_range(0..all);
+        for node in &mut self.nodes {
+            rest += u64::from(node.connections) * u64::from(clients);
+            if rest >= all {
+                node.connections -= (rest / all) as u32;
+                rest %= all;
+            }
+        }
+        self.connected -= clients;
+    }
+
+    /// Lets a second pass, in which clients move and connect. Nodes that serve at its end get clients in the next.
+    pub(crate) fn pass_second(&mut self) {
+        for at in 0..self.nodes.len() {
+            let state = &mut self.states[at];
+            if state.to_move > 0 {
+                let moving = state.to_move.min(state.rate);
+                state.to_move -= moving;
+                self.disconnect(at, moving.min(self.nodes[at].connections));
+            }
+        }
+        self.now += 1;
+        self.connect();
+        for (node, state) in self.nodes.iter_mut().zip(&self.states) {
+            node.serves = state.serves_at <= self.now;
+        }
+    }
+
+    pub(crate) fn connect(&mut self) {
+        let beyond = self.capacity.saturating_add(self.capacity.div_ceil(PLACES_PER_RETURNING));
+        let serving = count(self.nodes.iter().filter(|node| node.serves).count());
+        for _ in 0..ATTEMPTS_PER_SECOND {
+            self.returning -= self.attempt(self.returning, beyond, serving);
+            self.new -= self.attempt(self.new, self.capacity, serving);
+        }
+    }
+
+    /// Each of these clients tries one node. Returns how many got a place.
+    fn attempt(&mut self, clients: u32, places: u32, serving: u32) -> u32 {
+        if clients == 0 || serving == 0 {
+            return 0;
+        }
+        let (each, rest) = (clients / serving, clients % serving);
+        let (mut at, mut visited, mut admitted) = (self.turn, 0, 0);
+        while visited < serving.min(clients) {
+            at = if at + 1 < self.nodes.len() { at + 1 } else { 0 };
+            let node = &mut self.nodes[at];
+            if !node.serves {
+                continue;
+            }
+            visited += 1;
+            let trying = each + u32::from(visited <= rest);
+            if node.connections.saturating_add(trying) > self.capacity {
+                self.states[at].overrun_until = self.now + OVERRUN_FOR;
+            }
+            let more = trying.min(places.saturating_sub(node.connections));
+            node.connections += more;
+            admitted += more;
+            if visited == rest {
+                self.turn = at;
+            }
+        }
+        self.connected += admitted;
+        admitted
+    }
+
+    /// Writes what an autoscaler sees. Each client gets so many messages a second.
+    pub(crate) fn observe(&self, messages_per_second: u32, observation: &mut Observation) {
+        let nearly_full = self.capacity - self.capacity / PLACES_PER_RETURNING;
+        let load = |(node, state): (&Node, &State)| {
+            node.serves.then(|| Load {
+                connections: node.connections,
+                deliveries: node.connections.saturating_mul(messages_per_second),
+                is_overrun: self.now < state.overrun_until && node.connections >= nearly_full,
+                ..Load::default()
+            })
+        };
+        observation.replicas = self.replicas();
+        observation.is_well = self.nodes.iter().all(|node| node.serves);
+        observation.nodes.clear();
+        observation.nodes.extend(self.nodes.iter().zip(&self.states).map(load));
+    }
+
+    /// Tells nodes with too many clients to send some away, at most `most` each second.
+    pub(crate) fn even_out(&mut self, observation: &Observation, most: u32) {
+        let is_recent = |at: u64| self.now < at + MOVE_INTERVAL.as_secs();
+        if !observation.is_well
+            || observation.replicas != self.replicas()
+            || self.evened_out_at.is_some_and(is_recent)
+        {
+            return;
+        }
+        let loads = observation.nodes.iter().flatten().map(|load| (load.connections, load.is_overrun));
+        let refusals = Refusals::of(loads, self.capacity);
+        let has_new_node =
+            refusals != Refusals::Nobody && self.states.iter().any(|state| is_recent(state.serves_at));
+        let clients: Vec<u32> = self.nodes.iter().map(|node| node.connections).collect();
+        let Some(keep) = autoscaler::clients_to_keep(&clients, refusals, has_new_node) else { return };
+        for (clients, state) in clients.into_iter().zip(&mut self.states) {
+            state.to_move = clients.saturating_sub(keep);
+            state.rate = autoscaler::move_rate(state.to_move, most);
+        }
+        self.evened_out_at = Some(self.now);
+    }
+}

@@ -1,0 +1,49 @@
+//! The time from asking for a node until it serves.
+
+use std::time::Duration;
+
+use rand_distr::{Distribution, StandardNormal};
+
+use crate::Chance;
+
+/// 95 % of a normal distribution are at most so many standard deviations above its mean.
+const DEVIATIONS_OF_P95: f64 = 1.644_853_6;
+
+/// A log-normal distribution: most starts are alike, and a few take much longer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StartTime {
+    pub median: Duration,
+    /// At least the median.
+    pub p95: Duration,
+}
+
+impl StartTime {
+    pub const fn always(time: Duration) -> Self {
+        Self { median: time, p95: time }
+    }
+
+    /// The times of the first node that a run starts, of the second, and so on.
+    pub fn times(self, seed: u64) -> impl Iterator<Item = Duration> + Send + Sync {
+        let spread = if self.median.is_zero() { 1.0 } else { self.p95.div_duration_f64(self.median) };
+        let normal = Distribution::<f64>::sample_iter(StandardNormal, Chance::StartTimes.generator(seed));
+        normal.map(move |deviations| {
+            let seconds = self.median.as_secs_f64() * spread.powf(deviations / DEVIATIONS_OF_P95);
+            Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_have_the_median_and_the_percentile() {
+        let start = StartTime { median: Duration::from_secs(60), p95: Duration::from_secs(180) };
+        let mut times: Vec<u64> = start.times(1).take(10_000).map(|time| time.as_secs()).collect();
+        times.sort_unstable();
+        assert!(times[5_000].abs_diff(60) <= 2 && times[9_500].abs_diff(180) <= 8, "{}", times[9_500]);
+        let always = Duration::from_secs(90);
+        assert!(StartTime::always(always).times(1).take(100).all(|time| time == always));
+    }
+}

@@ -1,0 +1,90 @@
+//! Whether arms differ by more than chance.
+
+/// Probability that the true value lies outside of an interval that is called confident.
+const MAX_DOUBT: f64 = 0.05;
+
+/// Student's t for that doubt, from one degree of freedom on.
+const T: [f64; 10] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228];
+
+/// The mean of some differences, with its 95 % confidence interval.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Difference {
+    pub mean: f64,
+    pub least: f64,
+    pub most: f64,
+}
+
+impl Difference {
+    /// Takes the differences within pairs of runs that had the same seed. `None` for fewer than two.
+    pub fn paired(differences: &[f64]) -> Option<Self> {
+        let freedom = differences.len().checked_sub(1).filter(|freedom| *freedom > 0)?;
+        let (count, degrees) = (differences.len() as f64, freedom as f64);
+        let mean = differences.iter().sum::<f64>() / count;
+        let variance =
+            differences.iter().map(|difference| (difference - mean).powi(2)).sum::<f64>() / degrees;
+        // Beyond the table, the first terms of the expansion around the normal distribution are exact to 0.003.
+        let t = T.get(freedom - 1).copied().unwrap_or(1.96 + 2.372 / degrees + 2.823 / degrees.powi(2));
+        let half = t * (variance / count).sqrt();
+        Some(Self { mean, least: mean - half, most: mean + half })
+    }
+
+    pub fn is_significant(&self) -> bool {
+        self.least > 0.0 || self.most < 0.0
+    }
+}
+
+/// The middle of these sorted values.
+pub fn median(values: &[f64]) -> Option<f64> {
+    Some(values.get(values.len().checked_sub(1)? / 2)?.midpoint(values[values.len() / 2]))
+}
+
+/// The smallest interval between two of these sorted values that contains the median of all possible runs with
+/// a confidence of 95%. Fewer than six values have none, and give the smallest and the largest.
+pub fn interval_of_median(values: &[f64]) -> Option<(f64, f64)> {
+    let count = values.len();
+    // Each run is below the median with the same probability as above. So this is how probable it is that no
+    // more than `outside` runs are on one of the sides.
+    let mut doubt = 2.0 * 0.5_f64.powi(i32::try_from(count).ok()?);
+    let mut term = doubt;
+    let mut outside = 0;
+    loop {
+        let next = outside + 1;
+        term *= (count - outside) as f64 / next as f64;
+        if doubt + term > MAX_DOUBT || 2 * next >= count {
+            break;
+        }
+        doubt += term;
+        outside = next;
+    }
+    Some((*values.get(outside)?, *values.get(count - 1 - outside)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interval_is_that_of_the_median() {
+        let of = |count: u32| interval_of_median(&(1..=count).map(f64::from).collect::<Vec<_>>());
+        // As in tables of the sign test.
+        for (count, least, most) in
+            [(1, 1, 1), (5, 1, 5), (6, 1, 6), (8, 1, 8), (9, 2, 8), (12, 3, 10), (20, 6, 15), (25, 8, 18)]
+        {
+            assert_eq!(of(count), Some((f64::from(least), f64::from(most))), "{count}");
+        }
+        assert_eq!(of(0), None);
+        assert_eq!([&[][..], &[1.0, 2.0], &[1.0, 2.0, 9.0]].map(median), [None, Some(1.5), Some(2.0)]);
+    }
+
+    #[test]
+    fn paired_interval_is_students() {
+        // The additional hours of sleep in Student's paper of 1908.
+        let sleep = Difference::paired(&[1.2, 2.4, 1.3, 1.3, 0.0, 1.0, 1.8, 0.8, 4.6, 1.4]).unwrap();
+        assert!((sleep.least - 0.700).abs() < 0.001 && (sleep.most - 2.460).abs() < 0.001, "{sleep:?}");
+        assert!(sleep.is_significant());
+        // With 29 degrees of freedom, t is 2.045.
+        let noise = Difference::paired(&[1.0, -1.0].repeat(15)).unwrap();
+        assert!((noise.most * 29_f64.sqrt() - 2.045).abs() < 0.001 && !noise.is_significant(), "{noise:?}");
+        assert_eq!(Difference::paired(&[1.0]), None);
+    }
+}

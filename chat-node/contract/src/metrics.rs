@@ -10,6 +10,8 @@ pub const CONNECTIONS_CLOSED: &str = "chat_connections_closed";
 pub const MESSAGES: &str = "chat_messages";
 /// Counter; messages sent to recipients' connections.
 pub const DELIVERIES: &str = "chat_deliveries";
+/// Counter; those of them that no hint announced to the node, so that its timer found them.
+pub const LATE_DELIVERIES: &str = "chat_late_deliveries";
 /// Counter; clients that resumed and had seen events which the log has lost.
 pub const RESUMES_AFTER_LOSS: &str = "chat_resumes_after_loss";
 /// Gauge; connections whose clients wait for their turn to log in.

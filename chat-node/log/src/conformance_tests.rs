@@ -178,7 +178,7 @@ impl Seen {
         read_until(subscriber, what, |delivery| {
             match delivery {
                 Delivery::Committed(batch) => self.take(batch),
-                Delivery::SnapshotWanted { .. } | Delivery::ReadOnly(_) => {}
+                Delivery::SnapshotWanted { .. } | Delivery::FoundByTimer | Delivery::ReadOnly(_) => {}
                 other => panic!("expected entries, got {other:?}"),
             }
             is_complete(self).then_some(())

@@ -9,10 +9,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use chat_state::{
     entry::Entry,
+    hint::Hint,
     ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
 pub use chat_state::{entry::Request, leadership::Leadership};
 pub use contract::status::Durability;
+use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use crate::snapshot::{NewSnapshot, Snapshot, SnapshotError};
@@ -35,6 +37,24 @@ pub trait Log: Send + Sync {
     /// Appends requests to one shard, in order. Cheap: only puts them into a queue. `Err` returns
     /// all of them; none of them got into the log.
     fn append(&self, from: SubscriberId, shard: ShardId, requests: Vec<Request>) -> Result<(), AppendError>;
+
+    /// Like [`Self::append`], which wakes all nodes, but wakes only those that `hint_for` names. A log without hints
+    /// does not call it.
+    fn append_with_hint(
+        &self,
+        from: SubscriberId,
+        shard: ShardId,
+        requests: Vec<Request>,
+        _hint_for: &dyn Fn(&[Request]) -> Hint,
+    ) -> Result<(), AppendError> {
+        self.append(from, shard, requests)
+    }
+
+    /// The last entry of each shard, the directory's first. Unlike the status, it includes the entries for which this
+    /// node got no hint, if the store answers.
+    fn ends(&self) -> BoxFuture<'_, Vec<Index>> {
+        Box::pin(async { self.status().ends() })
+    }
 
     /// Sets the incarnation with which this node registered; its requests carry it from now on.
     /// Requests appended earlier are refused as [`Reason::NotRegistered`], except the registration
@@ -78,6 +98,8 @@ pub type CommittedBatch = Arc<[(ShardId, Arc<Entry>)]>;
 pub enum Delivery {
     /// These entries have the promised durability: they may be acknowledged.
     Committed(CommittedBatch),
+    /// No hint announced the entries of the next delivery: the timer found them.
+    FoundByTimer,
     /// The request is not in the log and never will be. Sent only to the subscriber that appended
     /// it.
     Refused { shard: ShardId, request: Request, reason: Reason },
@@ -175,6 +197,12 @@ pub struct LogStatus {
     /// Requests in the queue.
     pub waiting: usize,
     pub fatal: Option<Arc<str>>,
+}
+
+impl LogStatus {
+    pub(crate) fn ends(&self) -> Vec<Index> {
+        self.shards.values().map(|shard| shard.last).collect()
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

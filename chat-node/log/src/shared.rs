@@ -5,7 +5,7 @@
 //! how it handles the store's answers and what it sends to its workers. [`store`] is the trait that
 //! a store implements. [`leader_election`] determines which nodes are alive and which one leads.
 //! [`log_thread`] runs all of it on a thread and implements [`Log`](crate::log::Log) for the rest
-//! of the node.
+//! of the node. [`reading`] decides when the node reads.
 //!
 //! A node reads its own entries back from the store like those of all other nodes, so there is only
 //! one order and one way to the workers.
@@ -21,6 +21,7 @@ pub mod leader_election;
 pub mod log;
 pub mod log_thread;
 pub mod opening;
+pub mod reading;
 pub mod store;
 pub mod tls_error;
 

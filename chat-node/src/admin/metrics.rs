@@ -5,8 +5,8 @@ use std::{fmt, sync::Arc, sync::atomic::Ordering};
 use contract::metrics::{
     ACKNOWLEDGE_SECONDS, BUILD, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS, CONNECTIONS_CLOSED, DELIVERIES,
     EVENTS_READ, FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS, HISTORY_FULL_SHARDS,
-    HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, LEFT_EARLY, LOG_BYTES, MESSAGES, NEWCOMERS, READ_ONLY,
-    RESUMES_AFTER_LOSS, SHARD_POSITION, TURN_SECONDS,
+    HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, LATE_DELIVERIES, LEFT_EARLY, LOG_BYTES, MESSAGES, NEWCOMERS,
+    READ_ONLY, RESUMES_AFTER_LOSS, SHARD_POSITION, TURN_SECONDS,
 };
 use prometheus_client::{
     collector::Collector,
@@ -90,6 +90,16 @@ impl Collector for NodeCollector {
             &mut encoder,
             (DELIVERIES, "Messages delivered to recipients' connections", MetricType::Counter),
             &ConstCounter::new(counters.deliveries),
+        )?;
+        let late: u64 = stats().map(|worker| worker.late_deliveries.load(Ordering::Relaxed)).sum();
+        single(
+            &mut encoder,
+            (
+                LATE_DELIVERIES,
+                "Deliveries that waited for the timer because no hint came",
+                MetricType::Counter,
+            ),
+            &ConstCounter::new(late),
         )?;
         single(
             &mut encoder,

@@ -105,7 +105,7 @@ async fn catch_up(shared_state: &SharedState) -> Result<(), String> {
     let ends = match &shared_state.cluster {
         // Only the leaders know how far the room has got while this member was slow or cut off.
         Some(cluster) => cluster.catch_up().await?,
-        None => log.shards.values().map(|shard| shard.last).collect(),
+        None => shared_state.log.ends().await,
     };
     let is_behind = || {
         let applied = shared_state.state_summary().shards;

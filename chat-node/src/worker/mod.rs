@@ -150,6 +150,8 @@ pub(crate) struct WorkerThread {
     lateness: Lateness,
     /// The limit of deliveries was reached: there may be more.
     more_deliveries: bool,
+    /// No hint announced the next entries.
+    is_next_late: bool,
     /// Further clients wait for what they have missed.
     more_replays: bool,
     turns: DurationHistogram,
@@ -211,6 +213,7 @@ impl WorkerThread {
             cpu: RateMeter::default(),
             lateness: Lateness::default(),
             more_deliveries: true,
+            is_next_late: false,
             more_replays: false,
             turns: DurationHistogram::default(),
         }
@@ -360,7 +363,8 @@ impl WorkerThread {
             }
         }
         for (shard, requests) in batches {
-            match self.setup.log.append(self.setup.subscriber.id(), shard, requests) {
+            let hint_for = |requests: &[Request]| self.core.hint_for(requests);
+            match self.setup.log.append_with_hint(self.setup.subscriber.id(), shard, requests, &hint_for) {
                 Ok(()) => {}
                 Err(AppendError::Overloaded(back)) => {
                     self.unsent.insert(shard, back);
@@ -409,11 +413,17 @@ impl WorkerThread {
         match delivery {
             Delivery::Committed(batch) => {
                 let arrived = Instant::now();
+                let delivered = self.core.counters().deliveries;
                 for (shard, entry) in batch.iter() {
                     self.latency.committed(*shard, entry, arrived);
                     self.core.committed(*shard, entry, now);
                 }
+                if std::mem::take(&mut self.is_next_late) {
+                    let late = self.core.counters().deliveries - delivered;
+                    self.inbox.stats.late_deliveries.fetch_add(late, Ordering::Relaxed);
+                }
             }
+            Delivery::FoundByTimer => self.is_next_late = true,
             Delivery::Refused { shard, request, reason } => {
                 self.latency.refused(shard, request.origin);
                 if let Some(job_runner) = &mut self.setup.job_runner {

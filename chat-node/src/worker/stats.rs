@@ -113,6 +113,8 @@ pub(crate) struct WorkerStats {
     pub(crate) cpu_millicores: AtomicU32,
     /// See [`Lateness`].
     pub(crate) late_ms: AtomicU32,
+    /// Deliveries of messages that no hint had announced.
+    pub(crate) late_deliveries: AtomicU64,
     /// The log reported to the worker that it is read-only, and the worker refuses its clients'
     /// requests.
     pub(crate) refusing: AtomicBool,

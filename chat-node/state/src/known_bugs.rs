@@ -42,6 +42,10 @@ pub enum Mutation {
     AppendWithoutLineage,
     /// The next process of a store continues under the same lineage.
     LineageReused,
+    /// A node waits for a hint without a timer.
+    NoHintTimer,
+    /// A hint names the node of a user's first session only.
+    SecondSessionUnhinted,
     /// A vote is given before it is on the disk.
     VoteForgotten,
     /// A vote reaches the disk only after the entries that followed it.

@@ -10,7 +10,7 @@
 //! States contain ordered maps only: the order of a hash map, and with it the bytes, could differ
 //! between nodes.
 //!
-//! - Input: `entry.rs`, `command.rs`, `settings.rs`. Output: `event.rs`, `outcome.rs`.
+//! - Input: `entry.rs`, `command.rs`, `settings.rs`. Output: `event.rs`, `outcome.rs`. Beside the log: `hint.rs`.
 //! - The machines: `directory/mod.rs`, `channels/mod.rs`, and what they share: `common.rs`, `producers.rs`,
 //!   `clock.rs`, `deletions.rs`, `names.rs`, `ids.rs`.
 //! - Resume: `replay.rs`, `replay_buffer.rs`, `nick_history.rs`.
@@ -24,6 +24,7 @@ pub mod deletions;
 pub mod directory;
 pub mod entry;
 pub mod event;
+pub mod hint;
 pub mod ids;
 #[cfg(feature = "mutations")]
 pub mod known_bugs;

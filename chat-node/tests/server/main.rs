@@ -11,6 +11,7 @@ mod control;
 mod deletions;
 mod disk;
 mod hibernation;
+mod hints;
 mod history;
 mod history_size;
 mod http;

@@ -16,6 +16,9 @@ pub struct Counts {
     pub restarts: u64,
     /// Restarts of a store, and restored backups, in which the log lost entries.
     pub losses: u64,
+    /// Waits that a hint has ended, and those that the timer has.
+    pub hints: u64,
+    pub hint_timeouts: u64,
     pub connections: u64,
     pub cuts: u64,
     pub snapshots: u64,
@@ -49,6 +52,8 @@ impl AddAssign for Counts {
             drained,
             restarts,
             losses,
+            hints,
+            hint_timeouts,
             connections,
             cuts,
             snapshots,
@@ -73,6 +78,8 @@ impl AddAssign for Counts {
         self.drained += drained;
         self.restarts += restarts;
         self.losses += losses;
+        self.hints += hints;
+        self.hint_timeouts += hint_timeouts;
         self.connections += connections;
         self.cuts += cuts;
         self.snapshots += snapshots;

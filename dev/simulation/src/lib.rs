@@ -60,6 +60,7 @@ mod recovery;
 mod reference;
 mod rng;
 mod runtime;
+mod second_session;
 mod settled;
 mod shared;
 mod sim_worker;
@@ -94,5 +95,8 @@ pub fn run(seed: u64, print: bool) -> Report {
     let result = catch_unwind(AssertUnwindSafe(|| world.run()));
     // Other violations may be consequences of a panic.
     let violation = panics::check().err().or_else(|| result.ok()?.err());
+    if let node::LogBackend::Store(store) = &world.backend {
+        (world.counts.hints, world.counts.hint_timeouts) = (store.hints.received, store.hints.timeouts);
+    }
     Report { seed, room, trace: world.env.trace.digest(), counts: world.counts, violation }
 }

@@ -9,7 +9,7 @@ use chat_log::{
     subscriber::SubscriberId,
 };
 use chat_session::Worker;
-use chat_state::ids::{Incarnation, ShardId};
+use chat_state::ids::{FeatureLevel, Incarnation, ShardId};
 use tokio::sync::oneshot;
 
 use crate::{
@@ -34,6 +34,8 @@ pub(crate) fn options_of(plan: &Plan, defaults: &SharedOptions) -> SharedOptions
         append_bytes: plan.append_bytes,
         subscriber_buffer_bytes: plan.subscriber_buffer_bytes,
         snapshot_bytes: plan.snapshot_bytes,
+        // Simulated rooms are slow.
+        busy_reads: 1,
         ..defaults.clone()
     }
 }
@@ -51,14 +53,18 @@ impl LogHandle {
         self.log.set_incarnation(incarnation);
     }
 
+    pub(crate) fn set_feature_level(&self, level: FeatureLevel) {
+        self.log.set_feature_level(level);
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
         self.log.status().waiting == 0
     }
 
-    pub(crate) fn take(&self, from: SubscriberId, waiting: BTreeMap<ShardId, Vec<Request>>) {
+    pub(crate) fn take(&self, worker: &Worker, from: SubscriberId, waiting: BTreeMap<ShardId, Vec<Request>>) {
         for (shard, requests) in waiting {
             // The log refuses requests only when the process ends.
-            let _ = self.log.append(from, shard, requests);
+            let _ = self.log.append_with_hint(from, shard, requests, &|requests| worker.hint_for(requests));
         }
     }
 

@@ -39,6 +39,8 @@ pub const ALL: &[KnownMutation] = &[
     known("clients are not told that the store lost entries", Mutation::LossUnreported, &[RoomKind::Lossy]),
     known("a lagging worker misses entries", Mutation::LaggingMissesEntries, &[RoomKind::Shared]),
     known("a node continues after its removal", Mutation::DroppedNodeContinues, &[RoomKind::Shared]),
+    known("a node waits for a hint without a timer", Mutation::NoHintTimer, &[RoomKind::Shared]),
+    known("a user's second session gets no hint", Mutation::SecondSessionUnhinted, &[RoomKind::Shared]),
     known("vote not synced", Mutation::VoteForgotten, &[RoomKind::Replicated]),
     known(
         "vote written after the entries that follow it",

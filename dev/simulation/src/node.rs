@@ -383,7 +383,10 @@ impl Node {
                 if let NodeLog::Local(log) = &mut self.log {
                     log.take(worker, waiting, env);
                 } else if let (Some(handle), Some(subscriber)) = (self.log.handle(), &sim_worker.subscriber) {
-                    handle.take(subscriber.id(), waiting);
+                    if let LogBackend::Store(store) = backend {
+                        store.hints.note_views(&sim_worker.worker, &waiting);
+                    }
+                    handle.take(&sim_worker.worker, subscriber.id(), waiting);
                 }
             }
             Work::Tick { worker } => {
@@ -397,6 +400,9 @@ impl Node {
                 self.next_background_jobs_ms = now.monotonic_ms + BACKGROUND_JOBS_MS;
                 if let NodeLog::Raft(raft_log) = &mut self.log {
                     raft_log.handle.settle(env)?;
+                }
+                if let (NodeLog::Store(store_log), true) = (&self.log, plan.has_hints) {
+                    store_log.handle.set_feature_level(self.sim_workers[0].worker.directory().level());
                 }
                 self.log.history().compact(&mut env.rng);
                 if self.log.handle().is_some() {

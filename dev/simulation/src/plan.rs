@@ -57,6 +57,8 @@ pub(crate) struct Plan {
     pub(crate) shards: u16,
     pub(crate) workers: u16,
     pub(crate) clients: usize,
+    /// Nodes over a store wait for hints once the feature level allows it.
+    pub(crate) has_hints: bool,
     /// All nodes are up before anything else happens.
     pub(crate) starts_healthy: bool,
     /// Some nodes begin with an earlier version of the program.
@@ -241,6 +243,7 @@ impl Plan {
         let incident = (starts_healthy && !rng.one_in(3)).then(|| *rng.pick(&incidents));
         let mut plan = Self {
             nodes,
+            has_hints: false,
             shards: *rng.pick(&[1, 4]),
             workers: *rng.pick(&[1, 2]),
             clients: 2 + rng.index(5),

@@ -6,6 +6,7 @@
 mod chunks;
 mod client;
 mod data;
+mod hints;
 mod mutated;
 mod store;
 mod store_log;

@@ -116,6 +116,7 @@ impl SimWorker {
             Delivery::InDoubt { shard, request } => self.push(shard, Item::InDoubt(request)),
             Delivery::ReadOnly(reason) => self.read_only.push_back(reason),
             Delivery::SnapshotWanted { shard } => return Some(shard),
+            Delivery::FoundByTimer => {}
             // The code in which the log failed ends the node.
             Delivery::Fatal(_) => {}
         }

@@ -19,6 +19,8 @@ pub enum Checker {
     Identity,
     /// Everything is answered once the faults have stopped.
     Liveness,
+    /// A hint names the node of every reader that its sender knew. No node waits for one longer than promised.
+    Hints,
     /// A connected majority writes while the other nodes stay broken.
     Progress,
     /// A term has one leader, which has all committed entries. No other entry is ever applied in
@@ -42,6 +44,7 @@ impl Checker {
             Self::Deduplication => "C5 deduplication",
             Self::Identity => "C6 identity",
             Self::Liveness => "C7 liveness",
+            Self::Hints => "hints",
             Self::Progress => "progress",
             Self::Raft => "C9 Raft",
             Self::Versions => "versions",

@@ -85,7 +85,8 @@ pub(crate) enum Action {
 impl World {
     pub(crate) fn new(seed: u64, room: RoomKind, print: bool) -> Self {
         let mut env = Env::new(seed, print);
-        let plan = Plan::of(room, &mut env.rng);
+        // Not every kind of store has hints.
+        let plan = Plan { has_hints: seed / 8 % 2 == 1, ..Plan::of(room, &mut env.rng) };
         env.note(format_args!("{plan:?}"));
         let clients = (0..plan.clients)
             .map(|number| Client::new(number, plan.resume_window_ms, &mut env.rng))
@@ -156,7 +157,8 @@ impl World {
         }
         self.run_until(|world| world.is_up())?;
         self.check_replicas()?;
-        self.check_purge()
+        self.check_purge()?;
+        self.check_second_session()
     }
 
     /// Takes steps until the room is in a state that it must reach by itself.

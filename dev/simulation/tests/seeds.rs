@@ -37,6 +37,8 @@ fn no_seed_violates_an_invariant() {
         all.restarts,
         all.losses,
         all.drained,
+        all.hints,
+        all.hint_timeouts,
         all.tolerance_changes,
         all.disks_put_back,
         all.majority_writes,

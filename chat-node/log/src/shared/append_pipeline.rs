@@ -11,6 +11,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use chat_state::{
     command::Command,
     entry::{DecodeError, Entry, Proposal, Stamp},
+    hint::Hint,
     ids::{Incarnation, Index, ShardId},
 };
 
@@ -20,6 +21,10 @@ use crate::{
     producer_sequence::{NO_STAMP, NotRegistered, Producer},
     weight::weight,
 };
+
+/// Bytes after which an append wakes all nodes. A store keeps entries for two snapshots only, and in a flood those can
+/// follow each other faster than a node's wait for a hint ends.
+const MAX_UNHINTED_BYTES: usize = 128 << 10;
 
 /// The node's appends to a shared log.
 #[derive(Debug)]
@@ -36,6 +41,10 @@ pub struct AppendPipeline {
 #[derive(Debug, Default)]
 struct ShardPipeline {
     waiting: VecDeque<PendingRequest>,
+    /// The nodes that the waiting requests wake; all, if there is no hint.
+    hint: Option<Hint>,
+    /// Bytes since the last append that woke all nodes.
+    unhinted_bytes: usize,
     in_flight: Option<InFlightAppend>,
     /// Why this shard accepts only essential requests until its append in flight is committed.
     read_only_reason: Option<Reason>,
@@ -72,6 +81,7 @@ pub struct Append {
     /// Identifies the append in the store's answer.
     pub number: u64,
     pub payload: Arc<[u8]>,
+    pub hint: Hint,
 }
 
 /// The store's answer to an append.
@@ -162,6 +172,15 @@ impl AppendPipeline {
             .collect()
     }
 
+    /// Adds the hint of the requests that are queued next.
+    pub fn add_hint(&mut self, shard: ShardId, hint: Hint) {
+        match self.pipelines.get_mut(usize::from(shard.0)) {
+            Some(ShardPipeline { hint: Some(earlier), .. }) => earlier.merge(&hint),
+            Some(pipeline) => pipeline.hint = Some(hint),
+            None => {}
+        }
+    }
+
     /// Queues a request, or returns it with the reason for the refusal.
     pub fn enqueue(&mut self, pending: PendingRequest) -> Option<(PendingRequest, Reason)> {
         let Some(pipeline) = self.pipelines.get_mut(usize::from(pending.shard.0)) else {
@@ -199,6 +218,8 @@ impl AppendPipeline {
                     shard,
                     number: in_flight.number,
                     payload: Arc::clone(&in_flight.payload),
+                    // Readers may have moved since the first attempt.
+                    hint: Hint::All,
                 });
             }
             None => {}
@@ -245,7 +266,7 @@ impl AppendPipeline {
             in_doubt_since: None,
             reported_in_doubt: false,
         });
-        Some(Append { shard, number, payload })
+        Some(Append { shard, number, hint: pipeline.take_hint(payload.len()), payload })
     }
 
     /// Handles the store's answer to an append, or the lack of one. Returns the refused requests.
@@ -284,6 +305,7 @@ impl AppendPipeline {
                     back.into_iter().partition(|pending| is_essential(&pending.request.command));
                 for pending in essential.into_iter().rev() {
                     pipeline.waiting.push_front(pending);
+                    pipeline.hint = Some(Hint::All);
                 }
                 others.into_iter().map(|pending| (pending, reason)).collect()
             }
@@ -378,6 +400,17 @@ impl AppendPipeline {
 }
 
 impl ShardPipeline {
+    /// The hint for the next append. It stays for the requests that did not fit.
+    fn take_hint(&mut self, bytes: usize) -> Hint {
+        let hint = if self.waiting.is_empty() { self.hint.take() } else { self.hint.clone() };
+        self.unhinted_bytes += bytes;
+        let hint = hint.filter(|_| self.unhinted_bytes < MAX_UNHINTED_BYTES).unwrap_or(Hint::All);
+        if hint == Hint::All {
+            self.unhinted_bytes = 0;
+        }
+        hint
+    }
+
     fn takes_while_read_only(&self, command: &Command, reason: Reason) -> bool {
         if !command.makes_space() {
             return is_essential(command);

@@ -5,7 +5,10 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use chat_state::ids::{Incarnation, Index, ShardId};
+use chat_state::{
+    hint::Hint,
+    ids::{Incarnation, Index, ShardId},
+};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -20,6 +23,7 @@ pub(super) enum Item {
         from: SubscriberId,
         shard: ShardId,
         requests: Vec<Request>,
+        hint: Hint,
         bytes: usize,
     },
     SetIncarnation(Incarnation),
@@ -31,6 +35,8 @@ pub(super) enum Item {
         snapshot: Box<NewSnapshot>,
         answer: oneshot::Sender<Result<Snapshot, SnapshotError>>,
     },
+    /// Asks the store for the last entry of each shard.
+    Ends(oneshot::Sender<Vec<Index>>),
     /// A subscriber that was too slow has read its buffer.
     Drained,
     Stop,
@@ -62,6 +68,7 @@ impl Inbox {
         from: SubscriberId,
         shard: ShardId,
         requests: Vec<Request>,
+        hint: Hint,
         (max_requests, max_bytes): (usize, usize),
     ) -> Result<(), AppendError> {
         if requests.is_empty() {
@@ -80,7 +87,7 @@ impl Inbox {
         }
         self.load.requests.fetch_add(requests.len(), Ordering::Relaxed);
         self.load.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.items.send(Item::Append { from, shard, requests, bytes }).map_err(|back| match back.0 {
+        self.items.send(Item::Append { from, shard, requests, hint, bytes }).map_err(|back| match back.0 {
             Item::Append { requests, .. } => AppendError::Stopped(requests),
             _ => AppendError::Stopped(Vec::new()),
         })

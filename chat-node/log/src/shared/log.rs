@@ -13,13 +13,14 @@ use chat_state::{
     command::{ChannelCommand, Command, CommonCommand},
     deletions::{Deletion, Subject},
     entry::Entry,
+    hint::Hint,
     ids::{Incarnation, Index, ShardId},
 };
 
 use super::{
     append_pipeline::AppendPipeline,
     log_thread::SharedOptions,
-    store::{Extent, Heartbeat, StoreError, StoredEntry},
+    store::{Batch, Extent, Heartbeat, StoreError, StoredEntry},
     subscribers::Subscribers,
 };
 pub use super::{
@@ -131,7 +132,8 @@ impl SharedLog {
     }
 
     /// Queues requests of a worker.
-    pub fn enqueue(&mut self, from: SubscriberId, shard: ShardId, requests: Vec<Request>) {
+    pub fn enqueue(&mut self, from: SubscriberId, shard: ShardId, requests: Vec<Request>, hint: Hint) {
+        self.append_pipeline.add_hint(shard, hint);
         let refused: Vec<_> = requests
             .into_iter()
             .filter_map(|request| self.append_pipeline.enqueue(PendingRequest { from, shard, request }))
@@ -238,9 +240,9 @@ impl SharedLog {
     }
 
     /// Handles the entries that the reader returned.
-    pub fn read(&mut self, read: Result<Vec<StoredEntry>, StoreError>, now: Duration) -> Result<(), Fatal> {
+    pub fn read(&mut self, read: Result<Batch, StoreError>, now: Duration) -> Result<(), Fatal> {
         match read {
-            Ok(entries) => self.deliver_entries(&entries),
+            Ok(batch) => self.deliver_entries(&batch),
             Err(StoreError::Fatal(reason)) => Err(reason),
             Err(error) => {
                 self.failed(&error, now);
@@ -337,7 +339,7 @@ impl SharedLog {
         self.subscribers.broadcast(&Delivery::Fatal(Arc::clone(reason)));
     }
 
-    fn deliver_entries(&mut self, entries: &[StoredEntry]) -> Result<(), Fatal> {
+    fn deliver_entries(&mut self, Batch { entries, is_by_timer }: &Batch) -> Result<(), Fatal> {
         let before = self.read_to();
         let mut batch = Vec::with_capacity(entries.len());
         let (mut bytes, writes_snapshots) = (0, self.writes_snapshots());
@@ -372,6 +374,9 @@ impl SharedLog {
             status.waiting = self.append_pipeline.waiting();
         }
         self.publish_read_only();
+        if *is_by_timer {
+            self.subscribers.broadcast(&Delivery::FoundByTimer);
+        }
         self.subscribers.deliver(&batch, bytes, &before, self.options.subscriber_buffer_bytes);
         self.want_snapshots();
         Ok(())

@@ -4,22 +4,30 @@
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Mutex, mpsc as std_mpsc},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+        mpsc as std_mpsc,
+    },
     thread::JoinHandle,
     time::Duration,
 };
 
-use chat_state::ids::{FeatureLevel, Incarnation, Index, ShardId};
+use chat_state::{
+    hint::Hint,
+    ids::{FeatureLevel, Incarnation, Index, ShardId},
+};
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{mpsc, oneshot, watch},
     time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 
 use super::{
     inbox::{Inbox, Item, inbox},
-    log::{CatchUpRead, Fatal, SharedLog, locked},
-    store::{Extent, Heartbeat, Reader, Store, StoreError, StoredEntry},
+    log::{Append, CatchUpRead, Fatal, SharedLog, locked},
+    reading::read_on,
+    store::{Extent, Heartbeat, Store, StoreError, StoredEntry},
 };
 use crate::{
     backoff::Backoff,
@@ -45,6 +53,8 @@ pub struct SharedOptions {
     pub space_interval: Duration,
     /// Interval between two heartbeats.
     pub heartbeat_interval: Duration,
+    /// Reads within [`HINT_TIMEOUT`](super::reading::HINT_TIMEOUT) after which a node waits for hints.
+    pub busy_reads: usize,
     /// Delay before a retry; proportional to the duration of the failure.
     pub backoff: Backoff,
     /// Time without an answer after which the store counts as unreachable.
@@ -85,6 +95,7 @@ impl Default for SharedOptions {
             snapshot_bytes: 16 << 20,
             space_interval: Duration::from_secs(2),
             heartbeat_interval: Duration::from_secs(1),
+            busy_reads: 4,
             backoff: Backoff { first: Duration::from_millis(100), last: Duration::from_millis(500) },
             unreachable_timeout: Duration::from_secs(2),
             shutdown_timeout: Duration::from_secs(5),
@@ -116,6 +127,8 @@ pub struct SharedLogHandle<S: Store> {
     store: Arc<S>,
     status: Arc<Mutex<LogStatus>>,
     options: SharedOptions,
+    /// The store has hints, and every node sends them.
+    allows_hints: Arc<AtomicBool>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -152,6 +165,7 @@ impl<S: Store> SharedLogHandle<S> {
         let after = extents.iter().map(|extent| extent.last).collect();
         let log = SharedLog::new(extents, options.clone());
         let status = log.shared_status();
+        let allows_hints = Arc::default();
         let thread = Thread {
             store: Arc::clone(&store),
             log,
@@ -162,6 +176,8 @@ impl<S: Store> SharedLogHandle<S> {
             catch_up_reads: FuturesUnordered::new(),
             saves: FuturesUnordered::new(),
             heartbeat_in_flight: None,
+            allows_hints: Arc::clone(&allows_hints),
+            hinted: watch::Sender::new(None),
         };
         let running = async move {
             if let Err((thread, reason)) = thread.run(items, after).await {
@@ -170,7 +186,7 @@ impl<S: Store> SharedLogHandle<S> {
                 on_fatal(&reason);
             }
         };
-        (Self { inbox: asking, store, status, options, thread: Mutex::default() }, running)
+        (Self { inbox: asking, store, status, options, allows_hints, thread: Mutex::default() }, running)
     }
 
     /// Like [`Log::subscribe`], but returns without waiting for the result.
@@ -205,7 +221,32 @@ impl<S: Store> Log for SharedLogHandle<S> {
     }
 
     fn append(&self, from: SubscriberId, shard: ShardId, requests: Vec<Request>) -> Result<(), AppendError> {
-        self.inbox.enqueue(from, shard, requests, (self.options.queue_requests, self.options.queue_bytes))
+        self.append_with_hint(from, shard, requests, &|_| Hint::All)
+    }
+
+    fn append_with_hint(
+        &self,
+        from: SubscriberId,
+        shard: ShardId,
+        requests: Vec<Request>,
+        hint_for: &dyn Fn(&[Request]) -> Hint,
+    ) -> Result<(), AppendError> {
+        let hint = if S::HAS_HINTS { hint_for(&requests) } else { Hint::All };
+        self.inbox.enqueue(
+            from,
+            shard,
+            requests,
+            hint,
+            (self.options.queue_requests, self.options.queue_bytes),
+        )
+    }
+
+    fn ends(&self) -> BoxFuture<'_, Vec<Index>> {
+        let (answer, ends) = oneshot::channel();
+        if self.allows_hints.load(Ordering::Acquire) {
+            self.inbox.push(Item::Ends(answer));
+        }
+        async { ends.await.unwrap_or_else(|_| self.status().ends()) }.boxed()
     }
 
     fn set_incarnation(&self, incarnation: Incarnation) {
@@ -215,6 +256,7 @@ impl<S: Store> Log for SharedLogHandle<S> {
 
     fn set_feature_level(&self, level: FeatureLevel) {
         self.store.set_feature_level(level);
+        self.allows_hints.store(S::HAS_HINTS && level >= Hint::SINCE, Ordering::Release);
     }
 
     fn save_snapshot(&self, snapshot: NewSnapshot) -> oneshot::Receiver<Result<Snapshot, SnapshotError>> {
@@ -272,6 +314,9 @@ struct Thread<S: Store> {
     catch_up_reads: FuturesUnordered<BoxFuture<'static, CatchUpResult>>,
     saves: FuturesUnordered<BoxFuture<'static, Saved>>,
     heartbeat_in_flight: Option<BoxFuture<'static, Result<Heartbeat, StoreError>>>,
+    allows_hints: Arc<AtomicBool>,
+    /// This node, while its reader may wait for hints.
+    hinted: watch::Sender<Option<Incarnation>>,
 }
 
 impl<S: Store> Thread<S> {
@@ -296,7 +341,14 @@ impl<S: Store> Thread<S> {
         after: Vec<Index>,
     ) -> Result<(), Fatal> {
         let (batches, mut read) = mpsc::channel(READ_AHEAD);
-        let reading = tokio::spawn(read_on(self.store.reader(after), batches, self.options.clone()));
+        let SharedOptions { busy_reads, backoff, .. } = self.options;
+        let reading = tokio::spawn(read_on(
+            self.store.reader(after),
+            batches,
+            self.hinted.subscribe(),
+            busy_reads,
+            backoff,
+        ));
         let mut heartbeats = interval(self.options.heartbeat_interval);
         heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut taken = Vec::new();
@@ -371,9 +423,9 @@ impl<S: Store> Thread<S> {
 
     fn on_item(&mut self, item: Item) {
         match item {
-            Item::Append { from, shard, requests, bytes } => {
+            Item::Append { from, shard, requests, hint, bytes } => {
                 self.inbox.record_dequeued(requests.len(), bytes);
-                self.log.enqueue(from, shard, requests);
+                self.log.enqueue(from, shard, requests, hint);
             }
             Item::SetIncarnation(incarnation) => {
                 self.log.set_incarnation(incarnation);
@@ -395,6 +447,14 @@ impl<S: Store> Thread<S> {
                 let store = Arc::clone(&self.store);
                 self.saves.push(async move { (store.save(*snapshot).await, answer) }.boxed());
             }
+            Item::Ends(answer) => {
+                let store = Arc::clone(&self.store);
+                tokio::spawn(async move {
+                    if let Ok(extents) = store.extents().await {
+                        let _ = answer.send(extents.iter().map(|extent| extent.last).collect());
+                    }
+                });
+            }
             // The next iteration finds the subscribers that are behind.
             Item::Drained | Item::Stop => {}
         }
@@ -402,13 +462,10 @@ impl<S: Store> Thread<S> {
 
     /// Sends the next append of every shard that has none in flight.
     fn send_appends(&mut self) {
-        for append in self.log.next_appends(self.now()) {
+        for Append { shard, number, payload, hint } in self.log.next_appends(self.now()) {
             let store = Arc::clone(&self.store);
             self.appends.push(
-                async move {
-                    (append.shard, append.number, store.append(append.shard, append.payload).await)
-                }
-                .boxed(),
+                async move { (shard, number, store.append_with_hint(shard, payload, hint).await) }.boxed(),
             );
         }
     }
@@ -419,7 +476,14 @@ impl<S: Store> Thread<S> {
             && self.heartbeat_in_flight.is_none()
         {
             let store = Arc::clone(&self.store);
-            self.heartbeat_in_flight = Some(async move { store.heartbeat(incarnation).await }.boxed());
+            let (allows_hints, hinted) = (self.allows_hints.load(Ordering::Acquire), self.hinted.clone());
+            let beating = async move {
+                let heartbeat = store.heartbeat(incarnation).await?;
+                // A node that is alone needs every entry.
+                hinted.send_replace((allows_hints && heartbeat.alive.len() > 1).then_some(incarnation));
+                Ok(heartbeat)
+            };
+            self.heartbeat_in_flight = Some(beating.boxed());
         }
     }
 
@@ -446,28 +510,5 @@ async fn wait<T>(pending: &mut Option<BoxFuture<'static, T>>) -> T {
     match pending {
         Some(pending) => pending.await,
         None => std::future::pending().await,
-    }
-}
-
-/// Reads from the store until the thread drops the receiver.
-async fn read_on<R: Reader>(
-    mut reader: R,
-    batches: mpsc::Sender<Result<Vec<StoredEntry>, StoreError>>,
-    options: SharedOptions,
-) {
-    let mut failing_since = None;
-    loop {
-        let read = reader.next().await;
-        if read.is_ok() {
-            failing_since = None;
-        } else {
-            failing_since = failing_since.or_else(|| Some(Instant::now()));
-        }
-        if batches.send(read).await.is_err() {
-            return;
-        }
-        if let Some(since) = failing_since {
-            tokio::time::sleep(options.backoff.proportional(since.elapsed())).await;
-        }
     }
 }

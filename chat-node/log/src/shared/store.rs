@@ -16,9 +16,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
     sync::Arc,
+    time::Duration,
 };
 
-use chat_state::ids::{FeatureLevel, Incarnation, Index, ShardId};
+use chat_state::{
+    hint::Hint,
+    ids::{FeatureLevel, Incarnation, Index, ShardId},
+};
 
 use crate::{
     log::{Durability, Reason},
@@ -50,6 +54,20 @@ pub struct StoredEntry {
     pub payload: Vec<u8>,
 }
 
+/// The entries of one read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Batch {
+    pub entries: Vec<StoredEntry>,
+    /// The reader waited for a hint, and none came.
+    pub is_by_timer: bool,
+}
+
+impl From<Vec<StoredEntry>> for Batch {
+    fn from(entries: Vec<StoredEntry>) -> Self {
+        Self { entries, is_by_timer: false }
+    }
+}
+
 /// The range of a shard's entries in the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
@@ -74,6 +92,9 @@ pub struct Heartbeat {
 pub trait Store: Send + Sync + 'static {
     type Reader: Reader;
 
+    /// Whether the store implements [`Self::append_with_hint`]. Otherwise no hints are computed.
+    const HAS_HINTS: bool = false;
+
     /// The durability of an acknowledged append, as the store is configured now.
     fn durability(&self) -> Durability;
 
@@ -95,6 +116,16 @@ pub trait Store: Send + Sync + 'static {
         shard: ShardId,
         payload: Arc<[u8]>,
     ) -> impl Future<Output = Result<Index, StoreError>> + Send;
+
+    /// Like [`Self::append`], but of the nodes that wait for hints only these need to wake.
+    fn append_with_hint(
+        &self,
+        shard: ShardId,
+        payload: Arc<[u8]>,
+        _hint: Hint,
+    ) -> impl Future<Output = Result<Index, StoreError>> + Send {
+        self.append(shard, payload)
+    }
 
     /// Reads all shards from behind these entries on (the directory's first).
     fn reader(&self, after: Vec<Index>) -> Self::Reader;
@@ -149,6 +180,17 @@ pub trait Store: Send + Sync + 'static {
 pub trait Reader: Send + 'static {
     /// Waits until there are entries, or until the store cannot be reached.
     fn next(&mut self) -> impl Future<Output = Result<Vec<StoredEntry>, StoreError>> + Send;
+
+    /// Waits for a hint for this node, at most for about `timeout`, and returns the entries of all shards, if any. Does
+    /// not wait if the last read left entries behind. Called only after a heartbeat at [`Hint::SINCE`] has shown other
+    /// nodes.
+    fn next_hinted(
+        &mut self,
+        _node: Incarnation,
+        _timeout: Duration,
+    ) -> impl Future<Output = Result<Batch, StoreError>> + Send {
+        async { self.next().await.map(Batch::from) }
+    }
 }
 
 /// The newest snapshot of each shard, with its [`chunks_for_start`](crate::snapshot::chunks_for_start).

@@ -3,10 +3,11 @@
 //!
 //! - Entries: `reorder_buffer.rs` orders them across shards; `monitors.rs` and `recent.rs` follow people.
 //! - Crowds: `newcomers.rs` paces registrations, `allowance.rs` lines about members.
-//! - For the I/O layer: `outbox.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs`, `backlog.rs`.
+//! - For the I/O layer: `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs`, `backlog.rs`.
 
 pub(crate) mod allowance;
 pub(crate) mod backlog;
+mod hints;
 pub(crate) mod history_job;
 pub(crate) mod monitors;
 pub(crate) mod newcomers;

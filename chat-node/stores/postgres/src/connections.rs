@@ -2,10 +2,7 @@
 
 use std::{
     hash::{BuildHasher, RandomState},
-    sync::{
-        Arc, Mutex, MutexGuard,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -18,12 +15,12 @@ use chat_log::{
 };
 use chat_state::ids::ShardId;
 use tokio::sync::Notify;
-use tokio_postgres::types::Type;
 
 use crate::{
     connection::Connection,
     endpoint::{Endpoint, parse},
     error::{Failure, classify},
+    notifications::Announcements,
     obsolete::Sweep,
     promise::{Promise, Settings},
     schema::Schema,
@@ -75,7 +72,7 @@ pub struct Connections {
     pub(crate) sweep: Sweep,
     endpoint: opening::Endpoint<Endpoint>,
     state: Mutex<State>,
-    announcement: Announcement,
+    pub(crate) announcements: Announcements,
 }
 
 #[derive(Default)]
@@ -89,20 +86,13 @@ struct State {
     address: String,
 }
 
-/// Whether other nodes must be told about an append, and whether somebody does so.
-#[derive(Default)]
-struct Announcement {
-    due: AtomicBool,
-    running: AtomicBool,
-}
-
 impl Connections {
     pub fn new(options: Options) -> Self {
         let endpoint = opening::Endpoint::new(options.files.clone(), parse);
         let schema = Schema::new(&options.room);
         let (news, state) = (Arc::new(News::new()), Mutex::default());
-        let (sweep, announcement) = Default::default();
-        Self { options, schema, news, sweep, endpoint, state, announcement }
+        let (sweep, announcements) = Default::default();
+        Self { options, schema, news, sweep, endpoint, state, announcements }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -204,34 +194,5 @@ impl Connections {
         if self.endpoint.reload() {
             self.drop_all();
         }
-    }
-
-    /// Wakes the readers of all nodes. A notification delays the commits of others that notify, so it
-    /// is not part of the append, and one can stand for many.
-    pub(crate) fn announce(self: &Arc<Self>) {
-        self.news.wake.notify_one();
-        self.announcement.due.store(true, Ordering::SeqCst);
-        if self.announcement.running.swap(true, Ordering::SeqCst) {
-            return;
-        }
-        let connections = Arc::clone(self);
-        tokio::spawn(async move {
-            let Announcement { due, running } = &connections.announcement;
-            loop {
-                while due.swap(false, Ordering::SeqCst) {
-                    // Nodes that miss a notification find the entries a little later.
-                    if let Ok(connection) = connections.main().await {
-                        let channel = connections.schema.name();
-                        let values = [(&channel as _, Type::TEXT), (&connections.news.node as _, Type::TEXT)];
-                        let _ = connection.query("SELECT pg_notify($1, $2)", &values).await;
-                    }
-                }
-                running.store(false, Ordering::SeqCst);
-                // An append may have come between the last look and the line before this one.
-                if !due.load(Ordering::SeqCst) || running.swap(true, Ordering::SeqCst) {
-                    return;
-                }
-            }
-        });
     }
 }

@@ -12,13 +12,14 @@ use chat_log::shared::{
     leader_election::LeaderElection,
     store::{Heartbeat, StoreError},
 };
-use chat_state::ids::Incarnation;
+use chat_state::{hint::Hint, ids::Incarnation};
 use tokio_postgres::types::Type;
 
 use crate::{
     connections::Connections,
     error::Failure,
     format::Format,
+    notifications::announce,
     obsolete::sweep_if_due,
     promise::{SETTINGS, Settings},
     store::PostgresStore,
@@ -27,6 +28,7 @@ use crate::{
 pub(crate) async fn send(store: &PostgresStore, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {
     let connections = &store.connections;
     connections.reload();
+    connections.announcements.own.get_or_init(|| incarnation);
     let connection = connections.main().await?;
     let request = leader_election(store).heartbeat_request(incarnation, store.started.elapsed());
     let beat = connections.schema.sql(&statement(connections.schema.format()));
@@ -59,7 +61,7 @@ pub(crate) async fn send(store: &PostgresStore, incarnation: Incarnation) -> Res
         leader_election(store).on_heartbeat_reply(incarnation, leader, &counts, store.started.elapsed());
     if heartbeat.leads {
         // The readers learn that notifications arrive.
-        connections.announce();
+        announce(connections, &Hint::All);
         store.upgrade.run_if_due(connections, &connection).await;
     }
     // A node that has died or left may not have finished its sweep.

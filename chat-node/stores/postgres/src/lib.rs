@@ -16,8 +16,8 @@
 //! Appends need its row, and whoever writes a new one begins a new lineage.
 //!
 //! `endpoint.rs` parses the URL, `connection.rs` decides whether a server can hold a log, and `promise.rs`
-//! what it promises. `schema.rs` has the tables, `store.rs` appends and `reader.rs` reads. Long statements
-//! are in the folder `sql`.
+//! what it promises. `schema.rs` has the tables, `store.rs` appends, `notifications.rs` wakes and `reader.rs`
+//! reads. Long statements are in the folder `sql`.
 
 mod chunks;
 mod connection;
@@ -27,6 +27,7 @@ mod error;
 mod format;
 mod heartbeat;
 mod lineage;
+mod notifications;
 mod obsolete;
 mod promise;
 mod reader;

@@ -2,12 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use chat_log::shared::store::{Reader, StoreError, StoredEntry};
-use chat_state::ids::{Index, ShardId};
+use chat_log::shared::store::{Batch, Reader, StoreError, StoredEntry};
+use chat_state::ids::{Incarnation, Index, ShardId};
 use tokio::time::timeout;
 use tokio_postgres::types::Type;
 
-use crate::{connection::Connection, connections::Connections, lineage};
+use crate::{connection::Connection, connections::Connections, lineage, notifications::listen};
 
 /// Interval between reads without notifications.
 const POLL: Duration = Duration::from_millis(20);
@@ -34,17 +34,19 @@ pub struct PostgresReader {
     connection: Option<(Connection, u64)>,
     /// Whether the last answer had as many entries of a shard as fit.
     is_behind: bool,
+    /// The node for whose hints the connection listens; `None` if it listens for every append.
+    hinted: Option<Incarnation>,
 }
 
 impl PostgresReader {
     pub(crate) fn new(connections: Arc<Connections>, after: Vec<Read>) -> Self {
-        Self { connections, after, connection: None, is_behind: true }
+        Self { connections, after, connection: None, is_behind: true, hinted: None }
     }
 
     async fn connect(&self) -> Result<(Connection, u64), StoreError> {
         let (connection, epoch) = self.connections.connect().await?;
         if !connection.is_pooled {
-            let listen = format!("LISTEN {}", self.connections.schema.name());
+            let listen = listen(&self.connections.schema, self.hinted);
             connection.run(&listen).await.map_err(|failure| self.connections.handle(&failure))?;
         }
         lineage::open(&self.connections, &connection).await?;
@@ -100,30 +102,55 @@ impl PostgresReader {
         }
     }
 
-    async fn wait(&self) {
-        let notified =
-            self.connection.as_ref().is_some_and(|(one, _)| one.was_notified_within(NOTIFIED_WITHIN));
-        let interval = if notified { POLL_NOTIFIED } else { POLL };
-        // Either way it is time to look.
-        let _ = timeout(interval, self.connections.news.wake.notified()).await;
+    fn is_notified(&self) -> bool {
+        self.connection.as_ref().is_some_and(|(one, _)| one.was_notified_within(NOTIFIED_WITHIN))
+    }
+
+    async fn listen_for(&mut self, hinted: Option<Incarnation>) -> Result<(), StoreError> {
+        if std::mem::replace(&mut self.hinted, hinted) != hinted
+            && let Some((connection, _)) = self.connection.as_ref().filter(|(one, _)| !one.is_pooled)
+        {
+            let listen = listen(&self.connections.schema, hinted);
+            connection.run(&listen).await.map_err(|failure| self.connections.handle(&failure))?;
+            // Notifications from before the change do not arrive.
+            self.is_behind = true;
+        }
+        Ok(())
+    }
+
+    async fn wait_and_read(
+        &mut self,
+        hinted: Option<Incarnation>,
+        longest: Duration,
+    ) -> Result<Batch, StoreError> {
+        let reading = async {
+            self.listen_for(hinted).await?;
+            // Whatever this node needs since the last answer has woken it, or will.
+            let is_by_timer =
+                !self.is_behind && timeout(longest, self.connections.news.wake.notified()).await.is_err();
+            Ok(Batch { entries: self.read().await?, is_by_timer })
+        };
+        reading.await.inspect_err(|_| (self.connection, self.is_behind) = (None, true))
     }
 }
 
 impl Reader for PostgresReader {
     async fn next(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         loop {
-            // Whatever was appended since the last answer has woken this node, or will.
-            if !self.is_behind {
-                self.wait().await;
+            let interval = if self.is_notified() { POLL_NOTIFIED } else { POLL };
+            let Batch { entries, .. } = self.wait_and_read(None, interval).await?;
+            if !entries.is_empty() {
+                return Ok(entries);
             }
-            match self.read().await {
-                Ok(entries) if entries.is_empty() => {}
-                Ok(entries) => return Ok(entries),
-                Err(error) => {
-                    (self.connection, self.is_behind) = (None, true);
-                    return Err(error);
-                }
-            }
+        }
+    }
+
+    async fn next_hinted(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
+        if self.is_notified() {
+            self.wait_and_read(Some(node), timeout).await
+        } else {
+            // A pooler lets no hint through.
+            self.next().await.map(Batch::from)
         }
     }
 }

@@ -17,7 +17,10 @@ use chat_log::{
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
-use chat_state::ids::{FeatureLevel, Incarnation, Index, ShardId};
+use chat_state::{
+    hint::Hint,
+    ids::{FeatureLevel, Incarnation, Index, ShardId},
+};
 use tokio_postgres::{Row, types::Type};
 
 use crate::{
@@ -27,6 +30,7 @@ use crate::{
     format::{Format, Upgrade},
     heartbeat::{self, RollCall},
     lineage,
+    notifications::announce,
     obsolete::sweep_if_due,
     reader::{PostgresReader, Read},
     snapshots,
@@ -108,6 +112,8 @@ impl PostgresStore {
 impl Store for PostgresStore {
     type Reader = PostgresReader;
 
+    const HAS_HINTS: bool = true;
+
     fn durability(&self) -> Durability {
         self.connections.promise().0
     }
@@ -144,6 +150,15 @@ impl Store for PostgresStore {
     }
 
     async fn append(&self, shard: ShardId, payload: Arc<[u8]>) -> Result<Index, StoreError> {
+        self.append_with_hint(shard, payload, Hint::All).await
+    }
+
+    async fn append_with_hint(
+        &self,
+        shard: ShardId,
+        payload: Arc<[u8]>,
+        hint: Hint,
+    ) -> Result<Index, StoreError> {
         let comparing = || {
             StoreError::Unavailable(format!(
                 "the history of the database at {} is being compared with this node's",
@@ -166,7 +181,7 @@ impl Store for PostgresStore {
             self.connections.require_verification();
             return Err(comparing());
         };
-        self.connections.announce();
+        announce(&self.connections, &hint);
         Ok(Index(row.get::<_, i64>(0).cast_unsigned()))
     }
 

@@ -5,7 +5,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chat_log::snapshot::ChunkRef;
-use chat_state::ids::{Index, ShardId};
+use chat_state::ids::{Incarnation, Index, ShardId};
 
 const IN_PIECES: &str = ":pieces";
 
@@ -83,6 +83,14 @@ impl Keys {
     /// A key without content that is written before waiting for replicas.
     pub(crate) fn marker(&self) -> String {
         self.of(ShardId::DIRECTORY, "marker")
+    }
+
+    pub(crate) fn hints_for(&self, node: Incarnation) -> String {
+        self.of(ShardId::DIRECTORY, &format!("hints:{node}"))
+    }
+
+    pub(crate) fn hints_for_all(&self) -> String {
+        self.of(ShardId::DIRECTORY, "hints:all")
     }
 
     pub(crate) fn nodes(&self) -> String {

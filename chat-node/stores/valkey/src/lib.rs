@@ -6,13 +6,14 @@
 //!
 //! `url.rs`, `primary.rs` and `sentinel.rs` find the server, `transport.rs` connects to it, `server.rs` decides
 //! whether it can hold a log, and `durability.rs` and `replication.rs` what it promises. `store.rs` appends and `reader.rs` reads, with
-//! `keys.rs` and the Lua `scripts.rs`.
+//! `keys.rs`, `hints.rs` and the Lua `scripts.rs`.
 
 mod chunks;
 mod connections;
 mod credentials;
 mod durability;
 mod error;
+mod hints;
 mod identity;
 mod keys;
 mod primary;

@@ -1,22 +1,23 @@
 //! Reads the streams of all shards over a dedicated connection.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use chat_log::{
     log::Reason,
     shared::{
         opening::OpenError,
-        store::{Reader, StoreError, StoredEntry},
+        store::{Batch, Reader, StoreError, StoredEntry},
     },
 };
 use chat_state::{
     entry::{Entry, Proposal},
-    ids::{Index, Lineage, ShardId},
+    ids::{Incarnation, Index, Lineage, ShardId},
 };
-use redis::Value;
+use redis::{Cmd, Value};
 
 use crate::{
     connections::{Connected, Connections},
+    hints::HintCursor,
     identity::Identity,
     replication,
     scripts::LINEAGE,
@@ -38,11 +39,17 @@ pub struct ValkeyReader {
     /// The last entry of each shard that was read, with its fingerprint once that is known.
     after: Vec<(Index, Option<Fingerprint>)>,
     connection: Option<(Connection, u64)>,
+    /// The key of each shard's stream.
+    logs: Vec<String>,
+    /// The hints that this connection has read. Another server has other ids.
+    hints: Option<HintCursor>,
+    /// Whether the store may have entries whose hints will not come again.
+    is_behind: bool,
 }
 
 impl ValkeyReader {
     pub(crate) fn new(connections: Arc<Connections>, after: Vec<(Index, Option<Fingerprint>)>) -> Self {
-        Self { connections, after, connection: None }
+        Self { connections, after, connection: None, logs: Vec::new(), hints: None, is_behind: true }
     }
 
     async fn connection(&mut self) -> Result<Connection, StoreError> {
@@ -51,12 +58,14 @@ impl ValkeyReader {
         {
             return Ok(connection.clone());
         }
-        let timeout =
-            self.connections.options.answer_within + std::time::Duration::from_millis(BLOCK_MS as u64);
+        let timeout = self.connections.options.answer_within + Duration::from_millis(BLOCK_MS as u64);
         let Connected { mut connection, identity, epoch } = self.connections.connect(timeout).await?;
         self.verify_history(&mut connection).await?;
         self.open_lineages(&mut connection, &identity).await?;
         self.connections.verified(identity);
+        self.logs =
+            (0..).map(|shard| self.connections.keys.log(ShardId(shard))).take(self.after.len()).collect();
+        (self.hints, self.is_behind) = (None, true);
         self.connection = Some((connection.clone(), epoch));
         Ok(connection)
     }
@@ -153,16 +162,44 @@ impl ValkeyReader {
 
     async fn read(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         let mut connection = self.connection().await?;
+        let answer = self.read_command(Some(BLOCK_MS)).query_async(&mut connection).await;
+        let answer = answer.map_err(|error| self.connections.classify(&error))?;
+        self.take_entries(&connection, answer).await
+    }
+
+    /// Sends the wait and the read together, so that a hint costs no round trip.
+    async fn read_after_hint(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
+        let mut connection = self.connection().await?;
+        let read = self.read_command(None);
+        let failed = |error| self.connections.classify(&error);
+        let (is_by_timer, answer) = if self.is_behind {
+            (false, read.query_async(&mut connection).await.map_err(failed)?)
+        } else {
+            let hints = self.hints.get_or_insert_with(|| HintCursor::new(&self.connections.keys, node));
+            let mut pipeline = redis::pipe();
+            pipeline.add_command(hints.wait(timeout)).add_command(read);
+            let (hint, answer): (Value, Value) =
+                pipeline.query_async(&mut connection).await.map_err(failed)?;
+            (!hints.advance(&hint)?, answer)
+        };
+        Ok(Batch { entries: self.take_entries(&connection, answer).await?, is_by_timer })
+    }
+
+    fn read_command(&self, block_ms: Option<usize>) -> Cmd {
         let mut command = redis::cmd("XREAD");
-        command.arg("COUNT").arg(COUNT).arg("BLOCK").arg(BLOCK_MS).arg("STREAMS");
-        for shard in (0..).map(ShardId).take(self.after.len()) {
-            command.arg(self.connections.keys.log(shard));
-        }
+        command.arg("COUNT").arg(COUNT).arg(block_ms.map(|ms| ("BLOCK", ms))).arg("STREAMS").arg(&self.logs);
         for (index, _) in &self.after {
             command.arg(format!("{index}-0"));
         }
-        let answer: Value =
-            command.query_async(&mut connection).await.map_err(|error| self.connections.classify(&error))?;
+        command
+    }
+
+    async fn take_entries(
+        &mut self,
+        connection: &Connection,
+        answer: Value,
+    ) -> Result<Vec<StoredEntry>, StoreError> {
+        self.is_behind = false;
         let streams = match answer {
             Value::Nil => {
                 // Nothing waits for a confirmation.
@@ -181,24 +218,26 @@ impl ValkeyReader {
             else {
                 return Err(unexpected("XREAD"));
             };
-            let shard = (0..)
-                .map(ShardId)
-                .take(self.after.len())
-                .find(|shard| self.connections.keys.log(*shard).as_bytes() == key)
-                .ok_or_else(|| unexpected("XREAD"))?;
+            let mut logs = (0..).map(ShardId).zip(&self.logs);
+            let (shard, _) =
+                logs.find(|(_, log)| log.as_bytes() == key).ok_or_else(|| unexpected("XREAD"))?;
             let found = entries(shard, found)?;
+            self.is_behind |= found.len() == COUNT;
             if let Some(last) = found.last() {
                 after[usize::from(shard.0)] = (last.index, Some(fingerprint(last)));
             }
             all.extend(found);
         }
-        self.wait_for_replicas(&connection, &after).await?;
+        self.wait_for_replicas(connection, &after).await?;
         self.after = after;
         Ok(all)
     }
-}
 
-impl ValkeyReader {
+    fn disconnect(&mut self) {
+        self.connection = None;
+        self.connections.confirmations.interrupt();
+    }
+
     /// Waits until replicas have these entries, if the store's URL asks for it. Otherwise they are not
     /// delivered yet, and are read again.
     async fn wait_for_replicas(
@@ -222,16 +261,15 @@ impl ValkeyReader {
 impl Reader for ValkeyReader {
     async fn next(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         loop {
-            match self.read().await {
-                Ok(entries) if entries.is_empty() => {}
-                Ok(entries) => return Ok(entries),
-                Err(error) => {
-                    self.connection = None;
-                    self.connections.confirmations.interrupt();
-                    return Err(error);
-                }
+            let entries = self.read().await.inspect_err(|_| self.disconnect())?;
+            if !entries.is_empty() {
+                return Ok(entries);
             }
         }
+    }
+
+    async fn next_hinted(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
+        self.read_after_hint(node, timeout).await.inspect_err(|_| self.disconnect())
     }
 }
 

@@ -20,6 +20,7 @@ use chat_log::{
 };
 use chat_state::{
     entry::Entry,
+    hint::Hint,
     ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
 use redis::Value;
@@ -27,6 +28,7 @@ use redis::Value;
 use crate::{
     connections::{Connections, Options},
     error::foreign_keys,
+    hints,
     reader::{Fingerprint, ValkeyReader, entries, fingerprint, unexpected},
     replication,
     scripts::{APPEND, CREATE, FORMAT, FORMAT_WITH_PIECES, HEARTBEAT, LEAVE},
@@ -155,6 +157,8 @@ fn makes_space(payload: &[u8]) -> bool {
 impl Store for ValkeyStore {
     type Reader = ValkeyReader;
 
+    const HAS_HINTS: bool = true;
+
     fn durability(&self) -> Durability {
         self.connections.durability()
     }
@@ -207,6 +211,15 @@ impl Store for ValkeyStore {
     }
 
     async fn append(&self, shard: ShardId, payload: Arc<[u8]>) -> Result<Index, StoreError> {
+        self.append_with_hint(shard, payload, Hint::All).await
+    }
+
+    async fn append_with_hint(
+        &self,
+        shard: ShardId,
+        payload: Arc<[u8]>,
+        hint: Hint,
+    ) -> Result<Index, StoreError> {
         let mut connection = self.connections.verified_writer().await?;
         let confirmations = &self.connections.confirmations;
         if let Some(shortage) = confirmations.shortage() {
@@ -215,6 +228,9 @@ impl Store for ValkeyStore {
         let call = |ignores_limit: bool| {
             let mut call = APPEND.key(self.connections.keys.head(shard));
             call.key(self.connections.keys.log(shard));
+            for stream in hints::streams(&self.connections.keys, &hint) {
+                call.key(stream);
+            }
             call.arg(self.connections.lineage(shard)).arg(&payload[..]).arg(u8::from(ignores_limit));
             call
         };
@@ -277,6 +293,13 @@ impl Store for ValkeyStore {
         for gone in &heartbeat_request.expired_peers {
             call.arg(gone.0);
         }
+        if self.feature_level.load(Ordering::Relaxed) >= Hint::SINCE.0 {
+            let keys = &self.connections.keys;
+            call.key(keys.hints_for(incarnation)).key(keys.hints_for_all());
+            for gone in &heartbeat_request.expired_peers {
+                call.key(keys.hints_for(*gone));
+            }
+        }
         let answer: Vec<String> = call
             .invoke_async(&mut connection)
             .await
@@ -299,6 +322,7 @@ impl Store for ValkeyStore {
         let mut connection = self.connections.verified_writer().await?;
         let _: u64 = LEAVE
             .key(self.connections.keys.nodes())
+            .key(self.connections.keys.hints_for(incarnation))
             .arg(incarnation.0)
             .invoke_async(&mut connection)
             .await

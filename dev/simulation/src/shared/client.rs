@@ -9,11 +9,14 @@ use chat_log::{
     log::{Durability, Reason},
     shared::{
         leader_election::{HeartbeatRequest, LeaderElection},
-        store::{Extent, Heartbeat, Reader, Store, StoreError, StoredEntry},
+        store::{Batch, Extent, Heartbeat, Reader, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
-use chat_state::ids::{Incarnation, Index, ShardId};
+use chat_state::{
+    hint::Hint,
+    ids::{Incarnation, Index, ShardId},
+};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::store::Reply;
@@ -22,7 +25,7 @@ pub(super) type Answer<T> = oneshot::Sender<Result<T, StoreError>>;
 
 /// A command before it is sent. The lineage is added then.
 pub(super) enum Command {
-    Append(ShardId, Arc<[u8]>),
+    Append(ShardId, Arc<[u8]>, Hint),
     Save(Box<NewSnapshot>),
     Heartbeat(Incarnation, HeartbeatRequest),
     Leave(Incarnation),
@@ -35,7 +38,9 @@ pub(super) struct Calls {
     /// Reads for lagging workers: the entries of a shard behind an index.
     pub(super) ranges: Vec<(ShardId, Index, Answer<Vec<StoredEntry>>)>,
     /// The reader waits for new entries.
-    pub(super) read: Option<Answer<Vec<StoredEntry>>>,
+    pub(super) read: Option<Answer<Batch>>,
+    /// It has begun to wait for a hint for this node, at most for so long.
+    pub(super) hinted: Option<(Incarnation, Duration)>,
 }
 
 #[derive(Clone)]
@@ -81,6 +86,8 @@ pub(super) fn full() -> StoreError {
 impl Store for Client {
     type Reader = Self;
 
+    const HAS_HINTS: bool = true;
+
     fn durability(&self) -> Durability {
         Durability::LocalFsync
     }
@@ -90,7 +97,16 @@ impl Store for Client {
     }
 
     async fn append(&self, shard: ShardId, payload: Arc<[u8]>) -> Result<Index, StoreError> {
-        match self.run(Command::Append(shard, payload)).await? {
+        self.append_with_hint(shard, payload, Hint::All).await
+    }
+
+    async fn append_with_hint(
+        &self,
+        shard: ShardId,
+        payload: Arc<[u8]>,
+        hint: Hint,
+    ) -> Result<Index, StoreError> {
+        match self.run(Command::Append(shard, payload, hint)).await? {
             Reply::Appended(index) => Ok(index),
             reply => panic!("unexpected reply to an append: {reply:?}"),
         }
@@ -137,6 +153,10 @@ impl Store for Client {
 
 impl Reader for Client {
     async fn next(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
-        self.call(|calls, answer| calls.read = Some(answer)).await
+        Ok(self.call(|calls, answer| calls.read = Some(answer)).await?.entries)
+    }
+
+    async fn next_hinted(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
+        self.call(|calls, answer| (calls.read, calls.hinted) = (Some(answer), Some((node, timeout)))).await
     }
 }

@@ -10,6 +10,7 @@ use chat_log::{
 };
 use chat_state::{
     entry::{Entry, Proposal},
+    hint::Hint,
     ids::{Incarnation, Index, Lineage, ShardId},
 };
 
@@ -17,6 +18,7 @@ use self::connections::Connection;
 use super::{
     chunks::StoredChunks,
     data::{Data, Effect, Head, Saved},
+    hints::Hints,
     mutated,
 };
 use crate::{
@@ -52,6 +54,7 @@ pub(crate) struct Store {
     lossy: bool,
     losses: u64,
     chunks: Arc<StoredChunks>,
+    pub(crate) hints: Hints,
 }
 
 /// Extent and last entry of each shard, the snapshots, and the lineage of each shard.
@@ -59,7 +62,7 @@ pub(super) type Opened = (Vec<Extent>, Vec<Option<Arc<StoredEntry>>>, Snapshots,
 
 /// A command to the store.
 pub(super) enum Request {
-    Append { shard: ShardId, lineage: u32, payload: Arc<[u8]> },
+    Append { shard: ShardId, lineage: u32, payload: Arc<[u8]>, hint: Hint },
     Save { lineage: u32, new: Box<NewSnapshot> },
     Heartbeat { me: Incarnation, from: Option<String>, over: Vec<Incarnation> },
     Leave(Incarnation),
@@ -110,6 +113,7 @@ impl Store {
             lossy,
             losses: 0,
             chunks: Arc::default(),
+            hints: Hints::default(),
         }
     }
 
@@ -210,7 +214,7 @@ impl Store {
         reference: &mut ReferenceReplica,
     ) -> Result<Reply, Violation> {
         match request {
-            Request::Append { shard, lineage, payload } => {
+            Request::Append { shard, lineage, payload, hint } => {
                 let head = self.in_memory.head(*shard);
                 if head.lineage != *lineage && !mutated::appends_without_lineage() {
                     return Ok(Reply::OtherLineage);
@@ -220,6 +224,8 @@ impl Store {
                 }
                 let entry = self.entry(*shard, payload.to_vec(), env);
                 let index = entry.index;
+                self.hints.check(payload, hint, reference)?;
+                self.hints.send(hint, env);
                 self.change(Effect::Append(entry), env, reference)?;
                 Ok(Reply::Appended(index))
             }

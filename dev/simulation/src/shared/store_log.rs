@@ -19,6 +19,7 @@ use chat_log::{
 use chat_state::ids::{Index, Lineage, ShardId};
 use tokio::{runtime::Runtime, task::JoinHandle};
 
+use self::reader::HintWait;
 use super::{
     client::{Answer, Calls, Client, Command},
     mutated,
@@ -62,6 +63,9 @@ pub(crate) struct StoreNodeLog {
     /// Commands without a reply, by connection.
     calls: BTreeMap<u64, VecDeque<Call>>,
     reader: ReaderState,
+    hint_wait: Option<HintWait>,
+    /// The last read has left entries behind, so the next one waits for no hint.
+    has_more: bool,
     /// The reader receives no entries until then, and no error.
     pub(crate) reader_stuck_until_ms: u64,
     /// The last entry of each shard that was read, and its contents once they are known.
@@ -154,6 +158,8 @@ impl StoreNodeLog {
             epoch: 0,
             calls: BTreeMap::new(),
             reader: ReaderState::None,
+            hint_wait: None,
+            has_more: false,
             reader_stuck_until_ms: 0,
             after,
             has_missed_entries: false,
@@ -188,6 +194,7 @@ impl StoreNodeLog {
             tokio::task::yield_now().await;
         });
         self.handle.settle(env)?;
+        self.follow_hint_wait(env.now_ms(), store)?;
         match self.fatal.get().cloned() {
             None => Ok(self.event_loop.is_finished()),
             // Ending is right only if the store lacks something that the node has or needs.
@@ -239,8 +246,8 @@ impl StoreNodeLog {
             _ if cut => store.cut_for_ms(self.slot, now_ms) > READ_WITHIN_MS,
             ReaderState::New { .. } => true,
             ReaderState::Ready { run, epoch } => {
-                let has_entries = self.reader_stuck_until_ms <= now_ms && self.is_behind(store);
-                *run != store.run() || *epoch != self.epoch || has_entries
+                let is_woken = self.reader_stuck_until_ms <= now_ms && self.is_woken(now_ms, store);
+                *run != store.run() || *epoch != self.epoch || is_woken
             }
         };
         if reads && asked.read.is_some() {
@@ -310,7 +317,9 @@ impl StoreNodeLog {
     fn request(&self, command: Command) -> Request {
         let lineage = |shard: ShardId| self.lineages[usize::from(shard.0)];
         match command {
-            Command::Append(shard, payload) => Request::Append { shard, lineage: lineage(shard), payload },
+            Command::Append(shard, payload, hint) => {
+                Request::Append { shard, lineage: lineage(shard), payload, hint }
+            }
             Command::Save(new) => Request::Save { lineage: lineage(new.meta.shard), new },
             Command::Heartbeat(me, asked) => {
                 Request::Heartbeat { me, from: asked.take_over_from, over: asked.expired_peers }

@@ -199,3 +199,36 @@ fn only_a_registration_is_appended_before_the_node_has_an_incarnation() {
     let append = pipeline.next_append(ShardId::DIRECTORY, &mut refused).expect("a registration");
     assert_eq!(content(&append), [(0, 0)]);
 }
+
+fn hint(nodes: &[u64]) -> Hint {
+    Hint::Nodes(nodes.iter().copied().map(Incarnation).collect())
+}
+
+/// Queues a request for each of these nodes, commits the next append, and returns its hint.
+fn next_hint(pipeline: &mut AppendPipeline, nodes: &[u64]) -> Hint {
+    for node in nodes {
+        pipeline.add_hint(SHARD, hint(&[*node]));
+        enqueue(pipeline, 1);
+    }
+    let append = next_append(pipeline).expect("one waits");
+    pipeline.on_append_outcome(SHARD, append.number, AppendOutcome::Committed(Index(append.number)));
+    append.hint
+}
+
+#[test]
+fn an_append_wakes_the_readers_of_all_its_requests() {
+    let mut pipeline = pipeline();
+    assert_eq!(next_hint(&mut pipeline, &[7, 6, 7]), hint(&[6, 7]));
+    assert_eq!(next_hint(&mut pipeline, &[8]), hint(&[8]));
+    assert_eq!(next_hint(&mut pipeline, &Vec::from_iter(1..20)), Hint::All);
+    pipeline.append_bytes = 1;
+    assert!(next_hint(&mut pipeline, &[6, 7]).wakes(Incarnation(6)));
+    assert_eq!(next_hint(&mut pipeline, &[]), hint(&[6, 7]), "the request that did not fit");
+}
+
+#[test]
+fn a_flood_wakes_all_nodes_now_and_then() {
+    let mut pipeline = pipeline();
+    let for_all = (0..500).filter(|_| next_hint(&mut pipeline, &[6; 100]) == Hint::All).count();
+    assert!((1..10).contains(&for_all), "{for_all}");
+}

@@ -37,7 +37,7 @@ fn a_node_registers_after_its_workers_caught_up() {
     let extent = Extent { first: Index(1), last: Index(2), snapshot: Index(0) };
     let mut log = SharedLog::new(vec![extent], SharedOptions::default());
     let mut subscriber = log.subscribe(&BTreeMap::new(), || {}).expect("from the oldest on");
-    log.enqueue(subscriber.id(), SHARD, vec![register()]);
+    log.enqueue(subscriber.id(), SHARD, vec![register()], Hint::All);
     let wanted = log.catch_up_reads();
     assert!(log.next_appends(NOW).is_empty(), "two entries were not delivered yet");
     log.on_catch_up_read(wanted[0], Ok(vec![stored(1), stored(2)])).expect("in order");
@@ -59,7 +59,7 @@ fn a_node_registers_after_its_workers_processed_what_they_received() {
         move || was_told.store(true, std::sync::atomic::Ordering::Relaxed)
     };
     let mut subscriber = log.subscribe(&BTreeMap::new(), on_drained).expect("from the oldest on");
-    log.enqueue(subscriber.id(), SHARD, vec![register()]);
+    log.enqueue(subscriber.id(), SHARD, vec![register()], Hint::All);
     let wanted = log.catch_up_reads();
     log.on_catch_up_read(wanted[0], Ok((1..=last).map(stored).collect())).expect("in order");
     assert!(log.catch_up_reads().is_empty());
@@ -81,11 +81,12 @@ fn workers_catch_up_while_other_nodes_write() {
         reads += 1;
         assert!(reads <= 3, "one read for each shard is enough");
         // During each read, an entry is appended to every shard.
-        log.read(Ok((0..3).map(|shard| entry(shard, 1 + reads)).collect()), NOW).expect("in order");
+        log.read(Ok((0..3).map(|shard| entry(shard, 1 + reads)).collect::<Vec<_>>().into()), NOW)
+            .expect("in order");
         let found = (wanted.after.0 + 1..=reads).map(|index| entry(wanted.shard.0, index)).collect();
         log.on_catch_up_read(wanted, Ok(found)).expect("in order");
     }
-    log.read(Ok(vec![entry(1, 5)]), NOW).expect("in order");
+    log.read(Ok(vec![entry(1, 5)].into()), NOW).expect("in order");
     let mut received = vec![Vec::new(); 3];
     while let Some(Delivery::Committed(batch)) = subscriber.try_next() {
         batch.iter().for_each(|(shard, entry)| received[usize::from(shard.0)].push(entry.index.0));
@@ -121,13 +122,13 @@ fn a_read_only_shard_does_not_block_others() {
         command: Command::Common(CommonCommand::RaiseLevel(FeatureLevel(1))),
         origin: None,
     };
-    log.enqueue(subscriber.id(), OTHER, vec![message(1)]);
+    log.enqueue(subscriber.id(), OTHER, vec![message(1)], Hint::All);
     let number = log.next_appends(NOW)[0].number;
     let silent = Err(StoreError::Unavailable("no majority".to_owned()));
     log.on_append_outcome(OTHER, number, &silent, NOW).expect("it may come back");
-    log.enqueue(subscriber.id(), SHARD, vec![message(2)]);
+    log.enqueue(subscriber.id(), SHARD, vec![message(2)], Hint::All);
     assert_eq!(log.next_appends(NOW).len(), 1, "the other shard does not wait");
-    log.enqueue(subscriber.id(), OTHER, vec![message(3)]);
+    log.enqueue(subscriber.id(), OTHER, vec![message(3)], Hint::All);
 
     let later = SharedOptions::default().unreachable_timeout;
     assert_eq!(log.next_appends(later).len(), 1);

@@ -7,11 +7,12 @@ use std::{
 
 use chat_log::{
     log::{Delivery, Log},
-    shared::store::Store,
+    shared::store::{Reader, Store},
 };
 use chat_postgres::{PostgresStore, test_server::TestServer};
+use chat_state::{hint::Hint, ids::Incarnation};
 use fixtures::{
-    StoreServer,
+    StoreServer, TIMEOUT, in_time,
     store_tests::{Node, SHARD},
     until,
 };
@@ -80,6 +81,22 @@ fn nodes_work_through_a_pooler() {
     two.store_one();
     let ends = [&one, &two].map(|node| node.log.status().shards[&SHARD].last);
     assert!(ends[0] > chat_state::ids::Index(11), "{ends:?}");
+}
+
+#[test]
+fn a_node_behind_a_pooler_waits_for_no_hint() {
+    let server = TestServer::start();
+    let pooler = Pooler::start(&server, "transaction");
+    server.write_url(&format!("postgresql://chat:sesame@{}/chat", pooler.address));
+    let (opened, runtime) = crate::open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
+    let mut reader = opened.store.reader(opened.extents.iter().map(|extent| extent.last).collect());
+    let mut sender = node(server.options(1), 1);
+    sender.hint = Hint::Nodes(vec![Incarnation(1), Incarnation(2)]);
+    for _ in 0..3 {
+        sender.store_one();
+        let read = runtime.block_on(in_time("it polls", reader.next_hinted(Incarnation(2), 2 * TIMEOUT)));
+        assert!(read.is_ok_and(|batch| !batch.entries.is_empty() && !batch.is_by_timer));
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 -- Appends an entry with the next index of its shard and the server's time. Refuses another lineage.
--- KEYS: head, log.  ARGV: lineage, payload, '1' to append even if the server's memory is full.
+-- KEYS: head, log, streams of hints.
+-- ARGV: lineage, payload, '1' to append even if the server's memory is full.
 -- Returns: the index.
 local head = redis.call('HMGET', KEYS[1], 'lineage', 'last')
 if head[1] ~= ARGV[1] then
@@ -14,4 +15,8 @@ if ARGV[3] == '1' then
 end
 redis.call('XADD', KEYS[2], index .. '-0', 't', ms, 'p', ARGV[2])
 redis.call('HSET', KEYS[1], 'last', index)
+for i = 3, #KEYS do
+  -- The entry is stored, so an error here must not look like a refusal.
+  redis.pcall('XADD', KEYS[i], 'NOMKSTREAM', 'MAXLEN', '1', '*', '', '')
+end
 return index

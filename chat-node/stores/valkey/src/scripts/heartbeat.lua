@@ -1,6 +1,7 @@
 -- Records a node's heartbeat by incrementing its counter. The server's clock is not used: each node
 -- measures timeouts by its own clock.
--- KEYS: nodes.  ARGV: this node, the leader that it replaces ('-' to replace none, '' if there is no
+-- KEYS: nodes; with hints also their streams: for this node, for all, and for each expired node.
+-- ARGV: this node, the leader that it replaces ('-' to replace none, '' if there is no
 -- leader), then expired nodes to remove.
 -- Returns: the leader, then each node and its counter; 'full' among them if the server's memory is full.
 local beat = redis.pcall('HINCRBY', KEYS[1], ARGV[1], 1)
@@ -20,6 +21,17 @@ for i = 3, #ARGV do
   redis.call('HDEL', KEYS[1], ARGV[i])
 end
 local nodes = redis.call('HGETALL', KEYS[1])
+for i = 4, #KEYS do
+  redis.call('UNLINK', KEYS[i])
+end
+-- A node that is alone waits for no hints.
+if KEYS[2] and #nodes / 2 > (leader == '' and 1 or 2) then
+  for i = 2, 3 do
+    if redis.call('EXISTS', KEYS[i]) == 0 then
+      redis.call('XADD', KEYS[i], '*', '', '')
+    end
+  end
+end
 table.insert(nodes, 1, leader)
 if full then
   table.insert(nodes, 'full')

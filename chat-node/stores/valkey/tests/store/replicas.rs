@@ -173,13 +173,13 @@ fn flushed_replicas_are_a_quorum_where_the_server_supports_it() {
 }
 
 #[test]
-fn a_user_with_the_documented_acl_can_wait_for_replicas() {
+fn a_user_with_the_documented_acl_can_wait_for_replicas_and_hints() {
     let store = Replicated::with(1);
     let mut admin = store.primary.client().expect("a connection");
     let rules = RIGHTS.split_whitespace().chain(["on", ">sesame", "+wait"]).collect::<Vec<_>>();
     let () = redis::cmd("ACL").arg("SETUSER").arg("market").arg(rules).query(&mut admin).expect("a user");
     store.primary.write_url(&format!("redis://market:sesame@{}?replicas=1", store.primary.address()));
-    Node::start(&store, 1).store_one();
+    fixtures::hint_tests::a_hint_wakes_only_its_nodes(&store);
     let refused: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(&mut admin).expect("its log");
     assert!(refused.is_empty(), "{refused:?}");
 }

@@ -2,18 +2,49 @@
 
 use std::sync::Arc;
 
-use chat_log::shared::store::{StoreError, StoredEntry};
-use chat_state::ids::{Index, ShardId};
+use chat_log::shared::store::{Batch, StoreError, StoredEntry};
+use chat_state::ids::{Incarnation, Index, ShardId};
 
 use super::{MAX_READ, ReaderState, StoreNodeLog, broken_off, unreachable};
 use crate::{
     env::Env,
     reference::ReferenceReplica,
     shared::{client::full, store::Store},
-    violation::Violation,
+    violation::{Violation, ensure},
 };
 
+/// The delay that the manual promises for an entry whose hint is lost.
+const LOST_HINT_MS: u64 = 100;
+
+#[derive(Clone, Copy)]
+pub(super) struct HintWait {
+    node: Incarnation,
+    since_ms: u64,
+    timeout_ms: u64,
+}
+
 impl StoreNodeLog {
+    /// Notices that the reader waits for a hint, and checks that it does not leave entries unread for too long.
+    pub(super) fn follow_hint_wait(&mut self, now_ms: u64, store: &Store) -> Result<(), Violation> {
+        if let Some((node, timeout)) = self.client.calls().hinted.take().filter(|_| !self.has_more) {
+            let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+            self.hint_wait = Some(HintWait { node, since_ms: now_ms, timeout_ms });
+        }
+        if self.hint_wait.is_some_and(|wait| now_ms > wait.since_ms + LOST_HINT_MS) && self.is_behind(store) {
+            ensure!(self.is_woken(now_ms, store), Hints, "node {} still waits for a hint", self.slot);
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_woken(&self, now_ms: u64, store: &Store) -> bool {
+        match self.hint_wait {
+            Some(wait) => {
+                now_ms - wait.since_ms >= wait.timeout_ms || store.hints.has_arrived(wait.node, now_ms)
+            }
+            None => self.is_behind(store),
+        }
+    }
+
     pub(super) fn read(
         &mut self,
         env: &mut Env,
@@ -25,7 +56,10 @@ impl StoreNodeLog {
         if read.is_err() {
             self.reader = ReaderState::None;
         }
-        self.reply(answer, read, env);
+        self.has_more = self.is_behind(store);
+        let is_by_timer =
+            self.hint_wait.take().is_some_and(|wait| !store.hints.take(wait.node, env.now_ms()));
+        self.reply(answer, read.map(|entries| Batch { entries, is_by_timer }), env);
         Ok(())
     }
 

@@ -1,0 +1,196 @@
+//! Nodes of a busy stateless room sleep unless their clients read, and no client notices.
+
+use crate::{
+    backup::commands::{backup, outcome, restore},
+    client::{Client, tag},
+    node::{Node, Signal, temp_dir, until},
+    store::{RESUMABLE, Room, RoomOn, Store, resume, token},
+};
+
+macro_rules! on_stores_with_hints {
+    ($($test:ident)*) => {
+        mod valkey {
+            $(#[test] fn $test() { super::$test::<chat_valkey::test_server::TestServer>(); })*
+        }
+        mod postgres {
+            $(#[test] fn $test() { super::$test::<chat_postgres::test_server::TestServer>(); })*
+        }
+    };
+}
+
+on_stores_with_hints! {
+    every_reader_wakes_its_node
+    a_client_that_arrives_at_a_sleeping_node_misses_nothing
+    the_backup_of_a_sleeping_node_has_the_last_message
+}
+
+const LATE: &str = "chat_late_deliveries_total";
+const CAPABILITIES: &str = "message-tags batch echo-message server-time draft/chathistory";
+
+/// A client that has an account and talks in `#busy`.
+struct Talker {
+    client: Client,
+    said: u32,
+    last_msgid: String,
+}
+
+impl Talker {
+    fn on(node: &Node, nick: &str) -> Self {
+        let mut client = Client::tcp(node).register(nick, CAPABILITIES);
+        client.send("REGISTER * * correct-horse");
+        client.wait("REGISTER SUCCESS");
+        client.join("#busy");
+        Self { client, said: 0, last_msgid: String::new() }
+    }
+
+    fn last(&self) -> String {
+        format!("number {}.", self.said)
+    }
+
+    fn say(&mut self, target: &str) {
+        self.said += 1;
+        self.client.send(&format!("PRIVMSG {target} :{}", self.last()));
+        let echo = self.client.wait(&self.last());
+        tag(&echo, "msgid").expect("a msgid").clone_into(&mut self.last_msgid);
+    }
+
+    /// Talks until the node's workers wake for less than half of the messages, then sends one more.
+    fn put_to_sleep(&mut self, node: &Node) {
+        let turns = || node.metric("chat_turn_seconds_count");
+        until("a node without a reader sleeps", || {
+            let before = turns();
+            (0..60).for_each(|_| self.say("#busy"));
+            turns() - before < 30.0
+        });
+        self.say("#busy");
+    }
+}
+
+/// A further client of Ann.
+fn phone(node: &Node) -> Client {
+    let mut client = Client::tcp(node);
+    client.send("PASS correct-horse");
+    client.register("ann", CAPABILITIES)
+}
+
+fn every_reader_wakes_its_node<S: Store>() {
+    let mut room = RoomOn::<S>::new();
+    let nodes = [room.node(), room.node(), room.node(), room.node()];
+    let [of_ann, of_bob, of_phone, unused] = &nodes;
+    let mut ann = Talker::on(of_ann, "ann");
+    let (mut bob, mut phone) = (Client::registered(of_bob, "bob"), phone(of_phone));
+    let mut others = Talker::on(of_ann, "cat");
+    ann.client.send("PART #busy");
+    ann.client.join("#team");
+    bob.join("#team");
+    ann.client.wait("bob!");
+    let late = || nodes.iter().map(|node| node.metric(LATE)).sum::<f64>();
+    // The timer may be just ahead of a hint.
+    until("no reader waits for the timer", || {
+        let before = late();
+        for target in ["#team", "bob", "#team", "bob"] {
+            [unused, of_bob, of_phone].into_iter().for_each(|node| others.put_to_sleep(node));
+            ann.say(target);
+            bob.wait(&ann.last());
+            phone.wait(&ann.last());
+        }
+        late() == before
+    });
+}
+
+fn a_client_that_arrives_at_a_sleeping_node_misses_nothing<S: Store>() {
+    let mut room = RoomOn::<S>::new();
+    let (one, two) = (room.node(), room.node());
+    let mut ann = Talker::on(&one, "ann");
+
+    let mut bob = Client::tcp(&two).register("bob", CAPABILITIES);
+    ann.put_to_sleep(&two);
+    bob.join("#busy");
+    assert_eq!(bob.history("#busy").last(), Some(&ann.last()));
+    bob.send("PART #busy");
+
+    let mut cat = Client::tcp(&one).register("cat", RESUMABLE);
+    let token = token(&mut cat);
+    cat.join("#busy");
+    ann.put_to_sleep(&two);
+    let seen = ann.last_msgid.clone();
+    ann.say("#busy");
+    let mut cat = resume(&two, &token, &[&seen]);
+    let mut replayed = cat.read_until("the end of the replay", |line| line.contains("BATCH -"));
+    replayed.retain(|line| line.contains("PRIVMSG"));
+    assert!(matches!(&replayed[..], [line] if line.ends_with(&ann.last())), "{replayed:#?}");
+    cat.send("PART #busy");
+
+    // The password is checked first. The query runs as soon as the session is open.
+    let mut phone = Client::tcp(&two);
+    phone.send(&format!(
+        "CAP REQ :sasl {CAPABILITIES}\r\nAUTHENTICATE PLAIN\r\nAUTHENTICATE AGFubgBjb3JyZWN0LWhvcnNl"
+    ));
+    phone.wait(" 903 ");
+    ann.put_to_sleep(&two);
+    phone.send("NICK ann\r\nUSER test 0 * :A test\r\nCAP END\r\nCHATHISTORY LATEST #busy * 1");
+    let first = phone.wait("PRIVMSG #busy");
+    assert!(first.ends_with(&ann.last()) && tag(&first, "batch").is_some(), "{first}");
+}
+
+fn the_backup_of_a_sleeping_node_has_the_last_message<S: Store>() {
+    const LOCAL: &str = "log: {local: {shards: 2}}\n";
+    let mut room = RoomOn::<S>::new();
+    let (one, two) = (room.node(), room.node_with("listeners: {backupsOnAdmin: true}\n"));
+    let mut ann = Talker::on(&one, "ann");
+    // The timer may find the message first.
+    for _ in 0..3 {
+        let directory = temp_dir();
+        let (folder, data) = (directory.path().join("backups"), directory.path().join("data"));
+        ann.put_to_sleep(&two);
+        outcome(&mut backup(&two, &folder)).expect("a backup");
+        outcome(&mut restore(&folder, &data, LOCAL)).expect("restored");
+        let restored = Node::start_with(&data, LOCAL);
+        let mut bob = Client::tcp(&restored).register("bob", CAPABILITIES);
+        bob.join("#busy");
+        assert_eq!(bob.history("#busy").last(), Some(&ann.last()));
+    }
+}
+
+fn streams(room: &Room) -> Vec<String> {
+    room.server.execute("KEYS", &["*:hints:*"])
+}
+
+#[test]
+fn a_message_whose_hint_is_lost_arrives_and_is_counted() {
+    let mut room = Room::new();
+    let (one, mut two) = (room.node(), room.node());
+    let (mut ann, mut bob) = (Talker::on(&one, "ann"), Client::registered(&two, "bob"));
+    until("both nodes can get hints", || streams(&room).len() == 3);
+    // A stream takes nothing after the highest id.
+    let all = streams(&room).into_iter().find(|key| key.ends_with("all")).expect("a stream for all");
+    let _: String = room.server.execute("XADD", &[&all, &format!("{0}-{0}", u64::MAX), "", ""]);
+    until("a late delivery is counted", || {
+        ann.put_to_sleep(&two);
+        ann.say("bob");
+        bob.wait(&ann.last());
+        two.metric(LATE) > 0.0
+    });
+    drop(bob);
+    two.signal(Signal::TERM);
+    two.wait();
+    assert_eq!(streams(&room).len(), 2, "a node that leaves removes its stream");
+}
+
+#[test]
+fn no_node_waits_for_hints_that_an_older_one_would_not_send() {
+    let mut room = Room::new();
+    let (one, two) = (room.node_with("featureLevel: 4\n"), room.node());
+    let (mut ann, mut bob) = (Talker::on(&one, "ann"), Client::registered(&two, "bob"));
+    let heartbeats = || -> u64 {
+        let values: Vec<u64> = room.server.execute("HVALS", &["chatroom:{lounge/0}:nodes"]);
+        values.iter().sum()
+    };
+    let before = heartbeats();
+    until("the nodes have sent several heartbeats", || {
+        (0..20).for_each(|_| ann.say("bob"));
+        bob.wait(&ann.last());
+        heartbeats() > before + 6
+    });
+    assert_eq!((streams(&room), two.metric(LATE)), (Vec::new(), 0.0));
+}

@@ -1,0 +1,144 @@
+//! Hints in the modelled store: they are lost, delayed and repeated, and must name every reader that their sender knew.
+
+use std::collections::BTreeMap;
+
+use chat_session::Worker;
+use chat_state::{
+    command::{ChannelCommand, Command, DirectoryCommand, Target},
+    entry::{Entry, Origin, Proposal, Request},
+    event::EventKind,
+    hint::Hint,
+    ids::{Generation, Incarnation, Index, Position, SessionId, ShardId, UserId},
+};
+
+use crate::{
+    env::Env,
+    reference::ReferenceReplica,
+    violation::{Violation, ensure},
+};
+
+/// Longer than a node waits for a hint.
+const MAX_DELAY_MS: u64 = 300;
+
+#[derive(Default)]
+pub(crate) struct Hints {
+    /// When hints arrive at each node that has waited for one.
+    arrivals: BTreeMap<Incarnation, Vec<u64>>,
+    /// The position of its shard that the sender of each request had applied.
+    views: BTreeMap<(SessionId, Generation, u32), Position>,
+    /// Waits that a hint has ended, and those that the timer has.
+    pub(crate) received: u64,
+    pub(crate) timeouts: u64,
+}
+
+impl Hints {
+    pub(super) fn send(&mut self, hint: &Hint, env: &mut Env) {
+        let now = env.now_ms();
+        for (_, arrivals) in self.arrivals.iter_mut().filter(|(node, _)| hint.wakes(**node)) {
+            match env.rng.below(8) {
+                0 => {}
+                1 => arrivals.push(now + env.rng.below(MAX_DELAY_MS)),
+                2 => arrivals.extend([now, now + env.rng.below(MAX_DELAY_MS)]),
+                _ => arrivals.push(now),
+            }
+        }
+    }
+
+    pub(super) fn has_arrived(&self, node: Incarnation, now_ms: u64) -> bool {
+        self.arrivals.get(&node).is_some_and(|arrivals| arrivals.iter().any(|at| *at <= now_ms))
+    }
+
+    /// Ends a node's wait. Returns whether a hint has arrived.
+    pub(super) fn take(&mut self, node: Incarnation, now_ms: u64) -> bool {
+        let has_arrived = self.has_arrived(node, now_ms);
+        self.arrivals.entry(node).or_default().retain(|at| *at > now_ms);
+        *(if has_arrived { &mut self.received } else { &mut self.timeouts }) += 1;
+        has_arrived
+    }
+
+    /// Records what a worker knows when it hands requests to the log.
+    pub(crate) fn note_views(&mut self, worker: &Worker, requests: &BTreeMap<ShardId, Vec<Request>>) {
+        for (shard, requests) in requests.iter().filter(|(shard, _)| !shard.is_directory()) {
+            let position = worker.channels()[usize::from(shard.0) - 1].position();
+            self.views.extend(requests.iter().filter_map(|request| Some((key(request.origin?), position))));
+        }
+    }
+
+    /// Checks that only readers who have just arrived must wait for the timer.
+    pub(super) fn check(
+        &self,
+        payload: &[u8],
+        hint: &Hint,
+        reference: &ReferenceReplica,
+    ) -> Result<(), Violation> {
+        // After a loss, the sender's positions may be those of another history.
+        if *hint == Hint::All || reference.has_lost() {
+            return Ok(());
+        }
+        let entry = Entry::decode_proposals(Index(0), 0, payload).expect("a node has encoded it");
+        for proposal in &entry.proposals {
+            for node in
+                self.nodes_to_wake(proposal, reference).into_iter().chain([proposal.producer.incarnation])
+            {
+                ensure!(
+                    hint.wakes(node),
+                    Hints,
+                    "{hint:?} lacks node {node}, which reads {:?}",
+                    proposal.command
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn nodes_to_wake(&self, proposal: &Proposal, reference: &ReferenceReplica) -> Vec<Incarnation> {
+        let (directory, seen) = (&reference.directory, proposal.directory_position);
+        let Some(readers) = self.readers(proposal, reference) else {
+            return directory.nodes().map(|(node, _)| node).filter(|node| node.0 <= seen.0).collect();
+        };
+        let is_new = |session: SessionId| {
+            let mut unseen =
+                reference.events(ShardId::DIRECTORY).iter().rev().take_while(|event| event.position > seen);
+            session.0 > seen.0
+                || unseen.any(|event| matches!(event.kind, EventKind::Attached { session: moved, .. } if moved == session))
+        };
+        let sessions =
+            readers.into_iter().filter_map(|user| directory.user(user)).flat_map(|user| &user.sessions);
+        sessions
+            .filter(|session| !is_new(**session))
+            .filter_map(|session| directory.session(*session)?.incarnation)
+            .collect()
+    }
+
+    /// `None` if the proposal concerns everybody.
+    fn readers(&self, proposal: &Proposal, reference: &ReferenceReplica) -> Option<Vec<UserId>> {
+        let origin = proposal.origin?;
+        match &proposal.command {
+            Command::Channel(ChannelCommand::Message { target: Target::Channel { channel, .. }, .. }) => {
+                let seen = self.views[&key(origin)];
+                let is_new = |user: UserId| {
+                    let mut unseen = reference
+                        .events(channel.shard)
+                        .iter()
+                        .rev()
+                        .take_while(|event| event.position > seen);
+                    unseen.any(|event| {
+                        event.actor == Some(user) && matches!(event.kind, EventKind::Joined { .. })
+                    })
+                };
+                let channel = reference.shard(channel.shard).channel(*channel);
+                let members = channel.into_iter().flat_map(|channel| channel.members.keys().copied());
+                Some(members.filter(|user| !is_new(*user)).collect())
+            }
+            Command::Channel(ChannelCommand::Message { target: Target::User { user }, .. }) => {
+                Some(vec![origin.user, *user])
+            }
+            Command::Directory(DirectoryCommand::MarkRead { .. }) => Some(vec![origin.user]),
+            _ => None,
+        }
+    }
+}
+
+fn key(origin: Origin) -> (SessionId, Generation, u32) {
+    (origin.session, origin.generation, origin.request)
+}

@@ -19,9 +19,10 @@ use crate::backoff::Backoff;
 /// Longest wait for a hint.
 pub const HINT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Reads after which a node checks whether hints save any, and the entries that they must have returned.
+/// Reads after which a node checks whether hints pay, and the entries that they must have returned. A read after a hint
+/// costs more, so saving a quarter of the reads is too little.
 const TRIAL_READS: usize = 32;
-const TRIAL_ENTRIES: usize = 40;
+const TRIAL_ENTRIES: usize = 48;
 /// Time without hints after they saved too little.
 const PAUSE: Duration = Duration::from_secs(1);
 

@@ -3,9 +3,9 @@
 //! loses or duplicates a message.
 //!
 //! - Commands: `commit.rs`, `crowd.rs`, `failover.rs`, `faults/mod.rs`, `history.rs`, `idle.rs`,
-//!   `stateless.rs`.
+//!   `scale.rs`, `stateless.rs`.
 //! - What they start: `room.rs`, `store.rs`, and for comparison `bare.rs`, `etcd.rs`, `nats.rs`.
-//! - How they measure: `load/mod.rs`, `process.rs`, `table.rs`.
+//! - How they measure: `load/mod.rs`, `process.rs`, `usage.rs`, `table.rs`.
 
 mod bare;
 mod commit;
@@ -19,9 +19,11 @@ mod load;
 mod nats;
 mod process;
 mod room;
+mod scale;
 mod stateless;
 mod store;
 mod table;
+mod usage;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -59,6 +61,8 @@ enum BenchCommand {
     Idle(idle::Options),
     /// Measure a node with a long history under a memory limit, its backup and its restore.
     History(history::Options),
+    /// Measure the CPU time, wake-ups and latency of a message in rooms of more and more nodes.
+    Scale(scale::Options),
     /// Many clients. `crowd` starts it itself.
     #[command(hide = true)]
     CrowdMembers(crowd::MembersOptions),
@@ -82,6 +86,7 @@ fn main() -> ExitCode {
         BenchCommand::Crowd(options) => crowd::run(&options),
         BenchCommand::History(options) => history::run(&options),
         BenchCommand::Idle(options) => idle::run(&options),
+        BenchCommand::Scale(options) => scale::run(&options),
         BenchCommand::CrowdMembers(options) => crowd::run_members(&options),
         BenchCommand::BareRelay(options) => bare::run(&options),
     };

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ffi::OsStr, fs, process::Command, time::Duration};
 
 use anyhow::{Context, Result};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
 /// A command that runs a program in the network namespace of another process.
 pub(crate) fn in_network(holder: u32, program: impl AsRef<OsStr>) -> Command {
@@ -70,6 +70,12 @@ pub(crate) fn memory(id: u32) -> Result<u64> {
         .find_map(|line| line.strip_prefix("Pss:"))
         .context("no Pss in /proc/PID/smaps_rollup")?;
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
+}
+
+/// Lets this process and its children open as many sockets as the hard limit allows.
+pub(crate) fn allow_most_descriptors() -> Result<()> {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
 }
 
 /// Number of files and sockets that a process has open.

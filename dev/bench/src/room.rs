@@ -12,6 +12,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use contract::{
     config::NodeConfig,
+    duration::Span,
     status::{Membership, NodeState, NodeStatus},
 };
 use fixtures::StoreServer;
@@ -49,6 +50,10 @@ pub(crate) struct Room {
     pub(crate) accounts: Option<PathBuf>,
     /// Whether nodes that were built with assertions write tiny segments, in the same way.
     pub(crate) has_small_segments: bool,
+    /// The rest of their configuration, in the same way.
+    pub(crate) config: NodeConfig,
+    /// Node failures that a stateful room tolerates, in the same way. Without a number, every node votes.
+    pub(crate) tolerate: Option<u16>,
 }
 
 /// A node of the room. Changes of its fields take effect at its next start.
@@ -67,6 +72,13 @@ struct RoomNode {
 pub(crate) fn unlimited() -> NodeConfig {
     let mut config = NodeConfig::default();
     (config.limits.command_burst, config.limits.commands_per_second) = (1_000_000, 1_000_000);
+    config
+}
+
+/// The same for clients that answer no PING while other servers are measured.
+pub(crate) fn without_pings(workers: u16) -> NodeConfig {
+    let mut config = NodeConfig { workers: workers.into(), ..unlimited() };
+    config.limits.ping_after = Span::from_secs(86_400);
     config
 }
 
@@ -117,6 +129,8 @@ impl Room {
             serves_backups: false,
             accounts: None,
             has_small_segments: false,
+            config: unlimited(),
+            tolerate: None,
         };
         room.add_nodes(nodes);
         Ok(room)
@@ -201,8 +215,7 @@ impl Room {
         settled.with_context(|| self.describe())
     }
 
-    /// Starts the nodes of a stateful room and bootstraps it on the first. Returns when every node
-    /// votes in every shard.
+    /// Starts the nodes of a stateful room and bootstraps it on the first. Returns when it has settled.
     pub(crate) fn bootstrap(&mut self) -> Result<()> {
         (0..self.nodes()).try_for_each(|n| self.start_node(n))?;
         let first = self.client(0);
@@ -216,12 +229,12 @@ impl Room {
         let log = match self.store {
             Some(kind) => kind.log(self.shards, self.url_file(n)),
             None => {
-                let tolerate = u16::try_from((self.nodes() - 1) / 2)?;
+                let tolerate = self.tolerate.unwrap_or(u16::try_from((self.nodes() - 1) / 2)?);
                 raft_log(self.nodes.iter().map(|node| &node.spec), self.shards, tolerate)
             }
         };
         let node = &mut self.nodes[n];
-        let mut config = NodeConfig { log, feature_level: node.feature_level, ..unlimited() };
+        let mut config = NodeConfig { log, feature_level: node.feature_level, ..self.config.clone() };
         (config.limits.max_connections, config.chat) = (18_000, self.chat.clone());
         config.accounts.directory.clone_from(&self.accounts);
         config.listeners.backups_on_admin = self.serves_backups;
@@ -348,7 +361,7 @@ impl Room {
             .retry("a node has transferred its leaderships", || self.client(n).transfer_leadership())
     }
 
-    /// Waits until every node serves. In a stateful room, every node also votes in every shard and has
+    /// Waits until every node serves. In a stateful room, every shard also has its voters, and every node
     /// every entry.
     pub(crate) fn wait_settled(&self) -> Result<()> {
         let settled = wait_until(SETTLED, || self.is_settled().then_some(()));
@@ -358,6 +371,7 @@ impl Room {
     pub(crate) fn is_settled(&self) -> bool {
         let Some(all) = self.statuses() else { return false };
         let nodes = self.nodes.len();
+        let voters = self.tolerate.map_or(nodes, |tolerate| nodes.min(2 * usize::from(tolerate) + 1));
         let well = all.iter().all(|status| {
             let cluster = status.cluster.as_ref();
             status.state == NodeState::Serving
@@ -370,7 +384,7 @@ impl Room {
                 let group = status.cluster.as_ref().and_then(|cluster| cluster.groups.get(group));
                 group.is_some_and(|group| {
                     group.leader == status.member
-                        && group.voters.len() == nodes
+                        && group.voters.len() == voters
                         && group.current.len() == nodes
                 })
             })

@@ -79,7 +79,11 @@ impl StoreKind {
         match self {
             // Needs a newer version than faults do.
             Self::JetStream => Box::new(chat_jetstream::test_server::TestServer::start_flushing(1, true)),
-            Self::Valkey | Self::Postgres => self.start(),
+            // Enough for the largest rooms.
+            Self::Postgres => {
+                Box::new(chat_postgres::test_server::TestServer::start_with(&["max_connections=400"]))
+            }
+            Self::Valkey => self.start(),
         }
     }
 

@@ -64,7 +64,7 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
 }
 
 /// The median of the values, and their range.
-fn cell(values: impl Iterator<Item = f64>, digits: usize) -> String {
+pub(crate) fn cell(values: impl Iterator<Item = f64>, digits: usize) -> String {
     let [lowest, median, highest] = spread(values);
     format!("{median:.digits$} ({lowest:.digits$}–{highest:.digits$})")
 }

@@ -2,12 +2,13 @@
 
 use std::{
     io::{self, ErrorKind, Read, Write},
-    net::SocketAddr,
+    net::{SocketAddr, TcpStream},
+    os::fd::AsRawFd,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
-use mio::{Interest, Poll, Token, net::TcpStream};
+use mio::{Interest, Poll, Token, unix::SourceFd};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::ANSWERED_WITHIN;
@@ -21,7 +22,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn open(server: SocketAddr) -> Result<Self> {
-        let socket = std::net::TcpStream::connect_timeout(&server, ANSWERED_WITHIN)
+        let socket = TcpStream::connect_timeout(&server, ANSWERED_WITHIN)
             .with_context(|| format!("cannot connect to {server}"))?;
         socket.set_nodelay(true)?;
         socket.set_nonblocking(true)?;
@@ -29,12 +30,17 @@ impl Connection {
     }
 
     /// Uses a socket that does not block. It may still be connecting.
-    pub(crate) fn over(socket: std::net::TcpStream) -> Self {
-        Self { socket: TcpStream::from_std(socket), unsent: Vec::new(), received: Vec::new() }
+    pub(crate) fn over(socket: TcpStream) -> Self {
+        Self { socket, unsent: Vec::new(), received: Vec::new() }
     }
 
-    pub(crate) fn register(&mut self, poll: &Poll, token: usize) -> io::Result<()> {
-        poll.registry().register(&mut self.socket, Token(token), Interest::READABLE | Interest::WRITABLE)
+    /// Each run has a poll of its own, which the sockets of `mio` would refuse.
+    pub(crate) fn register(&self, poll: &Poll, token: usize) -> io::Result<()> {
+        poll.registry().register(
+            &mut SourceFd(&self.socket.as_raw_fd()),
+            Token(token),
+            Interest::READABLE | Interest::WRITABLE,
+        )
     }
 
     /// Adds text to what the next flush sends.

@@ -16,12 +16,21 @@ pub(crate) enum Echo {
 /// Connects, registers and joins a channel.
 pub(crate) fn join(server: SocketAddr, nick: &str, channel: &str, echo: Echo) -> Result<Connection> {
     let mut connection = Connection::open(server)?;
+    ask_to_join(&mut connection, nick, channel, echo)?;
+    wait_joined(&mut connection)?;
+    Ok(connection)
+}
+
+pub(crate) fn ask_to_join(connection: &mut Connection, nick: &str, channel: &str, echo: Echo) -> Result<()> {
     if echo == Echo::On {
         connection.queue("CAP REQ :echo-message\r\nCAP END\r\n");
     }
     connection.queue(&format!("NICK {nick}\r\nUSER bench 0 * :bench\r\nJOIN {channel}\r\n"));
-    connection.wait_for_line(" 366 ", ANSWERED_WITHIN)?;
-    Ok(connection)
+    Ok(connection.flush()?)
+}
+
+pub(crate) fn wait_joined(connection: &mut Connection) -> Result<()> {
+    connection.wait_for_line(" 366 ", ANSWERED_WITHIN).map(drop)
 }
 
 pub(super) fn write_message(channel: &str, number: u32, out: &mut Vec<u8>) {

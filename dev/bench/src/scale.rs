@@ -1,0 +1,273 @@
+//! Cost of a message in rooms of more and more nodes, under the same load.
+
+use std::{
+    iter,
+    path::{Path, PathBuf},
+    thread,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, ValueEnum, value_parser};
+use clients::random::Random;
+use fixtures::StoreServer;
+
+use crate::{
+    load::{
+        connection::Connection,
+        irc::{self, Echo},
+        open_loop::{self, Client, Role},
+        percentiles,
+    },
+    process::{allow_most_descriptors, memory},
+    room::{Room, without_pings},
+    store::{StoreKind, process_ids},
+    table::{cell, median},
+    usage::Usage,
+};
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The `chat-node` program.
+    #[arg(long, default_value_os_t = crate::chat_node())]
+    chat_node: PathBuf,
+    /// Another `chat-node` program, which is measured in turn with the first.
+    #[arg(long)]
+    baseline: Option<PathBuf>,
+    /// Where the rooms keep their logs.
+    #[arg(long, value_delimiter = ',', default_value = "valkey,postgres,jetstream,raft")]
+    log: Vec<Log>,
+    /// Numbers of nodes. The default is 1,2,4,8,16 with a store and 3,5,7 with Raft.
+    #[arg(long, value_delimiter = ',', value_parser = value_parser!(u16).range(1..=32))]
+    nodes: Vec<u16>,
+    /// Numbers of workers in each node.
+    #[arg(long, value_delimiter = ',', default_value = "1", value_parser = value_parser!(u16).range(1..))]
+    workers: Vec<u16>,
+    /// Number of channels.
+    #[arg(long, default_value_t = 200, value_parser = value_parser!(u16).range(1..))]
+    channels: u16,
+    /// Members of each channel. One of them writes.
+    #[arg(long, default_value_t = 2, value_parser = value_parser!(u16).range(2..))]
+    channel_size: u16,
+    /// Messages per second in the whole room.
+    #[arg(long, default_value_t = 600, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    rate: u32,
+    /// Number of rounds. They are interleaved.
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u16).range(1..))]
+    rounds: u16,
+    /// Seconds of each run.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=3_600))]
+    seconds: u32,
+    /// Decides the node of each member.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+}
+
+const SHARDS: u16 = 4;
+/// Threads with fewer wake-ups per message are not listed.
+const NOTABLE_WAKE_UPS: f64 = 0.05;
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Log {
+    Valkey,
+    Postgres,
+    #[value(name = "jetstream")]
+    JetStream,
+    /// One node may fail: each shard has three voters.
+    Raft,
+}
+
+impl Log {
+    fn store(self) -> Option<StoreKind> {
+        match self {
+            Self::Valkey => Some(StoreKind::Valkey),
+            Self::Postgres => Some(StoreKind::Postgres),
+            Self::JetStream => Some(StoreKind::JetStream),
+            Self::Raft => None,
+        }
+    }
+}
+
+/// A room that is measured.
+#[derive(Clone, Copy)]
+struct Subject<'a> {
+    store: Option<StoreKind>,
+    program: &'a Path,
+    is_baseline: bool,
+    nodes: u16,
+    workers: u16,
+}
+
+impl Subject<'_> {
+    fn log(&self) -> String {
+        let log = self.store.map_or("raft", StoreKind::key);
+        format!("{log}{}", if self.is_baseline { ", baseline" } else { "" })
+    }
+
+    fn describe(&self) -> String {
+        format!("{}, nodes: {}, workers: {}", self.log(), self.nodes, self.workers)
+    }
+}
+
+/// A running room with its clients.
+struct Row<'a> {
+    subject: Subject<'a>,
+    clients: Vec<Client>,
+    room: Room,
+    store: Option<Box<dyn StoreServer>>,
+    rounds: Vec<Round>,
+}
+
+struct Round {
+    nodes: Usage,
+    store: Usage,
+    latency: [Duration; 2],
+}
+
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let Options { channels, channel_size, rate, rounds, seconds, seed, .. } = options;
+    allow_most_descriptors()?;
+    let lines = options.log.iter().map(|log| measure(log.store(), options)).collect::<Result<String>>()?;
+    println!(
+        "{rate} messages of 128 bytes per second in an open loop, {channels} channels of {channel_size} in {SHARDS} \
+         shards, members spread at random (seed {seed}), {rounds} interleaved rounds of {seconds} s. Each store is one \
+         server that flushes every write; Raft flushes on two of three voters. CPU and wake-ups are per message, latency \
+         is from sender to receiver. Median (lowest–highest).\n\n\
+         | log | nodes | workers | CPU of all nodes, µs | times the first room's | store's CPU, µs | wake-ups \
+         | by thread | p50 ms | p99 ms | MiB of a node (PSS) |\n|---|---|---|---|---|---|---|---|---|---|---|"
+    );
+    print!("{lines}");
+    Ok(())
+}
+
+/// Returns the table's lines for one kind of log. Its rooms all run at once, and get their load in turn: starting a room
+/// takes longer than a run, and an idle one uses next to no CPU.
+fn measure(store: Option<StoreKind>, options: &Options) -> Result<String> {
+    let start = |subject| Row::start(subject, options).with_context(|| subject.describe());
+    let mut rows = subjects(store, options).into_iter().map(start).collect::<Result<Vec<_>>>()?;
+    if store.is_none() {
+        thread::scope(|scope| {
+            let waits: Vec<_> =
+                rows.iter().map(|Row { room, .. }| scope.spawn(|| room.wait_leaders_stable())).collect();
+            waits.into_iter().try_for_each(|wait| wait.join().expect("the wait does not panic").map(drop))
+        })?;
+    }
+    for round in 0..usize::from(options.rounds) {
+        eprintln!("{}, round {} of {}", rows[0].subject.log(), round + 1, options.rounds);
+        for turn in 0..rows.len() {
+            let n = (round + turn) % rows.len();
+            let measured = rows[n].run(options.rate, options.rate * options.seconds);
+            let measured = measured.with_context(|| rows[n].subject.describe())?;
+            rows[n].rounds.push(measured);
+        }
+    }
+    let by_program = rows.chunk_by(|a, b| a.subject.is_baseline == b.subject.is_baseline);
+    let messages = f64::from(options.rate * options.seconds);
+    by_program.flat_map(|rows| rows.iter().map(|row| row.render(&rows[0], messages))).collect()
+}
+
+fn subjects(store: Option<StoreKind>, options: &Options) -> Vec<Subject<'_>> {
+    let counts: &[u16] = match (&options.nodes[..], store) {
+        ([], Some(_)) => &[1, 2, 4, 8, 16],
+        ([], None) => &[3, 5, 7],
+        (counts, _) => counts,
+    };
+    let mut all = Vec::new();
+    for (program, is_baseline) in iter::once(&options.chat_node).chain(&options.baseline).zip([false, true]) {
+        for &workers in &options.workers {
+            all.extend(counts.iter().map(|&nodes| Subject { store, program, is_baseline, nodes, workers }));
+        }
+    }
+    all
+}
+
+impl<'a> Row<'a> {
+    fn start(subject: Subject<'a>, options: &Options) -> Result<Self> {
+        let nodes = usize::from(subject.nodes);
+        let store = subject.store.map(StoreKind::start_flushing);
+        let mut room = match subject.store {
+            Some(kind) => Room::over_store(subject.program, kind, nodes, SHARDS)?,
+            None => Room::stateful(subject.program, nodes, SHARDS)?,
+        };
+        (room.config, room.tolerate) = (without_pings(subject.workers), Some(1));
+        match &store {
+            Some(store) => {
+                (0..nodes).try_for_each(|n| room.write_url(n, &store.url()))?;
+                room.start_nodes()?;
+            }
+            None => room.bootstrap()?,
+        }
+        let clients = join_all(&room, options)?;
+        let row = Self { subject, clients, room, store, rounds: Vec::new() };
+        // The first message of a channel costs more than the others.
+        row.run(options.rate.max(options.channels.into()), options.channels.into())?;
+        Ok(row)
+    }
+
+    fn processes(&self) -> Result<Vec<u32>> {
+        (0..self.room.nodes()).map(|n| Ok(self.room.process(n)?.id())).collect()
+    }
+
+    fn run(&self, rate: u32, messages: u32) -> Result<Round> {
+        let nodes = self.processes()?;
+        let store = self.store.as_deref().map(process_ids).transpose()?.unwrap_or_default();
+        let before = (Usage::of(&nodes)?, Usage::of(&store)?);
+        let outcome = open_loop::run(&self.clients, Duration::from_secs(1) / rate, |sent| sent < messages)?;
+        let (nodes, store) = (Usage::of(&nodes)?.since(&before.0), Usage::of(&store)?.since(&before.1));
+        ensure!(outcome.refused == 0, "the room refused {} messages", outcome.refused);
+        Ok(Round { nodes, store, latency: percentiles(outcome.latencies).context("nothing was delivered")? })
+    }
+
+    /// The line of the table. `first` is the room that this one is compared with, round by round.
+    fn render(&self, first: &Self, messages: f64) -> Result<String> {
+        let of = |digits, pick: &dyn Fn(&Round) -> f64| cell(self.rounds.iter().map(pick), digits);
+        let micros = |usage: &Usage| usage.cpu().as_secs_f64() * 1e6 / messages;
+        let pairs = self.rounds.iter().zip(&first.rounds);
+        let bytes = self.processes()?.into_iter().map(memory).sum::<Result<u64>>()?;
+        let cells = [
+            self.subject.log(),
+            self.subject.nodes.to_string(),
+            self.subject.workers.to_string(),
+            of(0, &|round| micros(&round.nodes)),
+            cell(pairs.map(|(own, first)| micros(&own.nodes) / micros(&first.nodes)), 2),
+            if self.store.is_some() { of(0, &|round| micros(&round.store)) } else { "–".to_owned() },
+            of(1, &|round| round.nodes.wake_ups().values().sum::<u64>() as f64 / messages),
+            self.wake_ups_by_thread(messages),
+            of(2, &|round| round.latency[0].as_secs_f64() * 1e3),
+            of(1, &|round| round.latency[1].as_secs_f64() * 1e3),
+            ((bytes / u64::from(self.subject.nodes)) >> 20).to_string(),
+        ];
+        Ok(format!("| {} |\n", cells.join(" | ")))
+    }
+
+    fn wake_ups_by_thread(&self, messages: f64) -> String {
+        let rounds: Vec<_> = self.rounds.iter().map(|round| round.nodes.wake_ups()).collect();
+        let listed = rounds[0].keys().filter_map(|name| {
+            let each = median(rounds.iter().map(|round| *round.get(name).unwrap_or(&0) as f64)) / messages;
+            (each >= NOTABLE_WAKE_UPS).then(|| format!("{name} {each:.1}"))
+        });
+        listed.collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// Connects the members of all channels. Rooms of the same size get the same placement.
+fn join_all(room: &Room, options: &Options) -> Result<Vec<Client>> {
+    let mut random = Random::new(options.seed);
+    let mut clients = Vec::new();
+    for member in 0..options.channel_size {
+        let role = if member == 0 { Role::Publisher } else { Role::Subscriber };
+        // One member of every channel at a time, so that they share their commits.
+        let mut joining = Vec::new();
+        for number in 0..options.channels {
+            let (nick, channel) = (format!("c{number}m{member}"), format!("#c{number}"));
+            let mut connection = Connection::open(room.irc(random.below(room.nodes())))?;
+            irc::ask_to_join(&mut connection, &nick, &channel, Echo::Off)?;
+            joining.push((connection, channel));
+        }
+        for (mut connection, channel) in joining {
+            irc::wait_joined(&mut connection)?;
+            clients.push(Client::new(connection, &channel, role));
+        }
+    }
+    Ok(clients)
+}

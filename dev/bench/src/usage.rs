@@ -1,0 +1,67 @@
+//! CPU time and wake-ups of threads during a run. The scheduler counts nanoseconds, so a run of a second is enough.
+
+use std::{collections::BTreeMap, fs, path::Path, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+
+/// What the threads of some processes have used, by thread id. A thread that has ended is missing.
+pub(crate) struct Usage(BTreeMap<u32, Thread>);
+
+struct Thread {
+    name: String,
+    cpu: Duration,
+    /// Voluntary context switches: the thread slept, and had to be woken.
+    wake_ups: u64,
+}
+
+impl Usage {
+    /// The usage since the processes started.
+    pub(crate) fn of(processes: &[u32]) -> Result<Self> {
+        let mut threads = BTreeMap::new();
+        // Processes and threads may end meanwhile.
+        for tasks in processes.iter().filter_map(|id| fs::read_dir(format!("/proc/{id}/task")).ok()) {
+            threads.extend(tasks.flatten().filter_map(|task| read_thread(&task.path()).ok()));
+        }
+        ensure!(
+            processes.is_empty() || !threads.is_empty(),
+            "cannot read /proc/PID/task/*/schedstat of the processes {processes:?}"
+        );
+        Ok(Self(threads))
+    }
+
+    pub(crate) fn since(mut self, earlier: &Self) -> Self {
+        for (id, thread) in &mut self.0 {
+            if let Some(earlier) = earlier.0.get(id) {
+                thread.cpu = thread.cpu.saturating_sub(earlier.cpu);
+                thread.wake_ups = thread.wake_ups.saturating_sub(earlier.wake_ups);
+            }
+        }
+        self
+    }
+
+    pub(crate) fn cpu(&self) -> Duration {
+        self.0.values().map(|thread| thread.cpu).sum()
+    }
+
+    /// Wake-ups by the threads' names, without their numbers.
+    pub(crate) fn wake_ups(&self) -> BTreeMap<&str, u64> {
+        let mut by_name = BTreeMap::new();
+        for Thread { name, wake_ups, .. } in self.0.values() {
+            let name = name.trim_end_matches(|letter: char| !letter.is_alphabetic());
+            *by_name.entry(name).or_default() += wake_ups;
+        }
+        by_name
+    }
+}
+
+fn read_thread(task: &Path) -> Result<(u32, Thread)> {
+    let status = fs::read_to_string(task.join("status"))?;
+    let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim).context(name);
+    let schedstat = fs::read_to_string(task.join("schedstat"))?;
+    let thread = Thread {
+        name: field("Name:")?.to_owned(),
+        cpu: Duration::from_nanos(schedstat.split(' ').next().unwrap_or_default().parse()?),
+        wake_ups: field("voluntary_ctxt_switches:")?.parse()?,
+    };
+    Ok((field("Pid:")?.parse()?, thread))
+}

@@ -2,8 +2,8 @@
 //! rounds are interleaved, every row has the same payload, rate and sockets, and a run fails if it
 //! loses or duplicates a message.
 //!
-//! - Commands: `commit.rs`, `crowd.rs`, `failover.rs`, `faults/mod.rs`, `history.rs`, `idle.rs`,
-//!   `scale.rs`, `stateless.rs`.
+//! - Commands: `commit.rs`, `crowd.rs`, `failover.rs`, `fanout.rs`, `faults/mod.rs`, `history.rs`,
+//!   `idle.rs`, `scale.rs`, `stateless.rs`.
 //! - What they start: `room.rs`, `store.rs`, and for comparison `bare.rs`, `etcd.rs`, `nats.rs`.
 //! - How they measure: `load/mod.rs`, `process.rs`, `usage.rs`, `table.rs`.
 
@@ -12,6 +12,7 @@ mod commit;
 mod crowd;
 mod etcd;
 mod failover;
+mod fanout;
 mod faults;
 mod history;
 mod idle;
@@ -63,6 +64,11 @@ enum BenchCommand {
     History(history::Options),
     /// Measure the CPU time, wake-ups and latency of a message in rooms of more and more nodes.
     Scale(scale::Options),
+    /// Deliver each message to many clients: a chat node, compared with a bare loop, Redis, NATS and ngircd.
+    Fanout(fanout::Options),
+    /// The loop that `fanout` compares with. `fanout` starts it itself.
+    #[command(hide = true)]
+    BareLoop(fanout::floor::Options),
     /// Many clients. `crowd` starts it itself.
     #[command(hide = true)]
     CrowdMembers(crowd::MembersOptions),
@@ -87,6 +93,8 @@ fn main() -> ExitCode {
         BenchCommand::History(options) => history::run(&options),
         BenchCommand::Idle(options) => idle::run(&options),
         BenchCommand::Scale(options) => scale::run(&options),
+        BenchCommand::Fanout(options) => fanout::run(&options),
+        BenchCommand::BareLoop(options) => fanout::floor::run(&options),
         BenchCommand::CrowdMembers(options) => crowd::run_members(&options),
         BenchCommand::BareRelay(options) => bare::run(&options),
     };

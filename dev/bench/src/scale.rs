@@ -22,7 +22,7 @@ use crate::{
     process::{allow_most_descriptors, memory},
     room::{Room, without_pings},
     store::{StoreKind, process_ids},
-    table::{cell, median},
+    table::{cell, in_turns, median},
     usage::Usage,
 };
 
@@ -152,15 +152,10 @@ fn measure(store: Option<StoreKind>, options: &Options) -> Result<String> {
             waits.into_iter().try_for_each(|wait| wait.join().expect("the wait does not panic").map(drop))
         })?;
     }
-    for round in 0..usize::from(options.rounds) {
-        eprintln!("{}, round {} of {}", rows[0].subject.log(), round + 1, options.rounds);
-        for turn in 0..rows.len() {
-            let n = (round + turn) % rows.len();
-            let measured = rows[n].run(options.rate, options.rate * options.seconds);
-            let measured = measured.with_context(|| rows[n].subject.describe())?;
-            rows[n].rounds.push(measured);
-        }
-    }
+    let results = in_turns(&rows[0].subject.log(), &rows, options.rounds, |row| {
+        row.run(options.rate, options.rate * options.seconds).with_context(|| row.subject.describe())
+    })?;
+    rows.iter_mut().zip(results).for_each(|(row, rounds)| row.rounds = rounds);
     let by_program = rows.chunk_by(|a, b| a.subject.is_baseline == b.subject.is_baseline);
     let messages = f64::from(options.rate * options.seconds);
     by_program.flat_map(|rows| rows.iter().map(|row| row.render(&rows[0], messages))).collect()

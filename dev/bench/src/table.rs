@@ -2,6 +2,8 @@
 
 use std::{fmt::Write, time::Duration};
 
+use anyhow::Result;
+
 use crate::load::closed_loop::{IN_FLIGHT, Measurement};
 
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +19,23 @@ pub(crate) struct RoundStats {
 pub(crate) struct Row {
     pub(crate) name: String,
     pub(crate) rounds: Vec<RoundStats>,
+}
+
+/// Measures each row once a round, and begins each round with another. Returns the results by row, then by round.
+pub(crate) fn in_turns<R, T>(
+    title: &str,
+    rows: &[R],
+    rounds: u16,
+    measure: impl Fn(&R) -> Result<T>,
+) -> Result<Vec<Vec<T>>> {
+    let mut results: Vec<_> = rows.iter().map(|_| Vec::new()).collect();
+    for round in 0..usize::from(rounds) {
+        eprintln!("{title}: round {} of {rounds}", round + 1);
+        for n in (0..rows.len()).map(|turn| (round + turn) % rows.len()) {
+            results[n].push(measure(&rows[n])?);
+        }
+    }
+    Ok(results)
 }
 
 /// A Markdown table of the rows.

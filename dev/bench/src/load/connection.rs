@@ -11,10 +11,16 @@ use anyhow::{Context, Result, ensure};
 use mio::{Interest, Poll, Token, unix::SourceFd};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::ANSWERED_WITHIN;
+use super::{
+    ANSWERED_WITHIN,
+    layer::{Layer, Payload},
+};
 
 pub(crate) struct Connection {
     socket: TcpStream,
+    layer: Option<Layer>,
+    /// Output of the layer that the socket has not taken yet.
+    encoded: Vec<u8>,
     pub(crate) unsent: Vec<u8>,
     /// Bytes that were read and not handled yet.
     pub(crate) received: Vec<u8>,
@@ -29,9 +35,30 @@ impl Connection {
         Ok(Self::over(socket))
     }
 
+    pub(crate) fn open_websocket(server: SocketAddr, payload: Payload) -> Result<Self> {
+        let mut connection = Self::open(server)?;
+        connection.queue(&format!(
+            "GET / HTTP/1.1\r\nHost: {server}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+             Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
+        ));
+        let deadline = Instant::now() + ANSWERED_WITHIN;
+        // Byte by byte, since frames may follow at once.
+        while !connection.received.ends_with(b"\r\n\r\n") {
+            ensure!(Instant::now() < deadline, "{server} does not answer the WebSocket handshake");
+            connection.exchange(&mut [0], deadline)?;
+        }
+        let head = String::from_utf8(std::mem::take(&mut connection.received))?;
+        ensure!(head.starts_with("HTTP/1.1 101"), "{server} refused a WebSocket: {head}");
+        Ok(connection.through(Layer::WebSocket { payload, partial: Vec::new() }))
+    }
+
+    pub(crate) fn through(self, layer: Layer) -> Self {
+        Self { layer: Some(layer), ..self }
+    }
+
     /// Uses a socket that does not block. It may still be connecting.
     pub(crate) fn over(socket: TcpStream) -> Self {
-        Self { socket, unsent: Vec::new(), received: Vec::new() }
+        Self { socket, layer: None, encoded: Vec::new(), unsent: Vec::new(), received: Vec::new() }
     }
 
     /// Each run has a poll of its own, which the sockets of `mio` would refuse.
@@ -50,9 +77,17 @@ impl Connection {
 
     /// Sends as much as the socket takes.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
-        while !self.unsent.is_empty() {
-            match self.socket.write(&self.unsent) {
-                Ok(written) => drop(self.unsent.drain(..written)),
+        let wire = match &mut self.layer {
+            Some(layer) => {
+                layer.encode(&self.unsent, &mut self.encoded)?;
+                self.unsent.clear();
+                &mut self.encoded
+            }
+            None => &mut self.unsent,
+        };
+        while !wire.is_empty() {
+            match self.socket.write(wire) {
+                Ok(written) => drop(wire.drain(..written)),
                 Err(error) if would_block(&error) => break,
                 Err(error) => return Err(error),
             }
@@ -65,7 +100,10 @@ impl Connection {
         match self.socket.read(buffer) {
             Ok(0) => Err(io::Error::new(ErrorKind::UnexpectedEof, "the server closed the connection")),
             Ok(read) => {
-                self.received.extend_from_slice(&buffer[..read]);
+                match &mut self.layer {
+                    Some(layer) => layer.decode(&buffer[..read], &mut self.received)?,
+                    None => self.received.extend_from_slice(&buffer[..read]),
+                }
                 Ok(true)
             }
             Err(error) if would_block(&error) => Ok(false),
@@ -107,13 +145,8 @@ impl Connection {
         let mut buffer = [0; 16 << 10];
         let mut wait = || {
             while !is_found {
-                let left = deadline.saturating_duration_since(Instant::now());
-                ensure!(!left.is_zero(), "timed out after {within:?}");
-                self.flush()?;
-                let writable = if self.unsent.is_empty() { PollFlags::empty() } else { PollFlags::OUT };
-                let socket = PollFd::new(&self.socket, PollFlags::IN | writable);
-                poll(&mut [socket], Some(&Timespec::try_from(left)?))?;
-                self.read(&mut buffer)?;
+                ensure!(Instant::now() < deadline, "timed out after {within:?}");
+                self.exchange(&mut buffer, deadline)?;
                 self.take_lines(|line| {
                     if !is_found {
                         line.clone_into(&mut last);
@@ -126,6 +159,17 @@ impl Connection {
         };
         wait().with_context(|| format!("while waiting for {what}, after the line {last:?}"))?;
         Ok(last)
+    }
+
+    /// Sends what is queued, waits for the socket, and reads once.
+    fn exchange(&mut self, buffer: &mut [u8], deadline: Instant) -> Result<()> {
+        self.flush()?;
+        let is_sent = self.unsent.is_empty() && self.encoded.is_empty();
+        let writable = if is_sent { PollFlags::empty() } else { PollFlags::OUT };
+        let left = Timespec::try_from(deadline.saturating_duration_since(Instant::now()))?;
+        poll(&mut [PollFd::new(&self.socket, PollFlags::IN | writable)], Some(&left))?;
+        self.read(buffer)?;
+        Ok(())
     }
 }
 

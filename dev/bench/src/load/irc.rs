@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Result, bail};
 
-use super::{ANSWERED_WITHIN, channel_in_shard, closed_loop, connection::Connection, write_text};
+use super::{ANSWERED_WITHIN, channel_in_shard, closed_loop, connection::Connection, dialect::Dialect};
 
 /// Whether a client gets its own messages back, once they are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,14 +33,6 @@ pub(crate) fn wait_joined(connection: &mut Connection) -> Result<()> {
     connection.wait_for_line(" 366 ", ANSWERED_WITHIN).map(drop)
 }
 
-pub(super) fn write_message(channel: &str, number: u32, out: &mut Vec<u8>) {
-    for part in ["PRIVMSG ", channel, " :"] {
-        out.extend_from_slice(part.as_bytes());
-    }
-    write_text(number, out);
-    out.extend_from_slice(b"\r\n");
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Line {
     Message(u32),
@@ -49,9 +41,9 @@ pub(super) enum Line {
     Other,
 }
 
-/// Fails if the line ends the connection.
+/// Fails if the line ends the connection. In the other dialects, a text is a line of its own.
 pub(super) fn parse(line: &str) -> Result<Line> {
-    let text = line.rsplit_once('@').filter(|(head, _)| head.ends_with(" :"));
+    let text = line.rsplit_once('@').filter(|(head, _)| head.is_empty() || head.ends_with(" :"));
     Ok(match text.and_then(|(_, text)| text.split_once(' ')?.0.parse().ok()) {
         Some(number) => Line::Message(number),
         None if line.starts_with("ERROR ") => bail!("the server disconnected a client: {line}"),
@@ -81,7 +73,7 @@ struct Channels(Vec<String>);
 
 impl closed_loop::Protocol for Channels {
     fn write(&mut self, client: usize, number: u32, out: &mut Vec<u8>) {
-        write_message(&self.0[client], number, out);
+        Dialect::Irc.write_message(&self.0[client], number, out);
     }
 
     fn read(&mut self, _: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()> {

@@ -1,14 +1,17 @@
-//! The load generators. [`open_loop`] sends at fixed times, and [`closed_loop`] keeps a fixed number of messages in
-//! flight. Both use [`connection`] for their sockets, and [`clients::sequence`] to check what arrives. [`irc`] and
-//! [`stores`] have the protocols.
+//! The load generators. [`open_loop`] sends at fixed times, [`closed_loop`] keeps a fixed number of messages
+//! unacknowledged, and [`window`] a fixed number undelivered. All use [`connection`] and [`layer`] for their sockets, and
+//! [`clients::sequence`] to check what arrives. [`dialect`], [`irc`] and [`stores`] have the protocols.
 
 pub(crate) mod closed_loop;
 pub(crate) mod connection;
+pub(crate) mod dialect;
 pub(crate) mod irc;
+pub(crate) mod layer;
 pub(crate) mod open_loop;
 pub(crate) mod stores;
 #[cfg(test)]
 mod tests;
+pub(crate) mod window;
 
 use std::{io::Write, time::Duration};
 

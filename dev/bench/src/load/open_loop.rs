@@ -2,6 +2,7 @@
 //! which a message was meant to be sent, so a delay of its writer is included (no coordinated omission).
 
 use std::{
+    ops::Range,
     sync::{
         Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU32, Ordering},
@@ -17,6 +18,7 @@ use mio::{Events, Poll};
 use super::{
     ANSWERED_WITHIN,
     connection::Connection,
+    dialect::Dialect,
     irc::{self, Line},
 };
 
@@ -41,14 +43,26 @@ pub(crate) struct Client {
     connection: Mutex<Connection>,
     channel: String,
     role: Role,
+    dialect: Dialect,
 }
 
 impl Client {
     pub(crate) fn new(connection: Connection, channel: &str, role: Role) -> Self {
-        Self { connection: Mutex::new(connection), channel: channel.to_owned(), role }
+        Self { connection: Mutex::new(connection), channel: channel.to_owned(), role, dialect: Dialect::Irc }
     }
 
-    fn connection(&self) -> MutexGuard<'_, Connection> {
+    pub(crate) fn speaking(self, dialect: Dialect) -> Self {
+        Self { dialect, ..self }
+    }
+
+    /// Sends the messages with these numbers in one write.
+    pub(super) fn send(&self, numbers: Range<u32>) -> Result<()> {
+        let mut connection = self.connection();
+        numbers.for_each(|number| self.dialect.write_message(&self.channel, number, &mut connection.unsent));
+        Ok(connection.flush()?)
+    }
+
+    pub(super) fn connection(&self) -> MutexGuard<'_, Connection> {
         self.connection.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -107,10 +121,7 @@ impl Run<'_> {
         for (number, writer) in (0..).take_while(|sent| more(*sent)).zip(self.writers.iter().cycle()) {
             sleep(self.due(number).saturating_duration_since(Instant::now()));
             self.sent.store(number + 1, Ordering::Release);
-            let client = &self.clients[*writer];
-            let mut connection = client.connection();
-            irc::write_message(&client.channel, number, &mut connection.unsent);
-            connection.flush()?;
+            self.clients[*writer].send(number..number + 1)?;
         }
         Ok(())
     }

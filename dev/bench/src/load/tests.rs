@@ -1,4 +1,4 @@
-//! Both loops against a server that makes mistakes.
+//! The loops against a server that makes mistakes.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -13,6 +13,7 @@ use super::{
     connection::Connection,
     irc::{self, Echo},
     open_loop::{self, Client, Role},
+    window,
 };
 
 const MISTAKES: &str = "deliveries: 1 lost, 1 duplicated, 1 reordered";
@@ -83,6 +84,23 @@ fn the_open_loop_reports_a_lost_a_duplicated_and_a_reordered_message() {
 #[test]
 fn the_closed_loop_reports_a_lost_a_duplicated_and_a_reordered_message() {
     assert_eq!(irc::measure(&[faulty_server()], 1, 128).unwrap_err().to_string(), MISTAKES);
+}
+
+#[test]
+fn the_window_reports_a_lost_a_duplicated_and_a_reordered_message() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let clients = [Role::Subscriber, Role::Publisher]
+        .map(|role| Client::new(Connection::open(listener.local_addr().unwrap()).unwrap(), "#a", role));
+    let [mut reader, publisher] = [(); 2].map(|()| listener.accept().unwrap().0);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let lines: Vec<_> = BufReader::new(&publisher).lines().take(5).map(Result::unwrap).collect();
+            for number in [0, 2, 2, 4, 3] {
+                write!(reader, ":ann!bench@127.0.0.1 {}\r\n", lines[number]).unwrap();
+            }
+        });
+        assert_eq!(window::run(&clients, 5, Duration::ZERO).unwrap_err().to_string(), MISTAKES);
+    });
 }
 
 #[test]

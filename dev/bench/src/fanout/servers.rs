@@ -1,0 +1,266 @@
+//! The servers that are compared: their settings, and how a client joins them.
+
+use std::{
+    env, fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::Arc,
+};
+
+use anyhow::Result;
+use contract::config::{LogConfig, SecureTcpListener};
+use harness::{
+    node::{Node, NodeSpec},
+    process::{self, Process},
+    reserve, valkey,
+};
+use rustls::ClientConfig;
+use tempfile::TempDir;
+
+use super::{Transport, floor, tls};
+use crate::{
+    load::{
+        ANSWERED_WITHIN,
+        connection::Connection,
+        dialect::Dialect,
+        irc::{self, Echo},
+        layer::Payload,
+        open_loop::{Client, Role},
+    },
+    room::without_pings,
+};
+
+const CHANNEL: &str = "#bench";
+/// A file system in memory.
+const TMPFS: &str = "/dev/shm";
+
+const REDIS_SETTINGS: &str = "save \"\"\nappendonly no\nclient-output-buffer-limit pubsub 0 0 0\n";
+const NATS_SETTINGS: &str = "ping_interval: \"24h\"\n";
+/// ngircd reads the rest of a longer TLS record only when the next one arrives.
+const NGIRCD_RECORD_BYTES: usize = 2048;
+const NGIRCD_SETTINGS: &str = "[Limits]\nMaxConnectionsIP = 0\nMaxPenaltyTime = 0\nPingTimeout = 86400\n\
+    [Options]\nDNS = no\nIdent = no\nPAM = no\n";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Floor,
+    ChatNode { program: PathBuf, storage: Storage },
+    Redis,
+    Nats(PathBuf),
+    Ngircd(PathBuf),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Storage {
+    Disk,
+    /// The durability class of the peers. The node does the same work, but a flush returns at once.
+    Memory,
+}
+
+impl Kind {
+    pub(super) fn offers(&self, transport: Transport) -> bool {
+        transport != Transport::WebSocket || !matches!(self, Self::Redis | Self::Ngircd(_))
+    }
+
+    /// Durability class, version and settings.
+    pub(super) fn describe(&self) -> Result<String> {
+        let (mut command, settings, more) = match self {
+            Self::Floor => {
+                return Ok(
+                    "stores nothing. One blocking read, then one write for each reader; beside WebSockets, \
+                           over plain TCP"
+                        .to_owned(),
+                );
+            }
+            Self::ChatNode { storage, .. } => {
+                let class = match storage {
+                    Storage::Disk => "fsync before the delivery",
+                    Storage::Memory => "log and history on tmpfs",
+                };
+                return Ok(format!("{class}. `log: local`, one worker, no rate limit"));
+            }
+            Self::Redis => (valkey::program()?, REDIS_SETTINGS, "PUBLISH without replies"),
+            Self::Nats(program) => (Command::new(program), NATS_SETTINGS, "GOMAXPROCS=1, no replies"),
+            Self::Ngircd(program) => (Command::new(program), NGIRCD_SETTINGS, "the publisher has mode +F"),
+        };
+        let output = process::output(command.arg("--version"), "", ANSWERED_WITHIN)?;
+        let version = str::from_utf8(&output.stdout)?.lines().next().unwrap_or_default();
+        Ok(format!("stores nothing. {version}; `{}`; {more}", settings.trim().replace('\n', "; ")))
+    }
+}
+
+/// A server that runs as long as this value.
+pub(super) struct Server {
+    // First, so that it ends before its directory is removed.
+    pub(super) process: Process,
+    _directory: TempDir,
+    kind: Kind,
+    transport: Transport,
+    address: SocketAddr,
+    tls: Arc<ClientConfig>,
+}
+
+impl Server {
+    pub(super) fn start(kind: Kind, transport: Transport) -> Result<Self> {
+        let directory = match kind {
+            Kind::ChatNode { storage: Storage::Memory, .. } => tempfile::tempdir_in(TMPFS)?,
+            _ => tempfile::tempdir()?,
+        };
+        let (address, mut tls) = (reserve(), tls::issue(directory.path())?);
+        tls.max_fragment_size = matches!(kind, Kind::Ngircd(_)).then_some(NGIRCD_RECORD_BYTES);
+        let place = Place { directory: directory.path(), address, transport };
+        let mut process = match &kind {
+            Kind::Floor => place.floor(),
+            Kind::ChatNode { program, .. } => place.chat_node(program),
+            Kind::Redis => place.start(&mut valkey::program()?, &place.redis()),
+            // With more threads, it writes smaller batches and delivers less.
+            Kind::Nats(program) => {
+                place.start(Command::new(program).env("GOMAXPROCS", "1").arg("--config"), &place.nats())
+            }
+            Kind::Ngircd(program) => {
+                place.start(Command::new(program).args(["--nodaemon", "--config"]), &place.ngircd())
+            }
+        }?;
+        process.wait_until_listening(address)?;
+        Ok(Self { process, _directory: directory, kind, transport, address, tls: Arc::new(tls) })
+    }
+
+    /// Connects the readers, and then the publisher.
+    pub(super) fn join(&self, readers: u16) -> Result<Vec<Client>> {
+        let reader = |n| self.join_one(&format!("r{n}"), Role::Subscriber);
+        let mut clients = (0..readers).map(reader).collect::<Result<Vec<_>>>()?;
+        clients.push(self.join_one("p", Role::Publisher)?);
+        Ok(clients)
+    }
+
+    fn join_one(&self, nick: &str, role: Role) -> Result<Client> {
+        let mut connection = self.connect()?;
+        let dialect = match self.kind {
+            Kind::Floor => Dialect::Irc,
+            Kind::Redis => Dialect::Redis,
+            Kind::Nats(_) => Dialect::Nats,
+            Kind::ChatNode { .. } | Kind::Ngircd(_) => {
+                irc::ask_to_join(&mut connection, nick, CHANNEL, Echo::Off)?;
+                irc::wait_joined(&mut connection)?;
+                Dialect::Irc
+            }
+        };
+        let connect = "CONNECT {\"verbose\":false,\"pedantic\":false}\r\n";
+        let greeting = match (&self.kind, role) {
+            (Kind::Floor, Role::Publisher) => Some((floor::PUBLISHER.to_owned(), floor::WELCOME)),
+            (Kind::Floor, _) => Some((floor::READER.to_owned(), floor::WELCOME)),
+            (Kind::Redis, Role::Publisher) => Some(("PING\r\nCLIENT REPLY OFF\r\n".to_owned(), "PONG")),
+            (Kind::Redis, _) => Some((format!("SUBSCRIBE {CHANNEL}\r\n"), ":1")),
+            (Kind::Nats(_), Role::Publisher) => Some((format!("{connect}PING\r\n"), "PONG")),
+            (Kind::Nats(_), _) => Some((format!("{connect}SUB {CHANNEL} 1\r\nPING\r\n"), "PONG")),
+            // With this mode, it runs more of the client's commands between two writes.
+            (Kind::Ngircd(_), Role::Publisher) => {
+                Some((format!("OPER bench bench\r\nMODE {nick} +F\r\n"), "+F"))
+            }
+            (Kind::ChatNode { .. } | Kind::Ngircd(_), _) => None,
+        };
+        if let Some((lines, answer)) = greeting {
+            connection.queue(&lines);
+            connection.wait_for_line(answer, ANSWERED_WITHIN)?;
+        }
+        Ok(Client::new(connection, CHANNEL, role).speaking(dialect))
+    }
+
+    fn connect(&self) -> Result<Connection> {
+        match (self.transport, &self.kind) {
+            (Transport::Tcp, _) | (Transport::WebSocket, Kind::Floor) => Connection::open(self.address),
+            (Transport::Tls, _) => Ok(Connection::open(self.address)?.through(tls::client(&self.tls)?)),
+            (Transport::WebSocket, Kind::Nats(_)) => {
+                Connection::open_websocket(self.address, Payload::Stream)
+            }
+            (Transport::WebSocket, _) => Connection::open_websocket(self.address, Payload::Line),
+        }
+    }
+}
+
+/// Where a server has its files, and where and how it listens.
+struct Place<'a> {
+    directory: &'a Path,
+    address: SocketAddr,
+    transport: Transport,
+}
+
+impl Place<'_> {
+    fn floor(&self) -> Result<Process> {
+        let mut command = Command::new(env::current_exe()?);
+        command.args(["bare-loop", "--listen", &self.address.to_string()]);
+        if self.transport == Transport::Tls {
+            command.arg("--tls").arg(self.directory);
+        }
+        Process::start(&mut command)
+    }
+
+    fn chat_node(&self, program: &Path) -> Result<Process> {
+        let mut config = NodeSpec::new(self.directory, "node".to_owned()).config(&without_pings(1));
+        config.log = LogConfig::Local { shards: 4 };
+        let (address, [certificate_file, key_file]) = (self.address, tls::files(self.directory));
+        match self.transport {
+            Transport::Tcp => config.listeners.irc = Some(address.into()),
+            Transport::WebSocket => config.listeners.web = Some(address.into()),
+            Transport::Tls => {
+                let (sts_duration, sts_port) = (None, None);
+                config.listeners.ircs =
+                    Some(SecureTcpListener { address, certificate_file, key_file, sts_duration, sts_port });
+            }
+        }
+        Ok(Node::start(Command::new(program), &config)?.process)
+    }
+
+    /// Starts a program whose last argument is a file with this configuration.
+    fn start(&self, command: &mut Command, config: &str) -> Result<Process> {
+        let file = self.directory.join("server.conf");
+        fs::write(&file, config)?;
+        Process::start(command.arg(file))
+    }
+
+    fn tls_files(&self) -> [String; 2] {
+        tls::files(self.directory).map(|file| file.display().to_string())
+    }
+
+    fn redis(&self) -> String {
+        let (ip, port, [certificate, key]) = (self.address.ip(), self.address.port(), self.tls_files());
+        let listener = match self.transport {
+            Transport::Tls => {
+                format!(
+                    "port 0\ntls-port {port}\ntls-cert-file {certificate:?}\ntls-key-file {key:?}\ntls-auth-clients no"
+                )
+            }
+            Transport::Tcp | Transport::WebSocket => format!("port {port}"),
+        };
+        format!("{REDIS_SETTINGS}dir {:?}\nbind {ip}\n{listener}\n", self.directory)
+    }
+
+    fn nats(&self) -> String {
+        let (listen, [certificate, key]) = (format!("listen: \"{}\"", self.address), self.tls_files());
+        let listener = match self.transport {
+            Transport::Tcp => listen,
+            Transport::Tls => {
+                format!(
+                    "{listen}\ntls {{ cert_file: {certificate:?}, key_file: {key:?}, handshake_first: true }}"
+                )
+            }
+            Transport::WebSocket => {
+                format!("listen: \"{}\"\nwebsocket {{ {listen}, no_tls: true }}", reserve())
+            }
+        };
+        format!("{NATS_SETTINGS}{listener}\n")
+    }
+
+    fn ngircd(&self) -> String {
+        let (ip, port, [certificate, key]) = (self.address.ip(), self.address.port(), self.tls_files());
+        let section = match self.transport {
+            Transport::Tls => format!("[SSL]\nCertFile = {certificate}\nKeyFile = {key}\n"),
+            Transport::Tcp | Transport::WebSocket => String::new(),
+        };
+        format!(
+            "{NGIRCD_SETTINGS}IncludeDir =\n[Operator]\nName = bench\nPassword = bench\n\
+             [Global]\nName = bench.test\nInfo = bench\nMotdPhrase = bench\nListen = {ip}\n{section}Ports = {port}\n"
+        )
+    }
+}

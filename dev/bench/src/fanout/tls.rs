@@ -1,0 +1,57 @@
+//! The same kind of certificate, and the same cipher, for every server.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::Result;
+use fixtures::Authority;
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, ServerConfig,
+    crypto::{CryptoProvider, ring},
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    version::TLS13,
+};
+
+use crate::load::layer::Layer;
+
+const NAME: &str = "bench.test";
+
+/// The files of the certificate and of its key.
+pub(super) fn files(directory: &Path) -> [PathBuf; 2] {
+    ["tls.crt", "tls.key"].map(|name| directory.join(name))
+}
+
+/// Writes the [`files`], and returns the configuration of clients that trust them.
+pub(super) fn issue(directory: &Path) -> Result<ClientConfig> {
+    let authority = Authority::default();
+    let (pair, [certificate, key]) = (authority.issue(NAME), files(directory));
+    fs::write(certificate, pair.certificate)?;
+    fs::write(key, pair.key)?;
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(authority.certificate.as_bytes())?)?;
+    let builder = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+pub(super) fn client(config: &Arc<ClientConfig>) -> Result<Layer> {
+    let mut connection = ClientConnection::new(Arc::clone(config), NAME.try_into()?)?;
+    // A whole window is written at once.
+    connection.set_buffer_limit(None);
+    Ok(Layer::Tls(Box::new(connection)))
+}
+
+pub(super) fn server(directory: &Path) -> Result<Arc<ServerConfig>> {
+    let [certificate, key] = files(directory);
+    let (chain, key) =
+        (vec![CertificateDer::from_pem_file(certificate)?], PrivateKeyDer::from_pem_file(key)?);
+    let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
+    Ok(Arc::new(builder.with_no_client_auth().with_single_cert(chain, key)?))
+}
+
+fn provider() -> Arc<CryptoProvider> {
+    let cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
+    Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() })
+}

@@ -1,0 +1,98 @@
+//! TLS or WebSocket between a connection's buffers and its socket.
+
+use std::io::{self, Read, Write};
+
+use rustls::ClientConnection;
+
+const FINAL_BINARY_FRAME: u8 = 0x82;
+const CONTROL: u8 = 0x08;
+const MASKED: u8 = 0x80;
+
+pub(crate) enum Layer {
+    Tls(Box<ClientConnection>),
+    /// Own code, because `tungstenite` would take longer for a frame than the servers that are measured.
+    WebSocket {
+        payload: Payload,
+        /// The beginning of a frame.
+        partial: Vec<u8>,
+    },
+}
+
+/// What a WebSocket frame carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Payload {
+    /// One line without its ending.
+    Line,
+    /// Any part of the stream.
+    Stream,
+}
+
+impl Layer {
+    /// Appends the bytes for the socket to `wire`.
+    pub(super) fn encode(&mut self, plain: &[u8], wire: &mut Vec<u8>) -> io::Result<()> {
+        match self {
+            Self::Tls(tls) => {
+                tls.writer().write_all(plain)?;
+                while tls.wants_write() {
+                    tls.write_tls(wire)?;
+                }
+            }
+            Self::WebSocket { payload: Payload::Line, .. } => {
+                let lines = str::from_utf8(plain).map_err(io::Error::other)?.lines();
+                lines.for_each(|line| write_frame(line.as_bytes(), wire));
+            }
+            Self::WebSocket { payload: Payload::Stream, .. } => {
+                plain.chunks(u16::MAX.into()).for_each(|chunk| write_frame(chunk, wire));
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends what the bytes from the socket carry to `plain`.
+    pub(super) fn decode(&mut self, mut wire: &[u8], plain: &mut Vec<u8>) -> io::Result<()> {
+        match self {
+            Self::Tls(tls) => {
+                while !wire.is_empty() && tls.read_tls(&mut wire)? > 0 {
+                    let state = tls.process_new_packets().map_err(io::Error::other)?;
+                    let start = plain.len();
+                    plain.resize(start + state.plaintext_bytes_to_read(), 0);
+                    tls.reader().read_exact(&mut plain[start..])?;
+                }
+            }
+            Self::WebSocket { payload, partial } => {
+                partial.extend_from_slice(wire);
+                let mut rest = &partial[..];
+                while let Some((bytes, after)) = split_frame(rest) {
+                    if rest[0] & CONTROL == 0 {
+                        plain.extend_from_slice(bytes);
+                        plain.extend((*payload == Payload::Line).then_some(b'\n'));
+                    }
+                    rest = after;
+                }
+                partial.drain(..partial.len() - rest.len());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn write_frame(payload: &[u8], wire: &mut Vec<u8>) {
+    match u16::try_from(payload.len()).expect("lines and chunks are short").to_be_bytes() {
+        [0, length @ ..126] => wire.extend([FINAL_BINARY_FRAME, MASKED | length]),
+        [high, low] => wire.extend([FINAL_BINARY_FRAME, MASKED | 126, high, low]),
+    }
+    // A mask of zeros changes nothing, and costs the server as much as any other.
+    wire.extend([0; 4]);
+    wire.extend_from_slice(payload);
+}
+
+/// The payload of a server's first frame, if it is complete, and the bytes after it.
+fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let ([_, length], rest) = bytes.split_first_chunk()?;
+    let (length, rest) = match length {
+        126 => rest.split_at_checked(2)?,
+        127 => rest.split_at_checked(8)?,
+        _ => (&bytes[1..2], rest),
+    };
+    rest.split_at_checked(length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))
+}

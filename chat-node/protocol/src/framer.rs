@@ -129,7 +129,7 @@ impl LineFramer {
             self.ending = if input.contains(&b'\n') { Ending::Lf } else { Ending::Cr };
         }
         let last = if self.ending == Ending::Lf { b'\n' } else { b'\r' };
-        let end = input.iter().position(|byte| *byte == last);
+        let end = memchr::memchr(last, input);
         if self.ending == Ending::Cr && end.is_none_or(|end| end + 1 == input.len()) {
             self.ending = Ending::Unknown;
         }

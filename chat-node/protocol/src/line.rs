@@ -59,7 +59,7 @@ impl<'a> Line<'a> {
         if bytes.len() > wire_sizes::CLIENT_LINE_BYTES {
             return Err(LineError::TooLong);
         }
-        if bytes.iter().any(|byte| matches!(byte, 0 | b'\r' | b'\n')) {
+        if memchr::memchr3(0, b'\r', b'\n', bytes).is_some() {
             return Err(LineError::ForbiddenByte);
         }
         let text = std::str::from_utf8(bytes).map_err(|_| LineError::InvalidUtf8)?;

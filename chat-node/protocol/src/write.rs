@@ -213,11 +213,8 @@ impl BodyWriter<'_> {
 
 /// Replaces bytes of a text. Both `replaced` and `by` are ASCII, so the text stays UTF-8.
 fn push_replacing(out: &mut Vec<u8>, text: &str, replaced: impl Fn(u8) -> bool, by: u8) {
-    if text.bytes().any(&replaced) {
-        out.extend(text.bytes().map(|byte| if replaced(byte) { by } else { byte }));
-    } else {
-        out.extend_from_slice(text.as_bytes());
-    }
+    // No search comes first: a loop without an early exit is vectorised.
+    out.extend(text.bytes().map(|byte| if replaced(byte) { by } else { byte }));
 }
 
 /// Packs words into texts of at most `capacity` bytes, with one space between words: the lines of

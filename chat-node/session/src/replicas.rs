@@ -130,7 +130,10 @@ impl Replicas {
     }
 
     pub(crate) fn channel(&self, name: &str) -> Option<ChannelRef> {
-        self.shard(self.shard_of(name)).channel_by_name(Folded::new(name).as_str()).map(ChannelRef::of)
+        let name = Folded::new(name);
+        self.shard(channel_shard(name.as_str(), self.shards()))
+            .channel_by_name(name.as_str())
+            .map(ChannelRef::of)
     }
 
     /// The channels that a user is in.

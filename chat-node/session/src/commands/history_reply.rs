@@ -44,7 +44,8 @@ impl Worker {
             return;
         };
         let Reading { at, label, reply, .. } = connection.readings.remove(nth);
-        let (later, pending) = (connection.output.split_off(at), connection.pending.len());
+        let (later, pending) =
+            (connection.output.split_off(at, &mut self.shared_lines), connection.pending.len());
         connection.held_bytes = later.len();
         let label = label.map(|label| connection.labels.begin(&label));
         self.answer(Asker { id, label }).send_history(reply, found);
@@ -58,7 +59,7 @@ impl Worker {
         }
         let added = connection.output.len() - at;
         connection.readings.iter_mut().skip(nth).for_each(|reading| reading.at += added);
-        connection.output.extend(later);
+        connection.output.own(&mut self.shared_lines).extend(later);
         self.mark_dirty(id);
         self.run_input(id);
     }
@@ -168,10 +169,8 @@ impl<Who> Request<'_, Who> {
                 let body = historical_body(&record.event, shown)?;
                 let lineage = self.worker.replicas.shard(record.source).lineage_at(record.event.position);
                 let msgid = msgid(record.source, lineage, record.event.position);
-                let mut line = Vec::new();
                 let meta = self.worker.replicas.meta_with(&record.event, msgid);
-                body.write(meta, connection.variant, RecipientTags { tag, id: None }, &mut line);
-                Some(line)
+                Some(body.line(meta, connection.variant, RecipientTags { tag, id: None }))
             })
             .collect();
         let (found, capacity) = (lines.len(), self.reply_capacity());

@@ -169,7 +169,7 @@ impl Worker {
             single &= pending.kind.is_answered_by_one_line() && remaining == 1;
         }
         let is_checking = |check: &CredentialCheck| check.label == Some(label);
-        if connection.credential_check.as_ref().is_some_and(is_checking) {
+        if connection.credential_check.as_deref().is_some_and(is_checking) {
             (remaining, single) = (remaining + 1, false);
         }
         let mut lines = Vec::new();

@@ -1,9 +1,10 @@
 //! State of one connection: its phase, pending commands, and queued input and output.
 //!
-//! - Its parts: `registration.rs`, `credential_check.rs`, `pending.rs`, `reading.rs`, `rate_limit.rs`.
+//! - Its parts: `registration.rs`, `credential_check.rs`, `pending.rs`, `output.rs`, `reading.rs`, `rate_limit.rs`.
 //! - `table.rs`: all connections of a worker.
 
 pub(crate) mod credential_check;
+pub(crate) mod output;
 pub(crate) mod pending;
 pub(crate) mod rate_limit;
 pub(crate) mod reading;
@@ -18,6 +19,7 @@ use chat_state::ids::Position;
 use crate::{
     connection::{
         credential_check::{CredentialCheck, Exchange, Purpose},
+        output::Output,
         pending::{Pending, PendingKind, TokenConfirmation},
         rate_limit::{Arrival, TokenBucket},
         reading::Reading,
@@ -72,9 +74,7 @@ pub(crate) struct Connection {
     /// How event lines are encoded for this connection.
     pub(crate) variant: Variant,
 
-    /// Bytes for the socket; those before `written` have been sent.
-    pub(crate) output: Vec<u8>,
-    pub(crate) written: usize,
+    pub(crate) output: Output,
     /// In the order of their places.
     pub(crate) readings: Vec<Reading>,
     /// Output that is set aside while a reading gets its reply.
@@ -99,8 +99,9 @@ pub(crate) struct Connection {
 
     /// The first nick of an account that the client asked for, and did not get, when it registered.
     pub(crate) refused_nick: Option<Box<str>>,
-    pub(crate) sasl: Option<Exchange>,
-    pub(crate) credential_check: Option<CredentialCheck>,
+    /// Boxed, like the next: few connections have one.
+    pub(crate) sasl: Option<Box<Exchange>>,
+    pub(crate) credential_check: Option<Box<CredentialCheck>>,
 
     pub(crate) pending: VecDeque<Pending>,
     pub(crate) next_request: u32,
@@ -135,8 +136,7 @@ impl Connection {
             capabilities: Capabilities::EMPTY,
             cap_version: CapVersion::V301,
             variant,
-            output: Vec::new(),
-            written: 0,
+            output: Output::EMPTY,
             readings: Vec::new(),
             held_bytes: 0,
             dirty: false,
@@ -224,8 +224,19 @@ impl Connection {
         matches!(self.phase, Phase::Closed)
     }
 
+    /// Records that the output grew. Returns whether the I/O layer has yet to be told.
+    pub(crate) fn mark_dirty(&mut self, now: Now) -> bool {
+        self.last_told_ms = now.monotonic_ms;
+        !std::mem::replace(&mut self.dirty, true)
+    }
+
+    /// Whether the connection has to be closed because more than `limit` bytes wait.
+    pub(crate) fn is_too_slow(&self, limit: usize) -> bool {
+        self.waiting_output() > limit && !self.is_closed()
+    }
+
     /// Number of bytes that wait for the socket.
     pub(crate) fn waiting_output(&self) -> usize {
-        self.output.len() - self.written + self.held_bytes
+        self.output.len() + self.held_bytes
     }
 }

@@ -6,7 +6,7 @@ use chat_state::ids::UserId;
 #[derive(Debug)]
 pub(crate) struct Reading {
     pub(crate) number: u64,
-    /// Its place in the connection's output.
+    /// Its place in the connection's output: the number of unsent bytes before it.
     pub(crate) at: usize,
     pub(crate) label: Option<String>,
     pub(crate) reply: HistoryReply,

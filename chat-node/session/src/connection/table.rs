@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use chat_state::ids::{ChannelId, SessionId, UserId};
 
 use crate::{
-    connection::Connection,
+    connection::{Connection, output::Output},
     types::{ConnectionId, Identity},
 };
 
@@ -51,6 +51,10 @@ impl Connections {
             let id = ConnectionId(u32::try_from(at).expect("connections are numbered by u32"));
             Some((id, slot.as_deref()?))
         })
+    }
+
+    pub(crate) fn outputs(&mut self) -> impl Iterator<Item = &mut Output> {
+        self.slots.iter_mut().flatten().map(|connection| &mut connection.output)
     }
 
     pub(crate) fn get(&self, id: ConnectionId) -> &Connection {

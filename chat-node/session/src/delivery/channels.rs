@@ -122,7 +122,7 @@ impl Worker {
                         members.into_iter().filter(|id| self.has_rank(*id, *channel, *rank)).collect()
                     }
                 };
-                (members, format!("{}{name}", status(*at_least)))
+                (members, [status(*at_least), name].concat())
             }
             Target::User { user } => {
                 let mut receivers = self.connections.of_user(*user).to_vec();

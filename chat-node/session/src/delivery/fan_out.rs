@@ -63,8 +63,9 @@ impl Worker {
     ) -> u64 {
         let (mark, meta, required_capability) =
             (self.connections.next_broadcast(), self.replicas.meta(shard, event), body.required_capability());
-        let mut encoded: [Option<Vec<u8>>; Variant::COUNT] = [const { None }; Variant::COUNT];
-        let mut reached = Vec::with_capacity(receivers.len());
+        self.shared_lines.make_space(self.connections.outputs());
+        let mut encoded = [None; Variant::COUNT];
+        let (mut reached, mut too_slow) = (0, Vec::new());
         for id in receivers.iter().filter(|id| Some(**id) != skip) {
             let Some(connection) = self.connections.find_mut(*id) else { continue };
             if connection.identity().is_none() {
@@ -75,19 +76,24 @@ impl Worker {
                 continue;
             }
             connection.mark = mark;
-            let bytes = encoded[connection.variant.index()].get_or_insert_with(|| {
-                let (mut line, mut framed) = (Vec::new(), Vec::new());
-                body.write(meta, connection.variant, RecipientTags::default(), &mut line);
-                frame(&line, connection.variant.framing(), &mut framed);
-                framed
+            let variant = connection.variant;
+            let line = *encoded[variant.index()].get_or_insert_with(|| {
+                let line = body.line(meta, variant, RecipientTags::default());
+                self.shared_lines.add(variant, |out| frame(&line, variant.framing(), out))
             });
-            connection.output.extend_from_slice(bytes);
-            reached.push(*id);
+            connection.output.push(line, &mut self.shared_lines);
+            if connection.mark_dirty(self.now) {
+                self.outbox.dirty.push(*id);
+            }
+            if connection.is_too_slow(self.config.limits.max_waiting_output) {
+                too_slow.push(*id);
+            }
+            reached += 1;
         }
-        for id in &reached {
-            self.mark_dirty(*id);
+        for id in too_slow {
+            self.close_slow_reader(id);
         }
-        reached.len() as u64
+        reached
     }
 
     /// Sends the requester's own copy: with its label, and with the id it gave.
@@ -105,8 +111,7 @@ impl Worker {
             return;
         }
         let tag = label.and_then(|label| connection.labels.tag(label));
-        let mut line = Vec::new();
-        body.write(meta, connection.variant, RecipientTags { tag: tag.as_ref(), id: id_tag }, &mut line);
+        let line = body.line(meta, connection.variant, RecipientTags { tag: tag.as_ref(), id: id_tag });
         self.send(id, &line);
     }
 }

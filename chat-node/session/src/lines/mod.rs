@@ -6,6 +6,7 @@ pub(crate) mod label;
 use chat_protocol::{
     Capability, LineWriter, MsgId, Source, StreamId, UnixMillis,
     mode::{FLOOD_LETTER, Flag, Rank},
+    wire_sizes::BODY_BYTES,
 };
 use chat_state::{
     command::{ChannelFlag, ListKind, MemberPrefix, MessageKind, ModeChange},
@@ -121,6 +122,19 @@ impl Body<'_> {
             Self::Message { kind: MessageKind::Tagmsg, .. } => Some(Capability::MessageTags),
             _ => None,
         }
+    }
+
+    /// The line with its tags, ended by CR LF.
+    pub(crate) fn line(
+        &self,
+        meta: Meta<'_>,
+        variant: Variant,
+        recipient_tags: RecipientTags<'_>,
+    ) -> Vec<u8> {
+        // Enough for most lines. An empty buffer would grow five times.
+        let mut line = Vec::with_capacity(BODY_BYTES);
+        self.write(meta, variant, recipient_tags, &mut line);
+        line
     }
 
     /// Appends the line with its tags, ended by CR LF.

@@ -114,7 +114,7 @@ impl Worker {
             return;
         }
         let framing = connection.framing();
-        frame(lines, framing, &mut connection.output);
+        frame(lines, framing, connection.output.own(&mut self.shared_lines));
         self.mark_dirty(id);
     }
 

@@ -85,7 +85,7 @@ impl<Who> Request<'_, Who> {
         self.worker.sign_ins.last_check += 1;
         let (number, label, account) = (self.worker.sign_ins.last_check, self.label, account.to_owned());
         self.connection_mut().credential_check =
-            Some(CredentialCheck { number, purpose, account, label, pending: 0 });
+            Some(Box::new(CredentialCheck { number, purpose, account, label, pending: 0 }));
         number
     }
 
@@ -264,7 +264,7 @@ impl Worker {
     /// The check of this number, if the client still waits for it.
     pub(crate) fn take_check(&mut self, id: ConnectionId, number: u64) -> Option<CredentialCheck> {
         let connection = self.connections.find_mut(id)?;
-        let mut check = connection.credential_check.take_if(|check| check.number == number)?;
+        let mut check = *connection.credential_check.take_if(|check| check.number == number)?;
         if connection.is_closed() {
             return None;
         }

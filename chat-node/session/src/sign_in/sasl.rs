@@ -87,7 +87,7 @@ impl<Who> Request<'_, Who> {
 
     /// Sends the server's next message and waits for the client's.
     pub(crate) fn challenge(&mut self, next: Step, message: &str) {
-        self.connection_mut().sasl = Some(Exchange { next, received: String::new() });
+        self.connection_mut().sasl = Some(Box::new(Exchange { next, received: String::new() }));
         let text = STANDARD.encode(message);
         // The last chunk is not full, so it may be empty.
         for start in (0..=text.len()).step_by(CHUNK) {

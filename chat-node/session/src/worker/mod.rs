@@ -29,7 +29,7 @@ use chat_state::{
 
 use crate::{
     close::CloseReason,
-    connection::{Connection, Phase, rate_limit::TokenBucket, table::Connections},
+    connection::{Connection, Phase, output::SharedLines, rate_limit::TokenBucket, table::Connections},
     registration::Registrations,
     replicas::Replicas,
     resume::Resumes,
@@ -64,6 +64,7 @@ pub struct Worker {
     pub(crate) stop_reason: Option<StopReason>,
 
     pub(crate) connections: Connections,
+    pub(crate) shared_lines: SharedLines,
     pub(crate) allowance: Allowance,
     pub(crate) registrations: Registrations,
     pub(crate) resumes: Resumes,
@@ -111,6 +112,7 @@ impl Worker {
             nonce,
             stop_reason: None,
             connections: Connections::default(),
+            shared_lines: SharedLines::default(),
             allowance: Allowance::default(),
             registrations: Registrations::default(),
             resumes: Resumes::default(),
@@ -265,24 +267,14 @@ impl Worker {
     pub fn output(&self, id: ConnectionId) -> &[u8] {
         let connection = self.connections.get(id);
         let end = connection.readings.first().map_or(connection.output.len(), |reading| reading.at);
-        &connection.output[connection.written..end]
+        &connection.output.bytes(&self.shared_lines)[..end]
     }
 
     /// The socket accepted this many bytes of [`Self::output`].
     pub fn consume(&mut self, id: ConnectionId, written: usize) {
         let connection = self.connections.get_mut(id);
-        connection.written += written;
-        debug_assert!(connection.written <= connection.output.len());
-        if connection.written == connection.output.len() {
-            // An idle connection keeps no buffer.
-            connection.output = Vec::new();
-        } else if connection.written > 64 * 1024 {
-            connection.output.drain(..connection.written);
-        } else {
-            return;
-        }
-        let removed = mem::take(&mut connection.written);
-        connection.readings.iter_mut().for_each(|reading| reading.at -= removed);
+        connection.output.consume(written, &mut self.shared_lines);
+        connection.readings.iter_mut().for_each(|reading| reading.at -= written);
     }
 
     /// Connections that are to end. The caller writes the remaining output within bounded time,
@@ -313,6 +305,7 @@ impl Worker {
         if self.connections.find(id).is_some() {
             self.detach(id, "Connection closed");
             self.monitors.clear(id);
+            self.connections.get_mut(id).output.clear(&mut self.shared_lines);
             self.connections.remove(id);
         }
     }
@@ -379,20 +372,16 @@ impl Worker {
     }
 
     pub(crate) fn mark_dirty(&mut self, id: ConnectionId) {
-        let (limit, now) = (self.config.limits.max_waiting_output, self.now);
         let connection = self.connections.get_mut(id);
-        connection.last_told_ms = now.monotonic_ms;
-        let full = connection.waiting_output() > limit && !connection.is_closed();
-        if !connection.dirty {
-            connection.dirty = true;
+        if connection.mark_dirty(self.now) {
             self.outbox.dirty.push(id);
         }
-        if full {
+        if connection.is_too_slow(self.config.limits.max_waiting_output) {
             self.close_slow_reader(id);
         }
     }
 
-    fn close_slow_reader(&mut self, id: ConnectionId) {
+    pub(crate) fn close_slow_reader(&mut self, id: ConnectionId) {
         self.counters.closed_send_queue += 1;
         self.close(id, CloseReason::SendQueueExceeded);
     }

@@ -1,0 +1,224 @@
+//! Bytes that wait for sockets.
+//!
+//! The members of a channel usually get the same lines between two writes. Those are kept once, and each connection has
+//! only their range: no allocation and no copy for a receiver. A connection that gets anything else takes a copy.
+
+use std::ops::Range;
+
+use crate::lines::encode::Variant;
+
+/// One slow reader keeps all shared lines in memory, so from this size on everybody takes a copy of what they still need.
+const MAX_SHARED_BYTES: usize = 256 * 1024;
+/// A shared buffer up to this size is used again, while it is still in the CPU's cache.
+const MAX_KEPT_BYTES: usize = 32 * 1024;
+/// Unused bytes at the start of a shared buffer. TLS copies lines to 5 bytes after the start of a page, and some CPUs of AMD
+/// take several times as long for that if the source is at the start of a page.
+const PADDING_BYTES: usize = 64;
+/// Bytes that were sent stay in a connection's buffer up to this size, since removing them moves the others.
+const MAX_SENT_BYTES: usize = 64 * 1024;
+
+/// The lines of a worker's broadcasts. The next broadcast removes them if no [`Output`] refers to them.
+#[derive(Default)]
+pub(crate) struct SharedLines {
+    buffers: Vec<(Variant, Vec<u8>)>,
+    /// Number of outputs that refer to them.
+    users: usize,
+}
+
+/// Consecutive bytes of [`SharedLines`].
+#[derive(Clone, Copy)]
+pub(crate) struct Span {
+    buffer: u8,
+    start: u32,
+    end: u32,
+}
+
+/// The bytes that wait for one socket.
+pub(crate) struct Output(Place);
+
+enum Place {
+    /// Never empty.
+    Shared(Span),
+    Own {
+        bytes: Vec<u8>,
+        sent: usize,
+    },
+}
+
+impl SharedLines {
+    /// Adds what `write` appends. The span is valid until the next [`Self::make_space`].
+    pub(crate) fn add(&mut self, variant: Variant, write: impl FnOnce(&mut Vec<u8>)) -> Span {
+        let at = self.buffers.iter().position(|(other, _)| *other == variant).unwrap_or_else(|| {
+            self.buffers.push((variant, vec![0; PADDING_BYTES]));
+            self.buffers.len() - 1
+        });
+        let bytes = &mut self.buffers[at].1;
+        let start = offset(bytes.len());
+        write(bytes);
+        Span {
+            buffer: u8::try_from(at).expect("one buffer for each variant"),
+            start,
+            end: offset(bytes.len()),
+        }
+    }
+
+    /// Makes space for the next broadcast. `outputs` are those of all connections.
+    pub(crate) fn make_space<'a>(&mut self, outputs: impl Iterator<Item = &'a mut Output>) {
+        if self.users > 0 && self.bytes() >= MAX_SHARED_BYTES {
+            for output in outputs {
+                output.own(self);
+            }
+            debug_assert_eq!(self.users, 0, "an output was dropped with its bytes");
+        }
+        if self.users == 0 {
+            self.buffers.retain(|(_, bytes)| bytes.capacity() <= MAX_KEPT_BYTES);
+            self.buffers.iter_mut().for_each(|(_, bytes)| bytes.truncate(PADDING_BYTES));
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        self.buffers.iter().map(|(_, bytes)| bytes.len() - PADDING_BYTES).sum()
+    }
+
+    fn get(&self, span: Span) -> &[u8] {
+        &self.buffers[usize::from(span.buffer)].1[span.range()]
+    }
+}
+
+impl Span {
+    fn range(self) -> Range<usize> {
+        self.start as usize..self.end as usize
+    }
+}
+
+fn offset(bytes: usize) -> u32 {
+    u32::try_from(bytes).expect("shared lines are bounded")
+}
+
+impl Output {
+    /// An idle connection keeps no buffer.
+    pub(crate) const EMPTY: Self = Self(Place::Own { bytes: Vec::new(), sent: 0 });
+
+    pub(crate) fn len(&self) -> usize {
+        match &self.0 {
+            Place::Shared(span) => span.range().len(),
+            Place::Own { bytes, sent } => bytes.len() - sent,
+        }
+    }
+
+    pub(crate) fn bytes<'a>(&'a self, shared: &'a SharedLines) -> &'a [u8] {
+        match &self.0 {
+            Place::Shared(span) => shared.get(*span),
+            Place::Own { bytes, sent } => &bytes[*sent..],
+        }
+    }
+
+    /// Appends a line of a broadcast.
+    #[inline]
+    pub(crate) fn push(&mut self, line: Span, shared: &mut SharedLines) {
+        match &mut self.0 {
+            Place::Shared(span) if span.buffer == line.buffer && span.end == line.start => {
+                span.end = line.end;
+            }
+            Place::Own { bytes, .. } if bytes.is_empty() => {
+                self.0 = Place::Shared(line);
+                shared.users += 1;
+            }
+            _ => self.own(shared).extend_from_slice(shared.get(line)),
+        }
+    }
+
+    /// A buffer to append to, of this connection alone.
+    pub(crate) fn own(&mut self, shared: &mut SharedLines) -> &mut Vec<u8> {
+        if let Place::Shared(span) = self.0 {
+            self.0 = Place::Own { bytes: shared.get(span).to_vec(), sent: 0 };
+            shared.users -= 1;
+        }
+        let Place::Own { bytes, .. } = &mut self.0 else { unreachable!("the bytes were just copied") };
+        bytes
+    }
+
+    /// Removes and returns all but the first `kept` bytes.
+    pub(crate) fn split_off(&mut self, kept: usize, shared: &mut SharedLines) -> Vec<u8> {
+        let later = self.len() - kept;
+        let bytes = self.own(shared);
+        bytes.split_off(bytes.len() - later)
+    }
+
+    /// Removes the first bytes.
+    pub(crate) fn consume(&mut self, count: usize, shared: &mut SharedLines) {
+        debug_assert!(count <= self.len());
+        if count == self.len() {
+            return self.clear(shared);
+        }
+        match &mut self.0 {
+            Place::Shared(span) => span.start += offset(count),
+            Place::Own { bytes, sent } => {
+                *sent += count;
+                if *sent > MAX_SENT_BYTES {
+                    bytes.drain(..std::mem::take(sent));
+                }
+            }
+        }
+    }
+
+    pub(crate) fn clear(&mut self, shared: &mut SharedLines) {
+        shared.users -= usize::from(matches!(self.0, Place::Shared(_)));
+        *self = Self::EMPTY;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chat_protocol::Capabilities;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::types::Framing;
+
+    const READERS: usize = 4;
+
+    #[test]
+    fn sharing_makes_no_connection_larger() {
+        assert!(size_of::<Output>() <= size_of::<(Vec<u8>, usize)>());
+    }
+
+    proptest! {
+        /// Lines are huge, so that few steps reach the bounds. The last reader never reads.
+        #[test]
+        fn everybody_gets_exactly_their_bytes_in_bounded_memory(
+            steps in prop::collection::vec((0..8, 0..READERS - 1, any::<u8>(), 1_usize..4), 0..60),
+        ) {
+            const LINE_BYTES: usize = 20_000;
+            let (mut shared, mut outputs) = (SharedLines::default(), [Output::EMPTY; READERS]);
+            let mut expected = [const { Vec::new() }; READERS];
+            for (number, (kind, n, bits, size)) in (0_u8..).zip(steps) {
+                let (text, part) = (vec![number; LINE_BYTES], expected[n].len() / size);
+                match kind {
+                    0 => {
+                        outputs[n].own(&mut shared).extend_from_slice(&text);
+                        expected[n].extend_from_slice(&text);
+                    }
+                    1 => prop_assert!(outputs[n].split_off(part, &mut shared) == expected[n].split_off(part)),
+                    2 | 3 => {
+                        outputs[n].consume(part, &mut shared);
+                        expected[n].drain(..part);
+                    }
+                    _ => {
+                        shared.make_space(outputs.iter_mut());
+                        let framing = if size == 1 { Framing::WebSocketText } else { Framing::Tcp };
+                        let line = shared.add(Variant::new(framing, Capabilities::EMPTY), |out| out.extend(&text));
+                        for n in (0..READERS).filter(|n| bits >> n & 1 == 1) {
+                            outputs[n].push(line, &mut shared);
+                            expected[n].extend_from_slice(&text);
+                        }
+                    }
+                }
+                for (output, expected) in outputs.iter().zip(&expected) {
+                    prop_assert!(output.bytes(&shared) == expected && output.len() == expected.len());
+                }
+                prop_assert!(shared.bytes() < MAX_SHARED_BYTES + LINE_BYTES);
+            }
+        }
+    }
+}

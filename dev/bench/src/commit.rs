@@ -182,7 +182,7 @@ fn compare(ours: &Row, peer: &Row) -> String {
 /// The servers of a measured system. They run as long as this value.
 enum Running {
     SingleNode(SingleNode),
-    Room(Room, u16),
+    Room(Box<Room>, u16),
     Redis(TestServer),
     JetStream(nats::Cluster, u16),
     Etcd(etcd::Cluster),
@@ -195,7 +195,7 @@ impl Running {
             Subject::Room { nodes, shards } => {
                 let room = Room::start(chat_node, *nodes, *shards)?;
                 room.wait_leaders_stable()?;
-                Self::Room(room, *shards)
+                Self::Room(Box::new(room), *shards)
             }
             Subject::Redis => Self::Redis(TestServer::start()),
             Subject::JetStream { program, streams } => {

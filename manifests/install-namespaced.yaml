@@ -1139,6 +1139,12 @@ spec:
                       The nodes keep the log on their own volumes, each entry on the volumes of a
                       majority.
                     properties:
+                      abandonHistoryOf:
+                        description: |-
+                          The room's status.cluster.id. Gives up the history that no node has after an unsafe recovery or an incomplete
+                          restore. It has no effect after the next one, which changes that ID.
+                        pattern: ^[0-9a-f]{16}$
+                        type: string
                       replaceAfter:
                         default: 1m
                         description: |-
@@ -1161,6 +1167,11 @@ spec:
                         x-kubernetes-validations:
                         - message: "shards cannot change once the room exists: set it back, or create another ChatRoom"
                           rule: self == oldSelf
+                      splitHistory:
+                        description: |-
+                          Keeps the history of each shard on its 2f + 1 voters only, so that the room holds more than one volume, and
+                          more nodes hold more. A snapshot of one volume is no backup of such a room. It can be changed without a restart.
+                        type: boolean
                       storage:
                         default:
                           retain: Retain
@@ -2596,7 +2607,7 @@ spec:
                   Set by the API server. An operator that misses its revision here is newer than
                   the CRD, and changes nothing.
                 properties:
-                  r719f788c:
+                  r23f452d1:
                     default: true
                     description: Always true.
                     type: boolean
@@ -2728,6 +2739,42 @@ spec:
                   maxSize:
                     description: The limit that is in force.
                     type: string
+                  nodes:
+                    description: The part that each node stores, while history is split.
+                    items:
+                      description: >-
+                        The history on the volume of one node. Sizes are after compression, and rounded
+                        up.
+                      properties:
+                        copying:
+                          description: The shards whose history it is copying.
+                          items:
+                            maximum: 65535.0
+                            minimum: 0.0
+                            type: integer
+                          type: array
+                        name:
+                          description: Name of its pod.
+                          type: string
+                        remaining:
+                          description: The size of what it has yet to copy.
+                          type: string
+                        shards:
+                          description: The shards of which it has all history.
+                          items:
+                            maximum: 65535.0
+                            minimum: 0.0
+                            type: integer
+                          type: array
+                        size:
+                          description: Size of its segments, such as 120Mi.
+                          type: string
+                      required:
+                      - name
+                      - shards
+                      - size
+                      type: object
+                    type: array
                   size:
                     description: Rounded up, such as 120Mi.
                     type: string
@@ -2950,6 +2997,11 @@ spec:
                     description: >-
                       Whether the room began empty, because the restore is optional and the folder
                       was empty.
+                    type: boolean
+                  historyPending:
+                    description: >-
+                      Whether the history of that backup has yet to be sent to the nodes, in a room
+                      with splitHistory.
                     type: boolean
                   others:
                     description: "If that backup was chosen for being the newest: the newest of each other room or history in its folder."

@@ -16,7 +16,7 @@ use contract::{
 
 use crate::{
     accounts::password_text,
-    backup::{BackupError, list, restore, take},
+    backup::{BackupError, list, restore, restore_history, take},
     check::{self, Check, Tls},
     config::{self, FileWatch, ListenerFlag, Overrides, RaftNodeFlags},
     logging,
@@ -120,6 +120,8 @@ enum Command {
     Backups(list::Arguments),
     /// Write a backup into the empty data directory or store of a new room, before its nodes start.
     Restore(RestoreArguments),
+    /// Send the history of a backup to the running nodes of a room that was restored --without-history.
+    RestoreHistory(restore_history::Arguments),
     /// Print the hash of a password, for the file of a managed account. Reads the password from the terminal
     /// or from standard input.
     HashPassword,
@@ -232,6 +234,7 @@ pub fn run() -> ExitCode {
                 Err(error) => fail(BAD_CONFIGURATION, &error),
             }
         }
+        Some(Command::RestoreHistory(arguments)) => print(restore_history::run(&arguments)),
         Some(Command::HashPassword) => match password_text::run() {
             Ok(hash) => {
                 println!("{hash}");

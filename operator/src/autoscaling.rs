@@ -32,6 +32,8 @@ use crate::{
 const INTERVAL: Duration = Duration::from_secs(1);
 /// What an objective needs changes with each client at the edge of a node, and a dry run never gets that node.
 const DRY_RUN_INTERVAL: Duration = Duration::from_secs(60);
+/// Keeps a load that comes and goes from moving split history back and forth.
+const SPLIT_STAYS_LARGE_FOR: Duration = Duration::from_mins(30);
 
 /// The autoscalers of all rooms that have one.
 #[derive(Debug, Default)]
@@ -108,6 +110,9 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
         (state.autoscaler.decide(&policy, &observation, now), state.last.clone())
     };
     let to = i32::try_from(decision.replicas).unwrap_or(i32::MAX);
+    if to < replicas && stays_large(room, last.as_ref(), now_utc) {
+        return;
+    }
     let is_repeated = last.is_some_and(|last| {
         let is_recent = now_utc.duration_since(last.at.0).unsigned_abs() < DRY_RUN_INTERVAL;
         (last.from, last.to) == (replicas, to) || (policy.objective.is_some() && is_recent)
@@ -135,6 +140,16 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
     context.caches.node_monitor.trigger(reference(room));
     let event = events::event(EventType::Normal, "Autoscaled", "Scale", &note);
     events::publish(&context.client, room, vec![event]).await;
+}
+
+/// Whether the room has split history, and has grown a short time ago. The status has the `last` decision of an earlier
+/// operator.
+fn stays_large(room: &ChatRoom, last: Option<&ScalingDecision>, now: Timestamp) -> bool {
+    let last = last.or_else(|| room.status.as_ref()?.autoscaling.as_ref());
+    matches!(&room.spec.mode, Mode::Stateful(stateful) if stateful.split_history)
+        && last.is_some_and(|last| {
+            last.to > last.from && now.duration_since(last.at.0).unsigned_abs() < SPLIT_STAYS_LARGE_FOR
+        })
 }
 
 /// The load of a node, as it reports it.
@@ -242,6 +257,19 @@ mod tests {
 
     fn autoscaled(mode: &serde_json::Value, autoscaling: &serde_json::Value) -> ChatRoom {
         testing::room(json!({"mode": mode, "autoscaling": autoscaling}))
+    }
+
+    #[test]
+    fn a_room_with_split_history_does_not_shrink_soon_after_it_has_grown() {
+        for (is_split, to, minutes, stays) in
+            [(true, 7, 29, true), (true, 7, 30, false), (true, 4, 1, false), (false, 7, 1, false)]
+        {
+            let room =
+                autoscaled(&json!({"stateful": {"splitHistory": is_split}}), &json!({"maxReplicas": 8}));
+            let last =
+                ScalingDecision { at: Time(Timestamp::UNIX_EPOCH), from: 5, to, reason: String::new() };
+            assert_eq!(stays_large(&room, Some(&last), last.at.0 + Duration::from_mins(minutes)), stays);
+        }
     }
 
     #[test]

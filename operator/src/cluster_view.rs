@@ -13,6 +13,8 @@ use kube::ResourceExt;
 
 use crate::{names, nodes::NodeView, observe::Observed, validate::Stateful};
 
+mod history;
+
 /// Number of the directory, the shard with the sessions and the nodes themselves.
 pub const DIRECTORY: u16 = 0;
 
@@ -211,6 +213,9 @@ impl<'a> ClusterView<'a> {
             if voters < desired {
                 return Some(format!("{name} has {voters} of {desired} voters"));
             }
+            if let Some(id) = self.voter_without_history(group) {
+                return Some(format!("node {} has not copied the history of {name} yet", self.name_of(id)));
+            }
             let behind = group.voters.iter().find(|id| counts(id) && !self.is_current(group, id))?;
             Some(format!("node {} has not caught up with {name} yet", self.name_of(behind)))
         })
@@ -224,7 +229,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns how many hosts may fail at once, whichever they are, so that every shard still has a
-    /// majority of up-to-date voters. Returns `None` while a shard has no such majority.
+    /// majority of up-to-date voters, and its history. Returns `None` while a shard has no such majority.
     pub fn tolerated_failures(&self, stateful: &Stateful) -> Option<i32> {
         if !self.is_led(stateful) {
             return None;
@@ -232,7 +237,7 @@ impl<'a> ClusterView<'a> {
         self.groups.values().map(|group| self.group_tolerated_failures(group)).min().flatten()
     }
 
-    fn group_tolerated_failures(&self, group: &Group) -> Option<i32> {
+    fn group_tolerated_failures(&self, group: &'a Group) -> Option<i32> {
         let mut on_host: BTreeMap<&str, usize> = BTreeMap::new();
         for id in group.voters.iter().filter(|id| self.is_current(group, id)) {
             // All voters whose host is unknown are assumed to share one host, which is the worst
@@ -248,7 +253,7 @@ impl<'a> ClusterView<'a> {
             survived = Some(survived.map_or(0, |count: i32| count + 1));
             left -= hosts.pop().unwrap_or(left);
         }
-        survived
+        Some(survived?.min(self.hosts_with_history(group).saturating_sub(1).try_into().unwrap_or(i32::MAX)))
     }
 
     /// Whether every shard keeps a majority of up-to-date voters without this dead member.

@@ -72,6 +72,11 @@ pub fn lower_requests_to_limits(resources: &mut k8s_openapi::api::core::v1::Reso
     }
 }
 
+/// A size in bytes.
+pub fn bytes(text: &str) -> Option<u64> {
+    u64::try_from(milli(text)? / 1000).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

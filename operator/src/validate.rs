@@ -117,6 +117,8 @@ pub struct Room {
     pub last_backup_job: Option<String>,
     /// The backup that the room has to get before its nodes start.
     pub pending_restore: Option<api::Restore>,
+    /// The backup whose history the running nodes still have to get.
+    pub pending_history: Option<api::Restore>,
     /// Whether the status has yet to record what became of `spec.restore`.
     pub is_restore_unrecorded: bool,
     /// Certificate authority of the room.
@@ -230,6 +232,7 @@ pub struct Stateful {
     pub replace_after: SignedDuration,
     /// Number of channel shards.
     pub shards: u16,
+    pub splits_history: bool,
     /// ID of the room as stored on its volumes, once it is bootstrapped.
     pub cluster: Option<String>,
     /// ID of the member that bootstraps the room, once it is recorded in the status.
@@ -244,8 +247,14 @@ impl Stateful {
     /// Reads the settings of a stateful room from its spec, status and annotations. These values
     /// need no validation.
     pub fn of(chat_room: &ChatRoom, observed: &Observed) -> Option<Self> {
-        let api::Mode::Stateful(api::Stateful { shards, tolerate, storage, replace_after }) =
-            &chat_room.spec.mode
+        let api::Mode::Stateful(api::Stateful {
+            shards,
+            tolerate,
+            storage,
+            replace_after,
+            split_history,
+            abandon_history_of: _,
+        }) = &chat_room.spec.mode
         else {
             return None;
         };
@@ -261,6 +270,7 @@ impl Stateful {
             replace_after: replace_after.0.parse().map_or(SignedDuration::MAX, |span: Span| {
                 SignedDuration::from_secs(i64::try_from(span.as_secs()).unwrap_or(i64::MAX))
             }),
+            splits_history: *split_history,
             shards: *shards,
             cluster: status.and_then(|status| Some(status.cluster.as_ref()?.id.clone())),
             bootstrap_member: status.and_then(|status| Some(status.bootstrap.as_ref()?.member.clone())),
@@ -408,6 +418,7 @@ pub fn validate(
         data_record: data_record::wanted_copy(chat_room),
         last_backup_job: status.and_then(|status| Some(status.last_backup.as_ref()?.job.clone())),
         pending_restore: restore.clone().filter(|_| restore::result(chat_room, observed).is_none()),
+        pending_history: restore::pending_history(chat_room, observed),
         is_restore_unrecorded: restore::is_unrecorded(chat_room),
         authority,
         service: service.clone(),
@@ -417,6 +428,11 @@ pub fn validate(
 }
 
 impl Room {
+    /// Whether the pod of a backup or a restore uses the nodes' control ports.
+    pub fn has_backup_clients(&self) -> bool {
+        self.backup.is_some() || self.pending_history.is_some()
+    }
+
     /// Returns the store that the operator runs, if there is one.
     pub fn managed_store(&self) -> Option<&ManagedStore> {
         match &self.shape {

@@ -9,6 +9,13 @@ use serde::{Deserialize, Serialize};
 pub const BACKUP: &str = "/v1/backup";
 /// Header of that answer: the [`data_id`](crate::status::NodeStatus::data_id) of the state, if it has one.
 pub const DATA_ID_HEADER: &str = "chatroom-data-id";
+/// Gives a room the history that `restore --without-history` has left out. Served where [`BACKUP`] is, with the
+/// [`DATA_ID_HEADER`] of the backup.
+///
+/// - POST `/v1/history/SHARD`, a catalog: 202 with the names of the chunks to send, one on each line; 200 once the room
+///   has that history; 409 if it is not what the room lacks; 503 if another node should take it.
+/// - PUT `/v1/history/SHARD/NAME`, a chunk: 200.
+pub const HISTORY: &str = "/v1/history/";
 /// Precedes the data ID, with which the label in the name of a backup ends.
 pub const DATA_ID_PREFIX: &str = "id_";
 

@@ -72,6 +72,12 @@ impl NodeConfig {
         let Accounts { directory, oidc, .. } = self.accounts.clone();
         Self {
             revision: default.revision,
+            log: match self.log.clone() {
+                LogConfig::Raft(raft) => {
+                    LogConfig::Raft(RaftLog { split_history: false, abandon_history_of: None, ..raft })
+                }
+                other => other,
+            },
             limits: default.limits,
             accounts: Accounts {
                 directory,
@@ -123,6 +129,14 @@ pub struct RaftLog {
     /// that of the node that started last.
     #[serde(default = "default_tolerated")]
     pub tolerate: u16,
+    /// Keeps the history of each shard on its voters only, so that the room can hold more than one disk.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
+    pub split_history: bool,
+    /// The `cluster.id` of the status. Gives up the history that no member of that cluster has, after a rescue or
+    /// an incomplete restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abandon_history_of: Option<String>,
     /// Unique name of this node in the room. Required, here or as `--name`.
     #[serde(default)]
     pub name: String,

@@ -49,6 +49,12 @@ pub fn text(bytes: u64) -> String {
     }
 }
 
+/// Rounds up to two digits of mebibytes, so that few messages change a size.
+pub fn round_up(bytes: u64) -> u64 {
+    let mib = bytes.div_ceil(MIB);
+    mib.next_multiple_of(10_u64.pow(mib.checked_ilog10().unwrap_or(0).saturating_sub(1))).saturating_mul(MIB)
+}
+
 /// The history of a room, as one node has it. A message counts with its names and tags, and 160 bytes more.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -61,11 +67,8 @@ pub struct HistorySize {
 }
 
 impl HistorySize {
-    /// With the size rounded up to two digits of mebibytes, so that few messages change it.
     pub fn rounded(self) -> Self {
-        let mib = self.bytes.div_ceil(MIB);
-        let step = 10_u64.pow(mib.checked_ilog10().unwrap_or(0).saturating_sub(1));
-        Self { bytes: mib.next_multiple_of(step).saturating_mul(MIB).min(self.max_bytes), ..self }
+        Self { bytes: round_up(self.bytes).min(self.max_bytes), ..self }
     }
 }
 

@@ -2,7 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{deletion::PendingDeletions, history_size::HistorySize};
+use crate::{
+    deletion::PendingDeletions,
+    history_size::HistorySize,
+    split_history::{StoredHistory, name_shards},
+};
 
 /// The reason of a node that is read-only although its log would accept writes.
 pub const OUT_OF_MEMORY: &str = "this node is out of memory: an administrator should raise its memory limit";
@@ -26,7 +30,8 @@ pub const STATUS: &str = "/v1/status";
 pub const BOOTSTRAP: &str = "/v1/found";
 /// DELETE `/v1/members/ID` (hexadecimal): the member hands its shards over to others, then leaves
 /// the cluster. 202 when the removal is accepted, 200 when it was accepted before, 404 when there
-/// is no such member, 409 when it is the last one that stays. [`Cluster::members`] shows when it is
+/// is no such member, 409 when it is the last one that stays, or the others cannot take over its history.
+/// [`Cluster::members`] shows when it is
 /// done. Any node accepts the request. The member serves clients until its votes are handed over,
 /// which needs a majority of the members that stay.
 pub const MEMBERS: &str = "/v1/members/";
@@ -205,6 +210,9 @@ pub struct Cluster {
     /// Present while most voters of a shard do not answer this node, however long that lasts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Box<QuorumLoss>>,
+    /// Absent if this node keeps all history, as do the others as far as it knows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<Box<StoredHistory>>,
 }
 
 /// The data that would be lost if a member continued alone, because the members that do not answer
@@ -219,6 +227,12 @@ pub struct QuorumLoss {
     pub better: String,
     /// The shards that have lost the majority of their voters. The others lose no data.
     pub shards: Vec<ShardLoss>,
+    /// Shards whose history this member lacks, and which a member that answers will bring along.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub history_elsewhere: Vec<u16>,
+    /// Shards whose older history no member that answers has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub history_lost: Vec<u16>,
 }
 
 /// This member's data of a shard that has lost the majority of its voters.
@@ -242,7 +256,16 @@ impl QuorumLoss {
                 last_ms => format!("{name}: everything acknowledged after {}", time(last_ms)),
             }
         };
-        self.shards.iter().map(of_shard).collect::<Vec<_>>().join("; ")
+        let history = [
+            (&self.history_lost, "the older history, which no node that answers has"),
+            (
+                &self.history_elsewhere,
+                "the older history if the other nodes' disks are emptied, so keep them",
+            ),
+        ];
+        let history = history.into_iter().filter(|(shards, _)| !shards.is_empty());
+        let history = history.map(|(shards, what)| format!("{}: {what}", name_shards(shards)));
+        self.shards.iter().map(of_shard).chain(history).collect::<Vec<_>>().join("; ")
     }
 }
 

@@ -51,7 +51,16 @@ impl NodeSpec {
 pub fn raft_log<'a>(nodes: impl IntoIterator<Item = &'a NodeSpec>, shards: u16, tolerate: u16) -> LogConfig {
     let peers = nodes.into_iter().map(|node| node.peer.to_string()).collect();
     let (name, advertise, domains) = (String::new(), String::new(), FailureDomains::default());
-    LogConfig::Raft(RaftLog { shards, tolerate, name, advertise, peers, domains })
+    LogConfig::Raft(RaftLog {
+        shards,
+        tolerate,
+        split_history: false,
+        abandon_history_of: None,
+        name,
+        advertise,
+        peers,
+        domains,
+    })
 }
 
 /// The configuration file of the node with this data directory.

@@ -16,13 +16,32 @@ use crate::{
 
 /// The version of catalogs, segments and blocks.
 const FORMAT: u8 = 1;
+/// The same, with a cutoff before the catalog.
+const FORMAT_WITH_CUTOFF: u8 = 2;
+
+/// The end of the history that a node lacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Cutoff {
+    pub position: Position,
+    /// Segments of an earlier lineage may have other messages up to that position.
+    pub lineage: Lineage,
+}
+
+impl Cutoff {
+    /// Whether nothing is cut off.
+    pub fn is_none(self) -> bool {
+        self.position == Position(0)
+    }
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Catalog {
     /// Those of its snapshot.
     pub lineage: Lineage,
     pub index: Index,
-    /// The segments have every message up to this position that still exists.
+    #[serde(skip)]
+    pub cutoff: Cutoff,
+    /// The segments have every message after the cutoff, up to this position, that still exists.
     pub through: Position,
     /// In order. Between two there may be positions without messages.
     pub(crate) segments: Vec<Arc<Segment>>,
@@ -33,6 +52,9 @@ impl Catalog {
         let damaged = |what: &str| ChunkError::Damaged(format!("the catalog of history {what}"));
         match bytes {
             [FORMAT, rest @ ..] => postcard::from_bytes(rest).map_err(|_| damaged("cannot be decoded")),
+            [FORMAT_WITH_CUTOFF, rest @ ..] => postcard::from_bytes(rest)
+                .map(|(cutoff, catalog)| Self { cutoff, ..catalog })
+                .map_err(|_| damaged("cannot be decoded")),
             _ => Err(damaged("has an unknown format: start a newer version")),
         }
     }
@@ -41,8 +63,18 @@ impl Catalog {
         Self::decode(&verify_chunk(file, chunks.read(shard, file, 0..file.bytes)?)?)
     }
 
+    /// The catalog of the shard's newest snapshot; an empty one if it has none.
+    pub fn newest(chunks: &dyn Chunks, shard: ShardId) -> Result<Self, ChunkError> {
+        chunks.catalog(shard)?.map_or_else(|| Ok(Self::default()), |file| Self::read(chunks, shard, &file))
+    }
+
     pub fn encode(&self) -> NewChunk {
-        let bytes = postcard::to_extend(self, vec![FORMAT]).expect("writing to memory does not fail");
+        let bytes = if self.cutoff.is_none() {
+            postcard::to_extend(self, vec![FORMAT])
+        } else {
+            postcard::to_extend(&(self.cutoff, self), vec![FORMAT_WITH_CUTOFF])
+        };
+        let bytes = bytes.expect("writing to memory does not fail");
         NewChunk { first: Position(0), last: self.through, bytes }
     }
 
@@ -87,11 +119,47 @@ impl Catalog {
     /// node that was away needs only what it has missed.
     #[must_use]
     pub fn continuing(&self, own: &Self) -> Self {
-        if own.lineage != self.lineage || own.through > self.through {
-            return self.clone();
+        if own.lineage != self.lineage || !(self.cutoff.position..=self.through).contains(&own.through) {
+            let mut catalog = self.clone();
+            catalog.prepend(own);
+            return catalog;
         }
         let segments = own.segments.iter().cloned().chain(self.between(own.through, self.through));
-        Self { segments: segments.collect(), ..*self }
+        Self { segments: segments.collect(), cutoff: own.cutoff, ..*self }
+    }
+
+    /// Whether it has the messages right before a cutoff.
+    pub fn precedes(&self, cutoff: Cutoff) -> bool {
+        self.lineage >= cutoff.lineage
+            && self.cutoff.position < cutoff.position
+            && cutoff.position <= self.through
+    }
+
+    /// Takes over the segments of `older` that precede this catalog, if there are any.
+    pub(crate) fn prepend(&mut self, older: &Self) {
+        if older.precedes(self.cutoff) {
+            self.segments.splice(..0, older.between(older.cutoff.position, self.cutoff.position));
+            self.lower_cutoff(older.cutoff.position);
+        }
+    }
+
+    pub(crate) fn lower_cutoff(&mut self, position: Position) {
+        // As it is after decoding, so that the two are equal.
+        self.cutoff =
+            if position == Position(0) { Cutoff::default() } else { Cutoff { position, ..self.cutoff } };
+    }
+
+    /// The segments that end at a position or before it.
+    pub(crate) fn up_to(&self, position: Position) -> &[Arc<Segment>] {
+        &self.segments[..self.segments.partition_point(|segment| segment.through <= position)]
+    }
+
+    /// Drops the segments up to a cutoff, since other nodes have their messages.
+    pub fn release(&mut self, cutoff: Cutoff) {
+        let count = self.up_to(cutoff.position).len();
+        if let Some(last) = self.segments.drain(..count).next_back() {
+            self.cutoff = Cutoff { position: last.through, ..cutoff };
+        }
     }
 
     /// Segments that stand for the messages after one position, up to another.

@@ -16,7 +16,8 @@ use crate::{
 };
 
 /// Gives `out` the chunks with the messages of a snapshot, and returns their catalog. It may not list all of them: if a
-/// compaction replaces a segment meanwhile, its successor is copied.
+/// compaction replaces a segment meanwhile, its successor is copied. Segments before the node's cutoff come from
+/// another node.
 pub fn export(
     (store, options): (&SegmentStore, Options),
     shard: ShardId,
@@ -25,12 +26,23 @@ pub fn export(
 ) -> io::Result<Catalog> {
     let (mut exported, stored) = (Catalog::default(), snapshot.stored_through());
     let (mut done, mut tries) = (Position(0), 0);
-    'segments: loop {
+    'segments: while done < stored {
         let catalog = store.catalog(shard);
         catalog.check_reaches(shard, stored).map_err(io::Error::other)?;
-        let Some(segment) = catalog.between(done, stored).next().filter(|_| done < stored) else { break };
+        let cutoff = catalog.cutoff.position.min(stored);
+        let source = (done < cutoff).then(|| store.source(shard, (Position(done.0 + 1), cutoff)));
+        let source = source.transpose().map_err(io::Error::other)?;
+        let (catalog, end) = source.as_ref().map_or((&catalog, stored), |source| (&source.catalog, cutoff));
+        let Some(segment) = catalog.between(done, end).next() else {
+            done = end;
+            continue;
+        };
         for file in segment.chunks.iter().map(|chunk| chunk.file) {
-            match store.read_chunk(shard, file) {
+            let read = match &source {
+                Some(source) => store.read_chunk_of(source, shard, file),
+                None => store.read_chunk(shard, file),
+            };
+            match read {
                 Ok(bytes) => out(&NewChunk { first: file.first, last: file.last, bytes })?,
                 Err(error) if tries < TRIES && store.was_replaced(&error).map_err(io::Error::other)? => {
                     tries += 1;

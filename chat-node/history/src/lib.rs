@@ -9,6 +9,8 @@
 //! - Writing: `snapshots.rs` makes snapshots of `pending.rs` states, and runs each `compaction.rs` that `plan.rs` finds
 //!   due; `builder.rs` writes a segment, small ones into `staged.rs`, and `early.rs` the chunks below feature level 5.
 //!   `export.rs` copies segments for a backup.
+//! - Split history: `replicas.rs` is what a node knows of the others. `remote.rs` reads their segments, `copy.rs` copies
+//!   them, and `snapshots/split.rs` decides when a node copies or drops some.
 //!
 //! Nothing here has a thread or a clock: the node and the simulation decide when each step runs.
 
@@ -17,20 +19,24 @@ mod builder;
 mod cache;
 mod catalog;
 mod compaction;
+mod copy;
 mod early;
 mod export;
 mod pending;
 mod plan;
+mod remote;
+mod replicas;
 mod segment;
 mod snapshots;
 mod staged;
 mod store;
 mod verifier;
 
-pub use catalog::Catalog;
+pub use catalog::{Catalog, Cutoff};
 pub use export::export;
 pub use pending::PendingSnapshot;
 pub use plan::Options;
-pub use snapshots::{Replicas, SnapshotWriter};
+pub use replicas::{Duty, NoReplicas, Replicas};
+pub use snapshots::SnapshotWriter;
 pub use store::{HistoryError, MemoryLimits, SegmentStore};
 pub use verifier::Verifier;

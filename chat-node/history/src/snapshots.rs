@@ -14,7 +14,7 @@ use chat_log::{
 };
 use chat_state::{
     channels::{self, history::Retention},
-    ids::{Index, ShardId},
+    ids::{Index, Position, ShardId},
 };
 
 use crate::{
@@ -29,13 +29,11 @@ use crate::{
     store::{HistoryError, SegmentStore},
 };
 
-/// The other nodes that have a copy of the history, at the moment.
-pub type Replicas = Box<dyn Fn() -> Vec<Arc<dyn Chunks>> + Send>;
+mod split;
 
 pub struct SnapshotWriter {
     store: Arc<SegmentStore>,
     options: Options,
-    replicas: Replicas,
     /// For each shard: the last entry in its newest snapshot, and the chunks of that.
     newest: BTreeMap<ShardId, (Index, Vec<ChunkRef>)>,
     drafts: BTreeMap<ShardId, Draft>,
@@ -58,6 +56,7 @@ struct Draft {
     has_result: bool,
     /// One has failed, and is tried again after the next snapshot.
     has_failed: bool,
+    moving: split::Moving,
 }
 
 impl SnapshotWriter {
@@ -66,11 +65,10 @@ impl SnapshotWriter {
         store: Arc<SegmentStore>,
         existing: impl Iterator<Item = &'a Snapshot>,
         options: Options,
-        replicas: Replicas,
     ) -> Self {
         let newest =
             existing.map(|found| (found.meta.shard, (found.meta.index, found.chunks.clone()))).collect();
-        Self { store, options, replicas, newest, drafts: BTreeMap::new(), running: None }
+        Self { store, options, newest, drafts: BTreeMap::new(), running: None }
     }
 
     /// Stores the new messages, and returns the snapshot to save; `None` if there is a newer one. [`Self::saved`] must
@@ -96,6 +94,7 @@ impl SnapshotWriter {
         }
         base.check_reaches(shard, channels.stored_through())?;
         let mut draft = self.take_draft(shard, base, retention);
+        self.follow_duty(shard, &mut draft);
         let written = self.extend(shard, &mut draft, channels);
         draft.chunks.keep(&draft.catalog.files());
         let prepared = written.map(|()| {
@@ -109,6 +108,7 @@ impl SnapshotWriter {
             new.kept_chunks.extend(
                 self.running.iter().filter(|running| running.shard == shard).flat_map(Compaction::files),
             );
+            new.kept_chunks.extend(draft.moving.files());
             new.kept_chunks.sort_unstable();
             new.kept_chunks.dedup();
             draft.chunks.add_to(&mut new);
@@ -151,6 +151,7 @@ impl SnapshotWriter {
             saving: None,
             has_result: false,
             has_failed: false,
+            moving: split::Moving::default(),
         }
     }
 
@@ -228,13 +229,14 @@ impl SnapshotWriter {
     fn next_repair(&self, shard: ShardId, draft: &Draft) -> Option<Compaction> {
         let damaged = self.store.damaged(shard);
         let segment = draft.catalog.segments.iter().find(|segment| is_among(segment, &damaged))?;
-        let mut replicas = (self.replicas)();
+        let mut replicas = self.store.replicas.having(shard, Position(segment.after.0 + 1));
         // One whose own copy is damaged must not be asked every time.
         let first = usize::try_from(draft.base.index.0.checked_rem(replicas.len() as u64)?).unwrap_or(0);
         replicas.rotate_left(first);
         replicas.into_iter().find_map(|replica| {
-            let other = Catalog::read(&*replica, shard, &replica.catalog(shard).ok()??).ok()?;
-            (other.lineage == draft.base.lineage && other.through >= segment.through).then(|| {
+            let other = Catalog::newest(&*replica, shard).ok()?;
+            let has_all = other.cutoff.position <= segment.after && other.through >= segment.through;
+            (other.lineage == draft.base.lineage && has_all).then(|| {
                 tracing::info!(shard = shard.0, "repairing history from another node");
                 let source = (replica, other.between(segment.after, segment.through).collect());
                 Compaction::new(
@@ -259,6 +261,7 @@ impl SnapshotWriter {
         let Some(file) = draft.saving.take() else { return };
         match answer {
             Ok(_) => {
+                draft.moving.saved();
                 self.store.publish(shard, file, draft.catalog.clone());
                 (draft.base, draft.has_result, draft.has_failed) =
                     (draft.catalog.clone().into(), false, false);
@@ -269,6 +272,7 @@ impl SnapshotWriter {
                 self.running.take_if(|running| running.shard == shard);
                 (draft.catalog, draft.has_result, draft.has_failed) =
                     (Catalog::clone(&draft.base), false, true);
+                draft.moving = split::Moving::default();
                 draft.missing = find_missing(&self.store, shard, &draft.base).unwrap_or_default();
             }
         }
@@ -309,7 +313,10 @@ impl SnapshotWriter {
         self.drafts.retain(|shard, draft| {
             !(draft.has_result && draft.saving.is_none() && is_outdated(*shard, draft))
         });
-        let needs_repair = |shard| !self.store.damaged(shard).is_empty() && !(self.replicas)().is_empty();
+        let needs_repair = |shard| {
+            !self.store.damaged(shard).is_empty()
+                && !self.store.replicas.having(shard, Position(u64::MAX)).is_empty()
+        };
         let is_waiting = |shard: &ShardId| {
             let is_idle = self.running.as_ref().is_none_or(|running| running.shard != *shard);
             self.has_result(*shard) || (is_idle && needs_repair(*shard))
@@ -317,9 +324,9 @@ impl SnapshotWriter {
         self.store.shards().filter(is_waiting).collect()
     }
 
-    /// Whether a compaction of the shard has ended, and waits for a snapshot.
+    /// Whether a compaction of the shard has ended, or its history moves, and that waits for a snapshot.
     pub fn has_result(&self, shard: ShardId) -> bool {
-        self.drafts.get(&shard).is_some_and(|draft| draft.has_result)
+        self.drafts.get(&shard).is_some_and(|draft| draft.has_result) || self.move_waits(shard)
     }
 }
 

@@ -20,6 +20,8 @@ use crate::{
     block::{self, Row},
     cache::Cache,
     catalog::Catalog,
+    remote::{Remote, Source},
+    replicas::{NoReplicas, Replicas},
     segment::{Block, Chunk, Segment, Slice, part_of, verify_chunk},
 };
 
@@ -39,6 +41,11 @@ pub enum HistoryError {
          {seen}: the store has lost it. The node restarts with the store's current data"
     )]
     Lost { shard: ShardId, found: Position, seen: Position },
+    /// The next attempt asks another node.
+    #[error("cannot read the older history of shard {shard} from another node: {reason}")]
+    Replica { shard: ShardId, reason: String },
+    #[error("this node does not store the older history of shard {shard}, and cannot get it: {reason}")]
+    NoReplica { shard: ShardId, reason: String },
 }
 
 impl HistoryError {
@@ -65,7 +72,9 @@ pub struct MemoryLimits {
 
 pub struct SegmentStore {
     pub(crate) chunks: Arc<dyn Chunks>,
+    pub(crate) replicas: Arc<dyn Replicas>,
     shards: BTreeMap<ShardId, Mutex<Shard>>,
+    remotes: BTreeMap<ShardId, Remote>,
     pub(crate) recent_bytes_per_shard: u64,
     indexes: Cache<(ShardId, ChunkRef), Vec<Block>>,
     blocks: Cache<(ShardId, ChunkRef, u64), Vec<Row>>,
@@ -93,6 +102,8 @@ impl SegmentStore {
         Self {
             chunks,
             shards: (1..=shards).map(|shard| (ShardId(shard), Mutex::default())).collect(),
+            replicas: Arc::new(NoReplicas),
+            remotes: (1..=shards).map(|shard| (ShardId(shard), Remote::default())).collect(),
             recent_bytes_per_shard: limits.recent_bytes / u64::from(shards),
             indexes: Cache::new(limits.cache_bytes / 4),
             blocks: Cache::new(limits.cache_bytes / 4 * 3),
@@ -115,6 +126,12 @@ impl SegmentStore {
             store.publish(shard, *file, catalog.map_err(HistoryError::of(shard, *file))?);
         }
         Ok(store)
+    }
+
+    /// For a node of a room in which each has its own segments.
+    #[must_use]
+    pub fn with_replicas(self, replicas: Arc<dyn Replicas>) -> Self {
+        Self { replicas, ..self }
     }
 
     fn shard(&self, shard: ShardId) -> MutexGuard<'_, Shard> {
@@ -171,9 +188,12 @@ impl SegmentStore {
         }
     }
 
-    /// Whether a read has failed only because a compaction has replaced its chunk. Otherwise notes the damage.
+    /// Whether a read has failed only because a compaction has replaced its chunk, or on another node. Otherwise notes
+    /// the damage.
     pub(crate) fn was_replaced(&self, error: &HistoryError) -> Result<bool, HistoryError> {
-        let HistoryError::Chunk { shard, file, error: cause } = error else { return Ok(false) };
+        let HistoryError::Chunk { shard, file, error: cause } = error else {
+            return Ok(matches!(error, HistoryError::Replica { .. }));
+        };
         let catalog = if *cause == ChunkError::Missing { self.reload(*shard)? } else { self.catalog(*shard) };
         let mut chunks = catalog.segments.iter().flat_map(|segment| &segment.chunks);
         let Some(Chunk { extent, .. }) = chunks.find(|chunk| chunk.file == *file) else { return Ok(true) };
@@ -208,6 +228,27 @@ impl SegmentStore {
         Ok(bytes)
     }
 
+    /// Another node that has the messages from one position up to another.
+    pub(crate) fn source(
+        &self,
+        shard: ShardId,
+        positions: (Position, Position),
+    ) -> Result<Source, HistoryError> {
+        self.remotes[&shard].source(&*self.replicas, shard, positions)
+    }
+
+    /// Reads and verifies a whole chunk of another node.
+    pub(crate) fn read_chunk_of(
+        &self,
+        source: &Source,
+        shard: ShardId,
+        file: ChunkRef,
+    ) -> Result<Vec<u8>, HistoryError> {
+        let bytes =
+            source.chunks.read(shard, &file, 0..file.bytes).and_then(|bytes| verify_chunk(&file, bytes));
+        bytes.map_err(|error| self.remotes[&shard].failed(source, shard, &error))
+    }
+
     /// Loads the newest chunks that are not in memory yet, as far as they can be read now.
     pub fn keep_recent(&self) {
         for shard in self.shards() {
@@ -231,29 +272,42 @@ impl SegmentStore {
         }
     }
 
-    fn read(&self, shard: ShardId, file: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
+    fn read(
+        &self,
+        from: &dyn Chunks,
+        shard: ShardId,
+        file: &ChunkRef,
+        range: Range<u64>,
+    ) -> Result<Vec<u8>, ChunkError> {
         let recent = self.shard(shard).recent.get(file).cloned();
         match recent {
             Some(bytes) => Ok(part_of(&bytes, 0, range).to_vec()),
-            None => self.chunks.read(shard, file, range),
+            None => from.read(shard, file, range),
         }
     }
 
     fn index(
         &self,
+        from: &dyn Chunks,
         shard: ShardId,
         Chunk { file, index, .. }: &Chunk,
     ) -> Result<Arc<Vec<Block>>, ChunkError> {
         self.indexes.get((shard, *file), || {
-            let blocks = index.decode_index(&self.read(shard, file, index.range())?)?;
+            let blocks = index.decode_index(&self.read(from, shard, file, index.range())?)?;
             let bytes = blocks.capacity() * size_of::<Block>();
             Ok((blocks, bytes))
         })
     }
 
-    fn block(&self, shard: ShardId, file: &ChunkRef, slice: Slice) -> Result<Arc<Vec<Row>>, ChunkError> {
+    fn block(
+        &self,
+        from: &dyn Chunks,
+        shard: ShardId,
+        file: &ChunkRef,
+        slice: Slice,
+    ) -> Result<Arc<Vec<Row>>, ChunkError> {
         self.blocks.get((shard, *file, slice.range().start), || {
-            let rows = slice.decode_block(shard, &self.read(shard, file, slice.range())?)?;
+            let rows = slice.decode_block(shard, &self.read(from, shard, file, slice.range())?)?;
             let bytes = rows.iter().map(|(_, record)| ROW_BYTES + block::size(record)).sum();
             Ok((rows, bytes))
         })
@@ -261,19 +315,78 @@ impl SegmentStore {
 
     fn scan_chunk(
         &self,
+        from: &dyn Chunks,
         scan: &Scan,
         chunk: &Chunk,
         mut visit: impl FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, ChunkError> {
-        let index = self.index(scan.shard, chunk)?;
+        let index = self.index(from, scan.shard, chunk)?;
         for block in in_order(&index, scan.direction).filter(|block| block.extent.may_have(scan)) {
-            let rows = self.block(scan.shard, &chunk.file, block.slice)?;
+            let rows = self.block(from, scan.shard, &chunk.file, block.slice)?;
             let own = in_order(&rows, scan.direction).filter(|(key, _)| *key == scan.key);
             if own.map(|(_, record)| record).try_for_each(&mut visit).is_break() {
                 return Ok(ControlFlow::Break(()));
             }
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    /// Visits the messages of a node's segments up to the position `last`.
+    fn scan_segments(
+        &self,
+        Source { chunks, catalog }: &Source,
+        (scan, last): (&Scan, Position),
+        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, HistoryError> {
+        for segment in in_order(&catalog.segments, scan.direction).filter(|segment| segment.after < last) {
+            if !scan.spans.iter().any(|span| *span.end() > segment.after && *span.start() <= segment.through)
+            {
+                continue;
+            }
+            for chunk in in_order(&segment.chunks, scan.direction).filter(|chunk| chunk.extent.may_have(scan))
+            {
+                let own = |record: &Record| {
+                    if segment.has(record.at) && record.at <= last {
+                        visit(record)
+                    } else {
+                        ControlFlow::Continue(())
+                    }
+                };
+                let scanned = self.scan_chunk(&**chunks, scan, chunk, own);
+                #[cfg(feature = "mutations")]
+                if scanned.is_err()
+                    && chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ReadErrorEndsPage)
+                {
+                    return Ok(ControlFlow::Break(()));
+                }
+                if scanned.map_err(HistoryError::of(scan.shard, chunk.file))?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Visits the messages up to this node's cutoff, on another node.
+    fn scan_remote(
+        &self,
+        (scan, cutoff): (&Scan, Position),
+        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, HistoryError> {
+        let Some(first) = scan.first_position().filter(|first| *first <= cutoff) else {
+            return Ok(ControlFlow::Continue(()));
+        };
+        let scanned = self.source(scan.shard, (first, cutoff)).and_then(|source| {
+            let scanned = self.scan_segments(&source, (scan, cutoff), visit);
+            scanned.map_err(|error| self.remotes[&scan.shard].failed(&source, scan.shard, &error))
+        });
+        #[cfg(feature = "mutations")]
+        if scanned.is_err()
+            && chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::VoterErrorEndsPage)
+        {
+            return Ok(ControlFlow::Break(()));
+        }
+        scanned
     }
 }
 
@@ -285,31 +398,18 @@ impl Segments for SegmentStore {
         scan: &Scan,
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<(), HistoryError> {
-        let (shard, catalog) = (scan.shard, self.catalog(scan.shard));
-        catalog.check_reaches(shard, scan.spans.last().map_or(Position(0), |span| *span.end()))?;
-        for segment in in_order(&catalog.segments, scan.direction) {
-            if !scan.spans.iter().any(|span| *span.end() > segment.after && *span.start() <= segment.through)
-            {
-                continue;
+        let own = Source { chunks: Arc::clone(&self.chunks), catalog: self.catalog(scan.shard) };
+        own.catalog.check_reaches(scan.shard, scan.spans.last().map_or(Position(0), |span| *span.end()))?;
+        let (older, newer) = ((scan, own.catalog.cutoff.position), (scan, Position(u64::MAX)));
+        match scan.direction {
+            Direction::Forward if self.scan_remote(older, visit)?.is_continue() => {
+                self.scan_segments(&own, newer, visit).map(drop)
             }
-            for chunk in in_order(&segment.chunks, scan.direction).filter(|chunk| chunk.extent.may_have(scan))
-            {
-                let own = |record: &Record| {
-                    if segment.has(record.at) { visit(record) } else { ControlFlow::Continue(()) }
-                };
-                let scanned = self.scan_chunk(scan, chunk, own);
-                #[cfg(feature = "mutations")]
-                if scanned.is_err()
-                    && chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ReadErrorEndsPage)
-                {
-                    return Ok(());
-                }
-                if scanned.map_err(HistoryError::of(shard, chunk.file))?.is_break() {
-                    return Ok(());
-                }
+            Direction::Backward if self.scan_segments(&own, newer, visit)?.is_continue() => {
+                self.scan_remote(older, visit).map(drop)
             }
+            Direction::Forward | Direction::Backward => Ok(()),
         }
-        Ok(())
     }
 }
 

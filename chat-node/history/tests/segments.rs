@@ -2,6 +2,7 @@
 
 #[path = "../../state/tests/room/mod.rs"]
 mod room;
+mod split;
 
 use std::{
     collections::BTreeSet,
@@ -45,17 +46,18 @@ struct Node {
     snapshots: SnapshotStore,
     store: Arc<SegmentStore>,
     writer: SnapshotWriter,
+    replicas: Arc<split::Others>,
 }
 
 impl Node {
     fn on(disk: &MemoryDisk, other: Option<&Self>) -> Self {
         let snapshots = SnapshotStore::new(Arc::new(disk.clone()));
         let limits = MemoryLimits { cache_bytes: 0, recent_bytes: 0 };
-        let store = Arc::new(SegmentStore::new(Arc::new(snapshots.clone()), 1, limits));
-        let other = other.map(|other| Arc::new(other.snapshots.clone()) as Arc<dyn Chunks>);
-        let replicas = Box::new(move || other.iter().cloned().collect());
-        let writer = SnapshotWriter::new(Arc::clone(&store), [].into_iter(), OPTIONS, replicas);
-        Self { disk: disk.clone(), snapshots, store, writer }
+        let replicas = Arc::new(split::Others::of(other));
+        let store = SegmentStore::new(Arc::new(snapshots.clone()), 1, limits);
+        let store = Arc::new(store.with_replicas(Arc::<split::Others>::clone(&replicas)));
+        let writer = SnapshotWriter::new(Arc::clone(&store), [].into_iter(), OPTIONS);
+        Self { disk: disk.clone(), snapshots, store, writer, replicas }
     }
 
     fn new() -> Self {
@@ -171,10 +173,14 @@ fn every_page_is_that_of_the_plain_list() {
     team.talk(20);
     assert!(team.room.one().tail_bytes() < 5_000, "older messages have left memory");
     assert!((2..25).contains(&node.store.catalog(SHARD).segment_count()), "segments are merged");
+    assert_every_page(&team, &node);
+}
+
+fn assert_every_page(team: &Team, node: &Node) {
     for channel in team.channels {
         let said: Vec<_> = team.said.iter().filter(|said| said.0 == channel).collect();
         let texts = |range: std::ops::Range<usize>| said[range].iter().map(|said| said.3.clone()).collect();
-        let (len, page) = (said.len(), |page| team.page(&node, channel, page, 9));
+        let (len, page) = (said.len(), |page| team.page(node, channel, page, 9));
         for at in (0..len).step_by(3) {
             let far = (at * 7) % len;
             let by_id = |n: usize| Anchor::Message { source: SHARD, position: said[n].1 };
@@ -304,7 +310,7 @@ fn the_newest_messages_of_every_channel_outlast_the_store_whatever_was_merged() 
     let flaky = Flaky(node.snapshots.clone(), Box::new(move |_| away.load(Ordering::Relaxed)));
     let limits = MemoryLimits { cache_bytes: 0, recent_bytes: 12_000 };
     node.store = Arc::new(SegmentStore::new(Arc::new(flaky), 1, limits));
-    node.writer = SnapshotWriter::new(Arc::clone(&node.store), [].into_iter(), OPTIONS, Box::new(Vec::new));
+    node.writer = SnapshotWriter::new(Arc::clone(&node.store), [].into_iter(), OPTIONS);
     for round in 0..100 {
         team.talk(45);
         assert!(team.sweep(&mut node, 1_000));

@@ -21,6 +21,7 @@ use crate::{
 
 mod chunks;
 mod format;
+mod imports;
 
 pub use format::{
     START_BYTES as SNAPSHOT_START_BYTES, catalog_of, decode as decode_snapshot, encode as encode_snapshot,
@@ -147,6 +148,8 @@ pub enum SnapshotError {
     MissingIdentity { file: String },
     #[error("cannot save a snapshot to the store at {place}: {reason}")]
     Store { place: String, reason: String },
+    #[error("the snapshot drops history of shard {shard} that this node has to keep after all")]
+    DropsNeededHistory { shard: ShardId },
     #[error("too many snapshots are waiting to be stored: the disk is too slow")]
     Busy,
     #[error("the log has stopped")]
@@ -411,7 +414,7 @@ impl SnapshotStore {
     }
 
     /// Of the `files` from before a new snapshot with these chunks: removes old snapshots, and the chunks that neither
-    /// the kept ones nor an expected one refers to.
+    /// the kept ones, an expected one nor an import refers to.
     fn remove_unneeded(
         &self,
         shard: ShardId,
@@ -425,7 +428,8 @@ impl SnapshotStore {
             self.remove(&format::snapshot_name(shard, *index))?;
         }
         let mut referenced = chunks.to_vec();
-        for file in kept.iter().map(|index| format::snapshot_name(shard, *index)) {
+        let import = Some(format::import_name(shard)).filter(|name| files.contains_key(name));
+        for file in kept.iter().map(|index| format::snapshot_name(shard, *index)).chain(import) {
             let read = |bytes: u64| self.read_range(&file, 0..bytes.min(files[&file])).ok();
             // A snapshot that cannot be decoded might refer to any chunk, so none is removed.
             let Some(listed) = format::chunks_of(read) else { return Ok(()) };

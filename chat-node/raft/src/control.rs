@@ -10,12 +10,13 @@ use std::{
 use chat_log::identity::ClusterId;
 use chat_state::ids::{Index, MemberId};
 use contract::status::{self, Cluster, Membership};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     admin::{AdminError, AdminOutcome, BootstrapRequest, hex},
     leader_client,
     node::Node,
+    split_history::SplitOptions,
 };
 
 /// Time to transfer the leadership of all groups.
@@ -26,6 +27,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Control {
     stage: Arc<Mutex<Stage>>,
     bootstrap_requests: mpsc::Sender<BootstrapRequest>,
+    pub(crate) split: watch::Sender<SplitOptions>,
 }
 
 enum Stage {
@@ -41,7 +43,14 @@ enum Stage {
 impl Control {
     pub fn new() -> (Self, mpsc::Receiver<BootstrapRequest>) {
         let (bootstrap_requests, receiver) = mpsc::channel(1);
-        (Self { stage: Arc::new(Mutex::new(Stage::Opening)), bootstrap_requests }, receiver)
+        (
+            Self {
+                stage: Arc::new(Mutex::new(Stage::Opening)),
+                bootstrap_requests,
+                split: watch::Sender::default(),
+            },
+            receiver,
+        )
     }
 
     fn stage(&self) -> MutexGuard<'_, Stage> {
@@ -164,6 +173,10 @@ impl Control {
         }
     }
 
+    pub fn set_split_options(&self, options: SplitOptions) {
+        self.split.send_replace(options);
+    }
+
     /// The cluster section of the node's status.
     pub fn cluster(&self) -> Cluster {
         let node = match &*self.stage() {
@@ -203,6 +216,7 @@ impl Control {
                 .collect(),
             tolerate: node.tolerated_failures(),
             loss: node.loss().map(Box::new),
+            history: node.stored_history().map(Box::new),
         }
     }
 }

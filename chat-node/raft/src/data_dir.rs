@@ -10,7 +10,7 @@ use chat_log::{
     data_files::is_data,
     disk::{DirectoryLock, Disk},
     identity::{ClusterId, Identity, IdentityError},
-    snapshot::{Snapshot, SnapshotError, SnapshotStore},
+    snapshot::{ChunkRef, Snapshot, SnapshotError, SnapshotStore},
     wal::{AppendError, Batch, Expect, Kind, RecoveryReport, Space, Wal, WalError, WalOptions},
 };
 use chat_state::ids::ShardId;
@@ -95,15 +95,16 @@ pub enum DataDirError {
 /// removal continues.
 const CLEARING: &str = "clearing";
 
-fn finish_clearing(disk: &dyn Disk) -> io::Result<()> {
+fn finish_clearing(disk: &Arc<dyn Disk>) -> io::Result<()> {
     let files = disk.list()?;
     if !files.iter().any(|file| file.name == CLEARING) {
         return Ok(());
     }
-    for file in files.iter().filter(|file| is_data(&file.name)) {
+    let imported = SnapshotStore::new(Arc::clone(disk)).imported_files().map_err(io::Error::other)?;
+    for file in files.iter().filter(|file| is_data(&file.name) && !imported.contains(&file.name)) {
         disk.remove(&file.name)?;
     }
-    Identity::remove(disk)?;
+    Identity::remove(&**disk)?;
     disk.remove(CLEARING)?;
     disk.sync_dir()
 }
@@ -118,7 +119,7 @@ impl DataDir {
             _ => DataDirError::Lock { place: place.clone(), source },
         })?;
         wanted.check()?;
-        finish_clearing(&*disk).map_err(|source| DataDirError::Clear { place: place.clone(), source })?;
+        finish_clearing(&disk).map_err(|source| DataDirError::Clear { place: place.clone(), source })?;
         let (identity, expect) = match Identity::read(&*disk)? {
             Some(found) => {
                 found.check_against(wanted, &*disk)?;
@@ -254,12 +255,28 @@ impl DataDir {
         let clear = || {
             disk.create(CLEARING)?;
             disk.sync_dir()?;
-            finish_clearing(&*disk)
+            finish_clearing(&disk)
         };
         clear().map_err(|source| DataDirError::Clear { place, source })?;
         tracing::info!(member = %identity.member, "removed the data of a member that had left the room");
         drop(lock);
         Ok(())
+    }
+
+    /// Like [`Self::clear`], but the history stays as imports: after an unsafe recovery no other disk may have it.
+    pub fn clear_except_history(self) -> Result<(), DataDirError> {
+        for (Snapshot { meta, chunks, .. }, _) in self.snapshots.iter().flatten() {
+            let earlier = self.store.import(meta.shard).unwrap_or_default();
+            // An import that is complete and has not ended has older history than the snapshot.
+            let has_import = !earlier.is_empty() && self.store.absent(meta.shard, &earlier)?.is_empty();
+            if chunks.first().is_some_and(ChunkRef::is_catalog) && !has_import {
+                let absent = self.store.absent(meta.shard, chunks)?;
+                let present: Vec<_> =
+                    chunks.iter().copied().filter(|chunk| !absent.contains(chunk)).collect();
+                self.store.begin_import(meta, &present)?;
+            }
+        }
+        self.clear()
     }
 
     fn write(&mut self, batch: &mut Batch, space: Space) -> Result<(), DataDirError> {

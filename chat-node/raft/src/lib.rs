@@ -19,6 +19,7 @@
 //!   [`fast_election`] replaces a leader whose process died, `leader_changes` records elections,
 //!   `room_clock` compares the clocks of the members,
 //!   `acknowledged` keeps a member that forgot entries from voting.
+//!   [`split_history`] decides which members store the history of a shard, and lets them read each other's.
 //!   [`unsafe_recovery`] continues a room after most disks of a shard are lost.
 //! - Interface: [`store`] is what the rest of the program appends to and reads from, [`control`]
 //!   serves admin requests and the status. [`open`] turns a data directory into a running member of
@@ -55,11 +56,11 @@ pub mod peers;
 pub mod placement;
 mod purge;
 pub mod record;
-pub mod repair;
 pub mod request_handler;
 mod room_clock;
 pub mod runtime;
 pub mod snapshot_transfer;
+pub mod split_history;
 pub mod state_machine;
 pub mod store;
 pub mod threads;

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use chat_history::Cutoff;
 use chat_log::{
     identity::ClusterId,
     snapshot::{ChunkRef, SnapshotMeta as ShardMeta},
@@ -50,10 +51,15 @@ pub enum Request {
     Clock,
     /// The end of each log that the sender has acknowledged to this node.
     Acknowledged,
-    /// For a repair: the catalog of this node's newest snapshot of a shard.
+    /// The catalog of this node's newest snapshot of a shard.
     Catalog(u16),
-    /// The same: bytes of a chunk, from the first offset up to the second.
+    /// Bytes of a chunk, from the first offset up to the second.
     ReadChunk(u16, ChunkRef, u64, u64),
+    /// The history that this node stores, after it has taken the directives for the shards that the sender leads.
+    Holdings {
+        is_split: bool,
+        directives: Vec<Directive>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -97,6 +103,45 @@ pub enum Answer {
     },
     Catalog(Option<ChunkRef>),
     ChunkBytes(Bytes),
+    Holdings(Holdings),
+}
+
+/// The decision of a shard's leader about the history on one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Directive {
+    pub shard: u16,
+    /// The leader's term, and a number that rises whenever other members are to keep the history.
+    pub version: (u64, u64),
+    pub role: Role,
+    /// The voters have the history up to here in segments.
+    pub mark: Cutoff,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    /// The member is to be a voter.
+    Keep,
+    /// The room may still need what the member has.
+    Hold,
+    Release,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holdings {
+    pub free_bytes: u64,
+    /// One per shard, the directory's first.
+    pub shards: Vec<Holding>,
+}
+
+/// The durable segments of one shard on one member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holding {
+    pub cutoff: Cutoff,
+    /// Their end, which is the highest cutoff that they allow on other members.
+    pub end: Cutoff,
+    pub bytes: u64,
+    /// Version of the directive that the member follows.
+    pub follows: (u64, u64),
 }
 
 /// The end of a log. Of two logs of a shard, the one with the greater end may hold acknowledged

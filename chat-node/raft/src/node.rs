@@ -21,7 +21,10 @@ use openraft::{
     errors::Fatal,
     metrics::RaftMetrics,
 };
-use tokio::{sync::Notify, time};
+use tokio::{
+    sync::{Notify, watch},
+    time,
+};
 
 use crate::{
     acknowledged::Acknowledged,
@@ -36,6 +39,7 @@ use crate::{
     purge::Purges,
     room_clock::RoomClock,
     snapshot_transfer::SnapshotReceiver,
+    split_history::{self, SplitOptions},
     state_machine::{LastIncluded, StateMachine},
     threads::{self, Threads},
     timer::{GroupTimer, Timer},
@@ -90,6 +94,7 @@ pub struct Settings {
     pub threads: Arc<dyn Threads>,
     /// No entries are kept for a member that lacks more, in all shards together: they are in memory.
     pub lag_limit_bytes: usize,
+    pub split: watch::Receiver<SplitOptions>,
 }
 
 pub struct Node {
@@ -110,6 +115,7 @@ pub struct Node {
     snapshot_receivers: Vec<Arc<tokio::sync::Mutex<SnapshotReceiver>>>,
     failure_detector: Mutex<MemberFailureDetector>,
     tolerated_failures: Mutex<Option<u16>>,
+    pub(crate) history: Arc<Mutex<split_history::State>>,
     pub(crate) unsafe_recovery: UnsafeRecovery,
     pub(crate) room_clock: RoomClock,
     pub(crate) acknowledged: Acknowledged,
@@ -135,6 +141,7 @@ impl Node {
         let (me, store) = (data_dir.identity.member, data_dir.store.clone());
         let unsafe_recovery = UnsafeRecovery::new(data_dir.identity.clone(), Arc::clone(data_dir.disk()));
         let (opened, found) = data_dir.into_parts();
+        let history = split_history::State::read(&store, me, found.len(), settings.split.borrow().is_on)?;
         let journal = JournalWriter::start(opened, &*settings.threads, Arc::clone(&settings.clock), on_fatal)
             .map_err(|error| format!("cannot start the storage thread: {error}"))?;
         let journal = Arc::new(journal);
@@ -172,6 +179,7 @@ impl Node {
             announced: Mutex::default(),
             failure_detector: Mutex::default(),
             tolerated_failures: Mutex::default(),
+            history: Arc::new(Mutex::new(history)),
             unsafe_recovery,
             room_clock: RoomClock::default(),
             timer: Timer::new(),
@@ -206,6 +214,12 @@ impl Node {
 
     pub(crate) fn set_tolerated_failures(&self, failures: u16) {
         *self.tolerated_failures.lock().expect("no thread panics while it holds the number") = Some(failures);
+    }
+
+    pub(crate) fn history(&self) -> MutexGuard<'_, split_history::State> {
+        let mut state = self.history.lock().expect("no thread panics while it holds the holdings");
+        state.now = self.now();
+        state
     }
 
     pub(crate) fn announced(&self) -> MutexGuard<'_, BTreeMap<u64, Announced>> {
@@ -427,7 +441,7 @@ impl Group {
 
     /// The voter sets of the group: two while a change of voters is in progress, else one.
     pub(crate) fn joint_config(&self) -> Vec<BTreeSet<u64>> {
-        self.membership().get_joint_config().clone()
+        self.raft.metrics().borrow_watched().membership_config.membership().get_joint_config().clone()
     }
 
     /// The members that have confirmed recently that they have all or nearly all of the group's

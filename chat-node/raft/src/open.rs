@@ -2,7 +2,6 @@
 //! rejoins after a restart. Returns once this node has caught up with the other members.
 
 use std::{
-    collections::BTreeSet,
     io,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -21,9 +20,10 @@ use chat_log::{
     wal::WalOptions,
 };
 use chat_state::ids::{Lineage, MemberId};
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use tokio::{runtime::Runtime, sync::mpsc, task::JoinSet, time};
 
+use self::announcer::{Announcer, JoinError, request_join};
 use crate::{
     acknowledged::track_acknowledged,
     admin::BootstrapRequest,
@@ -35,10 +35,11 @@ use crate::{
     fast_election::run_fast_elections,
     leader_changes::record_leader_changes,
     leader_client,
-    messages::{Announcement, Answer, Refusal, Request, Welcome, decode, encode},
+    messages::{Announcement, Answer, encode},
     node::{Node, Settings},
-    peers::{self, CallError, Listener, Net, PeerIdentity, PeerOptions, Peers, Tls},
+    peers::{self, Listener, Net, PeerIdentity, PeerOptions, Peers, Tls},
     room_clock::compare_clocks,
+    split_history::exchange_holdings,
     store::RaftStore,
     threads::{self, Threads},
     timer::run_timer,
@@ -47,15 +48,10 @@ use crate::{
     voter_rebalancing::rebalance_voters,
 };
 
+mod announcer;
+
 /// Delay between attempts to join, and between checks whether this node has caught up.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Longest time for which a starting node waits for the room to record its new address.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
-const RECORD_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval at which a member announces its address to the room.
-const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
-/// Time for a node to answer a request to join.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a data directory that another process has locked.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a removed member waits before it joins as a new one. Meanwhile the node may be stopped
@@ -116,6 +112,8 @@ enum Interrupted {
     Removed,
     /// An unsafe recovery was persisted and takes effect with the next start.
     UnsafeRecovery,
+    /// Another member has continued the room by an unsafe recovery, and may lack history that this one has.
+    Superseded,
     Error(OpenError),
 }
 
@@ -185,6 +183,12 @@ async fn open_member(
             Ok(opened) => return Ok(opened),
             Err(Interrupted::Error(error)) => return Err(error),
             Err(Interrupted::UnsafeRecovery) => {}
+            Err(Interrupted::Superseded) => {
+                tracing::warn!(
+                    "another member has rescued the room: this node joins it, and brings its history along"
+                );
+                startup.open_data_dir().await?.clear_except_history()?;
+            }
             Err(Interrupted::Removed) => {
                 control.set_removed();
                 on_wait(format!(
@@ -281,6 +285,7 @@ impl Startup<'_> {
             clock: Arc::clone(&self.environment.clock),
             threads: Arc::clone(&self.environment.threads),
             lag_limit_bytes: self.options.lag_limit_bytes,
+            split: self.control.split.subscribe(),
         };
         let on_fatal = Arc::clone(&self.environment.on_fatal);
         let on_fatal: OnFatal = Box::new(move |reason: &str| report_fatal(&on_fatal, reason));
@@ -388,6 +393,7 @@ impl Startup<'_> {
         let mut tasks = JoinSet::new();
         tasks.spawn(run_timer(Arc::clone(node)));
         tasks.spawn(rebalance_voters(Arc::clone(node)));
+        tasks.spawn(exchange_holdings(Arc::clone(node)));
         tasks.spawn(run_fast_elections(Arc::downgrade(node)));
         tasks.spawn(record_leader_changes(Arc::clone(node)));
         tasks.spawn(compare_clocks(Arc::clone(node)));
@@ -403,6 +409,13 @@ impl Startup<'_> {
                 return Err(Interrupted::Removed);
             }
             if let Some(reason) = node.peers.superseded() {
+                if node.history().is_in_use() {
+                    announcer.contact_all_peers().await;
+                    // Any other node may have the disk of an earlier room with the same name.
+                    if node.members().into_keys().any(|id| node.peers.is_superseded_by(MemberId(id))) {
+                        return Err(Interrupted::Superseded);
+                    }
+                }
                 (self.on_wait)(reason.to_owned());
                 time::sleep(RETRY_INTERVAL).await;
                 continue;
@@ -454,153 +467,5 @@ pub fn report_fatal(on_fatal: &Mutex<Option<OnFatal>>, reason: &str) {
     let on_fatal = on_fatal.lock().unwrap_or_else(PoisonError::into_inner).take();
     if let Some(on_fatal) = on_fatal {
         on_fatal(reason);
-    }
-}
-
-/// Why no node admitted this one.
-enum JoinError {
-    Removed,
-    /// The reason that a node gave; empty if none did.
-    NotAdmitted(String),
-}
-
-/// Asks the nodes at all addresses until one admits this node.
-async fn request_join(
-    peers: &Peers,
-    addresses: &[String],
-    announcement: &Announcement,
-) -> Result<Welcome, JoinError> {
-    let request = encode(&Request::Announce(announcement.clone()));
-    let mut last_error = String::new();
-    for address in addresses {
-        let mut address = address.clone();
-        // A node that is not the leader names the leader's address, which may be outdated.
-        for _ in 0..3 {
-            let answer = match peers.ask(&address, request.clone(), ANSWER_TIMEOUT).await {
-                Ok((_, body)) => decode::<Answer>(&body).unwrap_or_else(Answer::Failed),
-                Err(CallError::Unreachable(_)) => break,
-                Err(error) => Answer::Failed(error.to_string()),
-            };
-            match answer {
-                Answer::Welcome(welcome) => return Ok(welcome),
-                Answer::Refused(Refusal::Removed) => return Err(JoinError::Removed),
-                Answer::Redirect(leader) => address = leader,
-                Answer::Refused(Refusal::Other(reason)) | Answer::Failed(reason) => {
-                    last_error = reason;
-                    break;
-                }
-                other => {
-                    last_error = format!("unexpected answer: {other:?}");
-                    break;
-                }
-            }
-        }
-    }
-    Err(JoinError::NotAdmitted(last_error))
-}
-
-/// Announces this node's description, so that the room's membership stays up to date.
-struct Announcer {
-    node: Arc<Node>,
-    peers: Vec<String>,
-}
-
-impl Announcer {
-    async fn announce(&self) -> Result<(), JoinError> {
-        let node = &self.node;
-        let announcement = Announcement {
-            node: node.settings.node.clone(),
-            shards: u16::try_from(node.groups.len() - 1).unwrap_or(u16::MAX),
-            cluster: Some(node.cluster.0),
-            has_log: node.groups.iter().any(|group| group.metrics().last_log_index.is_some()),
-        };
-        if node.directory().leads(node.me.0) {
-            return Ok(());
-        }
-        let welcome = match self.announce_to_leader(&announcement).await {
-            Some(welcome) => welcome,
-            None => request_join(&node.peers, &self.addresses(), &announcement).await?,
-        };
-        if !node.directory().leads(node.me.0) {
-            node.failure_detector().follow_leader(welcome.live_members);
-        }
-        for (id, member) in welcome.members {
-            if id != node.me.0 {
-                node.peers.set_addresses(MemberId(id), vec![member.address]);
-            }
-        }
-        Ok(())
-    }
-
-    /// Uses the connection to the directory's leader, which saves a lookup and a handshake each time.
-    async fn announce_to_leader(&self, announcement: &Announcement) -> Option<Welcome> {
-        let leader = self.node.directory().leader().filter(|leader| *leader != self.node.me.0)?;
-        let request = encode(&Request::Announce(announcement.clone()));
-        match decode(&self.node.peers.call(MemberId(leader), request, RETRY_INTERVAL).await.ok()?) {
-            Ok(Answer::Welcome(welcome)) => Some(welcome),
-            _ => None,
-        }
-    }
-
-    /// Waits until the room has this node's address. The next node of a rollout stops when this one serves; if both
-    /// had moved unrecorded, only the leader would know where they are.
-    async fn wait_until_recorded(&self) {
-        let is_recorded = || {
-            let metrics = self.node.directory().metrics();
-            let stored = &metrics.membership_config;
-            let own = stored.get_node(&self.node.me.0);
-            own.is_none_or(|own| own.address == self.node.settings.node.address)
-        };
-        let announcing = async {
-            while !is_recorded() {
-                // The room may have had no leader at the first announcement. A refusal is handled by the next one.
-                let _ = self.announce().await;
-                time::sleep(RECORD_INTERVAL).await;
-            }
-        };
-        // A room whose disks are full records nothing, and its history is still to be read.
-        let _ = time::timeout(RECORD_TIMEOUT, announcing).await;
-    }
-
-    /// Addresses where a node of the room may be.
-    fn addresses(&self) -> Vec<String> {
-        let mut addresses: Vec<_> = self.node.members().into_values().map(|member| member.address).collect();
-        addresses.retain(|address| *address != self.node.settings.node.address);
-        addresses.extend(self.peers.iter().cloned());
-        addresses
-    }
-
-    /// Contacts every known address once.
-    async fn contact_all_peers(&self) {
-        let addresses: BTreeSet<_> = self.addresses().into_iter().collect();
-        let ask = |address: String| async move {
-            // Only the handshake matters: it shows which cluster the other node belongs to.
-            let _ = self.node.peers.ask(&address, encode(&Request::LogEnds), ANSWER_TIMEOUT).await;
-        };
-        join_all(addresses.into_iter().map(ask)).await;
-    }
-
-    /// Announces this node for as long as it serves. Returns why it has to stop.
-    async fn run(self) -> String {
-        loop {
-            self.node.timer.every(ANNOUNCE_INTERVAL).await;
-            if let Some(reason) = self.node.failed_group() {
-                return reason;
-            }
-            if self.node.unsafe_recovery.is_persisted() {
-                return "unsafe recovery from this member was requested: the node restarts to carry it out"
-                    .to_owned();
-            }
-            if let Some(reason) = self.node.peers.superseded() {
-                // Stop even if the members of the abandoned cluster have a majority and serve:
-                // there is only one room.
-                return reason.to_owned();
-            }
-            self.node.update_peer_addresses();
-            match self.announce().await {
-                Err(JoinError::Removed) => return "this member was removed from the room".to_owned(),
-                Ok(()) | Err(JoinError::NotAdmitted(_)) => {}
-            }
-        }
     }
 }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use chat_history::Cutoff;
 use chat_state::ids::{Index, MemberId, ShardId};
 use openraft::{
     ChangeMembers, Instant as _, ReadPolicy,
@@ -21,6 +22,7 @@ use crate::{
     },
     node::{Announced, Group, Node},
     runtime::Instant,
+    snapshot_transfer::catalog_of,
     state_machine::{LastIncluded, StoredSnapshot},
     types::{Batch, SnapshotMeta, TypeConfig, Vote},
 };
@@ -108,10 +110,11 @@ impl Node {
                 Ok(_) => self.reason_to_decline().map_or(Answer::Done, |why| Answer::Failed(why.to_owned())),
                 Err(failed) => failed,
             },
-            Request::Catalog(shard) => self.catalog_for_repair(ShardId(shard)).await,
+            Request::Catalog(shard) => self.catalog_for_member(ShardId(shard)).await,
             Request::ReadChunk(shard, chunk, from, to) => {
-                self.read_for_repair(ShardId(shard), chunk, from..to).await
+                self.read_for_member(ShardId(shard), chunk, from..to).await
             }
+            Request::Holdings { is_split, directives } => self.answer_holdings(is_split, directives),
             Request::Acknowledged => self.acknowledged_by(from),
             Request::Clock => Answer::Clock(self.settings.clock.now_ms()),
             Request::LogEnds => Answer::LogEnds(self.log_ends()),
@@ -269,6 +272,9 @@ impl Node {
                     .to_owned(),
             ));
         }
+        if let Some(reason) = self.reason_to_keep(member) {
+            return Answer::Refused(Refusal::Other(reason));
+        }
         node.leaving = true;
         self.announced().remove(&member);
         let described = ChangeMembers::SetNodes([(member, node)].into());
@@ -303,10 +309,16 @@ impl Node {
     }
 
     async fn handle_snapshot_offer(&self, from: MemberId, shard: ShardId, offer: SnapshotOffer) -> Answer {
-        match self.with_snapshot_receiver(shard, move |receiver| receiver.receive_offer(from, offer)).await {
-            Ok(wanted) => Answer::MissingChunks(wanted),
-            Err(reason) => Answer::Failed(reason),
-        }
+        let receiving = async {
+            let skip = if catalog_of(&offer).is_some() {
+                self.history_to_skip(shard).await?
+            } else {
+                Cutoff::default()
+            };
+            self.with_snapshot_receiver(shard, move |receiver| receiver.receive_offer(from, offer, skip))
+                .await
+        };
+        or_failed(receiving.await.map(Answer::MissingChunks))
     }
 
     async fn handle_snapshot_piece(&self, from: MemberId, shard: ShardId, piece: SnapshotPiece) -> Answer {
@@ -321,7 +333,7 @@ impl Node {
             Ok(group) => group,
             Err(failed) => return failed,
         };
-        let arrived = self.with_snapshot_receiver(shard, move |receiver| receiver.complete(from)).await;
+        let arrived = self.save_received(from, shard).await;
         let (index, place) = match arrived {
             Ok(arrived) => arrived,
             Err(reason) => return Answer::Failed(reason),

@@ -6,11 +6,8 @@
 
 use std::time::Duration;
 
-use chat_history::Catalog;
-use chat_log::{
-    chunks::Chunks,
-    snapshot::{ChunkRef, Snapshot, SnapshotError, SnapshotStore},
-};
+use chat_history::{Catalog, Cutoff};
+use chat_log::snapshot::{ChunkRef, Snapshot, SnapshotError, SnapshotStore};
 use chat_state::ids::{Index, MAX_COUNTER, MemberId, ShardId};
 
 use crate::{
@@ -88,7 +85,7 @@ where
     }
 }
 
-fn catalog_of(offer: &SnapshotOffer) -> Option<ChunkRef> {
+pub(crate) fn catalog_of(offer: &SnapshotOffer) -> Option<ChunkRef> {
     offer.chunks.first().copied().filter(ChunkRef::is_catalog)
 }
 
@@ -127,6 +124,8 @@ struct IncomingSnapshot {
     offer: SnapshotOffer,
     /// The offered catalog with this node's own segments, once it has arrived.
     catalog: Option<Catalog>,
+    /// The cutoff that this node has chosen, if any.
+    skipped: Cutoff,
     /// The chunk that is being received, and its bytes so far.
     chunk: Option<(ChunkRef, Vec<u8>)>,
     state: Vec<u8>,
@@ -138,8 +137,13 @@ impl SnapshotReceiver {
     }
 
     /// Starts to receive a snapshot, in place of an unfinished one. Returns the chunks that this
-    /// node lacks.
-    pub fn receive_offer(&mut self, from: MemberId, offer: SnapshotOffer) -> Result<Vec<ChunkRef>, String> {
+    /// node lacks, without the segments up to `skip`.
+    pub fn receive_offer(
+        &mut self,
+        from: MemberId,
+        offer: SnapshotOffer,
+        skip: Cutoff,
+    ) -> Result<Vec<ChunkRef>, String> {
         if offer.meta.shard != self.shard {
             return Err(format!(
                 "a snapshot of shard {} was offered to shard {}",
@@ -153,11 +157,11 @@ impl SnapshotReceiver {
             ));
         }
         let (store, shard) = (&self.store, self.shard);
-        let own =
-            catalog_of(&offer).and_then(|_| Catalog::read(store, shard, &store.catalog(shard).ok()??).ok());
+        let own = catalog_of(&offer).and_then(|_| Catalog::newest(store, shard).ok());
         let own = own.unwrap_or_default();
         store.expect(shard, offer.meta.index, offer.chunks.iter().copied().chain(own.files()));
         let absent = |chunks: &[ChunkRef]| store.absent(shard, chunks).map_err(|error| error.to_string());
+        let mut skipped = Cutoff::default();
         let (wanted, catalog) =
             match catalog_of(&offer).map(|file| (file, Catalog::read(store, shard, &file))) {
                 None => (
@@ -172,7 +176,14 @@ impl SnapshotReceiver {
                 Some((file, Err(_))) => (vec![file], None),
                 Some((_, Ok(offered))) => {
                     let is_whole = absent(&own.files())?.is_empty();
-                    let catalog = if is_whole { offered.continuing(&own) } else { offered };
+                    // If the sender lacks history too, an import has to fit to its cutoff.
+                    let skip = if offered.cutoff.is_none() { skip } else { Cutoff::default() };
+                    let mut catalog = if is_whole { offered.continuing(&own) } else { offered };
+                    let before = catalog.cutoff;
+                    catalog.release(skip);
+                    if catalog.cutoff != before {
+                        skipped = catalog.cutoff;
+                    }
                     (
                         absent(&catalog.files())?
                             .into_iter()
@@ -182,7 +193,8 @@ impl SnapshotReceiver {
                     )
                 }
             };
-        self.incoming = Some(IncomingSnapshot { from, offer, catalog, chunk: None, state: Vec::new() });
+        self.incoming =
+            Some(IncomingSnapshot { from, offer, catalog, skipped, chunk: None, state: Vec::new() });
         Ok(wanted)
     }
 
@@ -207,6 +219,12 @@ impl SnapshotReceiver {
             self.store.receive_chunk(self.shard, &of, bytes).map_err(|error| error.to_string())?;
         }
         Ok(())
+    }
+
+    /// The cutoff of the snapshot that is being received, and how far this node has chosen it. `None` without a catalog.
+    pub(crate) fn cutoffs(&self) -> Option<(Cutoff, Cutoff)> {
+        let incoming = self.incoming.as_ref()?;
+        Some((incoming.catalog.as_ref()?.cutoff, incoming.skipped))
     }
 
     /// Saves a completely received snapshot. Returns its index and log position.

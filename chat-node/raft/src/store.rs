@@ -6,7 +6,7 @@ use bytes::Bytes;
 use chat_log::{
     log::{Durability, Reason},
     shared::store::{Extent, Heartbeat, Reader, Store, StoreError, StoredEntry},
-    snapshot::{NewSnapshot, Snapshot, SnapshotError, SnapshotStore},
+    snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
 use chat_state::ids::{Incarnation, Index, ShardId};
 use openraft::async_runtime::WatchReceiver;
@@ -35,9 +35,8 @@ impl RaftStore {
         Self { node }
     }
 
-    /// This node's snapshots and history.
-    pub fn snapshots(&self) -> SnapshotStore {
-        self.node.snapshots.clone()
+    pub fn node(&self) -> &Arc<Node> {
+        &self.node
     }
 }
 
@@ -93,8 +92,14 @@ impl Store for RaftStore {
             return Err(SnapshotError::NotNewer { shard, given, present: extent.snapshot });
         };
         let new = NewSnapshot { place: place.encode(), ..snapshot };
+        let catalog = self.node.admit_snapshot(&new)?;
         let store = self.node.snapshots.clone();
         let saved = threads::run(&*self.node.settings.threads, move || store.save(&new)).await;
+        match (&catalog, &saved) {
+            (Some(catalog), Some(Ok(_))) => self.node.snapshot_saved(shard, catalog).await,
+            (Some(catalog), _) if !catalog.cutoff.is_none() => self.node.snapshot_failed(shard).await,
+            _ => {}
+        }
         let saved = saved.unwrap_or(Err(SnapshotError::Stopped))?;
         let last = place.last;
         let before = group.state_machine.snapshot_saved(given, place);

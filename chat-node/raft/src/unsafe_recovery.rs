@@ -60,7 +60,10 @@ impl Node {
             shard: *shard,
             last_ms: self.groups[usize::from(*shard)].log.inspect(last_ms),
         };
+        let (history_elsewhere, history_lost) = self.lacking_history();
         Some(QuorumLoss {
+            history_elsewhere,
+            history_lost,
             silent: self.members().into_keys().filter(|id| !reachable.contains(id)).map(hex).collect(),
             better: more_complete_member(&lost, &self.log_ends(), &others).map(hex).unwrap_or_default(),
             shards: lost.iter().map(of_shard).collect(),

@@ -4,6 +4,8 @@
 //! voters of each group from it. The group's leader approaches that target one step at a time: it
 //! adds new members as learners, promotes learners that have caught up, demotes voters that should
 //! have no vote, and removes members that left.
+//!
+//! With split history the voters come from its even placement instead, and a learner copies the history first.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -76,6 +78,8 @@ pub struct GroupView {
     pub has_led_long: bool,
     /// This node's disk is full or stalled.
     pub disk_unhealthy: bool,
+    /// The voters that the shard should have, if its history is split.
+    pub placed: Option<BTreeSet<u64>>,
 }
 
 impl GroupView {
@@ -86,6 +90,15 @@ impl GroupView {
     /// The members that should vote instead of the present voters; `None` if those should stay.
     fn target_voters(&self, voters: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {
         let stays = |id: &u64| self.members.get(id).is_some_and(|node| !node.leaving);
+        if let Some(placed) = self.placed.as_ref().filter(|_| self.tolerate.is_some()) {
+            // A dead member that is being removed does not wait for a copy: its node may return with an empty disk,
+            // and can join only afterwards. Without one voter, as many disks as before have each entry.
+            let left: BTreeSet<_> =
+                voters.iter().copied().filter(|id| stays(id) || self.alive.contains(id)).collect();
+            let target =
+                if left.len() + 1 == voters.len() && left.len().is_multiple_of(2) { &left } else { placed };
+            return (!target.is_empty() && target != voters).then(|| target.clone());
+        }
         let tolerate = match self.tolerate {
             Some(tolerate) => tolerate,
             // Meanwhile only the votes of leaving members move, and the number of voters stays.
@@ -193,20 +206,26 @@ async fn rebalance_group(node: &Node, shard: ShardId, group: &Group) {
         node.timer.every(CHECK_INTERVAL).await;
         if !group.leads(node.me.0) || node.unsafe_recovery.is_requested() {
             (led_since, pending_change) = (None, None);
+            node.stop_directing_history(shard);
             continue;
         }
         let since = *led_since.get_or_insert(node.now());
         let has_led_long = node.now().saturating_sub(since) >= MIN_LEADERSHIP;
-        let Some(step) = next_step(&view(node, shard, group, has_led_long)) else {
+        let view = view(node, shard, group, has_led_long);
+        if let Some(voters) = view.joint_config.last().filter(|_| !shard.is_directory()) {
+            node.direct_history(shard, group, view.target_voters(voters).unwrap_or_else(|| voters.clone()));
+        }
+        let Some(step) = next_step(&view) else {
             pending_change = None;
             continue;
         };
-        if matches!(step, Step::ChangeVoters(_)) {
+        if let Step::ChangeVoters(voters) = &step {
             let (_, since) = match pending_change.take() {
                 Some(before) if before.0 == step => pending_change.insert(before),
                 _ => pending_change.insert((step.clone(), node.now())),
             };
-            if node.now().saturating_sub(*since) < VOTER_CHANGE_DEBOUNCE {
+            if node.now().saturating_sub(*since) < VOTER_CHANGE_DEBOUNCE || !node.have_history(shard, voters)
+            {
                 continue;
             }
         }
@@ -264,11 +283,13 @@ fn view(node: &Node, shard: ShardId, group: &Group, has_led_long: bool) -> Group
     let live_members = node.failure_detector().live_members().clone();
     let mut alive = live_members.members;
     alive.insert(node.me.0);
+    let joint_config = group.joint_config();
     GroupView {
         me: node.me.0,
         group: shard.0,
         tolerate: node.tolerated_failures(),
-        joint_config: group.joint_config(),
+        placed: joint_config.last().and_then(|voters| node.placed_voters(shard, voters)),
+        joint_config,
         nodes,
         members,
         in_other_groups,

@@ -61,7 +61,7 @@ async fn send(
         let mut receiver = receiver.lock().expect("whole");
         let answer: Result<Answer, String> = match request {
             Request::SnapshotOffer(_, offer) => {
-                receiver.receive_offer(LEADER, offer.clone()).map(Answer::MissingChunks)
+                receiver.receive_offer(LEADER, offer.clone(), Default::default()).map(Answer::MissingChunks)
             }
             Request::SnapshotPiece(_, piece) => {
                 receiver.receive_piece(LEADER, piece.clone()).map(|()| Answer::Done)

@@ -132,7 +132,7 @@ fn code(taken: AdminOutcome) -> StatusCode {
     }
 }
 
-fn outcome(done: Result<StatusCode, AdminError>) -> Response<Body> {
+pub(crate) fn outcome(done: Result<StatusCode, AdminError>) -> Response<Body> {
     match done {
         Ok(well) => http::text(well, "ok\n"),
         Err(AdminError::NoSuchMember(reason)) => http::text(StatusCode::NOT_FOUND, format!("{reason}\n")),

@@ -18,7 +18,7 @@ use std::{
 
 use bytes::Bytes;
 use contract::{
-    backup::BACKUP,
+    backup::{BACKUP, HISTORY},
     process::MAY_CRASH_VARIABLE,
     status::{CRASH, HIBERNATE, LIVEZ, METRICS, MOVE_CLIENTS, READYZ, STATUS},
 };
@@ -165,6 +165,9 @@ async fn answer(
     let path = request.uri().path();
     if path == BACKUP {
         return backup::route::answer(request.method(), routes, shared_state).await;
+    }
+    if path.starts_with(HISTORY) {
+        return backup::history_route::answer(request, routes, shared_state).await;
     }
     if let Some(wrong_port) = wrong_port(routes, path) {
         return wrong_port;

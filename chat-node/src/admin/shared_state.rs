@@ -15,7 +15,7 @@ use chat_log::{
 use chat_raft::control::Control;
 use chat_state::ids::{Index, MemberId, ShardId};
 use contract::{
-    config::NodeConfig,
+    config::{LogConfig, NodeConfig},
     status::{NodeState, NodeStatus, ShardStatus},
 };
 use tokio::sync::watch;
@@ -25,7 +25,7 @@ use crate::{
     certificates::Certificates,
     listeners::admission::Admission,
     logging,
-    startup::descriptors,
+    startup::{descriptors, settings},
     worker::{
         pool::{WorkerCommand, WorkerPool},
         stats::DurationHistogram,
@@ -111,6 +111,9 @@ impl SharedState {
         logging::set_level(config.telemetry.level);
         descriptors::raise_limit(config.limits.max_connections);
         self.admission.set_limits(config.limits.max_connections, config.limits.max_connections_per_address);
+        if let (Some(cluster), LogConfig::Raft(log)) = (&self.cluster, &config.log) {
+            cluster.set_split_options(settings::split_options(log));
+        }
         self.worker_pool.broadcast(|| WorkerCommand::Reconfigure(Arc::clone(&config)));
         tracing::info!(revision = config.revision, "reloaded the changed configuration file");
         self.config.send_replace(config);

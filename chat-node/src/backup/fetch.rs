@@ -1,4 +1,4 @@
-//! Requests a backup from the nodes at an address.
+//! Sends the requests about backups to the nodes at an address.
 
 use std::{
     error::Error,
@@ -12,7 +12,7 @@ use chat_trust::Trust;
 use contract::backup::{BACKUP, DATA_ID_HEADER};
 use reqwest::{
     StatusCode,
-    blocking::{Client, Response},
+    blocking::{Client, RequestBuilder, Response},
 };
 use rustls::{
     ClientConfig,
@@ -28,7 +28,7 @@ const MAX_REASON_BYTES: u64 = 500;
 
 /// The nodes of a room.
 pub(super) struct Nodes {
-    /// `HOST:PORT`; the host may have several addresses.
+    /// `HOST:PORT`, or several with commas between them. A host may have several addresses.
     address: String,
     /// For a control port, with the name in the nodes' certificate.
     tls: Option<(ClientConfig, String)>,
@@ -40,7 +40,10 @@ impl Nodes {
         certificates: Option<&Path>,
         name: Option<&str>,
     ) -> Result<Self, BackupError> {
-        let Some((host, _)) = address.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()) else {
+        let hosts = address
+            .split(',')
+            .map(|one| one.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()));
+        let Some((host, _)) = hosts.reduce(|first, next| next.and(first)).flatten() else {
             return Err(BackupError(format!("{address:?} is not HOST:PORT, such as 127.0.0.1:9090")));
         };
         let tls = certificates.map(tls).transpose()?.map(|config| (config, name.unwrap_or(host).to_owned()));
@@ -49,41 +52,59 @@ impl Nodes {
 
     /// The answer of the first node that sends a backup.
     pub(super) fn request(&self) -> Result<Response, Failure> {
-        let addresses = self.address.to_socket_addrs().map_err(|error| Failure {
-            reason: format!("cannot find {}: {error}. Does a node of the room run?", self.address),
-            may_pass: true,
-        })?;
+        let (_, answer) =
+            self.first_that("sends a backup", |client, origin| client.get(format!("{origin}{BACKUP}")))?;
+        Ok(answer)
+    }
+
+    /// The first node that accepts a request, and its answer.
+    pub(super) fn first_that(
+        &self,
+        does: &str,
+        request: impl Fn(&Client, &str) -> RequestBuilder,
+    ) -> Result<(SocketAddr, Response), Failure> {
         let mut refusals = Vec::new();
-        for address in addresses {
-            match self.ask(address) {
-                Ok(answer) => return Ok(answer),
-                Err(refusal) => refusals.push((address, refusal)),
+        for name in self.address.split(',') {
+            let addresses = name.to_socket_addrs().map_err(|error| Failure {
+                reason: format!("cannot find {name}: {error}. Does a node of the room run?"),
+                may_pass: true,
+            })?;
+            for address in addresses {
+                match self.ask(address, &request) {
+                    Ok(answer) => return Ok((address, answer)),
+                    Err(refusal) => refusals.push((address, refusal)),
+                }
             }
         }
         let reasons: Vec<_> =
             refusals.iter().map(|(address, refusal)| format!("{address}: {}", refusal.reason)).collect();
         Err(Failure {
-            reason: format!("no node at {} sends a backup. {}", self.address, reasons.join("; ")),
+            reason: format!("no node at {} {does}. {}", self.address, reasons.join("; ")),
             may_pass: refusals.iter().any(|(_, refusal)| refusal.may_pass),
         })
     }
 
-    fn ask(&self, address: SocketAddr) -> Result<Response, Failure> {
+    /// `request` is given the node's URL without a path.
+    pub(super) fn ask(
+        &self,
+        address: SocketAddr,
+        request: impl FnOnce(&Client, &str) -> RequestBuilder,
+    ) -> Result<Response, Failure> {
         let client = Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT).timeout(READ_TIMEOUT);
         let (client, url) = match &self.tls {
             Some((config, name)) => (
                 client.tls_backend_preconfigured(config.clone()).resolve(name, address),
-                format!("https://{name}:{}{BACKUP}", address.port()),
+                format!("https://{name}:{}", address.port()),
             ),
             // The image has no certificates of a system, which the library would want to load.
-            None => (client.tls_certs_only([]), format!("http://{address}{BACKUP}")),
+            None => (client.tls_certs_only([]), format!("http://{address}")),
         };
-        let answer = client.build().and_then(|client| client.get(url).send()).map_err(|error| {
+        let answer = client.build().and_then(|client| request(&client, &url).send()).map_err(|error| {
             let causes = std::iter::successors(Some(&error as &dyn Error), |cause| (*cause).source());
             Failure { reason: causes.last().map(ToString::to_string).unwrap_or_default(), may_pass: true }
         })?;
         let status = answer.status();
-        if status == StatusCode::OK {
+        if status.is_success() {
             return Ok(answer);
         }
         let mut text = String::new();

@@ -1,6 +1,7 @@
 //! Backup and restore. A running node sends its state ([`route`]); the command `backup` fetches that ([`fetch`]) and
 //! stores it ([`take`]); the command `backups` shows what is stored ([`list`]); the command [`restore`] writes a backup
-//! into an empty log before any node starts.
+//! into an empty log before any node starts. History that is too large for that log follows when the nodes run:
+//! [`restore_history`] sends it to their [`history_route`].
 
 use std::{fs, path::Path};
 
@@ -8,8 +9,10 @@ use chat_backup::folder::FolderError;
 use contract::backup::{ListedBackup, Report};
 
 mod fetch;
+pub(crate) mod history_route;
 pub(crate) mod list;
 pub(crate) mod restore;
+pub(crate) mod restore_history;
 pub(crate) mod route;
 pub(crate) mod take;
 
@@ -24,7 +27,7 @@ impl From<FolderError> for BackupError {
     }
 }
 
-/// Why an attempt to take a backup has failed.
+/// Why an attempt to take or send a backup has failed.
 struct Failure {
     reason: String,
     /// Nodes may be starting or electing a leader, and S3 may be restarting.

@@ -7,7 +7,7 @@ use chat_backup::{
     encryption,
     folder::Source,
 };
-use chat_history::PendingSnapshot;
+use chat_history::{Cutoff, PendingSnapshot};
 use chat_jetstream::JetStreamStore;
 use chat_log::{
     chunks::ChunkStore,
@@ -47,6 +47,10 @@ pub(crate) struct Arguments {
     /// Succeed without a change if the folder is empty or does not exist, so that the room starts empty.
     #[arg(long)]
     optional: bool,
+    /// Leave out the history, which `chat-node restore-history` then sends to the running nodes. For a room with
+    /// log.raft.splitHistory that is larger than one disk.
+    #[arg(long)]
+    without_history: bool,
     /// File with private keys of age, as `age-keygen` writes it. It is read if the backup is encrypted.
     #[arg(long, value_name = "FILE", visible_alias = "identity")]
     private_key_file: Option<PathBuf>,
@@ -60,6 +64,11 @@ pub(crate) struct Arguments {
 
 /// Returns what to tell the user.
 pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, BackupError> {
+    if arguments.without_history && !matches!(&config.log, LogConfig::Raft(raft) if raft.split_history) {
+        return Err(BackupError(
+            "--without-history needs log.raft.splitHistory: true in the file of --config".to_owned(),
+        ));
+    }
     let restored = match &config.log {
         LogConfig::Local { shards } => into_disk(arguments, config, *shards),
         LogConfig::Raft(raft) => into_disk(arguments, config, raft.shards),
@@ -80,6 +89,12 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
                 source.location(),
                 manifest.room
             );
+            if arguments.without_history {
+                let from = source.location();
+                text += &format!(
+                    "\nonce all nodes serve, run: chat-node restore-history --from {from} HOST:PORT..."
+                );
+            }
             text.extend(source.alternatives.iter().map(other_line));
             (Report::Restored { name: source.file().to_owned(), others: source.alternatives }, text)
         }
@@ -132,7 +147,17 @@ impl Backup {
             encryption::decrypt(source.open()?, arguments.private_key_file.as_deref()).and_then(|input| {
                 archive::read(
                     input,
-                    |shard| snapshots.push(first_snapshot(shard, present, now_ms)),
+                    |mut shard| {
+                        if let (Shard::Channels(channels, Some(catalog)), true) =
+                            (&mut shard, arguments.without_history)
+                        {
+                            catalog.release(Cutoff {
+                                position: channels.position(),
+                                lineage: channels.lineage(),
+                            });
+                        }
+                        snapshots.push(first_snapshot(shard, present, now_ms));
+                    },
                     |_, _| Ok(()),
                 )
             });

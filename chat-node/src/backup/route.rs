@@ -10,7 +10,8 @@ use std::{
 use bytes::Bytes;
 use chat_backup::archive::{self, Manifest};
 use chat_log::log::Reason;
-use contract::backup::DATA_ID_HEADER;
+use chat_raft::control::Control;
+use contract::{backup::DATA_ID_HEADER, config::NodeConfig, split_history::name_shards};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{
     Method, Response, StatusCode,
@@ -44,12 +45,8 @@ static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &SharedState) -> Response<Body> {
     let config = shared_state.config.borrow().clone();
-    if routes != Routes::Control && !config.listeners.backups_on_admin {
-        return http::text(
-            StatusCode::FORBIDDEN,
-            "A backup has all messages, so it is served at the port of listeners.control, to clients with a certificate. \
-             If only administrators can reach this port, set listeners.backupsOnAdmin: true.\n",
-        );
+    if let Some(refusal) = wrong_port(routes, &config) {
+        return refusal;
     }
     if *method != Method::GET {
         return http::method_not_allowed("GET");
@@ -57,6 +54,15 @@ pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &Share
     let unavailable = |reason: &str| http::text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"));
     if let Err(reason) = catch_up(shared_state).await {
         return unavailable(&reason);
+    }
+    let node = shared_state.cluster.as_ref().and_then(Control::node);
+    if let Some((_, missing)) =
+        node.map(|node| node.lacking_history()).filter(|(_, missing)| !missing.is_empty())
+    {
+        return unavailable(&format!(
+            "no node that answers has the older history of {}",
+            name_shards(&missing)
+        ));
     }
     let Ok(permit) = ONE_AT_A_TIME.try_acquire() else { return unavailable("it is sending another backup") };
     let Some(room) = shared_state.worker_pool.snapshot().await else { return unavailable("it is stopping") };
@@ -90,6 +96,17 @@ pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &Share
         response.headers_mut().insert(DATA_ID_HEADER, id);
     }
     response
+}
+
+/// The answer at a port that must neither send nor take a backup.
+pub(super) fn wrong_port(routes: Routes, config: &NodeConfig) -> Option<Response<Body>> {
+    (routes != Routes::Control && !config.listeners.backups_on_admin).then(|| {
+        http::text(
+            StatusCode::FORBIDDEN,
+            "A backup has all messages, so it is served at the port of listeners.control, to clients with a certificate. \
+             If only administrators can reach this port, set listeners.backupsOnAdmin: true.\n",
+        )
+    })
 }
 
 /// Waits until the first worker has what the room has acknowledged, as far as this node can find out. A room that is

@@ -121,7 +121,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<String, BackupError> {
 }
 
 /// Repeats an attempt whose failure may pass, for `wait` after the first such failure.
-fn retry<T>(wait: Duration, attempt: impl Fn() -> Result<T, Failure>) -> Result<T, BackupError> {
+pub(super) fn retry<T>(wait: Duration, attempt: impl Fn() -> Result<T, Failure>) -> Result<T, BackupError> {
     let (mut failing_since, mut pause) = (None, FIRST_PAUSE);
     loop {
         let failure = match attempt() {

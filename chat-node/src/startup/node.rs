@@ -248,10 +248,10 @@ impl Node {
     ) -> Result<Self, NodeError> {
         let OpenLog { log, member, start, chunks, replicas, cluster } = opened;
         let budget = MemoryBudget::of(config);
-        let segments = SegmentStore::open(chunks, &start, budget.segments);
+        let segments =
+            SegmentStore::open(chunks, &start, budget.segments).map(|store| store.with_replicas(replicas));
         let segments = Arc::new(segments.map_err(|error| NodeError::Failed(error.to_string()))?);
-        let writer =
-            SnapshotWriter::new(Arc::clone(&segments), start.snapshots(), budget.segment_options, replicas);
+        let writer = SnapshotWriter::new(Arc::clone(&segments), start.snapshots(), budget.segment_options);
         let (snapshot_queue, snapshot_writer) =
             snapshots::start(Arc::clone(&log), Arc::clone(&segments), writer)
                 .map_err(system_error("a thread"))?;

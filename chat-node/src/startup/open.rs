@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use chat_history::Replicas;
+use chat_history::{NoReplicas, Replicas};
 use chat_jetstream::JetStreamStore;
 use chat_log::{
     chunks::{ChunkStore, Chunks, OnRuntime},
@@ -30,6 +30,7 @@ use chat_raft::{
     control::Control,
     open::Environment,
     peers::{PeerOptions, Tcp, Tls},
+    split_history::Members,
     threads::SystemThreads,
     types::PeerNode,
 };
@@ -51,6 +52,7 @@ use crate::{
     startup::{
         consistent_cut::consistent_cut,
         node::{NodeError, random_number, system_error},
+        settings::split_options,
     },
 };
 
@@ -65,7 +67,7 @@ pub(crate) struct OpenLog {
     pub(crate) member: MemberId,
     pub(crate) start: RecoveryPoint,
     pub(crate) chunks: Arc<dyn Chunks>,
-    pub(crate) replicas: Replicas,
+    pub(crate) replicas: Arc<dyn Replicas>,
     /// Controls this node's part in the cluster, if the nodes replicate the log themselves.
     pub(crate) cluster: Option<Control>,
 }
@@ -93,7 +95,7 @@ pub(crate) fn local(
         member,
         start,
         chunks: Arc::new(store),
-        replicas: Box::new(Vec::new),
+        replicas: Arc::new(NoReplicas),
         cluster: None,
     })
 }
@@ -178,7 +180,7 @@ async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<Opened<S>, 
             member,
             start,
             chunks,
-            replicas: Box::new(Vec::new),
+            replicas: Arc::new(NoReplicas),
             cluster: None,
         })
     })
@@ -252,6 +254,7 @@ pub(crate) async fn raft(
         peer_options: PeerOptions::default(),
         lag_limit_bytes,
     };
+    control.set_split_options(split_options(raft));
     let PeerEndpoint { listener, certificate } = peer_endpoint;
     let on_fatal = Arc::new(Mutex::new(Some(on_fatal)));
     let shards = raft.shards;
@@ -281,11 +284,9 @@ pub(crate) async fn raft(
         let chat_raft::open::Opened { store, member, lineage, extents, snapshots } = opened;
         let options =
             budget::with_log_queues(&SharedOptions { snapshot_bytes, ..SharedOptions::for_replicated_log() });
-        let (chunks, control, handle) =
-            (Arc::new(store.snapshots()), cluster.clone(), runtime.handle().clone());
-        let replicas: Replicas = Box::new(move || {
-            control.node().map(|node| chat_raft::repair::other_members(&node, &handle)).unwrap_or_default()
-        });
+        let chunks = Arc::new(store.node().snapshots.clone());
+        let replicas =
+            Arc::new(Members { node: Arc::clone(store.node()), runtime: runtime.handle().clone() });
         let on_fatal: OnFatal = Box::new(move |reason| chat_raft::open::report_fatal(&of_log, reason));
         let log = chat_raft::open::start_log(store, extents, runtime, options, on_fatal)
             .map_err(system_error("a thread"))?;
@@ -305,7 +306,7 @@ where
     std::thread::Builder::new()
         .name("open".to_owned())
         .spawn(move || {
-            // One thread: on several, the pinned openraft can write two entries at one index (openraft#2245).
+            // One thread, as in the simulation, which explores no other interleaving.
             let runtime = runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()

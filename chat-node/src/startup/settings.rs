@@ -1,9 +1,10 @@
 //! Converts the configuration into the types of the lower layers.
 
+use chat_raft::split_history::SplitOptions;
 use chat_session::{DeletionRules, SettingsRevision};
 use chat_state::settings::{Bounds, DeclaredChannel, Limits, Settings};
 use contract::{
-    config::{ChatSettings, HistorySettings, NodeConfig},
+    config::{ChatSettings, HistorySettings, NodeConfig, RaftLog},
     history_size,
 };
 
@@ -16,6 +17,10 @@ pub(crate) fn deletion_rules(config: &NodeConfig) -> DeletionRules {
         grace_period_ms: config.chat.deletion_grace_period.as_millis(),
         confirmed: config.chat.delete_now.clone(),
     }
+}
+
+pub(crate) fn split_options(log: &RaftLog) -> SplitOptions {
+    SplitOptions { is_on: log.split_history, abandon_history_of: log.abandon_history_of.clone() }
 }
 
 /// The settings that are stored in the log. Revision 0 stands for the next one.

@@ -52,7 +52,8 @@ pub(crate) fn run(
     Ok(writeln!(
         report,
         "accepted: the node stops within a few seconds and continues alone after its next start. Start the \
-         other nodes with empty data directories: they will join it"
+         other nodes with empty data directories: they will join it. With splitHistory, start them with the data \
+         that they have instead: they bring their history along"
     )?)
 }
 

@@ -1,4 +1,4 @@
-//! The thread that writes snapshots, and between them compacts and verifies history. A worker takes the snapshot, which
+//! The thread that writes snapshots, and between them compacts, copies and verifies history. A worker takes the snapshot, which
 //! is cheap because unchanged data is shared. This thread encodes it and waits for the disk.
 
 use std::{
@@ -28,6 +28,8 @@ const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(30);
 const FIRST_VERIFICATION: Duration = Duration::from_secs(5);
 const VERIFY_EVERY: Duration = Duration::from_hours(24);
 const VERIFIED_BYTES_PER_MS: u64 = 4 << 10;
+/// A copy of history shares disks and connections with the log.
+const COPIED_BYTES_PER_SECOND: u64 = 32 << 20;
 
 /// Takes a snapshot of all of a worker's replicas.
 pub(crate) fn of_room(worker: &Worker) -> RoomSnapshot {
@@ -156,6 +158,7 @@ pub(crate) fn start(
         verifier: Verifier::default(),
         verify_at: now + FIRST_VERIFICATION,
         look_at: now,
+        copy_at: None,
         sweep_at: now,
     };
     Ok((queue, std::thread::Builder::new().name("snapshots".to_owned()).spawn(move || thread.run(&pending))?))
@@ -170,6 +173,8 @@ struct Thread {
     verifier: Verifier,
     verify_at: Instant,
     look_at: Instant,
+    /// While history is being copied.
+    copy_at: Option<Instant>,
     sweep_at: Instant,
 }
 
@@ -177,7 +182,8 @@ impl Thread {
     fn run(mut self, queue: &mpsc::Receiver<Job>) {
         let mut is_compacting = false;
         loop {
-            let wait = self.look_at.min(self.verify_at).saturating_duration_since(Instant::now());
+            let next = self.copy_at.unwrap_or(self.look_at).min(self.look_at).min(self.verify_at);
+            let wait = next.saturating_duration_since(Instant::now());
             match queue.recv_timeout(if is_compacting { Duration::ZERO } else { wait }) {
                 Ok(Job { cause: Cause::Tail, .. }) if self.is_stopping.load(Ordering::Relaxed) => {}
                 Ok(job) => self.write(&job.pending, job.cause),
@@ -186,13 +192,17 @@ impl Thread {
             }
             if self.is_stopping.load(Ordering::Relaxed) {
                 (is_compacting, self.look_at) = (false, Instant::now() + LOOK_EVERY);
-                self.verify_at = self.look_at;
+                (self.verify_at, self.copy_at) = (self.look_at, None);
                 continue;
             }
             is_compacting = self.log.writes_snapshots() && self.writer.compact();
             let now = Instant::now();
             if now >= self.verify_at {
                 self.verify_at = now + self.verify();
+            }
+            if now >= self.copy_at.unwrap_or(self.look_at) {
+                let pause = |bytes| Duration::from_micros(bytes * 1_000_000 / COPIED_BYTES_PER_SECOND);
+                self.copy_at = self.writer.copy().map(|bytes| now + pause(bytes));
             }
             if now >= self.look_at {
                 self.look();
@@ -248,6 +258,8 @@ impl Thread {
             }
             // Another node has written a snapshot meanwhile.
             Err(SnapshotError::UnknownChunk { .. }) => {}
+            // The node is to become a voter, and its next snapshot keeps that history.
+            Err(SnapshotError::DropsNeededHistory { .. }) => self.sweep_at = Instant::now(),
             // The previous snapshot remains valid, and the log will request another one.
             Err(error) => tracing::warn!(shard = shard.0, %error, "cannot write a snapshot"),
         }

@@ -90,6 +90,12 @@ pub enum Mutation {
     ErasureForgotten,
     /// No segment is rewritten because of an erasure or its age.
     ErasedTextStays,
+    /// A learner gets its vote before it has copied the shard's history.
+    PromotionBeforeCopy,
+    /// A voter drops its history as soon as another member is to take its place.
+    ReleaseBeforePromotion,
+    /// A page ends where no voter answers.
+    VoterErrorEndsPage,
 }
 
 thread_local! {

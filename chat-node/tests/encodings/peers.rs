@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use chat_history::Cutoff;
 use chat_log::snapshot::{ChunkRef, SnapshotMeta};
 use chat_raft::{
     messages::{
-        Announcement, Answer, Heartbeat, LiveMembers, LogEnd, Refusal, Request, SnapshotOffer, SnapshotPiece,
-        Welcome,
+        Announcement, Answer, Directive, Heartbeat, Holding, Holdings, LiveMembers, LogEnd, Refusal, Request,
+        Role, SnapshotOffer, SnapshotPiece, Welcome,
     },
     record::log_id,
     types::{Entry, TypeConfig, Vote},
@@ -23,6 +24,7 @@ use crate::{
 };
 
 const CHUNK: ChunkRef = ChunkRef { first: Position(1), last: Position(2), bytes: 3, crc: 4 };
+const CUTOFF: Cutoff = Cutoff { position: Position(5), lineage: Lineage(6) };
 
 fn vote() -> Vote {
     Vote::new(5, 6)
@@ -71,6 +73,10 @@ fn requests() -> Vec<Request> {
         Request::Acknowledged,
         Request::Catalog(1),
         Request::ReadChunk(1, CHUNK, 2, 3),
+        Request::Holdings {
+            is_split: true,
+            directives: vec![Directive { shard: 1, version: (2, 3), role: Role::Hold, mark: CUTOFF }],
+        },
     ]
 }
 
@@ -106,12 +112,17 @@ fn answers() -> Vec<Answer> {
         },
         Answer::Catalog(Some(CHUNK)),
         Answer::ChunkBytes(Bytes::from_static(b"block")),
+        Answer::Holdings(Holdings {
+            free_bytes: 1,
+            shards: vec![Holding { cutoff: Cutoff::default(), end: CUTOFF, bytes: 2, follows: (3, 4) }],
+        }),
     ]
 }
 
 pub(crate) fn add(list: &mut List) {
     list.variants("peer-request", requests());
     list.variants("peer-answer", answers());
+    list.variants("history-role", vec![Role::Keep, Role::Hold, Role::Release]);
     list.variants(
         "peer-refusal",
         vec![Refusal::DiskFull, Refusal::Removed, Refusal::NoSuchMember, Refusal::Other("no".into())],

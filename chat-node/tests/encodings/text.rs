@@ -7,6 +7,7 @@ use contract::{
         SecureTcpListener, SecureWebListener, StoreLog,
     },
     duration::Span,
+    split_history::{StoredHistory, StoredShard},
     status::{
         BootstrapRequest, Cluster, Durability, Failover, Group, Member, Membership, NodeState, NodeStatus,
         QuorumLoss, ShardLoss, ShardStatus, UnsafeRecoveryRequest,
@@ -116,6 +117,8 @@ fn configurations() -> Vec<NodeConfig> {
     let raft = RaftLog {
         shards: 4,
         tolerate: 1,
+        split_history: true,
+        abandon_history_of: Some("00000000000000c1".into()),
         name: "lounge-0".into(),
         advertise: "lounge-0.peers:7000".into(),
         peers: vec!["peers:7000".into()],
@@ -155,6 +158,8 @@ fn status(id: &str) -> NodeStatus {
         silent: vec![other],
         better: id.clone(),
         shards: vec![ShardLoss { shard: 1, last_ms: 2 }],
+        history_elsewhere: vec![1],
+        history_lost: vec![2],
     };
     let cluster = Cluster {
         id: "00000000000000c1".into(),
@@ -163,6 +168,11 @@ fn status(id: &str) -> NodeStatus {
         groups: vec![group],
         tolerate: Some(1),
         loss: Some(Box::new(loss)),
+        history: Some(Box::new(StoredHistory {
+            is_split: true,
+            free_bytes: 1,
+            shards: vec![StoredShard::default()],
+        })),
     };
     NodeStatus {
         version: "0.1.0".into(),

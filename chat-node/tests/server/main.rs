@@ -32,6 +32,7 @@ mod released_interfaces;
 mod reload;
 mod room;
 mod sign_in_rules;
+mod split_history;
 mod startup;
 mod store;
 mod tls;

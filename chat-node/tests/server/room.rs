@@ -28,6 +28,7 @@ pub(crate) struct Room {
     /// Configuration that the nodes share from their next start on. The room sets the log and the addresses.
     pub(crate) shared: NodeConfig,
     pub(crate) tolerate: u16,
+    pub(crate) shards: u16,
 }
 
 /// The default configuration of a node under test, with further lines.
@@ -54,7 +55,7 @@ impl Room {
         let node_specs =
             (0..nodes).map(|n| NodeSpec { irc, ..NodeSpec::new(temp_dir.path(), format!("lounge-{n}")) });
         let (node_specs, shared) = (node_specs.collect(), config_with("network: lounge"));
-        Self { _temp_dir: temp_dir, tls, node_specs, shared, tolerate: DEFAULT_TOLERATED }
+        Self { _temp_dir: temp_dir, tls, node_specs, shared, tolerate: DEFAULT_TOLERATED, shards: SHARDS }
     }
 
     /// Starts a node. It becomes ready once it is a member of the room.
@@ -64,7 +65,7 @@ impl Room {
 
     pub(crate) fn config(&self, n: usize) -> NodeConfig {
         let spec = &self.node_specs[n];
-        let log = raft_log(&self.node_specs, SHARDS, self.tolerate);
+        let log = raft_log(&self.node_specs, self.shards, self.tolerate);
         let mut config = spec.config(&NodeConfig { log, ..self.shared.clone() });
         config.listeners.web = Some(ANY_PORT.parse::<SocketAddr>().expect("an address").into());
         config.listeners.peer = Some(PeerListener { address: spec.peer, tls: Some(self.tls.clone()) });

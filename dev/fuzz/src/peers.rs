@@ -109,7 +109,9 @@ pub(crate) fn snapshot_transfer(mut input: &[u8]) {
     while let Ok((request, rest)) = postcard::take_from_bytes(input) {
         input = rest;
         match request {
-            Request::SnapshotOffer(from, offer) => drop(receiver.receive_offer(MemberId(from.into()), offer)),
+            Request::SnapshotOffer(from, offer) => {
+                drop(receiver.receive_offer(MemberId(from.into()), offer, Default::default()))
+            }
             Request::SnapshotPiece(from, piece) => {
                 let before = disk.list().ok();
                 let received = receiver.receive_piece(MemberId(from.into()), piece);

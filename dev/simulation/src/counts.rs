@@ -35,6 +35,8 @@ pub struct Counts {
     pub tolerance_changes: u64,
     pub erasures: u64,
     pub chunks_damaged: u64,
+    /// Votes that members got in shards whose history they had dropped or skipped.
+    pub histories_moved: u64,
     pub hours_until_purged: u64,
     pub entries: u64,
     pub acknowledged: u64,
@@ -66,6 +68,7 @@ impl AddAssign for Counts {
             tolerance_changes,
             erasures,
             chunks_damaged,
+            histories_moved,
             hours_until_purged,
             entries,
             acknowledged,
@@ -92,6 +95,7 @@ impl AddAssign for Counts {
         self.tolerance_changes += tolerance_changes;
         self.erasures += erasures;
         self.chunks_damaged += chunks_damaged;
+        self.histories_moved += histories_moved;
         self.hours_until_purged += hours_until_purged;
         self.entries += entries;
         self.acknowledged += acknowledged;

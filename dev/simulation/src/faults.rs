@@ -39,6 +39,7 @@ pub(crate) enum Fault {
     AbandonWorker,
     Erase,
     LimitHistory,
+    ToggleSplit,
 }
 
 /// Minutes or, where the room doubts such jumps, weeks.
@@ -98,6 +99,7 @@ impl World {
             (rates.stuck_reader, Fault::StuckReader),
             (rates.erase, Fault::Erase),
             (rates.erase / 2, Fault::LimitHistory),
+            (rates.toggle_split, Fault::ToggleSplit),
         ]
     }
 
@@ -179,6 +181,10 @@ impl World {
                 cluster.partition_one_way(self.env.now_ms() + self.env.rng.below(most));
             }
             (Fault::TransferLeadership, LogBackend::Nodes(cluster)) => cluster.transfer_leadership(slot),
+            (Fault::ToggleSplit, LogBackend::Nodes(cluster)) => {
+                let slots = if self.env.rng.one_in(2) { slot..slot + 1 } else { 0..self.plan.nodes };
+                cluster.set_split(slots, self.env.rng.one_in(2));
+            }
             (Fault::RemoveMember, LogBackend::Nodes(cluster)) => cluster.remove_member(slot),
             (Fault::ChangeTolerance, LogBackend::Nodes(cluster)) => {
                 // One more than there are nodes for is possible as well.

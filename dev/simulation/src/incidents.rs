@@ -23,6 +23,8 @@ pub(crate) enum Incident {
     Lag,
     /// A bit flips in the history of a voter.
     DamagedChunk,
+    /// A voter leaves a room with split history, and its node joins again, while other nodes crash.
+    Resize,
 }
 
 /// The voters of a shard, by slot.
@@ -38,7 +40,10 @@ impl World {
         self.run_until(|world| world.cluster().is_fully_replicated(3))?;
         self.activity = Activity::Clients;
         self.run_between(500, 1_500)?;
-        let needs_chunks = matches!(incident, Incident::Lag | Incident::DamagedChunk);
+        let needs_chunks = matches!(incident, Incident::Lag | Incident::DamagedChunk | Incident::Resize);
+        if self.plan.splits_history {
+            self.run_at_most(8_000, |world| world.cluster().has_released())?;
+        }
         if !needs_chunks && self.env.rng.one_in(3) {
             self.begin_quiet_period()?;
         }
@@ -56,6 +61,7 @@ impl World {
             Incident::LostDisks => self.lose_disks(),
             Incident::OldDisk => self.put_disk_back(&voters),
             Incident::Lag => self.lag(&voters),
+            Incident::Resize => self.resize(&voters),
             Incident::DamagedChunk => {
                 let slot = *self.env.rng.pick(&[leader, voters.followers[0]]);
                 self.damage_chunk(slot, shard)
@@ -69,6 +75,17 @@ impl World {
         self.cluster().isolate(&[*leader]);
         self.cluster().connect(&[*leader, majority[0]]);
         self.demand_progress(majority)
+    }
+
+    fn resize(&mut self, Voters { leader, followers, .. }: &Voters) -> Result<(), Violation> {
+        let slot = *self.env.rng.pick(&[*leader, followers[0]]);
+        self.cluster().remove_member(slot);
+        for _ in 0..self.env.rng.below(3) {
+            self.run_between(1_000, 4_000)?;
+            let slot = self.env.rng.index(self.plan.nodes);
+            self.crash(slot, Loss::All);
+        }
+        self.run_at_most(10_000, |world| world.cluster().is_idle()).map(drop)
     }
 
     fn lose_disks(&mut self) -> Result<(), Violation> {

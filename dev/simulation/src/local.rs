@@ -96,7 +96,8 @@ impl LocalNodeLog {
         }
         entries.extend(begun);
         let member = log.identity().member;
-        let history = NodeHistory::open(Arc::new(log.snapshots().clone()), &latest, Box::new(Vec::new));
+        let history =
+            NodeHistory::open(Arc::new(log.snapshots().clone()), &latest, Arc::new(chat_history::NoReplicas));
         let history = history.map_err(|error| failing(faulty_disk, &error.to_string()))?;
         let snapshot_writer = SnapshotWriter::new(history, log.snapshots().clone());
         let log = Self {

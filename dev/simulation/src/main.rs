@@ -6,12 +6,12 @@ use chat_simulation::{Counts, Report, RoomKind, run};
 
 const USAGE: &str = "usage:
   chat-simulation --seed N [--trace]     run one seed; --trace prints everything that happens
-  chat-simulation --seeds COUNT [--from N] [--only alone|replicated|shared|lossy]
+  chat-simulation --seeds COUNT [--from N] [--only alone|replicated|split|shared|lossy]
                                          run COUNT seeds, starting at N (default: 0). Of every eight rooms
                                          two have one node (alone), two have several nodes that replicate
-                                         the log (replicated), three have several nodes over a store
-                                         (shared), one has several nodes over a store that loses commands
-                                         (lossy)
+                                         the log (replicated; every fourth of them is split), three have
+                                         several nodes over a store (shared), one has several nodes over a
+                                         store that loses commands (lossy)
   chat-simulation --mutations [WORDS]    reintroduce each known bug, or only those whose name contains WORDS,
                                          and print the seed that catches it (needs feature `mutations`)";
 

@@ -87,6 +87,17 @@ pub const ALL: &[KnownMutation] = &[
         Mutation::ErasedTextStays,
         &[RoomKind::Replicated, RoomKind::Shared],
     ),
+    known("split: a learner is promoted before its copy", Mutation::PromotionBeforeCopy, &[RoomKind::Split]),
+    known(
+        "split: a voter drops history before the promotion",
+        Mutation::ReleaseBeforePromotion,
+        &[RoomKind::Split],
+    ),
+    known(
+        "split: a voter's error is taken for the end of history",
+        Mutation::VoterErrorEndsPage,
+        &[RoomKind::Split],
+    ),
     known("append without lineage", Mutation::AppendWithoutLineage, &[RoomKind::Lossy]),
     known("a restarted store continues with the same lineage", Mutation::LineageReused, &[RoomKind::Lossy]),
 ];

@@ -401,8 +401,8 @@ impl Node {
                 if let NodeLog::Raft(raft_log) = &mut self.log {
                     raft_log.handle.settle(env)?;
                 }
-                if let (NodeLog::Store(store_log), true) = (&self.log, plan.has_hints) {
-                    store_log.handle.set_feature_level(self.sim_workers[0].worker.directory().level());
+                if let Some(handle) = self.log.handle().filter(|_| plan.has_hints) {
+                    handle.set_feature_level(self.sim_workers[0].worker.directory().level());
                 }
                 self.log.history().compact(&mut env.rng);
                 if self.log.handle().is_some() {

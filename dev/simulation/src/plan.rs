@@ -12,6 +12,8 @@ pub enum RoomKind {
     SingleNode,
     /// Several nodes that replicate the log with Raft.
     Replicated,
+    /// The same with more nodes than voters, and split history.
+    Split,
     /// Several nodes over a store that keeps everything it has acknowledged.
     Shared,
     /// Several nodes over a store that may lose its last commands when it restarts.
@@ -22,6 +24,7 @@ impl RoomKind {
     pub fn of(seed: u64) -> Self {
         match seed % 8 {
             0 | 4 => Self::SingleNode,
+            6 if seed % 16 == 14 => Self::Split,
             2 | 6 => Self::Replicated,
             7 => Self::Lossy,
             _ => Self::Shared,
@@ -33,6 +36,7 @@ impl RoomKind {
         match word {
             "alone" => Some(Self::SingleNode),
             "replicated" => Some(Self::Replicated),
+            "split" => Some(Self::Split),
             "shared" => Some(Self::Shared),
             "lossy" => Some(Self::Lossy),
             _ => None,
@@ -43,6 +47,7 @@ impl RoomKind {
         match self {
             Self::SingleNode => "one node",
             Self::Replicated => "several nodes that replicate the log",
+            Self::Split => "several nodes that split their history",
             Self::Shared => "several nodes over a store",
             Self::Lossy => "several nodes over a lossy store",
         }
@@ -57,7 +62,7 @@ pub(crate) struct Plan {
     pub(crate) shards: u16,
     pub(crate) workers: u16,
     pub(crate) clients: usize,
-    /// Nodes over a store wait for hints once the feature level allows it.
+    /// Nodes wait for hints once the feature level allows it.
     pub(crate) has_hints: bool,
     /// All nodes are up before anything else happens.
     pub(crate) starts_healthy: bool,
@@ -67,6 +72,7 @@ pub(crate) struct Plan {
     pub(crate) has_bad_merges: bool,
     /// Messages are erased, and the limits on history change without a grace period.
     pub(crate) has_short_history: bool,
+    pub(crate) splits_history: bool,
     /// Strikes before the random faults begin.
     pub(crate) incident: Option<Incident>,
     /// Step before which a quiet period begins.
@@ -139,6 +145,8 @@ pub(crate) struct Faults {
     pub(crate) change_tolerance: u64,
     /// The messages of somebody who has left are erased.
     pub(crate) erase: u64,
+    /// The option to split history changes on one node, or on all.
+    pub(crate) toggle_split: u64,
 }
 
 impl Faults {
@@ -205,11 +213,14 @@ impl Faults {
 
 impl Plan {
     pub(crate) fn of(room: RoomKind, rng: &mut Rng) -> Self {
+        if room == RoomKind::Split {
+            return Self::of(RoomKind::Replicated, rng).with_split_history(rng);
+        }
         let calm = rng.one_in(8);
         let rate = |most: u64| if calm { 0 } else { rng.below(most + 1) };
         let faults = match room {
             RoomKind::SingleNode => Faults::single_node(rate),
-            RoomKind::Replicated => Faults::replicated(rate),
+            RoomKind::Replicated | RoomKind::Split => Faults::replicated(rate),
             RoomKind::Shared => Faults::shared(rate),
             RoomKind::Lossy => {
                 let faults = Faults::shared(rate);
@@ -228,7 +239,7 @@ impl Plan {
         let tolerate = if room == RoomKind::Replicated { *rng.pick(&[1, 1, 1, 2, 2, 3]) } else { 0 };
         let nodes = match room {
             RoomKind::SingleNode => 1,
-            RoomKind::Replicated => 2 * usize::from(tolerate) + 1 + rng.index(2),
+            RoomKind::Replicated | RoomKind::Split => 2 * usize::from(tolerate) + 1 + rng.index(2),
             RoomKind::Shared | RoomKind::Lossy => 1 + rng.index(4),
         };
         let starts_healthy = room == RoomKind::Replicated && !rng.one_in(4);
@@ -253,18 +264,19 @@ impl Plan {
             has_bad_merges: room != RoomKind::Lossy
                 && faults.full_disk + faults.full_store + faults.backup == 0,
             has_short_history: false,
+            splits_history: false,
             incident,
             quiet_at: None,
             steps: match room {
                 RoomKind::SingleNode => 600 + rng.below(2_400),
-                RoomKind::Replicated => 1_000 + rng.below(3_000),
+                RoomKind::Replicated | RoomKind::Split => 1_000 + rng.below(3_000),
                 RoomKind::Shared | RoomKind::Lossy => 1_500 + rng.below(4_000),
             },
             step_ms: *rng.pick(match room {
                 RoomKind::SingleNode => &[2, 10, 40],
                 // Nodes that replicate the log are never idle, so the cost of a run is its
                 // simulated time.
-                RoomKind::Replicated => &[3, 6, 12],
+                RoomKind::Replicated | RoomKind::Split => &[3, 6, 12],
                 RoomKind::Shared | RoomKind::Lossy => &[3, 10, 40],
             }),
             segment_bytes: *rng.pick(&[12 << 10, 32 << 10, 1 << 20]),
@@ -301,5 +313,23 @@ impl Plan {
             plan.faults.erase = 8;
         }
         plan
+    }
+
+    fn with_split_history(self, rng: &mut Rng) -> Self {
+        let tolerate = *rng.pick(&[1, 1, 1, 2]);
+        Self {
+            splits_history: true,
+            tolerate,
+            nodes: (2 * usize::from(tolerate) + 2).max(*rng.pick(&[4, 4, 5, 7])),
+            shards: *rng.pick(&[1, 2, 3]),
+            workers: 1,
+            snapshot_bytes: 1 << 10,
+            mixes_versions: false,
+            starts_healthy: true,
+            incident: self.incident.filter(|_| rng.one_in(2)).or(Some(Incident::Resize)),
+            quiet_at: None,
+            faults: Faults { toggle_split: rng.below(3), ..self.faults },
+            ..self
+        }
     }
 }

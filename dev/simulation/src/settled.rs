@@ -39,7 +39,9 @@ impl World {
 
     fn has_agreed_voters(&self) -> bool {
         match &self.backend {
-            LogBackend::Nodes(cluster) => cluster.has_agreed_voters(&self.reference.directory),
+            LogBackend::Nodes(cluster) => {
+                cluster.has_agreed_voters(&self.reference.directory) && cluster.is_history_placed()
+            }
             LogBackend::Disk(_) | LogBackend::Store(_) => true,
         }
     }
@@ -108,6 +110,9 @@ impl World {
                 self.counts.acknowledged += session.acknowledged.len() as u64;
                 self.counts.gaps += session.gaps.values().map(|gaps| gaps.len() as u64).sum::<u64>();
             }
+        }
+        if let LogBackend::Nodes(cluster) = &self.backend {
+            self.counts.histories_moved = cluster.histories_moved();
         }
         self.counts.entries = self.reference.shards().map(|shard| self.reference.last(shard).0).sum();
         Ok(())

@@ -86,14 +86,14 @@ impl World {
     pub(crate) fn new(seed: u64, room: RoomKind, print: bool) -> Self {
         let mut env = Env::new(seed, print);
         // Not every kind of store has hints.
-        let plan = Plan { has_hints: seed / 8 % 2 == 1, ..Plan::of(room, &mut env.rng) };
+        let plan = Plan { has_hints: seed / 16 % 2 == 1, ..Plan::of(room, &mut env.rng) };
         env.note(format_args!("{plan:?}"));
         let clients = (0..plan.clients)
             .map(|number| Client::new(number, plan.resume_window_ms, &mut env.rng))
             .collect();
         let (backend, lineage) = match room {
             RoomKind::SingleNode => (LogBackend::Disk(Box::default()), LINEAGE),
-            RoomKind::Replicated => {
+            RoomKind::Replicated | RoomKind::Split => {
                 (LogBackend::Nodes(Box::new(Cluster::new(&plan, &mut env.rng))), Lineage::default())
             }
             RoomKind::Shared => {

@@ -45,6 +45,7 @@ fn no_seed_violates_an_invariant() {
         all.quiet_periods,
         all.erasures,
         all.chunks_damaged,
+        all.histories_moved,
         all.hours_until_purged,
     ];
     assert!(
@@ -55,7 +56,7 @@ fn no_seed_violates_an_invariant() {
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    for seed in [1, 2, 3, 6, 7, 10, 38, 1000] {
+    for seed in [1, 2, 3, 6, 7, 10, 14, 38, 1000] {
         let (one, other) = (run(seed, false), run(seed, false));
         assert_eq!(one, other, "seed {seed}");
     }

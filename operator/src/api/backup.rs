@@ -277,7 +277,7 @@ impl OtherBackup {
     }
 }
 
-/// Result of `spec.restore`. Once this is present, nothing is restored any more.
+/// Result of `spec.restore`. Once this is present, no other backup is restored any more.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreResult {
@@ -295,6 +295,10 @@ pub struct RestoreResult {
     /// Whether the room began empty, because the restore is optional and the folder was empty.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub began_empty: bool,
+
+    /// Whether the history of that backup has yet to be sent to the nodes, in a room with splitHistory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub history_pending: bool,
 }
 
 fn every_night() -> String {

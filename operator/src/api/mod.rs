@@ -62,5 +62,5 @@ pub use shared_schemas::DurationText;
 pub use spec::{ChatRoom, ChatRoomSpec};
 pub use status::{
     Bootstrap, ChatRoomStatus, ClusterIdentity, Durability, Failover, Guarantees, History, MemberState,
-    Membership, NodeRow, Order, PendingDeletion, Tolerates,
+    Membership, NodeHistory, NodeRow, Order, PendingDeletion, Tolerates,
 };

@@ -39,6 +39,17 @@ pub struct Stateful {
     /// Volume of each node.
     pub storage: Storage,
 
+    /// Keeps the history of each shard on its 2f + 1 voters only, so that the room holds more than one volume, and
+    /// more nodes hold more. A snapshot of one volume is no backup of such a room. It can be changed without a restart.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub split_history: bool,
+
+    /// The room's status.cluster.id. Gives up the history that no node has after an unsafe recovery or an incomplete
+    /// restore. It has no effect after the next one, which changes that ID.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = "^[0-9a-f]{16}$"))]
+    pub abandon_history_of: Option<String>,
+
     /// How long a node may be missing, because its Kubernetes node is lost or its pod is unschedulable,
     /// before another node with a new volume replaces it. Choose more than a new Kubernetes node takes to
     /// start, if an autoscaler adds them.
@@ -51,6 +62,8 @@ impl Default for Stateful {
             shards: default_shards(),
             tolerate: Tolerate::default(),
             storage: Storage::default(),
+            split_history: false,
+            abandon_history_of: None,
             replace_after: Span::from_secs(60).into(),
         }
     }

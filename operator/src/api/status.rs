@@ -144,6 +144,27 @@ pub struct History {
     pub size: String,
     /// The limit that is in force.
     pub max_size: String,
+    /// The part that each node stores, while history is split.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<NodeHistory>,
+}
+
+/// The history on the volume of one node. Sizes are after compression, and rounded up.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct NodeHistory {
+    /// Name of its pod.
+    pub name: String,
+    /// Size of its segments, such as 120Mi.
+    pub size: String,
+    /// The shards of which it has all history.
+    pub shards: Vec<u16>,
+    /// The shards whose history it is copying.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copying: Vec<u16>,
+    /// The size of what it has yet to copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining: Option<String>,
 }
 
 /// The member that bootstraps a room. It is recorded here before it receives the request, so that

@@ -130,6 +130,8 @@ pub struct BuildInputs {
     pub is_upgrade: bool,
     /// Whether the rollout of a Deployment waits.
     pub is_held: bool,
+    /// Whether a shard waits for a copy of its history, although all pods may be ready.
+    pub awaits_history: bool,
     /// Replicas of the Deployment or StatefulSet.
     pub replicas: i32,
     /// The StatefulSet's pods with this ordinal and above have the newest template.
@@ -151,7 +153,7 @@ pub fn objects(room: &Room, build_inputs: &BuildInputs) -> Objects {
             .map(|volume| stateful_set::build(room, volume, &size(volume), build_inputs).into()),
         peer_service: stateful.map(|_| peer_service::build(room).into()),
         deployment: is_stateless.then(|| deployment::build(room, build_inputs).into()),
-        disruption_budget: Some(disruption_budget::build(room).into()),
+        disruption_budget: Some(disruption_budget::build(room, build_inputs).into()),
         store_service: store.map(|_| store::service::build(room).into()),
         store_network_policy: store
             .filter(|_| room.network_policy.enabled)
@@ -181,7 +183,7 @@ pub fn certificate_secrets(room: &Room, now: Timestamp) -> Vec<Secret> {
             &room.authority.peer_files(now),
         )
     });
-    let backup = room.backup.as_ref().map(|_| {
+    let backup = room.has_backup_clients().then(|| {
         let name = names::backup_secret(&room.name, identity);
         certificate_secret::build(room, name, &room.authority.backup_files(now))
     });

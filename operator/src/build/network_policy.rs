@@ -32,7 +32,7 @@ pub(super) fn build(room: &Room) -> NetworkPolicy {
         from: Some(vec![peers(room)]),
         ports: Some(vec![tcp(ports::PEER)]),
     }));
-    ingress.extend(room.backup.as_ref().map(|_| NetworkPolicyIngressRule {
+    ingress.extend(room.has_backup_clients().then(|| NetworkPolicyIngressRule {
         from: Some(vec![backup::pods(room)]),
         ports: Some(vec![tcp(ports::CONTROL)]),
     }));

@@ -203,7 +203,7 @@ fn stateful_room_has_no_store_objects() {
     let unready = &built["budget"]["spec"]["unhealthyPodEvictionPolicy"];
     assert_eq!(unready, "IfHealthyBudget", "other nodes may need the vote of a pod that is not ready");
     let alone = validate(&stateful_room(1, 0), &Observed::default(), &defaults()).unwrap();
-    let budget = super::disruption_budget::build(&alone).spec.unwrap();
+    let budget = super::disruption_budget::build(&alone, &BuildInputs::default()).spec.unwrap();
     assert_eq!(
         budget.unhealthy_pod_eviction_policy.as_deref(),
         Some("AlwaysAllow"),

@@ -362,7 +362,10 @@ fn state(status: &NodeStatus) -> impl PartialEq + use<'_> {
         (settings_revision, config_revision, feature_level, data_id),
         (durability, durability_caveat),
         (pending_deletions, managed_accounts, history.map(contract::history_size::HistorySize::rounded)),
-        cluster,
+        cluster.clone().map(|mut cluster| {
+            cluster.history.iter_mut().for_each(|history| history.round());
+            cluster
+        }),
     )
 }
 

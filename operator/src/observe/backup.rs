@@ -70,7 +70,7 @@ pub(super) async fn observe(lookup: &mut Lookup<'_>, caches: &Caches) -> Result<
     let restores = crate::restore::is_unrecorded(room);
     let objects = BackupObjects {
         cron_job: lookup.optional(&caches.cron_jobs, &backup, backs_up).await?,
-        service: lookup.optional(&caches.services, &backup, backs_up).await?,
+        service: lookup.optional(&caches.services, &backup, backs_up || restores).await?,
         network_policy: lookup.optional(&caches.network_policies, &backup, backs_up || restores).await?,
         restore_job: lookup.optional(&caches.jobs.cache, &restore, restores).await?,
         restore_claim: None,

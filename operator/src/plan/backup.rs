@@ -41,7 +41,7 @@ pub fn holds_nodes(room: &Room, observed: &Observed) -> bool {
         .restore
         .as_ref()
         .is_some_and(|run| !run.has_succeeded() && !jobs::has_ended(&run.job));
-    room.pending_restore.is_some() || (writes && !has_nodes)
+    room.pending_restore.is_some() || (writes && !has_nodes && room.pending_history.is_none())
 }
 
 pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timestamp) -> BackupPlan {
@@ -53,6 +53,7 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
         && cron_job.is_some_and(|found| found.spec.suspend == Some(true));
     let has_nodes = replicas > 0
         && !stays_suspended
+        && room.pending_history.is_none()
         && !holds_nodes(room, observed)
         && !hibernation::suspends_backups(room, observed, now);
     let mut desired = build::backup::objects(room, has_nodes);
@@ -74,7 +75,12 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
                 && observed.backups.restore.as_ref().is_some_and(JobRun::has_succeeded))
         }
     };
-    let may_restore = found.restore_job.is_none() && !claim_goes;
+    // The first nodes alone would take more history than their part.
+    let ready = observed.pods.iter().filter(|pod| pods::is_ready(pod)).count();
+    let desired_nodes = room.spec_replicas.unwrap_or(replicas).max(1);
+    let awaits_nodes =
+        room.pending_history.is_some() && i32::try_from(ready).is_ok_and(|ready| ready < desired_nodes);
+    let may_restore = found.restore_job.is_none() && !claim_goes && !awaits_nodes;
     let stuck_run = observed.backups.runs.iter().find(|run| never_ends(run, room, now));
     let template = |cron_job: &CronJob| {
         cron_job.spec.job_template.metadata.as_ref().and_then(build::template_hash).map(str::to_owned)

@@ -285,8 +285,12 @@ impl MembershipPlanner<'_> {
             return (
                 None,
                 Some(format!(
-                    "node {} is leaving the room and handing its shards to other nodes",
-                    member.name
+                    "node {} is leaving the room and handing its shards to other nodes{}",
+                    member.name,
+                    self.cluster_view
+                        .moving_history()
+                        .map(|moving| format!(": {moving}"))
+                        .unwrap_or_default()
                 )),
             );
         }
@@ -307,8 +311,15 @@ impl MembershipPlanner<'_> {
             let why = format!("only {left} of {} members would be left", self.desired);
             return (None, cannot_remove(why));
         }
-        match self.cluster_view.redundancy_gap(self.stateful, Some(&member.id)) {
-            Some(redundancy_gap) => (None, cannot_remove(redundancy_gap)),
+        // Before the first member leaves, the history has to fit on the last that stay.
+        let surplus: Vec<_> = members.iter().filter(too_many).collect();
+        let history = || {
+            let without =
+                |leaving: &[&Member]| self.cluster_view.lack_of_space_without(leaving, self.stateful);
+            without(&surplus).or_else(|| without(&[member]))
+        };
+        match self.cluster_view.redundancy_gap(self.stateful, Some(&member.id)).or_else(history) {
+            Some(why) => (None, cannot_remove(why)),
             None => (self.remove_member(member, "the room needs fewer nodes now"), None),
         }
     }

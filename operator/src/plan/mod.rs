@@ -215,7 +215,8 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     let certificates = if applied != Some(control.as_str()) {
         Some(Certificates::Apply(secrets))
     } else {
-        let mut backup_pods = observed.backups.runs.iter().flat_map(|run| &run.pods);
+        let mut backup_pods =
+            observed.backups.runs.iter().chain(&observed.backups.restore).flat_map(|run| &run.pods);
         (node_waits_for_volumes(observed) || backup_pods.any(pods::waits_for_volumes))
             .then_some(Certificates::CreateMissing(secrets))
     };
@@ -225,6 +226,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         template_size: storage::template_size(room, observed),
         limits_store_cpu: limits_store_cpu(room, observed),
         is_upgrade: upgrade::is_upgrade(room, observed),
+        awaits_history: view.is_some_and(|view| view.cluster.awaits_history(&view.stateful)),
         is_held: observed.held_by.is_some(),
         traffic_policy: exposure::traffic_policy(room, observed.objects.client_service.as_deref()),
         replicas,

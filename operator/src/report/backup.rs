@@ -212,6 +212,18 @@ pub(super) fn restoring(observed: &Observed, now: Timestamp) -> ReasonAndMessage
     }
 }
 
+/// Why the nodes of a restored room lack its history.
+pub(super) fn restoring_history(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
+    let mut detail = restoring(observed, now);
+    if detail.reason == condition_types::RESTORING {
+        detail.message =
+            "the history of the backup is sent to the nodes once all are ready; until it has arrived, \
+                          clients cannot read it"
+                .into();
+    }
+    detail
+}
+
 /// Present while the spec names a backup.
 pub(super) fn restored(
     chat_room: &ChatRoom,
@@ -222,6 +234,9 @@ pub(super) fn restored(
     chat_room.spec.restore.as_ref()?;
     let (status, detail) = match result {
         None => (ConditionStatus::Unknown, restoring(observed, now)),
+        Some(RestoreResult { history_pending: true, .. }) => {
+            (ConditionStatus::Unknown, restoring_history(observed, now))
+        }
         Some(RestoreResult { restored: true, backup: None, .. }) => {
             let message = "the restore has ended, but its pod was deleted before the operator read whether it restored \
                            the backup or found data: look at the history of the room";

@@ -109,6 +109,10 @@ pub const NOBODY_CAN_CONNECT: &str = "NobodyCanConnect";
 pub const NAMES_FROM_ADDRESSES: &str = "NamesFromAddresses";
 pub const RULES_NOT_ENFORCED: &str = "RulesNotEnforced";
 pub const GRACE_PERIOD: &str = "GracePeriod";
+/// Reasons of Reconciling and Stalled in a room with split history.
+pub const MOVING_HISTORY: &str = "MovingHistory";
+pub const HISTORY_MISSING: &str = "HistoryMissing";
+pub const HISTORY_STAYS_SPLIT: &str = "HistoryStaysSplit";
 /// Reasons of HistoryLimited.
 pub const SIZE_LIMIT_REACHED: &str = "SizeLimitReached";
 pub const LIMIT_DOES_NOT_FIT: &str = "LimitDoesNotFit";

@@ -8,7 +8,7 @@ use super::{
     backup, condition_types,
     events::TRANSIENT_REASONS,
     nodes::{self, Nodes},
-    stateful,
+    split_history, stateful,
     status::ReconcileResult,
     steps, store, volumes,
 };
@@ -103,11 +103,13 @@ pub(super) fn readiness(
         .filter(|problem| problem.is_permanent)
         .map(|problem| problem.detail.clone())
         .or_else(|| volumes::expansion_rejected(room, outcome))
+        .or_else(|| split_history::stalled(room, view?))
         .or_else(|| stuck_deployment(nodes, observed));
     let reconciling = if room.paused || stalled.is_some() {
         None
     } else {
-        match (reconciling_reason(room, observed, view, outcome), problem) {
+        let history = || split_history::reconciling(room, view?, observed, now);
+        match (reconciling_reason(room, observed, view, outcome).or_else(history), problem) {
             (Some(detail), Some(problem)) => Some(with_problem(detail, problem)),
             (Some(detail), None) => Some(detail),
             (None, problem) => {

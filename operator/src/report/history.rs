@@ -5,12 +5,13 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::{
     condition_types::{self, ConditionStatus, RoomCondition},
-    nodes,
+    nodes, split_history,
 };
 use crate::{
     api::{ChatRoom, History},
     build::managed_store_mib,
     observe::Observed,
+    plan::StatefulView,
     quantity,
     reason::ReasonAndMessage,
     validate::{Room, Shape, Store},
@@ -23,6 +24,7 @@ const SPACE_PER_BYTE: u64 = 2;
 pub(super) fn report(
     chat_room: &ChatRoom,
     room: Option<&Room>,
+    view: Option<&StatefulView<'_>>,
     observed: &Observed,
 ) -> (Option<History>, Option<RoomCondition>) {
     let old = chat_room.status.as_ref();
@@ -37,6 +39,7 @@ pub(super) fn report(
             let history = size.map(|size| History {
                 size: history_size::text(size.bytes),
                 max_size: history_size::text(size.max_bytes),
+                nodes: view.map(split_history::nodes).unwrap_or_default(),
             });
             (history, size.filter(|size| size.full_shards > 0).map(|size| limit_reached(size.max_bytes)))
         }
@@ -62,8 +65,13 @@ fn limit_reached(max_bytes: u64) -> ReasonAndMessage {
 /// Only for a limit that the spec sets: most rooms never come near the default.
 fn does_not_fit(room: &Room) -> Option<ReasonAndMessage> {
     let written = room.config.chat.history.max_bytes.as_ref()?;
-    let limit = history_size::parse(written).ok()?;
-    let bytes = |size: &Quantity| u64::try_from(quantity::milli(&size.0)? / 1000).ok();
+    let mut limit = history_size::parse(written).ok()?;
+    if let Some(stateful) = room.stateful().filter(|stateful| stateful.splits_history) {
+        let (shards, voters) = (u64::from(stateful.shards), u64::from(stateful.voters()));
+        let nodes = u64::try_from(room.spec_replicas.unwrap_or(0)).unwrap_or(0).max(voters);
+        limit = limit / shards * (shards * voters).div_ceil(nodes);
+    }
+    let bytes = |size: &Quantity| quantity::bytes(&size.0);
     let mut places = Vec::new();
     match &room.shape {
         Shape::Stateful(stateful) => places.push((

@@ -26,6 +26,7 @@ mod other_backups;
 mod places;
 mod retention;
 mod sign_in;
+mod split_history;
 mod stateful;
 pub mod status;
 mod steps;
@@ -140,6 +141,7 @@ fn without_counters(status: &ChatRoomStatus) -> ChatRoomStatus {
     status.counters_at = None;
     if let Some(history) = &mut status.history {
         history.size.clear();
+        history.nodes.iter_mut().for_each(|node| (node.size, node.remaining) = (String::new(), None));
     }
     for row in &mut status.nodes {
         row.connections = 0;

@@ -47,6 +47,14 @@ pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<R
                 kubectl(namespace, &format!("delete pvc {}", claims[1..].join(" "))),
             ),
         ),
+        VolumeFault::VolumesMixed { ids, pods } if bring_history(view, ids) => ReasonAndMessage::new(
+            condition_types::VOLUMES_MIXED,
+            format!(
+                "the nodes {} have yet to join the recovered room. They do so by themselves, and bring history that no \
+                 other node may have: keep their volumes",
+                pods.join(", ")
+            ),
+        ),
         VolumeFault::VolumesMixed { ids, pods } => {
             let (own, which) = match &view.stateful.cluster {
                 Some(id) => (format!("; this room is cluster {id}"), ""),
@@ -65,6 +73,13 @@ pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<R
             )
         }
     })
+}
+
+/// Whether volumes with these clusters are left from an unsafe recovery of a room with split history.
+fn bring_history(view: &StatefulView<'_>, clusters: &[String]) -> bool {
+    let is_split = view.stateful.splits_history || view.cluster.history_parts().next().is_some();
+    is_split
+        && view.stateful.unsafe_recovery.as_ref().is_some_and(|it| clusters.contains(&it.abandoned_cluster))
 }
 
 /// Why the room accepts no messages until a person decides how to recover it.

@@ -124,7 +124,7 @@ pub fn status(
         ReconcileResult::Invalid(_) => (None, None),
         ReconcileResult::Applied(room, outcome) => (Some(room), Some(outcome)),
     };
-    let (history, history_limited) = super::history::report(chat_room, valid, observed);
+    let (history, history_limited) = super::history::report(chat_room, valid, view, observed);
     room_conditions.extend(history_limited);
     let restore = restore::result(chat_room, observed);
     room_conditions.extend(backup::backed_up(chat_room, observed, outcome, now));

@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use contract::status::{Cluster, Group, Member, Membership, QuorumLoss, ShardLoss, UnsafeRecoveryRequest};
+use contract::{
+    split_history::StoredHistory,
+    status::{Cluster, Group, Member, Membership, QuorumLoss, ShardLoss, UnsafeRecoveryRequest},
+};
 
 /// Content of a volume.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -11,6 +14,8 @@ pub(crate) struct Disk {
     pub member: String,
     /// Empty until the node is admitted.
     pub cluster: String,
+    /// Its part of split history, as a test has set it.
+    pub history: Option<Box<StoredHistory>>,
     /// Last known cluster of the node, which it reports first after a restart.
     last: Cluster,
 }
@@ -331,7 +336,15 @@ impl Nodes {
             lost.map(|group| ShardLoss { shard: group.shard, last_ms: 1_800_000_000_000 }).collect();
         let loss = (!shards.is_empty()).then(|| Box::new(QuorumLoss { shards, ..QuorumLoss::default() }));
         let (id, members) = (disk.cluster.clone(), self.members.clone());
-        Cluster { id, membership, members, groups, loss, tolerate: Some(self.tolerance.1) }
+        Cluster {
+            id,
+            membership,
+            members,
+            groups,
+            loss,
+            history: disk.history.clone(),
+            tolerate: Some(self.tolerance.1),
+        }
     }
 
     /// Whether every shard has all its voters, all of them current.

@@ -67,9 +67,13 @@ pub(super) fn log(
     identity: &str,
 ) -> LogConfig {
     match mode {
-        api::Mode::Stateful(api::Stateful { shards, tolerate, .. }) => LogConfig::Raft(RaftLog {
+        api::Mode::Stateful(api::Stateful {
+            shards, tolerate, split_history, abandon_history_of, ..
+        }) => LogConfig::Raft(RaftLog {
             shards: *shards,
             tolerate: stateful.map_or(tolerate.node_failures, |stateful| stateful.tolerate),
+            split_history: *split_history,
+            abandon_history_of: abandon_history_of.clone(),
             peers: vec![format!("{}.{namespace}.svc:{}", names::peer_service(room), ports::PEER)],
             // These differ between the nodes; the environment of each pod sets them.
             name: String::new(),

@@ -30,6 +30,8 @@ fn smallest_room_uses_the_defaults_of_the_nodes() {
             server_name: "lounge.default".into(),
             data: "/data".into(),
             log: LogConfig::Raft(RaftLog {
+                split_history: false,
+                abandon_history_of: None,
                 shards: 4,
                 tolerate: 1,
                 name: String::new(),
@@ -87,6 +89,7 @@ fn configuration_survives_the_config_map() {
         is_upgrade: false,
         limits_store_cpu: false,
         is_held: false,
+        awaits_history: false,
         revision: 7,
         control: String::new(),
         template_size: None,
@@ -285,6 +288,7 @@ fn nodes_listen_on_ipv6_where_it_is_used() {
             is_upgrade: false,
             limits_store_cpu: false,
             is_held: false,
+            awaits_history: false,
             replicas: 1,
             partition: 0,
         };

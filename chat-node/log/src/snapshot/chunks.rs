@@ -13,6 +13,11 @@ impl SnapshotStore {
         self.suspects.lock().unwrap_or_else(PoisonError::into_inner).insert((shard, chunk));
     }
 
+    /// Free space of the disk.
+    pub fn free_bytes(&self) -> io::Result<u64> {
+        self.disk.free_bytes()
+    }
+
     pub(super) fn read_range(&self, file: &str, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
         /// EIO: the disk cannot read a sector.
         const BAD_SECTOR: i32 = 5;

@@ -119,6 +119,14 @@ pub(super) fn parse_snapshot_name(name: &str) -> Option<(ShardId, Index)> {
     (snapshot_name(parsed.0, parsed.1) == name).then_some(parsed)
 }
 
+pub(super) fn import_name(shard: ShardId) -> String {
+    format!("import-{:016}", shard.0)
+}
+
+pub(super) fn parse_import_name(name: &str) -> Option<ShardId> {
+    Some(ShardId(name.strip_prefix("import-")?.parse().ok()?)).filter(|shard| import_name(*shard) == name)
+}
+
 pub(super) fn chunk_name(shard: ShardId, chunk: &ChunkRef) -> String {
     format!("{}{:020}-{:020}-{:08x}", chunk_prefix(shard), chunk.first.0, chunk.last.0, chunk.crc)
 }

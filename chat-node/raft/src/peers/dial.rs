@@ -2,10 +2,11 @@
 //! hellos.
 
 use std::{
+    collections::BTreeSet,
     future::Future,
     io,
     net::SocketAddr,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -39,6 +40,8 @@ pub(super) struct Dialer {
     pub(super) cluster: watch::Receiver<Option<u64>>,
     /// Why this node's cluster was superseded, once another node has said so.
     pub(super) superseded: Arc<OnceLock<String>>,
+    /// The members that have said so.
+    pub(super) superseded_by: Arc<Mutex<BTreeSet<MemberId>>>,
 }
 
 /// A connection between two nodes that accepted each other's hello.
@@ -121,6 +124,7 @@ impl Dialer {
     pub(super) fn note_superseded(&self, ours: &Hello, theirs: &Hello, refusal: &str) {
         if ours.is_superseded_by(theirs) {
             self.superseded.get_or_init(|| refusal.to_owned());
+            self.superseded_by.lock().unwrap_or_else(PoisonError::into_inner).insert(theirs.member);
         }
     }
 

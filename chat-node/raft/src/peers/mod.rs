@@ -174,7 +174,8 @@ impl Peers {
     pub fn with_net(net: Arc<dyn Net>, me: PeerIdentity, tls: Option<Tls>, options: PeerOptions) -> Self {
         let (cluster, known) = watch::channel(None);
         let (me, options, superseded) = (Arc::new(me), Arc::new(options), Arc::default());
-        let dialer = Dialer { me, net, tls, options, cluster: known, superseded };
+        let dialer =
+            Dialer { me, net, tls, options, cluster: known, superseded, superseded_by: Arc::default() };
         let (lost_members, _) = broadcast::channel(LOST_MEMBERS_KEPT);
         Self { shared: Arc::new(Shared { dialer, cluster, members: Mutex::default(), lost_members }) }
     }
@@ -189,6 +190,11 @@ impl Peers {
     /// continues as a new cluster, without this node's data.
     pub fn superseded(&self) -> Option<&str> {
         self.shared.dialer.superseded.get().map(String::as_str)
+    }
+
+    /// Whether this member has said that its cluster supersedes this node's.
+    pub(crate) fn is_superseded_by(&self, member: MemberId) -> bool {
+        self.shared.dialer.superseded_by.lock().is_ok_and(|members| members.contains(&member))
     }
 
     /// Sets the addresses of a member, in place of earlier ones. Each is `HOST:PORT`; a name is

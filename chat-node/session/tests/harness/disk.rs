@@ -29,7 +29,7 @@ impl Disk {
         let snapshots = SnapshotStore::new(Arc::new(MemoryDisk::new()));
         let limits = MemoryLimits { cache_bytes: 1 << 20, recent_bytes: 0 };
         let segments = Arc::new(SegmentStore::new(Arc::new(snapshots.clone()), shards, limits));
-        let writer = SnapshotWriter::new(Arc::clone(&segments), [].into_iter(), OPTIONS, Box::new(Vec::new));
+        let writer = SnapshotWriter::new(Arc::clone(&segments), [].into_iter(), OPTIONS);
         Self { snapshots, segments, writer }
     }
 

@@ -55,6 +55,8 @@ fn a_node_accepts_the_control_requests_of_every_release() {
 
     // The status has these fields only after other members were lost.
     cluster.loss = Some(Box::new(QuorumLoss {
+        history_elsewhere: Vec::new(),
+        history_lost: Vec::new(),
         silent: vec!["beef".into()],
         better: "beef".into(),
         shards: vec![ShardLoss { shard: 0, last_ms: 1 }],

@@ -22,7 +22,7 @@ pub(super) struct DiskChecker {
     /// For each member and shard, the last vote that Raft took to be on the disk.
     votes: BTreeMap<(MemberId, ShardId), Vote>,
     /// Members whose disks were lost, corrupted or put back. They count as having every entry.
-    excused: BTreeSet<u64>,
+    pub(super) excused: BTreeSet<u64>,
 }
 
 impl DiskChecker {

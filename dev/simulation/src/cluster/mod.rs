@@ -7,6 +7,8 @@ mod operator;
 mod process;
 mod raft_checker;
 mod raft_log;
+mod replicas;
+mod split_history;
 mod stepping_disk;
 mod threads;
 
@@ -32,6 +34,7 @@ use self::{
     operator::{RemovalReason, SimOperator},
     process::{Process, StartOptions},
     raft_checker::RaftChecker,
+    split_history::HistoryChecker,
     threads::Stall,
 };
 use crate::{
@@ -51,13 +54,14 @@ pub(crate) struct Cluster {
     network: SimNetwork,
     raft_checker: RaftChecker,
     disk_checker: DiskChecker,
+    history_checker: HistoryChecker,
     now_ms: u64,
     /// Time for which the processes run before the network delivers again.
     turn_ms: u64,
     rng: Rng,
     operator: SimOperator,
     /// The history of each slot, as its last process has opened it.
-    chunks: Arc<Mutex<BTreeMap<usize, SnapshotStore>>>,
+    chunks: Arc<Mutex<BTreeMap<usize, (MemberId, SnapshotStore)>>>,
     /// The value in the nodes' configuration file when they start.
     pub(crate) tolerance: ConfiguredTolerance,
 }
@@ -78,6 +82,8 @@ struct SimHost {
     wall_clock: Arc<AtomicI64>,
     /// Member whose data on this disk were corrupted, if it has not started since.
     corrupted_member: Option<MemberId>,
+    /// The option in its configuration file.
+    splits_history: bool,
 }
 
 /// How a process ended.
@@ -99,6 +105,7 @@ impl Cluster {
             stall: Arc::default(),
             process: None,
             corrupted_member: None,
+            splits_history: plan.splits_history,
             wall_clock: Arc::new(AtomicI64::new(i64::try_from(EPOCH_MS).expect("the epoch fits"))),
         };
         chat_raft::runtime::seed(rng.next());
@@ -107,6 +114,7 @@ impl Cluster {
             network: SimNetwork::new(plan.nodes, plan.latency_ms, rng.fork()),
             raft_checker: RaftChecker::new(plan),
             disk_checker: DiskChecker::default(),
+            history_checker: HistoryChecker::default(),
             now_ms: 0,
             turn_ms: plan.turn_ms,
             rng: rng.fork(),
@@ -132,6 +140,7 @@ impl Cluster {
             now_ms: self.now_ms,
         });
         host.process = Some(process);
+        host.configure_split();
         self.raft_checker.forget(slot);
         Ok(())
     }
@@ -182,6 +191,7 @@ impl Cluster {
     ) -> Result<(), Violation> {
         let Some(node) = self.node(slot) else { return Ok(()) };
         self.disk_checker.check_votes(slot, &node)?;
+        self.check_history(slot, &node)?;
         for shard in self.raft_checker.check_node(slot, &node, env, reference)? {
             if self.rng.one_in(CHECK_DISKS_ONE_IN) {
                 self.disk_checker.check_committed(&node, shard, &self.hosts)?;
@@ -409,7 +419,7 @@ impl Cluster {
             let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
             processes.zip(&nodes).any(|(process, node)| process.inspect(|_| is_whole_at(node)))
         };
-        self.operator.is_idle() && (0..groups).all(whole)
+        self.operator.is_idle() && (0..groups).all(whole) && self.voters_have_history()
     }
 
     /// Changes the configuration file that the nodes read when they start.

@@ -187,6 +187,13 @@ impl SimNetwork {
         }
     }
 
+    /// Whether a request to the process on a host would be answered.
+    pub(crate) fn reaches(&self, from: usize, to: usize) -> bool {
+        let state = self.state();
+        let is_cut = [(from, to), (to, from)].iter().any(|direction| state.cuts.contains_key(direction));
+        state.hosts[to].up && state.hosts[to].open && !is_cut
+    }
+
     /// Ends the cuts between these hosts.
     pub(crate) fn connect(&self, hosts: &[usize]) {
         self.state().cuts.retain(|(from, to), _| !hosts.contains(from) || !hosts.contains(to));

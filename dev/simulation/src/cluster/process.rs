@@ -183,7 +183,10 @@ impl Process {
             let RaftMetrics { state, vote, last_log_index, membership_config, .. } = metrics;
             format!(" shard {shard}: {state:?}, {vote}, {last_log_index:?}, {membership_config}")
         };
-        metrics.map(of).collect()
+        metrics
+            .map(of)
+            .chain(self.inspect(|_| node.stored_history()).map(|stored| format!(" {stored:?}")))
+            .collect()
     }
 
     /// Sends a command to the process. Nobody waits for the result.

@@ -31,17 +31,9 @@ impl RaftNodeLog {
         };
         let latest = RecoveryPoint::from_store(snapshots, plan.shards, Lineage::default());
         let node = control.node().ok_or_else(|| Stop::Ended("the process has left the room".to_owned()))?;
-        let (own, all) = (Arc::new(node.snapshots.clone()), Arc::clone(&cluster.chunks));
-        all.lock().expect("one thread").insert(slot, node.snapshots.clone());
-        // A repair reads the other disks without the network.
-        let others = move || {
-            let all = all.lock().expect("one thread");
-            all.iter()
-                .filter(|(other, _)| **other != slot)
-                .map(|(_, chunks)| Arc::new(chunks.clone()) as _)
-                .collect()
-        };
-        let history = NodeHistory::open(own, &latest, Box::new(others));
+        cluster.chunks.lock().expect("one thread").insert(slot, (member, node.snapshots.clone()));
+        let history =
+            NodeHistory::open(Arc::new(node.snapshots.clone()), &latest, cluster.replicas(slot, node));
         let history = history.map_err(|error| Stop::Ended(error.to_string()))?;
         let handle = LogHandle::new(slot, Arc::<RaftLog>::clone(&log), history);
         Ok((Self { slot, log, handle, control }, member, latest))

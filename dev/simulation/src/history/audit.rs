@@ -142,7 +142,10 @@ impl NodeHistory {
             Err(HistoryError::Unavailable(reason)) if reason == TIMEOUT => return Ok(()),
             read => read?,
         };
-        if catalog != self.store.catalog(shard.shard()) {
+        // The second read may come from another node, which has removed more.
+        if catalog != self.store.catalog(shard.shard())
+            || (!catalog.cutoff.is_none() && shard.index() < newest)
+        {
             return Ok(());
         }
         let [read, expected] =

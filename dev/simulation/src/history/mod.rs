@@ -45,11 +45,13 @@ impl NodeHistory {
     pub(crate) fn open(
         chunks: Arc<dyn Chunks>,
         start: &RecoveryPoint,
-        replicas: Replicas,
+        replicas: Arc<dyn Replicas>,
     ) -> Result<Self, HistoryError> {
         let reads = Arc::new(FailingReads::over(chunks));
-        let store = Arc::new(SegmentStore::open(Arc::<FailingReads>::clone(&reads), start, LIMITS)?);
-        let writer = SnapshotWriter::new(Arc::clone(&store), start.snapshots(), OPTIONS, replicas);
+        let store = Arc::new(
+            SegmentStore::open(Arc::<FailingReads>::clone(&reads), start, LIMITS)?.with_replicas(replicas),
+        );
+        let writer = SnapshotWriter::new(Arc::clone(&store), start.snapshots(), OPTIONS);
         Ok(Self { store, writer, reads, backup: None, is_damaged: false })
     }
 
@@ -58,12 +60,15 @@ impl NodeHistory {
         self.writer.prepare(&PendingSnapshot::of(worker.directory(), worker.channels(), shard)?).ok()?
     }
 
-    /// Runs a step of compaction, in which a read may fail.
+    /// Runs a step of compaction, in which a read may fail, and some of a copy.
     pub(crate) fn compact(&mut self, rng: &mut Rng) {
         self.reads.failing(rng.below(40), || self.writer.compact());
+        while self.writer.copy().is_some() && !rng.one_in(6) {}
     }
 
     pub(crate) fn excuses(&self, error: &HistoryError) -> bool {
-        self.is_damaged && matches!(error, HistoryError::Chunk { .. })
+        // Other nodes may be down or cut off. In a settled room, every page has to be readable.
+        matches!(error, HistoryError::Replica { .. } | HistoryError::NoReplica { .. })
+            || (self.is_damaged && matches!(error, HistoryError::Chunk { .. }))
     }
 }

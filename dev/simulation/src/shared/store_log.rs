@@ -128,7 +128,8 @@ impl StoreNodeLog {
     ) -> Result<(Self, RecoveryPoint), Stop> {
         let (extents, ends, snapshots, lineages) = store.open(env, reference)?;
         let latest = RecoveryPoint::from_store(snapshots, plan.shards, Lineage::default());
-        let history = crate::history::NodeHistory::open(store.chunks(), &latest, Box::new(Vec::new));
+        let history =
+            crate::history::NodeHistory::open(store.chunks(), &latest, Arc::new(chat_history::NoReplicas));
         let history = history.map_err(|error| Violation::new(Checker::Recovery, error.to_string()))?;
         let now = env.now_ms();
         env.note(format_args!("node {slot} starts at {extents:?}"));

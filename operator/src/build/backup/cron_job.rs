@@ -1,6 +1,6 @@
 //! CronJob that takes the backups.
 
-use contract::{duration::Span, ports};
+use contract::duration::Span;
 use k8s_openapi::{
     api::batch::v1::{CronJob, CronJobSpec, JobSpec, JobTemplateSpec},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
@@ -8,20 +8,17 @@ use k8s_openapi::{
 
 use super::{
     metadata_of,
-    pod::{self, Task},
+    pod::{self, NodeAccess, Task},
 };
 use crate::{
-    build::{hash, volumes},
+    build::hash,
     names,
-    node_tls::NODE_NAME,
     validate::{Backup, Room},
 };
 
 pub const KEEP_FLAG: &str = "--keep=";
 pub const KEEP_FOR_FLAG: &str = "--keep-for=";
 
-const CERTIFICATES_VOLUME: &str = "certificates";
-const CERTIFICATES_DIRECTORY: &str = "/etc/chat-backup";
 /// Time for which an attempt waits before it fails and says why. Long enough for the only node of a room, or a server
 /// of S3, to restart.
 const WAIT_SECONDS: u64 = 120;
@@ -29,14 +26,15 @@ const WAIT_SECONDS: u64 = 120;
 pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
     let Backup { spec, keep_for, timeout, recipients, label, lowered, .. } = backup;
     let name = names::backup(&room.name);
+    let NodeAccess { address, flags: [certificates, node_name], volume, mount } = NodeAccess::of(room);
     let mut args = vec![
         "backup".to_owned(),
-        format!("{name}.{}.svc:{}", room.namespace, ports::CONTROL),
+        address,
         format!("--to={}", pod::folder(&spec.to, &room.namespace, &room.name)),
         format!("--label={label}"),
         format!("{KEEP_FLAG}{}", spec.keep),
-        format!("--certificates={CERTIFICATES_DIRECTORY}"),
-        format!("--name={NODE_NAME}"),
+        certificates,
+        node_name,
         format!("--wait={}", Span::from_secs(WAIT_SECONDS.min(timeout.as_secs() / 2))),
     ];
     args.extend(keep_for.map(|keep_for| format!("{KEEP_FOR_FLAG}{keep_for}")));
@@ -48,11 +46,8 @@ pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
         only_reads: false,
         resources: spec.resources.as_ref(),
         env: Vec::new(),
-        volumes: vec![volumes::secret(
-            CERTIFICATES_VOLUME,
-            &names::backup_secret(&room.name, &room.identity),
-        )],
-        mounts: vec![volumes::read_only(CERTIFICATES_VOLUME, CERTIFICATES_DIRECTORY)],
+        volumes: vec![volume],
+        mounts: vec![mount],
         // Beside a sidecar a pod never fails, so the Job would start no second one.
         restart_policy: "OnFailure",
     };

@@ -24,6 +24,7 @@ use super::metadata;
 use crate::{names, validate::Room};
 
 pub use cron_job::{KEEP_FLAG, KEEP_FOR_FLAG};
+pub use restore::Stage;
 
 /// As [`Objects`](super::Objects), but a room has these only as long as it needs them.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,12 +41,13 @@ pub struct BackupObjects {
 /// Builds the objects that a room should have. `has_nodes` says whether any node could send a backup.
 pub fn objects(room: &Room, has_nodes: bool) -> BackupObjects {
     let (backup, restore) = (room.backup.as_ref(), room.pending_restore.as_ref());
-    let has_policy = room.network_policy.enabled && (backup.is_some() || restore.is_some());
+    let has_policy = room.network_policy.enabled && (room.has_backup_clients() || restore.is_some());
+    let history_job = || Some(restore::history_job(room, room.pending_history.as_ref()?).into());
     BackupObjects {
         cron_job: backup.map(|backup| cron_job::build(room, backup, has_nodes).into()),
-        service: backup.map(|_| service::build(room).into()),
+        service: room.has_backup_clients().then(|| service::build(room).into()),
         network_policy: has_policy.then(|| network_policy::build(room).into()),
-        restore_job: restore.map(|restore| restore::job(room, restore).into()),
+        restore_job: restore.map(|restore| restore::job(room, restore).into()).or_else(history_job),
         restore_claim: restore.and(room.volume()).map(|volume| restore::claim(room, volume).into()),
     }
 }

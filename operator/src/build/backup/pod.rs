@@ -1,6 +1,9 @@
 //! Pod that takes or restores a backup, with what it needs to reach the place of the backups.
 
-use contract::backup::{CA_VARIABLE, ENDPOINT_VARIABLE, REGION_VARIABLE, STS_VARIABLE};
+use contract::{
+    backup::{CA_VARIABLE, ENDPOINT_VARIABLE, REGION_VARIABLE, STS_VARIABLE},
+    ports,
+};
 use k8s_openapi::{
     api::core::v1::{
         Container, EnvFromSource, EnvVar, PodSpec, PodTemplateSpec, ResourceRequirements, SecretEnvSource,
@@ -12,7 +15,9 @@ use k8s_openapi::{
 use crate::{
     api::{BackupPlace, Resources},
     build::{node_pod, pod_overrides, security, volumes},
-    names, quantity,
+    names,
+    node_tls::NODE_NAME,
+    quantity,
     validate::Room,
 };
 
@@ -20,6 +25,8 @@ const BACKUPS_VOLUME: &str = "backups";
 const BACKUPS_DIRECTORY: &str = "/backups";
 const CA_VOLUME: &str = "bucket-ca";
 const CA_FILE: &str = "/etc/chat-bucket-ca/ca.crt";
+const CERTIFICATES_VOLUME: &str = "certificates";
+const CERTIFICATES_DIRECTORY: &str = "/etc/chat-backup";
 /// Kubernetes copies this file into the pod's status.
 const REPORT_FILE: &str = "/dev/termination-log";
 
@@ -33,6 +40,25 @@ pub struct Task<'a> {
     pub volumes: Vec<Volume>,
     pub mounts: Vec<VolumeMount>,
     pub restart_policy: &'static str,
+}
+
+/// The arguments and the certificate with which a pod uses the nodes' control ports.
+pub(super) struct NodeAccess {
+    pub address: String,
+    pub flags: [String; 2],
+    pub volume: Volume,
+    pub mount: VolumeMount,
+}
+
+impl NodeAccess {
+    pub(super) fn of(room: &Room) -> Self {
+        Self {
+            address: format!("{}.{}.svc:{}", names::backup(&room.name), room.namespace, ports::CONTROL),
+            flags: [format!("--certificates={CERTIFICATES_DIRECTORY}"), format!("--name={NODE_NAME}")],
+            volume: volumes::secret(CERTIFICATES_VOLUME, &names::backup_secret(&room.name, &room.identity)),
+            mount: volumes::read_only(CERTIFICATES_VOLUME, CERTIFICATES_DIRECTORY),
+        }
+    }
 }
 
 /// The folder with the backups of a room, as the pod names it.

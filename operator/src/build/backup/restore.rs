@@ -1,5 +1,5 @@
 //! Job that writes a backup into a new room's store, or onto the volume of its first node, which then bootstraps the
-//! room with it.
+//! room with it. Split history follows with a second Job, when the nodes run.
 
 use k8s_openapi::api::{
     batch::v1::{Job, JobSpec},
@@ -8,7 +8,7 @@ use k8s_openapi::api::{
 
 use super::{
     metadata_of,
-    pod::{self, Task},
+    pod::{self, NodeAccess, Task},
 };
 use crate::{
     api::{KeyRef, Restore},
@@ -21,21 +21,68 @@ use crate::{
 const WAIT_FOR_STORE: &str = "1m";
 const KEY_VOLUME: &str = "private-key";
 const KEY_DIRECTORY: &str = "/etc/chat-backup-key";
+const WITHOUT_HISTORY_FLAG: &str = "--without-history";
+const HISTORY_COMMAND: &str = "restore-history";
+
+/// The part of a backup that a Job restores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    Whole,
+    WithoutHistory,
+    History,
+}
+
+impl Stage {
+    pub fn of(job: &Job) -> Self {
+        let containers = job.spec.iter().flat_map(|spec| &spec.template.spec).flat_map(|pod| &pod.containers);
+        let stage = |argument: &String| match argument.as_str() {
+            WITHOUT_HISTORY_FLAG => Some(Self::WithoutHistory),
+            HISTORY_COMMAND => Some(Self::History),
+            _ => None,
+        };
+        containers
+            .flat_map(|container| container.args.iter().flatten())
+            .find_map(stage)
+            .unwrap_or(Self::Whole)
+    }
+}
 
 pub(super) fn job(room: &Room, restore: &Restore) -> Job {
-    let Restore { from, namespace, room: name, backup, optional, private_key_from, resources } = restore;
-    let folder =
-        pod::folder(from, namespace.as_ref().unwrap_or(&room.namespace), name.as_ref().unwrap_or(&room.name));
-    let (mut sources, mut mounts) = node_pod::config_and_log_volumes(room);
+    let (mut sources, mounts) = node_pod::config_and_log_volumes(room);
     sources.extend(room.volume().map(|_| volumes::claim(names::DATA_VOLUME, &first_claim(room))));
     let mut args = vec![
         "restore".to_owned(),
-        format!("--from={folder}/{}", backup.as_deref().unwrap_or_default()),
+        from_flag(room, restore),
         format!("--config={}", node_pod::config_file()),
         "--if-empty".to_owned(),
         format!("--wait={WAIT_FOR_STORE}"),
     ];
-    args.extend((*optional && backup.is_none()).then(|| "--optional".to_owned()));
+    args.extend((restore.optional && restore.backup.is_none()).then(|| "--optional".to_owned()));
+    args.extend(
+        room.stateful().filter(|stateful| stateful.splits_history).map(|_| WITHOUT_HISTORY_FLAG.to_owned()),
+    );
+    reading_job(room, restore, args, (sources, mounts))
+}
+
+/// It mounts no volume of a node, so a volume with backups may be bound to any Kubernetes node.
+pub(super) fn history_job(room: &Room, restore: &Restore) -> Job {
+    let NodeAccess { address, flags, volume, mount } = NodeAccess::of(room);
+    let args = [HISTORY_COMMAND.to_owned(), from_flag(room, restore), address].into_iter().chain(flags);
+    reading_job(room, restore, args.collect(), (vec![volume], vec![mount]))
+}
+
+fn from_flag(room: &Room, Restore { from, namespace, room: name, backup, .. }: &Restore) -> String {
+    let folder =
+        pod::folder(from, namespace.as_ref().unwrap_or(&room.namespace), name.as_ref().unwrap_or(&room.name));
+    format!("--from={folder}/{}", backup.as_deref().unwrap_or_default())
+}
+
+fn reading_job(
+    room: &Room,
+    Restore { from, private_key_from, resources, .. }: &Restore,
+    mut args: Vec<String>,
+    (mut sources, mut mounts): (Vec<v1::Volume>, Vec<v1::VolumeMount>),
+) -> Job {
     if let Some(source) = private_key_from {
         args.push(format!("--private-key-file={KEY_DIRECTORY}/{}", source.secret_key_ref.key));
         sources.push(key_volume(&source.secret_key_ref));

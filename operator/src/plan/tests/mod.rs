@@ -8,6 +8,7 @@ mod node_tls;
 mod restart;
 mod retention;
 mod settings;
+mod split_history;
 mod stateful;
 mod stateless;
 mod volumes;

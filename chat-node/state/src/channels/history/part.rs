@@ -180,6 +180,16 @@ pub struct Scan {
     pub spans: Vec<RangeInclusive<Position>>,
 }
 
+impl Scan {
+    /// The lowest position of the shard at which it can find a message.
+    pub fn first_position(&self) -> Option<Position> {
+        // The window of a copy has the positions of another shard.
+        let in_window =
+            if self.key.source(self.shard) == self.shard { self.window.positions.start.0 } else { 0 };
+        Some(Position(self.spans.first()?.start().0.max(in_window).max(1)))
+    }
+}
+
 /// The messages that have left memory.
 pub trait Segments {
     type Error;

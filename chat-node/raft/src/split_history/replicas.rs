@@ -1,12 +1,13 @@
-//! Lets a node read the history of the other members, to repair its own.
+//! Lets a node read the history of the other members: for pages and backups, and to copy or repair its own.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use chat_history::{Catalog, Duty, Replicas};
 use chat_log::{
     chunks::{ChunkError, ChunkStore, Chunks, OnRuntime},
     snapshot::{ChunkRef, NewChunk, SnapshotStore},
 };
-use chat_state::ids::{MemberId, ShardId};
+use chat_state::ids::{MemberId, Position, ShardId};
 use tokio::runtime::Handle;
 
 use crate::{
@@ -17,13 +18,32 @@ use crate::{
 
 /// Other messages are sent between two reads.
 const PIECE_BYTES: u32 = 256 << 10;
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Short enough for a page to ask another member in time.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The history of each other member. `runtime` is that of the node.
-pub fn other_members(node: &Arc<Node>, runtime: &Handle) -> Vec<Arc<dyn Chunks>> {
-    let others = node.members().into_keys().map(MemberId).filter(|member| *member != node.me);
-    let chunks = |member| OnRuntime::new(Arc::new(Peer { node: Arc::clone(node), member }), runtime.clone());
-    others.map(|member| Arc::new(chunks(member)) as _).collect()
+/// The members of the room, as the threads of history use them.
+pub struct Members {
+    pub node: Arc<Node>,
+    /// That of the node.
+    pub runtime: Handle,
+}
+
+impl Replicas for Members {
+    fn having(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>> {
+        let chunks = |member| {
+            let peer = Peer { node: Arc::clone(&self.node), member };
+            Arc::new(OnRuntime::new(Arc::new(peer), self.runtime.clone())) as _
+        };
+        self.node.members_having(shard, position).into_iter().map(chunks).collect()
+    }
+
+    fn duty(&self, shard: ShardId) -> Duty {
+        self.node.history_duty(shard)
+    }
+
+    fn import(&self, shard: ShardId) -> Option<Arc<Catalog>> {
+        self.node.history().shard(shard).import.clone()
+    }
 }
 
 struct Peer {
@@ -76,12 +96,12 @@ impl ChunkStore for Peer {
 }
 
 impl Node {
-    pub(crate) async fn catalog_for_repair(&self, shard: ShardId) -> Answer {
+    pub(crate) async fn catalog_for_member(&self, shard: ShardId) -> Answer {
         self.read_disk(move |store| store.catalog(shard).map(Answer::Catalog)).await
     }
 
     /// Answers with the first piece of the range.
-    pub(crate) async fn read_for_repair(&self, shard: ShardId, chunk: ChunkRef, range: Range<u64>) -> Answer {
+    pub(crate) async fn read_for_member(&self, shard: ShardId, chunk: ChunkRef, range: Range<u64>) -> Answer {
         let piece = range.start..range.end.min(range.start.saturating_add(PIECE_BYTES.into()));
         self.read_disk(move |store| {
             store.read(shard, &chunk, piece).map(|bytes| Answer::ChunkBytes(bytes.into()))

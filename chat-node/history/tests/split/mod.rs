@@ -1,0 +1,113 @@
+//! A learner that drops its older segments, reads those of two voters, and copies them back.
+
+use std::sync::{Arc, Mutex};
+
+use chat_history::{Catalog, Cutoff, Duty, HistoryError, Replicas};
+use chat_log::{chunks::Chunks, disk::Disk};
+use chat_state::{
+    channels::history::Page,
+    ids::{Lineage, Position, ShardId},
+};
+
+use super::{Node, SHARD, Team, assert_every_page};
+
+pub(super) struct Others {
+    nodes: Mutex<Vec<Arc<dyn Chunks>>>,
+    duty: Mutex<Duty>,
+}
+
+impl Others {
+    pub(super) fn of(other: Option<&Node>) -> Self {
+        let others = Self { nodes: Mutex::default(), duty: Mutex::new(Duty::Hold) };
+        others.set(other, Duty::Hold);
+        others
+    }
+
+    fn set<'a>(&self, nodes: impl IntoIterator<Item = &'a Node>, duty: Duty) {
+        *self.nodes.lock().unwrap() =
+            nodes.into_iter().map(|node| Arc::new(node.snapshots.clone()) as _).collect();
+        *self.duty.lock().unwrap() = duty;
+    }
+}
+
+impl Replicas for Others {
+    fn having(&self, _: ShardId, _: Position) -> Vec<Arc<dyn Chunks>> {
+        self.nodes.lock().unwrap().clone()
+    }
+
+    fn duty(&self, _: ShardId) -> Duty {
+        *self.duty.lock().unwrap()
+    }
+
+    fn import(&self, _: ShardId) -> Option<Arc<Catalog>> {
+        None
+    }
+}
+
+/// The nodes save at different moments, so that their segments overlap.
+fn split_room() -> (Team, [Node; 2], Node) {
+    let (mut team, mut nodes) = (Team::new(), [(); 3].map(|()| Node::new()));
+    for n in 0..90 {
+        team.talk(5 + n * 7 % 20);
+        assert!(nodes[n % 3].save(&team.room));
+        nodes[n % 3].writer.compact();
+    }
+    let [one, two, mut learner] = nodes;
+    let end = one.store.catalog(SHARD);
+    learner.replicas.set([&one, &two], Duty::Release(Cutoff { position: end.through, lineage: end.lineage }));
+    settle(&mut team, &mut learner);
+    (team, [one, two], learner)
+}
+
+fn settle(team: &mut Team, node: &mut Node) {
+    for _ in 0..5 {
+        while node.writer.copy().is_some() {}
+        if node.writer.waiting_shards().is_empty() {
+            return;
+        }
+        assert!(team.sweep(node, 0));
+    }
+    panic!("the node keeps asking for snapshots");
+}
+
+fn lose_chunks(node: &Node) {
+    node.chunk_files().iter().for_each(|name| node.disk.remove(name).expect("removed"));
+}
+
+#[test]
+fn a_learner_frees_its_disk_and_shows_every_page_while_one_voter_has_it() {
+    let (team, voters, learner) = split_room();
+    let files = [&learner, &voters[0]].map(|node| node.chunk_files().len());
+    assert!(2 * files[0] < files[1], "{files:?}");
+    assert_every_page(&team, &learner);
+    lose_chunks(&voters[0]);
+    assert_eq!(team.all(&learner), Ok(team.expected()));
+    lose_chunks(&voters[1]);
+    assert!(matches!(team.all(&learner), Err(HistoryError::Replica { .. })));
+    assert!(team.page(&learner, team.channels[0], Page::Latest(None), 1).is_ok(), "the newest are its own");
+    assert!(learner.store.damaged(SHARD).is_empty());
+}
+
+#[test]
+fn a_copy_continues_from_another_voter() {
+    for steps in 0..12 {
+        let (mut team, voters, mut learner) = split_room();
+        learner.replicas.set(&voters, Duty::Keep(Position(0)));
+        for _ in 0..steps {
+            assert!(learner.writer.copy().is_some() && team.sweep(&mut learner, 1));
+        }
+        lose_chunks(&voters[0]);
+        assert_eq!(learner.writer.copy(), None);
+        settle(&mut team, &mut learner);
+        lose_chunks(&voters[1]);
+        assert_eq!(team.all(&learner), Ok(team.expected()), "after {steps} chunks");
+    }
+}
+
+#[test]
+fn segments_from_before_a_rescue_do_not_stand_for_later_messages() {
+    let (_, [voter, _], learner) = split_room();
+    let (old, cutoff) = (voter.store.catalog(SHARD), learner.store.catalog(SHARD).cutoff);
+    assert!(old.precedes(cutoff));
+    assert!(!old.precedes(Cutoff { lineage: Lineage(cutoff.lineage.0 + 1), ..cutoff }));
+}

@@ -1,0 +1,170 @@
+//! Tells the room of this node: asks to join, and keeps its description in the membership up to date.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use chat_state::ids::MemberId;
+use futures::future::join_all;
+use tokio::time;
+
+use super::RETRY_INTERVAL;
+use crate::{
+    messages::{Announcement, Answer, Refusal, Request, Welcome, decode, encode},
+    node::Node,
+    peers::{CallError, Peers},
+};
+
+/// Longest time for which a starting node waits for the room to record its new address.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+const RECORD_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval at which a member announces its address to the room.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
+/// Time for a node to answer a request to join.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why no node admitted this one.
+pub(super) enum JoinError {
+    Removed,
+    /// The reason that a node gave; empty if none did.
+    NotAdmitted(String),
+}
+
+/// Asks the nodes at all addresses until one admits this node.
+pub(super) async fn request_join(
+    peers: &Peers,
+    addresses: &[String],
+    announcement: &Announcement,
+) -> Result<Welcome, JoinError> {
+    let request = encode(&Request::Announce(announcement.clone()));
+    let mut last_error = String::new();
+    for address in addresses {
+        let mut address = address.clone();
+        // A node that is not the leader names the leader's address, which may be outdated.
+        for _ in 0..3 {
+            let answer = match peers.ask(&address, request.clone(), ANSWER_TIMEOUT).await {
+                Ok((_, body)) => decode::<Answer>(&body).unwrap_or_else(Answer::Failed),
+                Err(CallError::Unreachable(_)) => break,
+                Err(error) => Answer::Failed(error.to_string()),
+            };
+            match answer {
+                Answer::Welcome(welcome) => return Ok(welcome),
+                Answer::Refused(Refusal::Removed) => return Err(JoinError::Removed),
+                Answer::Redirect(leader) => address = leader,
+                Answer::Refused(Refusal::Other(reason)) | Answer::Failed(reason) => {
+                    last_error = reason;
+                    break;
+                }
+                other => {
+                    last_error = format!("unexpected answer: {other:?}");
+                    break;
+                }
+            }
+        }
+    }
+    Err(JoinError::NotAdmitted(last_error))
+}
+
+/// Announces this node's description, so that the room's membership stays up to date.
+pub(super) struct Announcer {
+    pub(super) node: Arc<Node>,
+    pub(super) peers: Vec<String>,
+}
+
+impl Announcer {
+    pub(super) async fn announce(&self) -> Result<(), JoinError> {
+        let node = &self.node;
+        let announcement = Announcement {
+            node: node.settings.node.clone(),
+            shards: u16::try_from(node.groups.len() - 1).unwrap_or(u16::MAX),
+            cluster: Some(node.cluster.0),
+            has_log: node.groups.iter().any(|group| group.metrics().last_log_index.is_some()),
+        };
+        if node.directory().leads(node.me.0) {
+            return Ok(());
+        }
+        let welcome = match self.announce_to_leader(&announcement).await {
+            Some(welcome) => welcome,
+            None => request_join(&node.peers, &self.addresses(), &announcement).await?,
+        };
+        if !node.directory().leads(node.me.0) {
+            node.failure_detector().follow_leader(welcome.live_members);
+        }
+        for (id, member) in welcome.members {
+            if id != node.me.0 {
+                node.peers.set_addresses(MemberId(id), vec![member.address]);
+            }
+        }
+        Ok(())
+    }
+
+    /// Uses the connection to the directory's leader, which saves a lookup and a handshake each time.
+    async fn announce_to_leader(&self, announcement: &Announcement) -> Option<Welcome> {
+        let leader = self.node.directory().leader().filter(|leader| *leader != self.node.me.0)?;
+        let request = encode(&Request::Announce(announcement.clone()));
+        match decode(&self.node.peers.call(MemberId(leader), request, RETRY_INTERVAL).await.ok()?) {
+            Ok(Answer::Welcome(welcome)) => Some(welcome),
+            _ => None,
+        }
+    }
+
+    /// Waits until the room has this node's address. The next node of a rollout stops when this one serves; if both
+    /// had moved unrecorded, only the leader would know where they are.
+    pub(super) async fn wait_until_recorded(&self) {
+        let is_recorded = || {
+            let metrics = self.node.directory().metrics();
+            let stored = &metrics.membership_config;
+            let own = stored.get_node(&self.node.me.0);
+            own.is_none_or(|own| own.address == self.node.settings.node.address)
+        };
+        let announcing = async {
+            while !is_recorded() {
+                // The room may have had no leader at the first announcement. A refusal is handled by the next one.
+                let _ = self.announce().await;
+                time::sleep(RECORD_INTERVAL).await;
+            }
+        };
+        // A room whose disks are full records nothing, and its history is still to be read.
+        let _ = time::timeout(RECORD_TIMEOUT, announcing).await;
+    }
+
+    /// Addresses where a node of the room may be.
+    fn addresses(&self) -> Vec<String> {
+        let mut addresses: Vec<_> = self.node.members().into_values().map(|member| member.address).collect();
+        addresses.retain(|address| *address != self.node.settings.node.address);
+        addresses.extend(self.peers.iter().cloned());
+        addresses
+    }
+
+    /// Contacts every known address once.
+    pub(super) async fn contact_all_peers(&self) {
+        let addresses: BTreeSet<_> = self.addresses().into_iter().collect();
+        let ask = |address: String| async move {
+            // Only the handshake matters: it shows which cluster the other node belongs to.
+            let _ = self.node.peers.ask(&address, encode(&Request::LogEnds), ANSWER_TIMEOUT).await;
+        };
+        join_all(addresses.into_iter().map(ask)).await;
+    }
+
+    /// Announces this node for as long as it serves. Returns why it has to stop.
+    pub(super) async fn run(self) -> String {
+        loop {
+            self.node.timer.every(ANNOUNCE_INTERVAL).await;
+            if let Some(reason) = self.node.failed_group() {
+                return reason;
+            }
+            if self.node.unsafe_recovery.is_persisted() {
+                return "unsafe recovery from this member was requested: the node restarts to carry it out"
+                    .to_owned();
+            }
+            if let Some(reason) = self.node.peers.superseded() {
+                // Stop even if the members of the abandoned cluster have a majority and serve:
+                // there is only one room.
+                return reason.to_owned();
+            }
+            self.node.update_peer_addresses();
+            match self.announce().await {
+                Err(JoinError::Removed) => return "this member was removed from the room".to_owned(),
+                Ok(()) | Err(JoinError::NotAdmitted(_)) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! `/v1/history/`: takes the history that `chat-node restore-history` sends.
+
+use std::time::Duration;
+
+use chat_history::Catalog;
+use chat_raft::{admin::AdminError, control::Control, node::Node, split_history::ImportProgress};
+use chat_state::ids::ShardId;
+use contract::backup::{DATA_ID_HEADER, HISTORY};
+use http_body_util::{BodyExt, Limited};
+use hyper::{Method, Request, Response, StatusCode, body::Incoming};
+use tokio::{sync::Semaphore, task, time};
+
+use super::route::wrong_port;
+use crate::{
+    admin::{
+        Routes, control_api,
+        shared_state::{Phase, SharedState},
+    },
+    listeners::http::{self, Body},
+};
+
+/// A chunk has about 4 MiB, and the catalog of a terabyte less than this.
+const MAX_BODY_BYTES: usize = 64 << 20;
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Each request has its body in memory.
+static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+
+pub(crate) async fn answer(
+    request: Request<Incoming>,
+    routes: Routes,
+    shared_state: &SharedState,
+) -> Response<Body> {
+    if let Some(refusal) = wrong_port(routes, &shared_state.config.borrow()) {
+        return refusal;
+    }
+    let (head, body) = request.into_parts();
+    let mut path = head.uri.path()[HISTORY.len()..].splitn(2, '/');
+    let Some(shard) = path.next().and_then(|shard| shard.parse().ok()).map(ShardId) else {
+        return http::text(StatusCode::NOT_FOUND, format!("Put the number of a shard after {HISTORY}.\n"));
+    };
+    let chunk = path.next().map(str::to_owned);
+    match (&head.method, &chunk) {
+        (&Method::POST, None) | (&Method::PUT, Some(_)) => {}
+        (_, None) => return http::method_not_allowed("POST"),
+        (_, Some(_)) => return http::method_not_allowed("PUT"),
+    }
+    let taking = async {
+        let failed = |reason: &dyn ToString| AdminError::Failed(reason.to_string());
+        let refused = |reason: &str| AdminError::Refused(reason.to_owned());
+        let _permit = ONE_AT_A_TIME.acquire().await;
+        let body = time::timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await;
+        let body = body.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?.to_bytes();
+        let node = shared_state.cluster.as_ref().and_then(Control::node);
+        let node =
+            node.ok_or_else(|| refused("it does not replicate its log, so `restore` writes all history"))?;
+        if shared_state.phase() != Phase::Serving {
+            return Err(failed(&"it is starting or stopping"));
+        }
+        let own = shared_state.state_summary().data_id.map(|id| id.to_string()).unwrap_or_default();
+        if head.headers.get(DATA_ID_HEADER).is_some_and(|sent| *sent != own) {
+            return Err(refused(
+                "the backup is of another room: name the one from which this room was restored",
+            ));
+        }
+        let taken = task::spawn_blocking(move || take(&node, shard, chunk.as_deref(), body.into())).await;
+        taken.map_err(|error| failed(&error))?
+    };
+    taking.await.unwrap_or_else(|error| control_api::outcome(Err(error)))
+}
+
+fn take(
+    node: &Node,
+    shard: ShardId,
+    chunk: Option<&str>,
+    body: Vec<u8>,
+) -> Result<Response<Body>, AdminError> {
+    if let Some(name) = chunk {
+        return node.import_chunk(shard, name, body).map(|()| http::text(StatusCode::OK, "ok\n"));
+    }
+    let catalog = Catalog::decode(&body).map_err(|error| AdminError::Refused(error.to_string()))?;
+    Ok(match node.import_history(shard, catalog)? {
+        ImportProgress::Done => http::text(StatusCode::OK, "ok\n"),
+        ImportProgress::Needs(chunks) => http::text(
+            StatusCode::ACCEPTED,
+            chunks.iter().map(|chunk| chunk.name() + "\n").collect::<String>(),
+        ),
+    })
+}

@@ -1,0 +1,112 @@
+//! Split history: the option in the nodes' files, and the check that every voter has all history of its shard.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use chat_history::Catalog;
+use chat_raft::{node::Node, split_history::SplitOptions, types::LogId};
+use chat_state::ids::ShardId;
+use contract::split_history::HistoryExtent;
+use openraft::async_runtime::WatchReceiver;
+
+use super::{Cluster, SimHost};
+use crate::violation::{Violation, ensure};
+
+/// Time between two looks at the disk of a node. A copy that would hide a fault takes longer.
+const CHECK_EVERY_MS: u64 = 100;
+
+#[derive(Default)]
+pub(super) struct HistoryChecker {
+    is_active: bool,
+    /// The last committed voters that any node has known.
+    voters: BTreeMap<ShardId, (Option<LogId>, BTreeSet<u64>)>,
+    next_check_ms: BTreeMap<usize, u64>,
+    /// Members that have lacked a shard's history since they last voted in it.
+    lacking: BTreeSet<(u64, ShardId)>,
+    moved: u64,
+}
+
+impl SimHost {
+    pub(super) fn configure_split(&self) {
+        if let Some(process) = &self.process {
+            process
+                .control
+                .set_split_options(SplitOptions { is_on: self.splits_history, abandon_history_of: None });
+        }
+    }
+}
+
+impl Cluster {
+    pub(crate) fn set_split(&mut self, slots: Range<usize>, is_on: bool) {
+        for host in &mut self.hosts[slots] {
+            host.splits_history = is_on;
+            host.configure_split();
+        }
+    }
+
+    pub(super) fn check_history(&mut self, slot: usize, node: &Node) -> Result<(), Violation> {
+        let checker = &mut self.history_checker;
+        checker.is_active |= self.hosts[slot].splits_history;
+        if !checker.is_active {
+            return Ok(());
+        }
+        let is_due = checker.next_check_ms.get(&slot).is_none_or(|at| *at <= self.now_ms);
+        for (shard, group) in node.shards().zip(&node.groups).skip(1) {
+            let committed = group.raft.metrics().borrow_watched().committed_membership_config.clone();
+            let (at, voters) = checker.voters.entry(shard).or_default();
+            if *committed.log_id() > *at {
+                (*at, *voters) = (*committed.log_id(), committed.voter_ids().collect());
+            }
+            let Some(Ok(Catalog { cutoff, .. })) = is_due.then(|| Catalog::newest(&node.snapshots, shard))
+            else {
+                continue;
+            };
+            checker.next_check_ms.insert(slot, self.now_ms + CHECK_EVERY_MS);
+            // A disk that was damaged or put back may start from a snapshot of the time before its copy.
+            if voters.contains(&node.me.0) && !self.disk_checker.excused.contains(&node.me.0) {
+                ensure!(
+                    cutoff.is_none(),
+                    Acknowledged,
+                    "node {slot} votes in shard {shard}, and lacks history up to {cutoff:?}"
+                );
+                checker.moved += u64::from(checker.lacking.remove(&(node.me.0, shard)));
+            } else if !cutoff.is_none() {
+                checker.lacking.insert((node.me.0, shard));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_released(&self) -> bool {
+        !self.history_checker.lacking.is_empty()
+    }
+
+    pub(crate) fn histories_moved(&self) -> u64 {
+        self.history_checker.moved
+    }
+
+    fn all_nodes(&self, is_so: impl Fn(&Node) -> bool) -> bool {
+        let mut processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
+        processes.all(|process| process.inspect(|control| control.node().is_none_or(|node| is_so(&node))))
+    }
+
+    pub(super) fn voters_have_history(&self) -> bool {
+        self.all_nodes(|node| {
+            let votes = |shard| {
+                self.history_checker.voters.get(&shard).is_some_and(|(_, ids)| ids.contains(&node.me.0))
+            };
+            let mut shards = node.stored_history().into_iter().flat_map(|stored| stored.shards);
+            shards.all(|own| own.extent == HistoryExtent::Whole || !votes(ShardId(own.shard)))
+        })
+    }
+
+    /// Whether no node copies history, and each knows where to read what it lacks.
+    pub(crate) fn is_history_placed(&self) -> bool {
+        self.all_nodes(|node| {
+            node.stored_history().is_none_or(|stored| stored.shards_with(HistoryExtent::Copying).is_empty())
+                && node.lacking_history().1.is_empty()
+        })
+    }
+}

@@ -1,0 +1,168 @@
+//! Rooms with split history. Each test says what the nodes store.
+
+use contract::{
+    history_size::MIB,
+    split_history::{HistoryExtent, StoredHistory, StoredShard},
+};
+use serde_json::{Value, json};
+
+use super::backup::{bucket, condition};
+use crate::{
+    api::{Mode, Stateful},
+    report::condition_types::{HISTORY_LIMITED, RECONCILING, RESTORED, STALLED, find},
+    testing::{Model, stateful_room},
+};
+
+fn edit(model: &mut Model, change: impl FnOnce(&mut Stateful)) {
+    model.edit(|spec| match &mut spec.mode {
+        Mode::Stateful(stateful) => change(stateful),
+        Mode::Stateless(_) => unreachable!(),
+    });
+}
+
+fn split_room(nodes: i32) -> Model {
+    let mut model = Model::new(stateful_room(nodes, 1));
+    model.config_revisions = Some(Default::default());
+    edit(&mut model, |stateful| stateful.split_history = true);
+    model.settle();
+    model
+}
+
+/// One word for each node, with a letter for each shard of 200 MiB: `W`hole, `C`opying or `-`.
+fn store(model: &mut Model, free_mib: u64, nodes: &str) {
+    for (ordinal, letters) in nodes.split(' ').enumerate() {
+        let of = |(shard, letter)| match letter {
+            'W' => StoredShard { shard, bytes: 200 * MIB, extent: HistoryExtent::Whole },
+            'C' => StoredShard { shard, bytes: 50 * MIB, extent: HistoryExtent::Copying },
+            _ => StoredShard { shard, bytes: 0, extent: HistoryExtent::Newest },
+        };
+        let shards = (1..).zip(letters.chars()).map(of).collect();
+        let stored = StoredHistory { is_split: true, free_bytes: free_mib * MIB, shards };
+        model.cluster.disks.get_mut(&format!("data-lounge-{ordinal}")).unwrap().history = Some(stored.into());
+    }
+    for group in &mut model.cluster.groups[1..] {
+        let disks = model.cluster.disks.values();
+        let voters = disks.filter(|disk| disk.history.as_ref().unwrap().shard(group.shard).bytes > 0);
+        group.voters = voters.map(|disk| disk.member.clone()).collect();
+    }
+    model.settle();
+}
+
+const FIVE: &str = "WW-W W-WW W-W- -WW- -W-W";
+
+fn uids(model: &Model) -> Vec<Option<String>> {
+    model.observed.pods.iter().map(|pod| pod.metadata.uid.clone()).collect()
+}
+
+fn may_be_evicted(model: &Model) -> Value {
+    json!(model.observed.objects.disruption_budget)["spec"]["maxUnavailable"].clone()
+}
+
+#[test]
+fn a_voter_without_history_holds_rollouts_and_drains_and_lowers_the_guarantee() {
+    let mut model = split_room(3);
+    store(&mut model, 500, "WWWW WCWW WCWW");
+    assert!(
+        condition(&model, RECONCILING)
+            .contains("MovingHistory: node lounge-1 is copying the history of shard 2;")
+    );
+    assert_eq!(json!(model.status().guarantees)["tolerates"]["now"], 0);
+    assert_eq!(may_be_evicted(&model), 0);
+
+    let before = uids(&model);
+    model.edit(|spec| spec.node.workers = 2);
+    model.settle();
+    assert!(condition(&model, RECONCILING).contains("has not copied the history of shard 2 yet"));
+    assert_eq!(uids(&model), before);
+
+    store(&mut model, 500, "WWWW WWWW WWWW");
+    assert!(uids(&model).iter().all(|uid| !before.contains(uid)));
+    assert_eq!(json!(model.status().guarantees)["tolerates"]["now"], 1);
+    assert_eq!(may_be_evicted(&model), 1);
+}
+
+#[test]
+fn the_status_has_the_part_of_each_node() {
+    let mut model = split_room(3);
+    store(&mut model, 100, "WWWW WCWW WWWW");
+    assert!(condition(&model, RECONCILING).contains("short of space"));
+    super::deletions::report(&mut model, |status| status.history = Some(Default::default()));
+    assert_eq!(
+        json!(model.status().history)["nodes"][1],
+        json!({"name": "lounge-1", "size": "650Mi", "shards": [1, 3, 4], "copying": [2], "remaining": "150Mi"})
+    );
+}
+
+#[test]
+fn no_member_leaves_unless_the_history_fits_on_the_last_that_stay() {
+    let mut model = split_room(5);
+    // Enough for one more shard, and so for four nodes.
+    store(&mut model, 424, FIVE);
+    model.edit(|spec| spec.replicas = Some(3));
+    model.settle();
+    let message = condition(&model, RECONCILING);
+    assert!(message.contains("does not fit on 3 nodes") && message.contains("at least 1200Mi"), "{message}");
+    assert_eq!(model.cluster.members.len(), 5);
+
+    store(&mut model, 600, FIVE);
+    assert!(model.cluster.members.len() < 5);
+}
+
+#[test]
+fn the_option_changes_without_a_restart_and_says_when_it_cannot() {
+    let mut model = split_room(5);
+    store(&mut model, 424, FIVE);
+    let before = uids(&model);
+    edit(&mut model, |stateful| stateful.split_history = false);
+    model.settle();
+    let message = condition(&model, STALLED);
+    assert!(message.contains("HistoryStaysSplit") && message.contains("at least 1200Mi"), "{message}");
+    assert_eq!(uids(&model), before);
+}
+
+#[test]
+fn missing_history_is_named_and_blocks_no_drain() {
+    let mut model = split_room(3);
+    store(&mut model, 500, "WWCW WWCW WWCW");
+    let (message, id) = (condition(&model, STALLED), &model.status().cluster.as_ref().unwrap().id);
+    assert!(message.contains("history of shard 3") && message.contains(id), "{message}");
+    assert_eq!(may_be_evicted(&model), 1);
+}
+
+#[test]
+fn more_nodes_allow_a_higher_limit() {
+    for (nodes, fits) in [(3, false), (6, true)] {
+        let mut model = split_room(nodes);
+        model.edit(|spec| spec.chat.history.max_bytes = Some("1Gi".into()));
+        model.settle();
+        assert_eq!(find(&model.status().conditions, HISTORY_LIMITED).is_none(), fits);
+    }
+}
+
+#[test]
+fn the_history_of_the_same_backup_follows_when_the_nodes_run() {
+    let mut model = Model::new(stateful_room(5, 1));
+    edit(&mut model, |stateful| stateful.split_history = true);
+    model.edit(|spec| spec.restore = serde_json::from_value(json!({"from": bucket("backups")})).unwrap());
+    let arguments = |model: &mut Model| {
+        model.settle();
+        json!(model.observed.backups.objects.restore_job)["spec"]["template"]["spec"]["containers"][0]["args"]
+            .to_string()
+    };
+    assert!(arguments(&mut model).contains("--without-history"));
+    model.end_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
+    assert!(
+        arguments(&mut model)
+            .starts_with(r#"["restore-history","--from=s3://backups/chat/default/lounge/24.tar.gz""#)
+    );
+    assert_eq!((model.status().ready_replicas, &*model.status().summary), (5, "Restoring"));
+    assert!(model.observed.backups.objects.service.is_some());
+
+    model.end_restore(1, "chat-node: its disk has no space");
+    model.settle();
+    assert!(condition(&model, RESTORED).starts_with("Unknown RestoreFailed: its disk has no space"));
+    model.end_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
+    model.settle();
+    assert_eq!(condition(&model, RESTORED), "True Complete: the room began with the backup 24.tar.gz");
+    assert_eq!(model.observed.backups.objects, Default::default());
+}

@@ -1,0 +1,66 @@
+//! Reports split history: the part of each node, what moves, and what is missing. Pure.
+
+use contract::{
+    history_size,
+    split_history::{HistoryExtent, name_shards},
+};
+use jiff::Timestamp;
+
+use super::{backup, condition_types};
+use crate::{
+    api::NodeHistory, observe::Observed, plan::StatefulView, reason::ReasonAndMessage, validate::Room,
+};
+
+pub(super) fn nodes(StatefulView { cluster, .. }: &StatefulView<'_>) -> Vec<NodeHistory> {
+    let text = |bytes| history_size::text(history_size::round_up(bytes));
+    let rows = cluster.history_parts().map(|(member, stored)| {
+        let copying = stored.shards_with(HistoryExtent::Copying);
+        NodeHistory {
+            name: member.name.clone(),
+            size: text(stored.bytes()),
+            shards: stored.shards_with(HistoryExtent::Whole),
+            remaining: (!copying.is_empty())
+                .then(|| text(stored.bytes_to_copy(cluster.sized(copying.clone())))),
+            copying,
+        }
+    });
+    rows.collect()
+}
+
+pub(super) fn reconciling(
+    room: &Room,
+    view: &StatefulView<'_>,
+    observed: &Observed,
+    now: Timestamp,
+) -> Option<ReasonAndMessage> {
+    if room.pending_history.is_some() {
+        return Some(backup::restoring_history(observed, now));
+    }
+    Some(ReasonAndMessage::new(condition_types::MOVING_HISTORY, view.cluster.moving_history()?))
+}
+
+pub(super) fn stalled(
+    room: &Room,
+    StatefulView { cluster, stateful, .. }: &StatefulView<'_>,
+) -> Option<ReasonAndMessage> {
+    let missing = cluster.missing_history();
+    if !missing.is_empty() && !room.is_restore_unrecorded {
+        let message = format!(
+            "no node has the older history of {}, so those pages and all backups fail. Start the nodes whose volumes may \
+             have it, or restore a backup into a new room. To go on without it, set \
+             spec.mode.stateful.abandonHistoryOf to \"{}\"",
+            name_shards(&missing),
+            stateful.cluster.as_ref()?
+        );
+        return Some(ReasonAndMessage::new(condition_types::HISTORY_MISSING, message));
+    }
+    if stateful.splits_history || cluster.history_parts().all(|(_, stored)| !stored.is_split) {
+        return None;
+    }
+    let size = cluster.needed_size(stateful, |_| (1..=stateful.shards).collect())?;
+    let message = format!(
+        "history stays split, because all of it does not fit on each volume: set spec.mode.stateful.storage.size to at \
+         least {size}, or splitHistory to true again"
+    );
+    Some(ReasonAndMessage::new(condition_types::HISTORY_STAYS_SPLIT, message))
+}

@@ -235,7 +235,7 @@ fn group_status(node: &Node, shard: u16, group: &crate::node::Group) -> status::
         leader: metrics.current_leader.map(hex).unwrap_or_default(),
         term: metrics.current_term,
         voters: voters.into_iter().map(hex).collect(),
-        learners: membership.learner_ids().chain(becoming).map(hex).collect(),
+        learners: membership.non_write_voter_ids().chain(becoming).map(hex).collect(),
         current: caught_up.into_iter().map(hex).collect(),
         failover: if leads { group.leader_history.failover() } else { None },
     }

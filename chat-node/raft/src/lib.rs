@@ -3,7 +3,8 @@
 //!
 //! From the bottom up, each module importing only from those before it:
 //! - Types: [`runtime`] and [`types`] configure Raft, [`threads`] is where blocking disk work runs.
-//!   [`admin`] has the types of the admin API, [`messages`] the requests and answers between nodes.
+//!   [`admin`] has the types of the admin API, [`messages`] the requests and answers between nodes,
+//!   and [`wire`] those of Raft among them.
 //!   [`placement`] computes which members should vote in a group.
 //! - Storage: [`record`] encodes Raft's entries, [`journal`] is the thread that writes them.
 //!   [`group_log`] and [`state_machine`] are a group's storage as Raft sees it. [`data_dir`] reads
@@ -69,3 +70,4 @@ pub mod types;
 pub mod unsafe_recovery;
 mod unsafe_recovery_state;
 pub mod voter_rebalancing;
+pub mod wire;

@@ -10,19 +10,19 @@ use chat_log::{
     snapshot::{ChunkRef, SnapshotMeta as ShardMeta},
 };
 use chat_state::ids::{Incarnation, Index};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::types::{PeerNode, TypeConfig, Vote};
+use crate::{
+    types::PeerNode,
+    wire::{Append, AppendAnswer, Transfer, Vote, VoteAnswer, VoteRequest},
+};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
-    Append(u16, AppendEntriesRequest<TypeConfig>),
-    Vote(u16, VoteRequest<TypeConfig>),
-    PreVote(u16, VoteRequest<TypeConfig>),
-    TransferLeader(u16, TransferLeaderRequest<TypeConfig>),
+    Append(u16, Append),
+    Vote(u16, VoteRequest),
+    PreVote(u16, VoteRequest),
+    TransferLeader(u16, Transfer),
     /// To the group's leader: order this batch.
     Propose(u16, Bytes),
     /// To the directory's leader, about once a second.
@@ -64,8 +64,8 @@ pub enum Request {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Answer {
-    Append(AppendEntriesResponse<TypeConfig>),
-    Vote(VoteResponse<TypeConfig>),
+    Append(AppendAnswer),
+    Vote(VoteAnswer),
     TransferLeader(Result<(), String>),
     /// The index of the appended entry.
     Appended(Index),

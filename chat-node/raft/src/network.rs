@@ -9,12 +9,11 @@ use futures::{Stream, StreamExt, stream};
 use openraft::{
     AnyError, OptionalSend,
     base::{BoxFuture, BoxStream},
-    entry::RaftEntry,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
@@ -96,13 +95,28 @@ impl GroupClient {
         }
     }
 
+    fn append(
+        &self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + use<> {
+        let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
+        let answer = self.ask(&Request::Append(self.group, rpc.into()), RPCTypes::AppendEntries, timeout);
+        async move {
+            let answer = answer.await?;
+            let result =
+                if let Answer::Append(answer) = &answer { answer.result(previous, last) } else { None };
+            result.ok_or_else(|| unexpected(&answer))
+        }
+    }
+
     async fn request_vote(
         &self,
         request: &Request,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         match self.ask(request, RPCTypes::Vote, option.hard_ttl()).await? {
-            Answer::Vote(response) => Ok(response),
+            Answer::Vote(answer) => Ok(answer.into()),
             other => Err(unexpected(&other)),
         }
     }
@@ -142,12 +156,8 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let request = Request::Append(self.group, rpc);
-        match self.ask(&request, RPCTypes::AppendEntries, option.hard_ttl()).await? {
-            Answer::Append(response) => Ok(response),
-            other => Err(unexpected(&other)),
-        }
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        self.append(rpc, option.hard_ttl()).await
     }
 
     /// Pipelines appends: each is sent as soon as it is ready, and the answers arrive in order.
@@ -158,43 +168,19 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
         option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
-            RPCError<TypeConfig>,
-        >,
+        Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let timeout = option.hard_ttl();
         let client = &*self;
-        let answers = input
-            .map(move |rpc| {
-                let previous = rpc.prev_log_id;
-                let last = rpc.entries.last().map(RaftEntry::log_id).or(previous);
-                let answer =
-                    client.ask(&Request::Append(client.group, rpc), RPCTypes::AppendEntries, timeout);
-                async move {
-                    let response = match answer.await? {
-                        Answer::Append(response) => response,
-                        other => return Err(unexpected(&other)),
-                    };
-                    let partial =
-                        matches!(&response, AppendEntriesResponse::PartialSuccess(upto) if *upto != last);
-                    Ok((response.into_stream_result(previous, last), partial))
-                }
-            })
-            .buffered(APPEND_PIPELINE_LIMIT);
+        let answers = input.map(move |rpc| client.append(rpc, timeout)).buffered(APPEND_PIPELINE_LIMIT);
         let until_failure = stream::unfold(Some(Box::pin(answers)), |answers| async move {
             let mut answers = answers?;
-            let (result, ends) = match answers.next().await? {
-                Ok((result, partial)) => {
-                    let ends = partial || result.is_err();
-                    (Ok(result), ends)
-                }
-                Err(error) => (Err(error), true),
-            };
-            Some((result, (!ends).then_some(answers)))
+            let result = answers.next().await?;
+            let rest = matches!(result, Ok(Ok(_))).then_some(answers);
+            Some((result, rest))
         });
         let until_failure: BoxStream<'s, _> = Box::pin(until_failure);
         Box::pin(async move { Ok(until_failure) })
@@ -205,7 +191,7 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(&Request::Vote(self.group, rpc), &option).await
+        self.request_vote(&Request::Vote(self.group, rpc.into()), &option).await
     }
 
     async fn pre_vote(
@@ -213,7 +199,7 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(&Request::PreVote(self.group, rpc), &option).await
+        self.request_vote(&Request::PreVote(self.group, rpc.into()), &option).await
     }
 
     async fn full_snapshot(
@@ -250,7 +236,7 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
         rpc: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let request = Request::TransferLeader(self.group, rpc);
+        let request = Request::TransferLeader(self.group, rpc.into());
         match self.ask(&request, RPCTypes::TransferLeader, option.hard_ttl()).await? {
             Answer::TransferLeader(Ok(())) => Ok(Ok(())),
             Answer::TransferLeader(Err(reason)) => Err(network_error(&reason)),

@@ -7,9 +7,8 @@ use chat_history::Cutoff;
 use chat_state::ids::{Index, MemberId, ShardId};
 use openraft::{
     ChangeMembers, Instant as _, ReadPolicy,
-    async_runtime::WatchReceiver,
     errors::{ClientWriteError, RaftError},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest},
+    raft::{SnapshotResponse, VoteRequest},
     type_config::alias::SnapshotOf,
 };
 use tokio::time;
@@ -25,6 +24,7 @@ use crate::{
     snapshot_transfer::catalog_of,
     state_machine::{LastIncluded, StoredSnapshot},
     types::{Batch, SnapshotMeta, TypeConfig, Vote},
+    wire::{self, AppendAnswer},
 };
 
 /// The outcome of a proposal is unknown if it is not committed within this time.
@@ -56,25 +56,27 @@ impl Node {
                 }
                 Err(failed) => failed,
             },
-            Request::Vote(group, rpc) => match self.find_voter(group, &rpc).await {
-                Ok(group) => or_failed(group.raft.vote(rpc).await.map(Answer::Vote)),
+            Request::Vote(group, request) => match self.find_voter(group, request).await {
+                Ok((group, rpc)) => or_failed(group.raft.vote(rpc).await.map(Into::into).map(Answer::Vote)),
                 Err(failed) => failed,
             },
-            Request::PreVote(group, rpc) => match self.find_voter(group, &rpc).await {
-                Ok(group) => or_failed(group.raft.pre_vote(rpc).await.map(Answer::Vote)),
+            Request::PreVote(group, request) => match self.find_voter(group, request).await {
+                Ok((group, rpc)) => {
+                    or_failed(group.raft.pre_vote(rpc).await.map(Into::into).map(Answer::Vote))
+                }
                 Err(failed) => failed,
             },
             Request::TransferLeader(group, rpc) => match self.find_group(group) {
                 // All voters are notified of a transfer: those that are not its target need not
                 // wait for the lease of the old leader.
-                Ok(_) if rpc.to_node_id() == &self.me.0 && self.is_shutting_down() => {
+                Ok(_) if rpc.to == self.me.0 && self.is_shutting_down() => {
                     Answer::TransferLeader(Err("this node is shutting down".to_owned()))
                 }
                 Ok(group) => {
-                    if rpc.to_node_id() == &self.me.0 {
+                    if rpc.to == self.me.0 {
                         group.leader_history.record_transfer_request(self.now());
                     }
-                    let taken = group.raft.handle_transfer_leader(rpc).await;
+                    let taken = group.raft.handle_transfer_leader(rpc.into()).await;
                     self.expect_election(group);
                     or_failed(
                         taken.map(|taken| Answer::TransferLeader(taken.map_err(|error| error.to_string()))),
@@ -104,7 +106,7 @@ impl Node {
                 self.handle_snapshot_piece(from, ShardId(group), piece).await
             }
             Request::InstallSnapshot(group, vote) => {
-                self.handle_install_snapshot(from, ShardId(group), vote).await
+                self.handle_install_snapshot(from, ShardId(group), vote.into()).await
             }
             Request::CanLead(group) => match self.find_group(group) {
                 Ok(_) => self.reason_to_decline().map_or(Answer::Done, |why| Answer::Failed(why.to_owned())),
@@ -127,17 +129,20 @@ impl Node {
 
     fn find_group(&self, group: u16) -> Result<&Group, Answer> {
         let found = self.group(ShardId(group));
-        let found = found.ok_or_else(|| Answer::Failed(format!("this node has no shard {group}")))?;
-        // The pinned openraft panics at a call of a group that has stopped, if an earlier such call was cancelled.
-        let state = found.raft.metrics().borrow_watched().running_state.clone();
-        state.map(|()| found).map_err(|fatal| Answer::Failed(format!("shard {group} has stopped: {fatal}")))
+        found.ok_or_else(|| Answer::Failed(format!("this node has no shard {group}")))
     }
 
-    /// The group in which a candidate asks for this member's vote.
-    async fn find_voter(&self, group: u16, request: &VoteRequest<TypeConfig>) -> Result<&Group, Answer> {
-        match self.reason_not_to_vote(ShardId(group), request.last_log_id.as_ref()).await {
+    /// The group in which a candidate asks for this member's vote, and the request as Raft takes it.
+    async fn find_voter(
+        &self,
+        group: u16,
+        request: wire::VoteRequest,
+    ) -> Result<(&Group, VoteRequest<TypeConfig>), Answer> {
+        match self.reason_not_to_vote(ShardId(group), request.last.map(Into::into).as_ref()).await {
             Some(reason) => Err(Answer::Failed(reason)),
-            None => self.find_group(group),
+            None => self
+                .find_group(group)
+                .map(|group| (group, request.for_voter(group.log.inspect(|log| log.vote)))),
         }
     }
 
@@ -293,7 +298,7 @@ impl Node {
     /// Makes the sender the only voter of a group that this node leads.
     async fn make_sole_voter(&self, from: MemberId, group: &Group) -> Answer {
         // A leader must commit an entry of its term first, or an earlier leader's change of voters could still take
-        // effect beside this one. The pinned openraft does not wait for that.
+        // effect beside this one.
         let metrics = group.metrics();
         let has_committed =
             metrics.last_applied.as_ref().map(crate::record::term) == Some(metrics.current_term);
@@ -339,7 +344,7 @@ impl Node {
             Err(reason) => return Answer::Failed(reason),
         };
         let installed = group.raft.install_full_snapshot(vote, snapshot(index, place)).await;
-        or_failed(installed.map(|SnapshotResponse { vote, .. }| Answer::SnapshotInstalled(vote)))
+        or_failed(installed.map(|SnapshotResponse { vote, .. }| Answer::SnapshotInstalled(vote.into())))
     }
 }
 
@@ -349,10 +354,14 @@ fn snapshot(index: Index, place: LastIncluded) -> SnapshotOf<TypeConfig, StoredS
     SnapshotOf::<TypeConfig, StoredSnapshot> { meta, snapshot: StoredSnapshot(index) }
 }
 
-async fn append(group: &Group, rpc: AppendEntriesRequest<TypeConfig>) -> Answer {
+async fn append(group: &Group, append: wire::Append) -> Answer {
+    let rpc = match append.try_into() {
+        Ok(rpc) => rpc,
+        Err(reason) => return Answer::Failed(reason),
+    };
     let arrived = Instant::now();
-    let response = group.raft.append_entries(rpc).await;
-    if !matches!(response, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
+    let response = group.raft.append_entries(rpc).await.map(AppendAnswer::from);
+    if !matches!(response, Ok(AppendAnswer::HigherVote(_)) | Err(_)) {
         group.timer.record_leader(arrived);
     }
     or_failed(response.map(Answer::Append))

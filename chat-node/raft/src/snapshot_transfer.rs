@@ -79,8 +79,8 @@ where
         }
     }
     pieces(None, &state).await?;
-    match call(&Request::InstallSnapshot(shard.0, vote), disk_timeout(state.len() as u64)).await? {
-        Answer::SnapshotInstalled(vote) => Ok(vote),
+    match call(&Request::InstallSnapshot(shard.0, vote.into()), disk_timeout(state.len() as u64)).await? {
+        Answer::SnapshotInstalled(vote) => Ok(vote.into()),
         other => Err(describe_unexpected(&other)),
     }
 }

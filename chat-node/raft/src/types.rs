@@ -21,11 +21,11 @@ pub type LeaderId = leader_id_std::LeaderId<u64, u64>;
 pub type Vote = openraft::impls::Vote<LeaderId>;
 pub type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
 pub type LogId = openraft::LogId<CommittedLeaderId>;
-pub type Payload = openraft::EntryPayload<Batch, u64, PeerNode>;
+pub type Payload = openraft::EntryPayload<Batch, Membership>;
 pub type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 pub type Membership = openraft::Membership<u64, PeerNode>;
-pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, PeerNode>;
-pub type SnapshotMeta = openraft::storage::SnapshotMeta<CommittedLeaderId, u64, PeerNode>;
+pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub type SnapshotMeta = openraft::storage::SnapshotMeta<CommittedLeaderId, Membership>;
 
 impl RaftTypeConfig for TypeConfig {
     type D = Batch;
@@ -35,6 +35,8 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, PeerNode>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = Runtime;

@@ -12,11 +12,10 @@ use chat_raft::{
     },
     record::log_id,
     types::{Entry, TypeConfig, Vote},
+    wire::AppendAnswer,
 };
 use chat_state::ids::{Incarnation, Index, Lineage, Position, ShardId};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 
 use crate::{
     list::List,
@@ -31,7 +30,7 @@ fn vote() -> Vote {
 }
 
 fn vote_request() -> VoteRequest<TypeConfig> {
-    VoteRequest { vote: vote(), last_log_id: Some(log_id(1, 2)), leadership_transfer: true }
+    VoteRequest { vote: vote(), last_log_id: Some(log_id(1, 2)), leadership_transfer_from: Some(vote()) }
 }
 
 fn requests() -> Vec<Request> {
@@ -50,10 +49,10 @@ fn requests() -> Vec<Request> {
     let offer = SnapshotOffer { meta, place: b"place".to_vec(), chunks: vec![CHUNK], state_bytes: 5 };
     let announcement = Announcement { node: peer_node(), shards: 4, cluster: Some(5), has_log: true };
     vec![
-        Request::Append(1, append),
-        Request::Vote(1, vote_request()),
-        Request::PreVote(1, vote_request()),
-        Request::TransferLeader(1, TransferLeaderRequest::new(vote(), 7, Some(log_id(1, 2)))),
+        Request::Append(1, append.into()),
+        Request::Vote(1, vote_request().into()),
+        Request::PreVote(1, vote_request().into()),
+        Request::TransferLeader(1, TransferLeaderRequest::new(vote(), 7, Some(log_id(1, 2))).into()),
         Request::Propose(1, Bytes::from_static(b"proposals")),
         Request::Heartbeat(Heartbeat { incarnation: Incarnation(1) }),
         Request::Leave(Incarnation(1)),
@@ -65,7 +64,7 @@ fn requests() -> Vec<Request> {
             1,
             SnapshotPiece { chunk: Some(CHUNK), offset: 5, bytes: Bytes::from_static(b"piece") },
         ),
-        Request::InstallSnapshot(1, vote()),
+        Request::InstallSnapshot(1, vote().into()),
         Request::CanLead(1),
         Request::LogEnds,
         Request::MakeSoleVoter(1),
@@ -87,8 +86,10 @@ fn live_members() -> LiveMembers {
 fn answers() -> Vec<Answer> {
     let welcome = Welcome { cluster: 1, members: vec![(2, peer_node())], live_members: live_members() };
     vec![
-        Answer::Append(AppendEntriesResponse::Conflict),
-        Answer::Vote(VoteResponse { vote: vote(), vote_granted: true, last_log_id: Some(log_id(1, 2)) }),
+        Answer::Append(AppendAnswer::Conflict),
+        Answer::Vote(
+            VoteResponse { vote: vote(), vote_granted: true, last_log_id: Some(log_id(1, 2)) }.into(),
+        ),
         Answer::TransferLeader(Err("no".into())),
         Answer::Appended(Index(1)),
         Answer::Heartbeat(live_members()),
@@ -96,7 +97,7 @@ fn answers() -> Vec<Answer> {
         Answer::Welcome(welcome),
         Answer::Committed(1),
         Answer::MissingChunks(vec![CHUNK]),
-        Answer::SnapshotInstalled(vote()),
+        Answer::SnapshotInstalled(vote().into()),
         Answer::NotLeader(Some(1)),
         Answer::Redirect("lounge-1.peers:7000".into()),
         Answer::Refused(Refusal::Removed),
@@ -127,13 +128,13 @@ pub(crate) fn add(list: &mut List) {
         "peer-refusal",
         vec![Refusal::DiskFull, Refusal::Removed, Refusal::NoSuchMember, Refusal::Other("no".into())],
     );
-    list.variants::<AppendEntriesResponse<TypeConfig>>(
+    list.variants::<AppendAnswer>(
         "raft-append-answer",
         vec![
-            AppendEntriesResponse::Success,
-            AppendEntriesResponse::PartialSuccess(Some(log_id(1, 2))),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(vote()),
+            AppendAnswer::Success,
+            AppendAnswer::PartialSuccess(Some(log_id(1, 2).into())),
+            AppendAnswer::Conflict,
+            AppendAnswer::HigherVote(vote().into()),
         ],
     );
 }

@@ -110,7 +110,7 @@ pub(crate) fn snapshot_transfer(mut input: &[u8]) {
         input = rest;
         match request {
             Request::SnapshotOffer(from, offer) => {
-                drop(receiver.receive_offer(MemberId(from.into()), offer, Default::default()))
+                drop(receiver.receive_offer(MemberId(from.into()), offer, Default::default()));
             }
             Request::SnapshotPiece(from, piece) => {
                 let before = disk.list().ok();
@@ -146,7 +146,7 @@ pub(crate) fn transfers() -> Vec<Vec<u8>> {
             piece(Some(chunk), 0, "te"),
             piece(Some(chunk), 2, "xt"),
             piece(None, 0, "state"),
-            Request::InstallSnapshot(1, Vote::new(1, 1)),
+            Request::InstallSnapshot(1, Vote::new(1, 1).into()),
         ];
         requests.iter().flat_map(encode).collect::<Vec<u8>>()
     };

@@ -6,7 +6,7 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, RangeBounds},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use openraft::{
@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     journal::{Journal, WriteRequest},
+    pacing::{Pacing, Urgency},
     record::Record,
     types::{Entry, LogId, TypeConfig, Vote},
 };
@@ -108,12 +109,21 @@ pub struct GroupLog {
     group: u16,
     log: Arc<Mutex<InMemoryLog>>,
     journal: Arc<dyn Journal>,
+    pub(crate) pacing: Pacing,
+    /// The last entry of a lazy append, and that of a prompt one.
+    announced: Arc<Mutex<[Option<LogId>; 2]>>,
 }
 
 impl GroupLog {
     /// `log` is the group's log as recovered from the journal.
     pub fn new(group: u16, log: InMemoryLog, journal: Arc<dyn Journal>) -> Self {
-        Self { group, log: Arc::new(Mutex::new(log)), journal }
+        Self {
+            group,
+            log: Arc::new(Mutex::new(log)),
+            journal,
+            pacing: Pacing::default(),
+            announced: Arc::default(),
+        }
     }
 
     fn log(&self) -> MutexGuard<'_, InMemoryLog> {
@@ -122,6 +132,21 @@ impl GroupLog {
 
     pub fn inspect<T>(&self, at: impl FnOnce(&InMemoryLog) -> T) -> T {
         at(&self.log())
+    }
+
+    /// The leader has sent an append that ends with `last`, and Raft is about to take it.
+    pub(crate) fn announce(&self, last: Option<LogId>, urgency: Urgency) {
+        let [lazy, prompt] = &mut *self.announced.lock().unwrap_or_else(PoisonError::into_inner);
+        match urgency {
+            Urgency::Lazy => *lazy = last,
+            // Raft answers in order, so the lazy entries before it cannot wait either.
+            Urgency::Prompt => {
+                if *lazy > *prompt && last <= *lazy {
+                    self.journal.submit_deferred();
+                }
+                *prompt = last.max(*lazy).max(*prompt);
+            }
+        }
     }
 
     /// Submits a purge of entries that a durable snapshot covers. Raft purges them later by itself,
@@ -168,8 +193,8 @@ impl RaftLogReader<TypeConfig> for GroupLog {
         Ok(self.log().vote)
     }
 
-    /// As many entries as fit into one message, but at least one. None if the first is purged: the pinned openraft may
-    /// ask for it, and would send the later ones in its place.
+    /// As many entries as fit into one message, but at least one. None if the first is purged: Raft would
+    /// send the later ones in its place.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mut bytes = 0;
         let some = |entry: &&Entry| {
@@ -214,7 +239,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         self.log().committed = committed;
         if let Some(committed) = committed {
             let records = vec![Record::Committed(committed)];
-            self.journal.submit(WriteRequest { group: self.group, records, done: None });
+            self.journal.defer(WriteRequest { group: self.group, records, done: None });
         }
         Ok(())
     }
@@ -229,6 +254,9 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<_> = entries.into_iter().collect();
+        let [lazy, prompt] = *self.announced.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_lazy = entries.iter().all(|entry| prompt < Some(entry.log_id) && Some(entry.log_id) <= lazy);
+        self.pacing.appended(&entries);
         let mut log = self.log();
         for entry in &entries {
             log.push(entry.clone());
@@ -243,11 +271,14 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
                 .map(Record::Vote),
         );
         // The lock is held, so that the journal receives the entries in the same order.
-        self.journal.submit(WriteRequest {
+        self.journal.defer(WriteRequest {
             group: self.group,
             records: records.collect(),
             done: Some(Box::new(move |result| callback.io_completed(result))),
         });
+        if !is_lazy {
+            self.journal.submit_deferred();
+        }
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     io,
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -61,6 +61,11 @@ pub type OnWritten = Box<dyn FnOnce(io::Result<()>) + Send>;
 /// Accepts write requests, in order.
 pub trait Journal: Send + Sync {
     fn submit(&self, request: WriteRequest);
+
+    /// The request waits for the next one that is submitted, or for [`Self::submit_deferred`]. It wakes no thread.
+    fn defer(&self, request: WriteRequest);
+
+    fn submit_deferred(&self);
 }
 
 /// State of the disk, shared by the writer with the rest of the node.
@@ -134,7 +139,8 @@ pub struct LockedWal {
 /// Handle of the writer thread. Dropping it ends the thread after all submitted requests are
 /// written.
 pub struct JournalWriter {
-    queue: Option<UnboundedSender<WriteRequest>>,
+    queue: Option<UnboundedSender<Vec<WriteRequest>>>,
+    deferred: Mutex<Vec<WriteRequest>>,
     disk_health: Arc<DiskHealth>,
     /// Waits for the thread when dropped.
     writer: Option<Box<dyn Send + Sync>>,
@@ -168,25 +174,45 @@ impl JournalWriter {
             drop(lock);
         };
         let writer = threads.run_writer(writing.boxed())?;
-        Ok(Self { queue: Some(queue), disk_health, writer: Some(writer) })
+        Ok(Self { queue: Some(queue), deferred: Mutex::default(), disk_health, writer: Some(writer) })
     }
 
     pub fn disk_health(&self) -> Arc<DiskHealth> {
         Arc::clone(&self.disk_health)
     }
+
+    fn deferred(&self) -> MutexGuard<'_, Vec<WriteRequest>> {
+        self.deferred.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Journal for JournalWriter {
     fn submit(&self, request: WriteRequest) {
+        self.defer(request);
+        self.submit_deferred();
+    }
+
+    fn defer(&self, request: WriteRequest) {
+        self.deferred().push(request);
+    }
+
+    fn submit_deferred(&self) {
         let queue = self.queue.as_ref().expect("taken when dropped only");
-        if let Err(mpsc::error::SendError(WriteRequest { done: Some(done), .. })) = queue.send(request) {
-            done(Err(io::Error::other("the writer of the write-ahead log has stopped")));
+        // All at once, so that they share a flush.
+        let mut deferred = self.deferred();
+        if !deferred.is_empty()
+            && let Err(mpsc::error::SendError(requests)) = queue.send(std::mem::take(&mut *deferred))
+        {
+            for done in requests.into_iter().filter_map(|request| request.done) {
+                done(Err(io::Error::other("the writer of the write-ahead log has stopped")));
+            }
         }
     }
 }
 
 impl Drop for JournalWriter {
     fn drop(&mut self) {
+        self.submit_deferred();
         // Closes the queue first, then waits for the writer.
         self.queue = None;
         self.writer = None;
@@ -195,26 +221,27 @@ impl Drop for JournalWriter {
 
 /// Submitted requests, in order.
 struct WriteQueue {
-    receiver: UnboundedReceiver<WriteRequest>,
-    /// Requests that were received ahead of their turn by `peek_all`.
+    receiver: UnboundedReceiver<Vec<WriteRequest>>,
+    /// Requests that were received ahead of their turn.
     peeked: VecDeque<WriteRequest>,
 }
 
 impl WriteQueue {
     async fn next(&mut self) -> Option<WriteRequest> {
-        match self.peeked.pop_front() {
-            Some(request) => Some(request),
-            None => self.receiver.recv().await,
+        if self.peeked.is_empty() {
+            self.peeked.extend(self.receiver.recv().await?);
         }
+        self.peeked.pop_front()
     }
 
     fn try_next(&mut self) -> Option<WriteRequest> {
-        self.peeked.pop_front().or_else(|| self.receiver.try_recv().ok())
+        self.peek_all();
+        self.peeked.pop_front()
     }
 
     /// All waiting requests. They stay in the queue.
     fn peek_all(&mut self) -> &VecDeque<WriteRequest> {
-        self.peeked.extend(std::iter::from_fn(|| self.receiver.try_recv().ok()));
+        self.peeked.extend(std::iter::from_fn(|| self.receiver.try_recv().ok()).flatten());
         &self.peeked
     }
 }

@@ -10,7 +10,7 @@
 //!   [`group_log`] and [`state_machine`] are a group's storage as Raft sees it. [`data_dir`] reads
 //!   all of it at startup.
 //! - Network: [`peers`] are the connections between nodes. [`snapshot_transfer`] and [`network`]
-//!   carry Raft's own messages.
+//!   carry Raft's own messages, and [`pacing`] decides when.
 //! - Node: [`live_members`] tracks which members are alive, `leader_history` how long a shard was
 //!   without a leader, `unsafe_recovery_state` whether an unsafe recovery is possible or requested.
 //!   [`node`] holds all of that and the groups, [`request_handler`] answers the other nodes.
@@ -53,6 +53,7 @@ pub mod messages;
 pub mod network;
 pub mod node;
 pub mod open;
+pub mod pacing;
 pub mod peers;
 pub mod placement;
 mod purge;

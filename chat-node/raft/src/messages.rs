@@ -60,6 +60,10 @@ pub enum Request {
         is_split: bool,
         directives: Vec<Directive>,
     },
+    /// Like [`Self::Propose`], but only these members have a client that waits for the batch.
+    ProposeWithHint(u16, Bytes, Vec<u64>),
+    /// Like [`Self::Append`], but its flush and its answer may wait for those of a later one.
+    LazyAppend(u16, Append),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -19,7 +19,9 @@ use openraft::{
 };
 
 use crate::{
+    heartbeats::BEAT,
     messages::{Answer, Request, decode, encode},
+    pacing::{Pacing, Urgency},
     peers::{CallError, Peers},
     snapshot_transfer,
     state_machine::StoredSnapshot,
@@ -38,6 +40,7 @@ pub struct Network {
     peers: Peers,
     store: SnapshotStore,
     threads: Arc<dyn Threads>,
+    pacing: Pacing,
 }
 
 impl Network {
@@ -47,8 +50,9 @@ impl Network {
         peers: Peers,
         store: SnapshotStore,
         threads: Arc<dyn Threads>,
+        pacing: Pacing,
     ) -> Self {
-        Self { group, me: me.0, peers, store, threads }
+        Self { group, me: me.0, peers, store, threads, pacing }
     }
 }
 
@@ -63,6 +67,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             peers: self.peers.clone(),
             store: self.store.clone(),
             threads: Arc::clone(&self.threads),
+            pacing: self.pacing.clone(),
         }
     }
 }
@@ -75,6 +80,7 @@ pub struct GroupClient {
     peers: Peers,
     store: SnapshotStore,
     threads: Arc<dyn Threads>,
+    pacing: Pacing,
 }
 
 impl GroupClient {
@@ -97,11 +103,16 @@ impl GroupClient {
 
     fn append(
         &self,
-        rpc: AppendEntriesRequest<TypeConfig>,
+        (rpc, urgency): (AppendEntriesRequest<TypeConfig>, Urgency),
         timeout: Duration,
     ) -> impl Future<Output = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + use<> {
         let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
-        let answer = self.ask(&Request::Append(self.group, rpc.into()), RPCTypes::AppendEntries, timeout);
+        let (request, timeout) = match urgency {
+            Urgency::Prompt => (Request::Append(self.group, rpc.into()), timeout),
+            // One heartbeat causes its flush, and the next one takes its answer along.
+            Urgency::Lazy => (Request::LazyAppend(self.group, rpc.into()), timeout + 2 * BEAT),
+        };
+        let answer = self.ask(&request, RPCTypes::AppendEntries, timeout);
         async move {
             let answer = answer.await?;
             let result =
@@ -157,10 +168,10 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        self.append(rpc, option.hard_ttl()).await
+        self.append((rpc, Urgency::Prompt), option.hard_ttl()).await
     }
 
-    /// Pipelines appends: each is sent as soon as it is ready, and the answers arrive in order.
+    /// Pipelines appends: each is sent as soon as it is due, and the answers arrive in order.
     /// After a failure no more are sent, since later entries would not follow the log.
     fn stream_append<'s, S>(
         &'s mut self,
@@ -175,7 +186,11 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
     {
         let timeout = option.hard_ttl();
         let client = &*self;
-        let answers = input.map(move |rpc| client.append(rpc, timeout)).buffered(APPEND_PIPELINE_LIMIT);
+        let answers = client
+            .pacing
+            .pace(client.target.0, input)
+            .map(move |due| client.append(due, timeout))
+            .buffered(APPEND_PIPELINE_LIMIT);
         let until_failure = stream::unfold(Some(Box::pin(answers)), |answers| async move {
             let mut answers = answers?;
             let result = answers.next().await?;

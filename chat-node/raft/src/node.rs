@@ -16,9 +16,9 @@ use chat_log::{
 };
 use chat_state::ids::{MemberId, ShardId};
 use openraft::{
-    Config, LogIdOptionExt, Raft, SnapshotPolicy,
+    Config, ConfigError, LogIdOptionExt, Raft, SnapshotPolicy,
     async_runtime::{Instant, WatchReceiver},
-    errors::Fatal,
+    errors::RaftError,
     metrics::RaftMetrics,
 };
 use tokio::{
@@ -126,7 +126,7 @@ pub struct Node {
     /// The node accepts no leadership before this time, in monotonic milliseconds.
     declines_until: AtomicU64,
     /// The writer stops when the last reference is dropped; then the data directory is unlocked.
-    _journal: Arc<JournalWriter>,
+    pub(crate) journal: Arc<JournalWriter>,
 }
 
 impl Node {
@@ -152,8 +152,14 @@ impl Node {
         for (group, RecoveredGroup { log, snapshot }) in (0..).zip(found) {
             let state_machine = state_machine(group, snapshot.as_ref(), &applied_notify);
             let log = GroupLog::new(group, log, Arc::clone(&journal) as Arc<dyn Journal>);
-            let network =
-                Network::new(group, me, peers.clone(), store.clone(), Arc::clone(&settings.threads));
+            let network = Network::new(
+                group,
+                me,
+                peers.clone(),
+                store.clone(),
+                Arc::clone(&settings.threads),
+                log.pacing.clone(),
+            );
             let raft = start_group(group, me, log.clone(), &state_machine, network)
                 .await
                 .map_err(|error| format!("cannot start the Raft group of shard {group}: {error}"))?;
@@ -186,7 +192,7 @@ impl Node {
             purges: Purges::default(),
             shutting_down: AtomicBool::new(false),
             declines_until: AtomicU64::new(0),
-            _journal: journal,
+            journal,
         }))
     }
 
@@ -480,7 +486,7 @@ async fn start_group(
     log: GroupLog,
     state_machine: &StateMachine,
     network: Network,
-) -> Result<Raft<TypeConfig, StateMachine>, Fatal<TypeConfig>> {
+) -> Result<Raft<TypeConfig, StateMachine>, RaftError<TypeConfig, ConfigError>> {
     Raft::new(me.0, Arc::new(config(group)), network, log, state_machine.clone()).await
 }
 

@@ -269,7 +269,9 @@ impl Startup<'_> {
             async move {
                 match node {
                     Some(node) => node.handle(from, body).await,
-                    None => encode(&Answer::Failed("this node is not part of the room yet".to_owned())),
+                    None => {
+                        encode(&Answer::Failed("this node is not part of the room yet".to_owned())).into()
+                    }
                 }
             }
         }));

@@ -8,7 +8,7 @@ use chat_state::ids::{Index, MemberId, ShardId};
 use openraft::{
     ChangeMembers, Instant as _, ReadPolicy,
     errors::{ClientWriteError, RaftError},
-    raft::{SnapshotResponse, VoteRequest},
+    raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest},
     type_config::alias::SnapshotOf,
 };
 use tokio::time;
@@ -20,6 +20,8 @@ use crate::{
         decode, encode,
     },
     node::{Announced, Group, Node},
+    pacing::Urgency,
+    peers::Reply,
     runtime::Instant,
     snapshot_transfer::catalog_of,
     state_machine::{LastIncluded, StoredSnapshot},
@@ -35,27 +37,25 @@ pub(crate) const SOLE_VOTER_TIMEOUT: Duration = Duration::from_secs(5);
 impl Node {
     /// Answers a request of another node. The first poll submits the request to Raft, so that
     /// requests keep their order.
-    pub async fn handle(self: Arc<Self>, from: MemberId, body: Bytes) -> Bytes {
-        let answer = match decode(&body) {
+    pub async fn handle(self: Arc<Self>, from: MemberId, body: Bytes) -> Reply {
+        let request = decode(&body);
+        let is_lazy = matches!(request, Ok(Request::LazyAppend(..)));
+        let answer = match request {
             Ok(request) => self.handle_request(from, request).await,
             Err(reason) => Answer::Failed(reason),
         };
-        encode(&answer)
+        let may_wait = is_lazy && matches!(answer, Answer::Append(AppendAnswer::Success));
+        Reply(encode(&answer), if may_wait { Urgency::Lazy } else { Urgency::Prompt })
     }
 
     /// Also called directly, for this node's requests to itself.
     pub(crate) async fn handle_request(&self, from: MemberId, request: Request) -> Answer {
-        if matches!(request, Request::Append(..) | Request::InstallSnapshot(..)) {
+        if matches!(request, Request::Append(..) | Request::LazyAppend(..) | Request::InstallSnapshot(..)) {
             self.acknowledged.wait_for_terms().await;
         }
         match request {
-            Request::Append(group, rpc) => match self.find_group(group) {
-                Ok(group) => {
-                    group.leader_history.record_leader(from.0, self.now());
-                    append(group, rpc).await
-                }
-                Err(failed) => failed,
-            },
+            Request::Append(group, append) => self.append(from, group, append, Urgency::Prompt).await,
+            Request::LazyAppend(group, append) => self.append(from, group, append, Urgency::Lazy).await,
             Request::Vote(group, request) => match self.find_voter(group, request).await {
                 Ok((group, rpc)) => or_failed(group.raft.vote(rpc).await.map(Into::into).map(Answer::Vote)),
                 Err(failed) => failed,
@@ -84,7 +84,10 @@ impl Node {
                 }
                 Err(failed) => failed,
             },
-            Request::Propose(group, payload) => self.propose(ShardId(group), payload).await,
+            Request::Propose(group, payload) => self.propose(ShardId(group), payload, None).await,
+            Request::ProposeWithHint(group, payload, hint) => {
+                self.propose(ShardId(group), payload, Some(&hint)).await
+            }
             Request::Heartbeat(heartbeat) => self.handle_heartbeat(from, &heartbeat),
             Request::Leave(incarnation) => {
                 if self.directory().leads(self.me.0) {
@@ -120,8 +123,8 @@ impl Node {
             Request::Acknowledged => self.acknowledged_by(from),
             Request::Clock => Answer::Clock(self.settings.clock.now_ms()),
             Request::LogEnds => Answer::LogEnds(self.log_ends()),
-            Request::MakeSoleVoter(group) => match self.find_group(group) {
-                Ok(group) => self.make_sole_voter(from, group).await,
+            Request::MakeSoleVoter(shard) => match self.find_group(shard) {
+                Ok(group) => self.make_sole_voter(from, ShardId(shard), group).await,
                 Err(failed) => failed,
             },
         }
@@ -130,6 +133,24 @@ impl Node {
     fn find_group(&self, group: u16) -> Result<&Group, Answer> {
         let found = self.group(ShardId(group));
         found.ok_or_else(|| Answer::Failed(format!("this node has no shard {group}")))
+    }
+
+    async fn append(&self, from: MemberId, group: u16, append: wire::Append, urgency: Urgency) -> Answer {
+        let (group, rpc) = match (self.find_group(group), AppendEntriesRequest::try_from(append)) {
+            (Ok(group), Ok(rpc)) => (group, rpc),
+            (Err(failed), _) => return failed,
+            (_, Err(reason)) => return Answer::Failed(reason),
+        };
+        group.leader_history.record_leader(from.0, self.now());
+        if urgency == Urgency::Prompt || !rpc.entries.is_empty() {
+            group.log.announce(rpc.last_log_id(), urgency);
+        }
+        let arrived = Instant::now();
+        let answer = group.raft.append_entries(rpc).await.map(AppendAnswer::from);
+        if !matches!(answer, Ok(AppendAnswer::HigherVote(_)) | Err(_)) {
+            group.timer.record_leader(arrived);
+        }
+        or_failed(answer.map(Answer::Append))
     }
 
     /// The group in which a candidate asks for this member's vote, and the request as Raft takes it.
@@ -147,7 +168,7 @@ impl Node {
     }
 
     /// Proposes a batch to Raft, if this node leads the shard.
-    async fn propose(&self, shard: ShardId, payload: Bytes) -> Answer {
+    async fn propose(&self, shard: ShardId, payload: Bytes, hint: Option<&[u64]>) -> Answer {
         let group = match self.find_group(shard.0) {
             Ok(group) => group,
             Err(failed) => return failed,
@@ -156,7 +177,16 @@ impl Node {
             return Answer::Refused(Refusal::DiskFull);
         }
         let batch = Batch { time_ms: self.room_time_ms().await, payload };
-        match time::timeout(COMMIT_TIMEOUT, group.raft.client_write(batch)).await {
+        let written = time::timeout(COMMIT_TIMEOUT, group.raft.client_write(batch)).await;
+        match hint {
+            Some(members) => {
+                group.log.pacing.release(members);
+                // A quiet node would release the others late.
+                self.timer.wake();
+            }
+            None => group.log.pacing.release_all(),
+        }
+        match written {
             Ok(Ok(written)) => match written.data.0 {
                 Some(index) => Answer::Appended(index),
                 None => Answer::Failed("Raft returned no entry for the batch".to_owned()),
@@ -296,7 +326,7 @@ impl Node {
     }
 
     /// Makes the sender the only voter of a group that this node leads.
-    async fn make_sole_voter(&self, from: MemberId, group: &Group) -> Answer {
+    async fn make_sole_voter(&self, from: MemberId, shard: ShardId, group: &Group) -> Answer {
         // A leader must commit an entry of its term first, or an earlier leader's change of voters could still take
         // effect beside this one.
         let metrics = group.metrics();
@@ -307,7 +337,11 @@ impl Node {
         }
         let voters = ChangeMembers::ReplaceAllVoters(BTreeSet::from([from.0]));
         match time::timeout(SOLE_VOTER_TIMEOUT, group.raft.change_membership(voters, true)).await {
-            Ok(Ok(_)) => Answer::Done,
+            Ok(Ok(_)) if from == self.me => Answer::Done,
+            // A leader that has lost its vote would go on leading.
+            Ok(Ok(_)) => {
+                or_failed(self.transfer_leadership_to(shard, group, from.0).await.map(|()| Answer::Done))
+            }
             Ok(Err(error)) => Answer::Failed(error.to_string()),
             Err(_) => Answer::Failed("a majority of the voters did not answer in time".to_owned()),
         }
@@ -354,21 +388,10 @@ fn snapshot(index: Index, place: LastIncluded) -> SnapshotOf<TypeConfig, StoredS
     SnapshotOf::<TypeConfig, StoredSnapshot> { meta, snapshot: StoredSnapshot(index) }
 }
 
-async fn append(group: &Group, append: wire::Append) -> Answer {
-    let rpc = match append.try_into() {
-        Ok(rpc) => rpc,
-        Err(reason) => return Answer::Failed(reason),
-    };
-    let arrived = Instant::now();
-    let response = group.raft.append_entries(rpc).await.map(AppendAnswer::from);
-    if !matches!(response, Ok(AppendAnswer::HigherVote(_)) | Err(_)) {
-        group.timer.record_leader(arrived);
-    }
-    or_failed(response.map(Answer::Append))
-}
-
 /// The index up to which the group has committed, confirmed by a majority.
 async fn committed(group: &Group) -> Answer {
+    // The member that asks will wait for these entries.
+    group.log.pacing.release_all();
     // Raft would send a heartbeat to find out.
     if group.timer.is_silent() {
         return Answer::NotLeader(None);

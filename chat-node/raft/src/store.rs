@@ -1,6 +1,12 @@
 //! Implements the store of the shared log on top of this node's Raft groups.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use chat_log::{
@@ -8,7 +14,10 @@ use chat_log::{
     shared::store::{Extent, Heartbeat, Reader, Store, StoreError, StoredEntry},
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
-use chat_state::ids::{Incarnation, Index, ShardId};
+use chat_state::{
+    hint::Hint,
+    ids::{FeatureLevel, Incarnation, Index, ShardId},
+};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time;
 
@@ -28,11 +37,13 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct RaftStore {
     node: Arc<Node>,
+    /// Every member understands them.
+    sends_hints: AtomicBool,
 }
 
 impl RaftStore {
     pub fn new(node: Arc<Node>) -> Self {
-        Self { node }
+        Self { node, sends_hints: AtomicBool::new(false) }
     }
 
     pub fn node(&self) -> &Arc<Node> {
@@ -42,6 +53,12 @@ impl RaftStore {
 
 impl Store for RaftStore {
     type Reader = RaftReader;
+
+    const HAS_HINTS: bool = true;
+
+    fn set_feature_level(&self, level: FeatureLevel) {
+        self.sends_hints.store(level >= Hint::SINCE, Ordering::Relaxed);
+    }
 
     fn durability(&self) -> Durability {
         let voters = self.node.directory().membership().voter_ids().count();
@@ -53,8 +70,20 @@ impl Store for RaftStore {
     }
 
     async fn append(&self, shard: ShardId, payload: Arc<[u8]>) -> Result<Index, StoreError> {
-        let payload = Bytes::from_owner(payload);
-        let request = || Request::Propose(shard.0, payload.clone());
+        self.append_with_hint(shard, payload, Hint::All).await
+    }
+
+    async fn append_with_hint(
+        &self,
+        shard: ShardId,
+        payload: Arc<[u8]>,
+        hint: Hint,
+    ) -> Result<Index, StoreError> {
+        let (payload, members) = (Bytes::from_owner(payload), self.members_of(&hint));
+        let request = || match &members {
+            Some(members) => Request::ProposeWithHint(shard.0, payload.clone(), members.clone()),
+            None => Request::Propose(shard.0, payload.clone()),
+        };
         match ask_leader(&self.node, shard, request, APPEND_TIMEOUT).await {
             Ok(Answer::Appended(index)) => Ok(index),
             Ok(Answer::Refused(Refusal::DiskFull)) => Err(StoreError::Refused(
@@ -179,6 +208,16 @@ impl Store for RaftStore {
 }
 
 impl RaftStore {
+    /// The members that a hint names. `None` stands for all, also if it names a node that has only just started.
+    fn members_of(&self, hint: &Hint) -> Option<Vec<u64>> {
+        let (Hint::Nodes(nodes), true) = (hint, self.sends_hints.load(Ordering::Relaxed)) else {
+            return None;
+        };
+        let failure_detector = self.node.failure_detector();
+        let live = &failure_detector.live_members().incarnations;
+        nodes.iter().map(|node| live.iter().find_map(|(id, live)| (live == node).then_some(*id))).collect()
+    }
+
     /// Purges a shard without new entries that prevents the deletion of an old file although its
     /// snapshot covers all of it.
     fn purge_pinning_shard(&self) {
@@ -236,6 +275,10 @@ impl Reader for RaftReader {
                 let read = read(&self.node, shard, *after, READ_BYTES)?;
                 if let Some(last) = read.last() {
                     *after = last.index;
+                    if shard.is_directory() {
+                        // A session may have opened, on a node that lacks the newest messages of its channels.
+                        self.node.groups.iter().for_each(|group| group.log.pacing.release_all());
+                    }
                 }
                 entries.extend(read);
             }

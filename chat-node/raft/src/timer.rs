@@ -5,6 +5,7 @@
 //! understand them. All groups send theirs at the same moment, and thereby in one packet for each member.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -14,6 +15,7 @@ use tokio::sync::watch;
 
 use crate::{
     heartbeats::{BEAT, Heartbeats, NextBeats, QUIET_BEAT},
+    journal::Journal,
     node::{ELECTION_TIMEOUT_MS, Group, Node},
     runtime::{Instant, Runtime},
 };
@@ -125,15 +127,30 @@ fn needs(group: &Group, now: Instant, next: NextBeats) -> Needs {
     Needs { heartbeat: false, ticks: rests_until.is_none(), rests_until }
 }
 
+/// None while the membership changes.
+fn learners(group: &Group) -> BTreeSet<u64> {
+    let metrics = group.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let is_settled = metrics.membership_config.log_id() == metrics.committed_membership_config.log_id();
+    metrics.membership_config.membership().non_write_voter_ids().filter(|_| is_settled).collect()
+}
+
 /// Runs until it is dropped.
 pub(crate) async fn run_timer(node: Arc<Node>) {
     let timer = &node.timer;
     let mut woken = timer.is_quiet.subscribe();
+    let mut paced_beat = None;
     loop {
         let now = Instant::now();
         let next = NextBeats { beat: timer.next(now, BEAT), quiet_beat: timer.next(now, QUIET_BEAT) };
         let (mut wake_at, mut is_quiet) = (next.quiet_beat, true);
+        // The timer also looks between two beats.
+        if paced_beat.replace(next.beat) != Some(next.beat) {
+            node.groups.iter().for_each(|group| group.log.pacing.beat(|| learners(group)));
+            node.journal.submit_deferred();
+        }
         for group in &node.groups {
+            is_quiet &= !group.log.pacing.may_hold();
             let Needs { heartbeat, ticks, rests_until } = needs(group, now, next);
             group.raft.runtime_config().tick(ticks);
             if heartbeat {
@@ -142,6 +159,9 @@ pub(crate) async fn run_timer(node: Arc<Node>) {
             }
             is_quiet &= rests_until.is_some();
             wake_at = wake_at.min(rests_until.unwrap_or(next.beat));
+        }
+        if !is_quiet {
+            wake_at = wake_at.min(next.beat);
         }
         timer.is_quiet.send_replace(is_quiet);
         woken.mark_unchanged();

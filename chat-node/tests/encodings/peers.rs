@@ -49,7 +49,7 @@ fn requests() -> Vec<Request> {
     let offer = SnapshotOffer { meta, place: b"place".to_vec(), chunks: vec![CHUNK], state_bytes: 5 };
     let announcement = Announcement { node: peer_node(), shards: 4, cluster: Some(5), has_log: true };
     vec![
-        Request::Append(1, append.into()),
+        Request::Append(1, append.clone().into()),
         Request::Vote(1, vote_request().into()),
         Request::PreVote(1, vote_request().into()),
         Request::TransferLeader(1, TransferLeaderRequest::new(vote(), 7, Some(log_id(1, 2))).into()),
@@ -76,6 +76,8 @@ fn requests() -> Vec<Request> {
             is_split: true,
             directives: vec![Directive { shard: 1, version: (2, 3), role: Role::Hold, mark: CUTOFF }],
         },
+        Request::ProposeWithHint(1, Bytes::from_static(b"proposals"), vec![2, 3]),
+        Request::LazyAppend(1, append.into()),
     ]
 }
 

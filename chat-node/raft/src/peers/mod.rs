@@ -43,7 +43,7 @@ use self::{
 };
 pub use self::{
     net::{Listener, Net, ReadWrite, Stream, Tcp},
-    serve::serve,
+    serve::{Reply, serve},
 };
 
 /// Losses that are kept for a subscriber that lags behind.

@@ -28,7 +28,9 @@ use super::{
     net::{Listener, Stream},
     stream,
 };
+use crate::pacing::Urgency;
 
+const MAX_LAZY_ANSWERS: usize = 256;
 /// Delay after a failed accept (too many open files), to avoid a busy loop.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Refusals that are remembered, so that each is logged only once.
@@ -42,7 +44,7 @@ const ANSWER_OVERHEAD: usize = 64;
 pub async fn serve<A, F>(listener: impl Listener, peers: Peers, answer: A)
 where
     A: Fn(MemberId, Bytes) -> F + Clone + Send + Sync + 'static,
-    F: Future<Output = Bytes> + Send + 'static,
+    F: Future<Output: Into<Reply>> + Send + 'static,
 {
     let slots = Arc::new(Semaphore::new(peers.options().connections_limit));
     let refusals = Arc::new(Refusals::default());
@@ -136,7 +138,7 @@ async fn serve_connection<A, F>(
     slot: OwnedSemaphorePermit,
 ) where
     A: Fn(MemberId, Bytes) -> F,
-    F: Future<Output = Bytes> + Send + 'static,
+    F: Future<Output: Into<Reply>> + Send + 'static,
 {
     let (member, name) = (established.theirs.member, established.theirs.name.clone());
     let options = peers.options();
@@ -152,6 +154,15 @@ async fn serve_connection<A, F>(
             tracing::warn!(%member, name, reason, "refused a connection of another node");
         }
         ended => tracing::debug!(%member, name, ?ended, "the connection of another node ended"),
+    }
+}
+
+/// The answer to a request. A lazy one is sent together with the next prompt one.
+pub struct Reply(pub Bytes, pub Urgency);
+
+impl From<Bytes> for Reply {
+    fn from(body: Bytes) -> Self {
+        Self(body, Urgency::Prompt)
     }
 }
 
@@ -176,6 +187,8 @@ struct Outbox {
 struct OutboxState {
     answers: VecDeque<(u64, Kind, Bytes)>,
     answers_bytes: usize,
+    /// So many of the answers, up to the last prompt one, are to be written.
+    due: usize,
     requests: usize,
     requests_bytes: usize,
 }
@@ -186,19 +199,21 @@ struct Request {
     number: u64,
     bytes: usize,
     outbox: Arc<Outbox>,
-    answer: Option<Bytes>,
+    answer: Option<Reply>,
 }
 
 impl<A, F> ConnectionHandler for ServerHandler<'_, A>
 where
     A: Fn(MemberId, Bytes) -> F,
-    F: Future<Output = Bytes> + Send + 'static,
+    F: Future<Output: Into<Reply>> + Send + 'static,
 {
     fn fill(&mut self, out: &mut BytesMut) {
         let mut state = self.outbox.lock();
         while out.len() < WRITE_BATCH_BYTES
+            && state.due > 0
             && let Some((number, kind, body)) = state.answers.pop_front()
         {
+            state.due -= 1;
             state.answers_bytes -= body.len() + ANSWER_OVERHEAD;
             frame::put(out, number, kind, &body);
         }
@@ -223,9 +238,9 @@ where
         let first = pin!(tokio::task::unconstrained(answering.as_mut()))
             .poll(&mut Context::from_waker(Waker::noop()));
         match first {
-            Poll::Ready(answer) => request.done(answer),
+            Poll::Ready(answer) => request.done(answer.into()),
             Poll::Pending => {
-                tokio::spawn(async move { request.done(answering.await) });
+                tokio::spawn(async move { request.done(answering.await.into()) });
             }
         }
         Ok(())
@@ -242,7 +257,7 @@ impl Outbox {
             state.push(
                 number,
                 Kind::Busy,
-                Bytes::from_static(b"too many requests are waiting at the other node"),
+                Bytes::from_static(b"too many requests are waiting at the other node").into(),
             );
             return None;
         }
@@ -257,14 +272,17 @@ impl Outbox {
 }
 
 impl OutboxState {
-    fn push(&mut self, number: u64, kind: Kind, body: Bytes) {
+    fn push(&mut self, number: u64, kind: Kind, Reply(body, urgency): Reply) {
         self.answers_bytes += body.len() + ANSWER_OVERHEAD;
         self.answers.push_back((number, kind, body));
+        if urgency == Urgency::Prompt || self.answers.len() > MAX_LAZY_ANSWERS {
+            self.due = self.answers.len();
+        }
     }
 }
 
 impl Request {
-    fn done(mut self, answer: Bytes) {
+    fn done(mut self, answer: Reply) {
         self.answer = Some(answer);
     }
 }
@@ -272,18 +290,20 @@ impl Request {
 impl Drop for Request {
     fn drop(&mut self) {
         let (kind, body) = match self.answer.take() {
-            Some(answer) if answer.len() <= BODY_LIMIT => (Kind::Answer, answer),
+            Some(answer) if answer.0.len() <= BODY_LIMIT => (Kind::Answer, answer),
             Some(answer) => {
-                let reason = format!("an answer of {} bytes is too large to be sent", answer.len());
-                (Kind::NoAnswer, reason.into())
+                let reason = format!("an answer of {} bytes is too large to be sent", answer.0.len());
+                (Kind::NoAnswer, Bytes::from(reason).into())
             }
-            None => (Kind::NoAnswer, Bytes::from_static(b"the other node dropped the request")),
+            None => (Kind::NoAnswer, Bytes::from_static(b"the other node dropped the request").into()),
         };
         let mut state = self.outbox.lock();
         state.requests -= 1;
         state.requests_bytes -= self.bytes;
         state.push(self.number, kind, body);
-        self.outbox.signal.notify_one();
+        if state.due > 0 {
+            self.outbox.signal.notify_one();
+        }
     }
 }
 

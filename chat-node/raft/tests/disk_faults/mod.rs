@@ -149,7 +149,7 @@ async fn a_member_that_forgot_a_message_helps_nobody_to_lead_without_it() {
     let listener = TcpListener::bind(&nodes[1].address).await.expect("a port");
     let answering = tokio::spawn(peers::serve(listener, peers, move |_, body| {
         let unknown = encode(&Answer::Failed("not now".to_owned()));
-        let answer = if body == question { acknowledged.clone() } else { unknown };
+        let answer = if body == question { acknowledged.0.clone() } else { unknown };
         async move { answer }
     }));
     nodes[0].memory = Some(earlier);

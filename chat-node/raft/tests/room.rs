@@ -1,5 +1,8 @@
 //! Tests rooms of several nodes in one process, over real sockets and data directories.
 
+// The futures of openraft are nested deeply.
+#![recursion_limit = "256"]
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -44,6 +47,7 @@ mod clocks;
 mod disk_faults;
 mod distant;
 mod lagging;
+mod one_name;
 mod quiet;
 mod stalling;
 mod unsafe_recovery;

@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use chat_state::ids::MemberId;
-use futures::future::join_all;
+use futures::{StreamExt, future::join_all, stream};
 use tokio::time;
 
 use super::RETRY_INTERVAL;
@@ -20,6 +21,7 @@ const RECORD_INTERVAL: Duration = Duration::from_millis(100);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for a node to answer a request to join.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const PARALLEL_REQUESTS: usize = 4;
 
 /// Why no node admitted this one.
 pub(super) enum JoinError {
@@ -35,32 +37,39 @@ pub(super) async fn request_join(
     announcement: &Announcement,
 ) -> Result<Welcome, JoinError> {
     let request = encode(&Request::Announce(announcement.clone()));
-    let mut last_error = String::new();
+    let (mut refusal, mut last_error) = (None, String::new());
     for address in addresses {
-        let mut address = address.clone();
-        // A node that is not the leader names the leader's address, which may be outdated.
-        for _ in 0..3 {
-            let answer = match peers.ask(&address, request.clone(), ANSWER_TIMEOUT).await {
-                Ok((_, body)) => decode::<Answer>(&body).unwrap_or_else(Answer::Failed),
-                Err(CallError::Unreachable(_)) => break,
-                Err(error) => Answer::Failed(error.to_string()),
-            };
+        // The nearest node behind a name may be waiting to join as well.
+        let nodes = stream::iter(peers.nodes_behind(address).await);
+        let mut answers =
+            nodes.map(|node| ask_to_join(peers, node, &request)).buffer_unordered(PARALLEL_REQUESTS);
+        while let Some(answer) = answers.next().await {
             match answer {
-                Answer::Welcome(welcome) => return Ok(welcome),
-                Answer::Refused(Refusal::Removed) => return Err(JoinError::Removed),
-                Answer::Redirect(leader) => address = leader,
-                Answer::Refused(Refusal::Other(reason)) | Answer::Failed(reason) => {
-                    last_error = reason;
-                    break;
-                }
-                other => {
-                    last_error = format!("unexpected answer: {other:?}");
-                    break;
-                }
+                Some(Answer::Welcome(welcome)) => return Ok(welcome),
+                Some(Answer::Refused(Refusal::Removed)) => return Err(JoinError::Removed),
+                Some(Answer::Refused(Refusal::Other(reason))) => refusal = Some(reason),
+                Some(Answer::Failed(reason)) => last_error = reason,
+                Some(other) => last_error = format!("unexpected answer: {other:?}"),
+                None => {}
             }
         }
     }
-    Err(JoinError::NotAdmitted(last_error))
+    Err(JoinError::NotAdmitted(refusal.unwrap_or(last_error)))
+}
+
+async fn ask_to_join(peers: &Peers, mut address: String, request: &Bytes) -> Option<Answer> {
+    // A node that is not the leader names the leader's address, which may be outdated.
+    for _ in 0..3 {
+        match peers.ask(&address, request.clone(), ANSWER_TIMEOUT).await {
+            Ok((_, body)) => match decode(&body).unwrap_or_else(Answer::Failed) {
+                Answer::Redirect(leader) => address = leader,
+                answer => return Some(answer),
+            },
+            Err(CallError::Unreachable(_)) => break,
+            Err(error) => return Some(Answer::Failed(error.to_string())),
+        }
+    }
+    None
 }
 
 /// Announces this node's description, so that the room's membership stays up to date.
@@ -136,7 +145,9 @@ impl Announcer {
 
     /// Contacts every known address once.
     pub(super) async fn contact_all_peers(&self) {
-        let addresses: BTreeSet<_> = self.addresses().into_iter().collect();
+        let names = self.addresses();
+        let nodes = join_all(names.iter().map(|name| self.node.peers.nodes_behind(name))).await;
+        let addresses: BTreeSet<_> = nodes.into_iter().flatten().collect();
         let ask = |address: String| async move {
             // Only the handshake matters: it shows which cluster the other node belongs to.
             let _ = self.node.peers.ask(&address, encode(&Request::LogEnds), ANSWER_TIMEOUT).await;

@@ -75,7 +75,7 @@ impl Dialer {
         sockets: Vec<SocketAddr>,
         expected_member: Option<MemberId>,
     ) -> Result<EstablishedConnection, Vec<CallError>> {
-        let attempts = sockets.into_iter().map(|socket| async move {
+        let attempts = sockets.into_iter().take(RESOLVED_LIMIT).map(|socket| async move {
             self.connect_one(socket, expected_member).await.map_err(|error| error.at(&socket.to_string()))
         });
         race(attempts, self.options.dial_stagger).await
@@ -96,10 +96,13 @@ impl Dialer {
         time::timeout(REFUSED_TIMEOUT, refused).await.unwrap_or(false)
     }
 
-    async fn resolve(&self, address: &str) -> Result<Vec<SocketAddr>, CallError> {
+    pub(super) async fn resolve(&self, address: &str) -> Result<Vec<SocketAddr>, CallError> {
+        if let Ok(socket) = address.parse() {
+            return Ok(vec![socket]);
+        }
         let failed = |why: String| Err(CallError::Unreachable(why).at(address));
         match time::timeout(self.options.dial_deadline, self.net.resolve(address)).await {
-            Ok(Ok(sockets)) => Ok(sockets.into_iter().take(RESOLVED_LIMIT).collect()),
+            Ok(Ok(sockets)) => Ok(sockets),
             Ok(Err(error)) => failed(error.to_string()),
             Err(_) => failed("the name was not resolved in time".into()),
         }

@@ -264,6 +264,12 @@ impl Peers {
         Ok((member, call?.until(deadline).await?))
     }
 
+    /// An address for each node that a name stands for, such as that of a headless Service.
+    pub(crate) async fn nodes_behind(&self, name: &str) -> Vec<String> {
+        let sockets = self.shared.dialer.resolve(name).await.unwrap_or_default();
+        sockets.iter().map(ToString::to_string).collect()
+    }
+
     /// Members to which a connection, in either direction, was just lost by a reset or an end of
     /// stream, which happens at once when a process dies. A member that closes a connection on
     /// purpose says so, and is not reported. A member can be reported once per connection.

@@ -1,0 +1,40 @@
+//! Tests nodes that find each other by one name for all, as behind a headless Service.
+
+use std::{io, net::SocketAddr};
+
+use chat_raft::peers::Stream;
+use futures::future::BoxFuture;
+
+use super::*;
+
+/// Always gives the same order, as a resolver does that prefers the addresses of its own subnet.
+struct Sorted([SocketAddr; 3]);
+
+impl Net for Sorted {
+    fn resolve(&self, _: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+        Box::pin(std::future::ready(Ok(self.0.to_vec())))
+    }
+
+    fn connect(&self, to: SocketAddr) -> BoxFuture<'static, io::Result<Stream>> {
+        Tcp.connect(to)
+    }
+}
+
+#[tokio::test]
+async fn two_new_nodes_that_are_nearest_to_each_other_join() {
+    let addresses = [(); 3].map(|()| harness::reserve());
+    let mut nodes = [0, 1, 2].map(|n| {
+        let mut node = TestNode::new(&format!("lounge-{n}"), &["lounge.invalid:7000".to_owned()]);
+        node.net = Arc::new(Sorted(addresses));
+        node.start_at(&addresses[n].to_string());
+        node
+    });
+    for node in &nodes {
+        node.member().await;
+    }
+    nodes[2].control().bootstrap(nodes[2].member().await).await.expect("bootstrapped");
+    for node in &mut nodes {
+        node.opened().await;
+    }
+    all_vote(&nodes).await;
+}

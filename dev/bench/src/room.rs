@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use contract::{
-    config::NodeConfig,
+    config::{LogConfig, NodeConfig},
     duration::Span,
     status::{Membership, NodeState, NodeStatus},
 };
@@ -54,6 +54,8 @@ pub(crate) struct Room {
     pub(crate) config: NodeConfig,
     /// Node failures that a stateful room tolerates, in the same way. Without a number, every node votes.
     pub(crate) tolerate: Option<u16>,
+    /// Whether only its voters keep a shard's history, in the same way.
+    pub(crate) splits_history: bool,
 }
 
 /// A node of the room. Changes of its fields take effect at its next start.
@@ -131,6 +133,7 @@ impl Room {
             has_small_segments: false,
             config: unlimited(),
             tolerate: None,
+            splits_history: false,
         };
         room.add_nodes(nodes);
         Ok(room)
@@ -236,6 +239,9 @@ impl Room {
         let node = &mut self.nodes[n];
         let mut config = NodeConfig { log, feature_level: node.feature_level, ..self.config.clone() };
         (config.limits.max_connections, config.chat) = (18_000, self.chat.clone());
+        if let LogConfig::Raft(log) = &mut config.log {
+            log.split_history = self.splits_history;
+        }
         config.accounts.directory.clone_from(&self.accounts);
         config.listeners.backups_on_admin = self.serves_backups;
         let mut command = match node.network {

@@ -46,8 +46,12 @@ const WEECHAT_FIFO: &[&str] = &[
 /// Shows a process another time.
 const FAKETIME: Program = (&["faketime"], "faketime");
 
-/// Programs for the slow tests, which push to a registry and inject all faults of stores.
-pub(crate) const FOR_FULL: [Program; 2] = [(&["docker-registry"], "docker-registry"), FAKETIME];
+/// Programs for the slow tests, which push to a registry, make file systems, and inject all faults of stores.
+pub(crate) const FOR_FULL: [Program; 3] = [
+    (&["docker-registry"], "docker-registry"),
+    (&["mkfs.ext4", "/usr/sbin/mkfs.ext4"], "e2fsprogs"),
+    FAKETIME,
+];
 
 /// Programs for injecting faults.
 pub(crate) const FOR_FAULTS: [Program; 5] = [

@@ -23,6 +23,7 @@ mod platform;
 mod plugin;
 mod scheduled_backup;
 mod scope;
+mod split_history;
 mod team;
 mod tls;
 mod tracks;
@@ -216,6 +217,7 @@ scenarios! {
     fleet::operator_manages_a_thousand_rooms [Long] "the operator manages a thousand rooms with little memory, and restarts quickly",
     other_autoscalers::keda_scales_by_connections [Long] "KEDA scales a room by the number of its connections, with the configuration from the documentation",
     other_autoscalers::helm_upgrade_keeps_the_number_of_nodes [Long] "an autoscaler sets the number of nodes, and neither `helm upgrade` nor the operator changes it",
+    split_history::room_holds_more_than_a_volume [Long] "a room whose history is 1.5 times a volume grows from 7 to 9 nodes, refuses to shrink to 3, loses a machine, and is backed up and restored",
     }
     Week {
     bad_week::bad_week [Long ObjectStore] "a bad merge, a blank Secret, rollbacks of both charts, S3 away, a quota and a lost store: all is kept or restored, and no condition is green without a reason",

@@ -58,7 +58,7 @@ pub enum Stage {
     Rooms,
     /// A stateless and a stateful room of several nodes.
     MultiNode,
-    /// A thousand rooms, and other autoscalers.
+    /// A thousand rooms, other autoscalers, and a room that is larger than its volumes.
     Scale,
     /// Scenarios that install the product in other ways.
     Installations,

@@ -47,7 +47,7 @@ pub(super) enum Part {
     Rooms,
     /// In the newest Kubernetes: rooms of several nodes are used, changed and broken.
     MultiNode,
-    /// In the newest Kubernetes: a thousand rooms, and other autoscalers.
+    /// In the newest Kubernetes: a thousand rooms, other autoscalers, and a room that is larger than its volumes.
     Scale,
     /// In the newest Kubernetes: installations, upgrades and restores.
     Installations,

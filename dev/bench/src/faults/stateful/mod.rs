@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::{Args, builder::PossibleValuesParser};
 use clients::feature_level::accepts_mode;
-use contract::status::NodeStatus;
+use contract::{split_history::HistoryExtent, status::NodeStatus};
 use harness::wait_until;
 
 use self::switch::Switch;
@@ -36,6 +36,9 @@ pub(crate) struct Options {
     /// Nodes of the room: 3, 5 or 7.
     #[arg(long, default_value_t = 3, value_parser = nodes)]
     nodes: usize,
+    /// Add a node, so that each shard has a learner, and split the history.
+    #[arg(long, requires = "compacting")]
+    split_history: bool,
     /// Run only this scenario. Can be given several times.
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(SCENARIOS.map(|scenario| scenario.name)))]
     only: Vec<String>,
@@ -147,14 +150,18 @@ const SCENARIOS: [Scenario; 22] = [
 ];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let mut switch = Switch::new(options.nodes)?;
+    let nodes = options.nodes + usize::from(options.split_history);
+    let mut switch = Switch::new(nodes)?;
     let mut runner = Runner::new(&options.run)?;
     let wanted = |scenario: &&Scenario| {
         options.only.is_empty() || options.only.iter().any(|name| name == scenario.name)
     };
     for scenario in SCENARIOS.iter().filter(wanted) {
-        let room = Room::stateful(&options.run.chat_node, options.nodes, options.run.shards)?;
-        let repeat = format!("--nodes {}", options.nodes);
+        let mut room = Room::stateful(&options.run.chat_node, nodes, options.run.shards)?;
+        (room.tolerate, room.splits_history) =
+            (Some(u16::try_from(options.nodes / 2)?), options.split_history);
+        let split = if options.split_history { " --split-history" } else { "" };
+        let repeat = format!("--nodes {}{split}", options.nodes);
         runner.run_scenario((scenario.name, scenario.what), &repeat, room, |runner, room, row| {
             inject_fault(options, &mut switch, scenario, runner, room, row)
         });
@@ -176,5 +183,11 @@ fn inject_fault(
     if scenario.starts_with_earlier_version {
         room.use_earlier_version(options.earlier.as_deref());
     }
-    runner.under_load(room, Room::bootstrap, switch, row, scenario.inject_fault)
+    let proof = runner.under_load(room, Room::bootstrap, switch, row, scenario.inject_fault)?;
+    let mut histories = (0..room.nodes()).filter_map(|n| room.status(n)?.cluster?.history);
+    if options.split_history && histories.all(|history| history.shards_with(HistoryExtent::Newest).is_empty())
+    {
+        return Ok(Proof::NotSeen("no node has dropped history: use more --seconds".to_owned()));
+    }
+    Ok(proof)
 }

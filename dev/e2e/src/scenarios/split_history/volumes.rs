@@ -1,0 +1,62 @@
+//! Volumes that really have their size: file systems in files on the machines.
+
+use anyhow::Result;
+use serde_json::json;
+
+use crate::scenarios::{World, disk::run_on_kubernetes_node};
+
+pub(super) const CLASS: &str = "sized";
+pub(super) const MIB: u64 = 640;
+pub(super) const MACHINES: usize = 4;
+const PER_MACHINE: usize = 3;
+/// On the disk of the machine: the rest of its `/var/lib` does not survive a power failure.
+const FOLDER: &str = "/var/lib/volumes/sized";
+
+/// Runs a command for each volume of a machine, with the mount point in `$v`.
+async fn for_each(world: &World, machine: usize, command: &str) -> Result<()> {
+    let script = format!("set -e; for n in $(seq {PER_MACHINE}); do v={FOLDER}/$n; {command}; done");
+    run_on_kubernetes_node(world, machine, &script).await.map(drop)
+}
+
+/// Until then the path of a volume does not exist, so no pod starts without its data.
+pub(super) async fn mount(world: &World, machine: usize) -> Result<()> {
+    for_each(world, machine, "mount -o loop $v.ext4 $v; mkdir -p -m 777 $v/data").await
+}
+
+pub(super) async fn create(world: &World) -> Result<()> {
+    let labels = json!({"class": CLASS});
+    let mut items = vec![json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": CLASS, "labels": labels},
+        "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer",
+    })];
+    for machine in 0..MACHINES {
+        for_each(world, machine, &format!("mkdir -p $v; mkfs.ext4 -q -m 0 $v.ext4 {MIB}M")).await?;
+        mount(world, machine).await?;
+        let here =
+            json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [format!("node{machine}")]});
+        items.extend((1..=PER_MACHINE).map(|n| {
+            json!({
+                "apiVersion": "v1", "kind": "PersistentVolume",
+                "metadata": {"name": format!("{CLASS}-{machine}-{n}"), "labels": labels},
+                "spec": {
+                    "capacity": {"storage": format!("{MIB}Mi")}, "accessModes": ["ReadWriteOnce"],
+                    "storageClassName": CLASS, "local": {"path": format!("{FOLDER}/{n}/data")},
+                    "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+                },
+            })
+        }));
+    }
+    world
+        .cluster
+        .apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string())
+        .await
+        .map(drop)
+}
+
+pub(super) async fn delete(world: &World) -> Result<()> {
+    world.cluster.kubectl(&["delete", "pv,storageclass", "--selector", &format!("class={CLASS}")]).await?;
+    for machine in 0..MACHINES {
+        for_each(world, machine, "umount $v; rm $v.ext4").await?;
+    }
+    Ok(())
+}

@@ -48,15 +48,15 @@ pub(super) async fn room_holds_more_than_a_volume(world: &mut World) -> Result<S
     room.wait_condition("Reconciling", "True", &["does not fit on 3 nodes", "storage.size"], WITHIN).await?;
     room.patch(json!({"replicas": 9})).await?;
 
+    let before = messages(room, &[LOST]).await?;
     cluster.devcluster(&["power-off", &LOST.to_string()]).await?;
-    let is_unready = ["wait", &format!("node/node{LOST}"), "--for=condition=Ready=Unknown", "--timeout=100s"];
-    room.kubectl(&is_unready).await?;
+    let on_lost = format!("--field-selector=spec.nodeName=node{LOST}");
+    room.kubectl(&["wait", "pod", &on_lost, "--for=condition=Ready=false", "--timeout=100s"]).await?;
     room.wait_value("/status/guarantees/tolerates/now", 0.into(), WITHIN).await?;
     let talked = group.check(WITHIN).await?;
-    let before = messages(room, &[LOST]).await?;
     start_backup(room, "whole").await?;
-    archive.read(&addresses).await?;
     room.wait_condition("BackedUp", "True", &[".tar.gz"], WITHIN).await?;
+    archive.read(&addresses).await?;
     cluster.devcluster(&["power-on", &LOST.to_string()]).await?;
     volumes::mount(world, LOST).await?;
     parts(room, 9).await?;

@@ -192,10 +192,13 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
 
 /// Makes this member refuse earlier leaders, and all candidates of this term: it votes for an ID that nobody has.
 async fn advance_to_term(group: &Group, term: u64) {
-    let (own, last) = group.log.inspect(|log| (log.vote.map_or(0, |vote| vote.leader_id.term), log.last()));
-    if term > own {
+    let (own, last) = group.log.inspect(|log| (log.vote, log.last()));
+    if term > own.map_or(0, |vote| vote.leader_id.term) {
+        // After a start, Raft refuses other votes for a while unless the leader on its disk has asked for them.
+        let request =
+            VoteRequest { vote: Vote::new(term, 0), last_log_id: last, leadership_transfer_from: own };
         // Fails only if the group has stopped, and then the node stops as well.
-        let _ = group.raft.vote(VoteRequest::new(Vote::new(term, 0), last)).await;
+        let _ = group.raft.vote(request).await;
     }
 }
 

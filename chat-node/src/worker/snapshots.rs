@@ -241,13 +241,15 @@ impl Thread {
             self.store.keep_recent();
             return;
         }
+        // Asked first, since preparing the snapshot may already satisfy the need.
+        let was_awaited = self.writer.has_result(shard);
         let new = match self.writer.prepare(pending) {
             Ok(Some(new)) => new,
             Ok(None) => return,
             Err(error) => return tracing::warn!(shard = shard.0, %error, "cannot write a snapshot"),
         };
         let answer = self.log.save_snapshot(new).blocking_recv().unwrap_or(Err(SnapshotError::Stopped));
-        if answer.is_ok() && self.writer.has_result(shard) {
+        if answer.is_ok() && was_awaited {
             self.sweep_at = Instant::now();
         }
         self.writer.saved(shard, &answer);

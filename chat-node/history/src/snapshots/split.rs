@@ -11,6 +11,8 @@ use crate::{catalog::Catalog, copy::SegmentCopy, replicas::Duty, store::HistoryE
 const SAVE_AFTER_CHUNKS: u64 = 64;
 /// The newest segments of a learner go with its next regular snapshot, unless they are larger than so many chunks.
 const RELEASE_AFTER_CHUNKS: u64 = 4;
+/// Snapshots after which a learner stops asking for more, if the voters' segments still end at the same position.
+const MAX_FUTILE_SNAPSHOTS: u8 = 3;
 
 #[derive(Default)]
 pub(super) struct Moving {
@@ -18,6 +20,8 @@ pub(super) struct Moving {
     unsaved_bytes: u64,
     /// Snapshots until the space of dropped segments is free: a disk also keeps the one before the newest.
     snapshots_to_free: u8,
+    /// The position up to which the last snapshots could release, and their number.
+    tried_release: (Position, u8),
     has_warned: bool,
 }
 
@@ -25,6 +29,10 @@ impl Moving {
     /// The chunks of a segment whose copy is incomplete.
     pub(super) fn files(&self) -> impl Iterator<Item = ChunkRef> {
         self.copy.iter().flat_map(|copy| &copy.written).copied()
+    }
+
+    fn tries_at(&self, position: Position) -> u8 {
+        if self.tried_release.0 == position { self.tried_release.1 } else { 0 }
     }
 
     pub(super) fn saved(&mut self) {
@@ -83,6 +91,8 @@ impl SnapshotWriter {
                     draft.moving.snapshots_to_free = 2;
                 }
                 draft.catalog.release(cutoff);
+                draft.moving.tried_release =
+                    (cutoff.position, draft.moving.tries_at(cutoff.position).saturating_add(1));
                 self.running.take_if(|running| {
                     running.shard == shard && running.after < draft.catalog.cutoff.position
                 });
@@ -123,7 +133,13 @@ impl SnapshotWriter {
                     catalog.through < through || (!catalog.cutoff.is_none() && draft.is_none())
                 }
                 Duty::Hold => false,
-                Duty::Release(cutoff) => self.frees_much(&catalog, cutoff.position),
+                // A segment that ends after those of the voters can go only after their next snapshot. In a quiet shard none
+                // would come, but all nodes write the one that this node asks for.
+                Duty::Release(cutoff) => {
+                    let is_futile = draft
+                        .is_some_and(|draft| draft.moving.tries_at(cutoff.position) >= MAX_FUTILE_SNAPSHOTS);
+                    self.frees_much(&catalog, if is_futile { cutoff.position } else { catalog.through })
+                }
                 Duty::Abandon => !catalog.cutoff.is_none(),
             }
     }

@@ -89,6 +89,29 @@ fn a_learner_frees_its_disk_and_shows_every_page_while_one_voter_has_it() {
 }
 
 #[test]
+fn a_learner_whose_segment_is_ahead_of_the_voters_asks_for_snapshots_but_not_for_ever() {
+    let (mut team, [mut voter, mut learner]) = (Team::new(), [(); 2].map(|()| Node::new()));
+    let release_up_to = |voter: &Node| {
+        let end = voter.store.catalog(SHARD);
+        Duty::Release(Cutoff { position: end.through, lineage: end.lineage })
+    };
+    for node in [&mut voter, &mut learner] {
+        team.talk(50);
+        assert!(node.save(&team.room));
+    }
+    learner.replicas.set([&voter], release_up_to(&voter));
+    assert_eq!(learner.writer.waiting_shards(), [SHARD]);
+    // The voter has the same snapshot, but for a while the learner does not learn of it.
+    assert!(voter.save(&team.room));
+    settle(&mut team, &mut learner);
+
+    learner.replicas.set([&voter], release_up_to(&voter));
+    settle(&mut team, &mut learner);
+    assert_eq!(learner.store.catalog(SHARD).bytes(), 0);
+    assert_eq!(team.all(&learner), Ok(team.expected()));
+}
+
+#[test]
 fn a_copy_continues_from_another_voter() {
     for steps in 0..12 {
         let (mut team, voters, mut learner) = split_room();

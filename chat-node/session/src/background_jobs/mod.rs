@@ -294,6 +294,8 @@ impl BackgroundJobs {
                 let command = Command::Common(CommonCommand::RaiseLevel(level));
                 job_requests.once(Job::Age(shard), shard, command);
             } else if level >= GRACE_SINCE
+                // A wish that comes right after a sweep waits for its turn.
+                && !job_requests.requested_at.contains_key(&Job::Age(shard))
                 && (self.wanted_sweeps.remove(&shard)
                     || (self.leadership.leads
                         && (is_idle || worker.replicas.unswept_ms(shard) >= self.ages_every_ms)))

@@ -67,9 +67,15 @@ pub(crate) fn encode(rows: &[Row], compressor: &mut Compressor<'_>) -> Vec<u8> {
             Some((last, count)) if last == key => *count += 1,
             _ => columns.conversations.push((*key, 1)),
         }
-        let index = *envelopes.entry(Envelope::of(event.actor, target, message)).or_insert_with_key(|new| {
-            columns.envelopes.push(new.clone());
-            small(columns.envelopes.len() - 1)
+        let envelope = Envelope::of(event.actor, target, message);
+        // Comparing is much cheaper than hashing.
+        let repeated =
+            columns.envelope.last().copied().filter(|last| columns.envelopes[*last as usize] == envelope);
+        let index = repeated.unwrap_or_else(|| {
+            *envelopes.entry(envelope).or_insert_with_key(|new| {
+                columns.envelopes.push(new.clone());
+                small(columns.envelopes.len() - 1)
+            })
         });
         let values = [at.0, *number, event.time_ms];
         let [at_step, number_step, time_step] =

@@ -69,10 +69,6 @@ impl Store for RaftStore {
         Ok(self.node.groups.iter().map(|group| group.state_machine.extent()).collect())
     }
 
-    async fn append(&self, shard: ShardId, payload: Arc<[u8]>) -> Result<Index, StoreError> {
-        self.append_with_hint(shard, payload, Hint::All).await
-    }
-
     async fn append_with_hint(
         &self,
         shard: ShardId,

@@ -92,7 +92,7 @@ pub struct Heartbeat {
 pub trait Store: Send + Sync + 'static {
     type Reader: Reader;
 
-    /// Whether the store implements [`Self::append_with_hint`]. Otherwise no hints are computed.
+    /// Whether the store passes hints on. Otherwise none are computed.
     const HAS_HINTS: bool = false;
 
     /// The durability of an acknowledged append, as the store is configured now.
@@ -115,17 +115,17 @@ pub trait Store: Send + Sync + 'static {
         &self,
         shard: ShardId,
         payload: Arc<[u8]>,
-    ) -> impl Future<Output = Result<Index, StoreError>> + Send;
+    ) -> impl Future<Output = Result<Index, StoreError>> + Send {
+        self.append_with_hint(shard, payload, Hint::All)
+    }
 
     /// Like [`Self::append`], but of the nodes that wait for hints only these need to wake.
     fn append_with_hint(
         &self,
         shard: ShardId,
         payload: Arc<[u8]>,
-        _hint: Hint,
-    ) -> impl Future<Output = Result<Index, StoreError>> + Send {
-        self.append(shard, payload)
-    }
+        hint: Hint,
+    ) -> impl Future<Output = Result<Index, StoreError>> + Send;
 
     /// Reads all shards from behind these entries on (the directory's first).
     fn reader(&self, after: Vec<Index>) -> Self::Reader;

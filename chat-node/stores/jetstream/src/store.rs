@@ -11,7 +11,10 @@ use chat_log::{
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
-use chat_state::ids::{Incarnation, Index, ShardId};
+use chat_state::{
+    hint::Hint,
+    ids::{Incarnation, Index, ShardId},
+};
 use futures::{StreamExt, stream};
 use serde_json::json;
 
@@ -118,7 +121,12 @@ impl Store for JetStreamStore {
         Ok(extents)
     }
 
-    async fn append(&self, shard: ShardId, payload: Arc<[u8]>) -> Result<Index, StoreError> {
+    async fn append_with_hint(
+        &self,
+        shard: ShardId,
+        payload: Arc<[u8]>,
+        _: Hint,
+    ) -> Result<Index, StoreError> {
         let Verified { connection, lineage, doubts, .. } = self.connections.verified()?;
         if self.connections.space.is_reserved() {
             let reason = "the rest of the stream or account is reserved for snapshots".to_owned();

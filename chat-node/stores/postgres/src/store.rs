@@ -149,10 +149,6 @@ impl Store for PostgresStore {
         Ok(rows.iter().map(extent).collect())
     }
 
-    async fn append(&self, shard: ShardId, payload: Arc<[u8]>) -> Result<Index, StoreError> {
-        self.append_with_hint(shard, payload, Hint::All).await
-    }
-
     async fn append_with_hint(
         &self,
         shard: ShardId,

@@ -1,7 +1,7 @@
 //! Hints as streams that keep one empty entry: one stream for each node, and one for all.
 //!
-//! Pub/Sub would need further permissions, and a round trip between the hint and the read. A node's stream lives as
-//! long as its heartbeats: those create it, and whoever removes the node removes it. Appends create none.
+//! Pub/Sub would need further permissions, and a round trip between the hint and the read. Only a node's heartbeats
+//! create its stream, which is deleted when the node is removed. So a late append leaves no stream behind.
 
 use std::time::Duration;
 

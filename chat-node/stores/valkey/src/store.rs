@@ -210,10 +210,6 @@ impl Store for ValkeyStore {
         Ok(extents)
     }
 
-    async fn append(&self, shard: ShardId, payload: Arc<[u8]>) -> Result<Index, StoreError> {
-        self.append_with_hint(shard, payload, Hint::All).await
-    }
-
     async fn append_with_hint(
         &self,
         shard: ShardId,

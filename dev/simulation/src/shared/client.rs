@@ -96,10 +96,6 @@ impl Store for Client {
         unreachable!("a simulated node takes the extents from the model when it starts")
     }
 
-    async fn append(&self, shard: ShardId, payload: Arc<[u8]>) -> Result<Index, StoreError> {
-        self.append_with_hint(shard, payload, Hint::All).await
-    }
-
     async fn append_with_hint(
         &self,
         shard: ShardId,

@@ -25,7 +25,7 @@ use openraft::{async_runtime::WatchReceiver, raft::VoteRequest};
 use tokio::{sync::watch, time};
 
 use crate::{
-    messages::{Answer, LogEnd, Request, decode, encode},
+    messages::{Answer, LogEnd, Request},
     node::{Group, Node},
     record::term,
     types::{LogId, Vote},
@@ -106,15 +106,9 @@ impl Node {
 
     async fn ask_for_acknowledged(&self) -> Answers {
         let others = self.members().into_keys().filter(|id| *id != self.me.0);
-        let ask = async |id| {
-            let answer =
-                self.peers.call(MemberId(id), encode(&Request::Acknowledged), ANSWER_TIMEOUT).await.ok()?;
-            match decode(&answer) {
-                Ok(Answer::Acknowledged { by_member, committed, terms }) => {
-                    Some((by_member, committed, terms))
-                }
-                _ => None,
-            }
+        let ask = async |id| match self.ask(MemberId(id), &Request::Acknowledged, ANSWER_TIMEOUT).await {
+            Answer::Acknowledged { by_member, committed, terms } => Some((by_member, committed, terms)),
+            _ => None,
         };
         let none = vec![LogEnd::default(); self.groups.len()];
         let mut all = Answers { terms: vec![0; none.len()], certain: none.clone(), possible: none };

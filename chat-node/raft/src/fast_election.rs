@@ -1,7 +1,9 @@
-//! Fast election of a new leader after the old leader's process died. Its connections break at
-//! once, so the other nodes need not wait for the election timeout.
+//! Elections that do not wait for the election timeout:
 //!
-//! The voters stand for election one after the other; each first drops the lease of the old leader.
+//! - The leader's process has died, which breaks its connections at once. Each voter drops its lease.
+//! - The leader of a busy group has been silent until its lease ran out.
+//!
+//! The voters stand for election one after the other.
 //! Raft's rules stay the same: a candidate is not elected if its log is incomplete, or if a
 //! majority still receives heartbeats from the leader.
 
@@ -11,10 +13,14 @@ use std::{
 };
 
 use chat_state::ids::{MemberId, ShardId};
-use openraft::{async_runtime::WatchReceiver, raft::TransferLeaderRequest};
+use openraft::{RaftMetrics, async_runtime::WatchReceiver, raft::TransferLeaderRequest};
 use tokio::{sync::broadcast::error::RecvError, time};
 
-use crate::node::{Group, Node};
+use crate::{
+    node::{Group, Node},
+    runtime::Instant,
+    types::TypeConfig,
+};
 
 /// Time within which the other voters notice the loss as well.
 const NOTICE_DELAY: Duration = Duration::from_millis(5);
@@ -37,40 +43,58 @@ pub async fn run_fast_elections(node: Weak<Node>) {
         // A single connection may also break between two healthy nodes.
         if node.groups.iter().any(led) && node.peers.is_process_gone(lost).await {
             tracing::info!(member = %lost, "a leader's process is gone");
-            for (shard, group) in node.shards().zip(&node.groups).filter(|(_, group)| led(group)) {
-                if let Some(turn) = turn(node.me, lost, group) {
-                    tokio::spawn(stand_for_election(Arc::clone(&node), shard, lost, turn));
-                }
+            for (shard, _) in node.shards().zip(&node.groups).filter(|(_, group)| led(group)) {
+                tokio::spawn(stand_for_election(Arc::clone(&node), shard, Absence::Dead(lost)));
             }
         }
     }
 }
 
+/// The reason to replace a leader.
+#[derive(Clone, Copy)]
+pub(crate) enum Absence {
+    Dead(MemberId),
+    SilentSince(Instant),
+}
+
+impl Absence {
+    fn lasts(self, metrics: &RaftMetrics<TypeConfig>) -> bool {
+        match self {
+            Self::Dead(lost) => metrics.current_leader == Some(lost.0),
+            Self::SilentSince(since) => metrics.last_leader_contact.is_some_and(|at| *at == since),
+        }
+    }
+}
+
 /// The number of voters that stand before this one; `None` if this node has no vote.
-fn turn(me: MemberId, lost: MemberId, group: &Group) -> Option<u32> {
+fn turn(me: MemberId, lost: u64, group: &Group) -> Option<u32> {
     let others =
-        group.membership().voter_ids().filter(|id| *id != lost.0).collect::<std::collections::BTreeSet<_>>();
+        group.membership().voter_ids().filter(|id| *id != lost).collect::<std::collections::BTreeSet<_>>();
     let before = others.iter().position(|id| *id == me.0)?;
     u32::try_from(before).ok()
 }
 
-async fn stand_for_election(node: Arc<Node>, shard: ShardId, lost: MemberId, turn: u32) {
+pub(crate) async fn stand_for_election(node: Arc<Node>, shard: ShardId, absence: Absence) {
     let Some(group) = node.group(shard) else { return };
+    let Some(turn) = group.leader().and_then(|lost| turn(node.me, lost, group)) else { return };
     let vote = group.raft.metrics().borrow_watched().vote;
-    let is_open = || {
-        let metrics = group.raft.metrics();
-        let open = metrics.borrow_watched().vote == vote;
-        open && !node.is_shutting_down() && node.knows_acknowledged() && !node.lacks_acknowledged(shard)
+    let is_absent = || {
+        let metrics = group.metrics();
+        metrics.vote == vote && absence.lasts(&metrics)
     };
-    // Has the effect of the leader resigning: this node is free to vote for another one.
-    let release = TransferLeaderRequest::new(vote, lost.0, None);
-    if group.raft.handle_transfer_leader(release).await.is_err() {
-        return;
+    if let Absence::Dead(lost) = absence {
+        // Has the effect of the leader resigning: this node is free to vote for another one.
+        let release = TransferLeaderRequest::new(vote, lost.0, None);
+        if !is_absent() || group.raft.handle_transfer_leader(release).await.is_err() {
+            return;
+        }
+        node.expect_election(group);
     }
-    node.expect_election(group);
     time::sleep(NOTICE_DELAY + ELECTION_TURN * turn).await;
     for _ in 0..MAX_ATTEMPTS {
-        if !is_open() || group.raft.trigger().elect(true).await.is_err() {
+        let may_lead =
+            !node.is_shutting_down() && node.knows_acknowledged() && !node.lacks_acknowledged(shard);
+        if !is_absent() || !may_lead || group.raft.trigger().elect(true).await.is_err() {
             return;
         }
         time::sleep(ELECTION_TURN * 3).await;

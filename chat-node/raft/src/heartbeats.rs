@@ -2,7 +2,7 @@
 //!
 //! - While entries are written or a member does not answer: at every beat.
 //! - Otherwise the group is *quiet*, and gets just enough to keep its lease. So the next entry need not wait, and a
-//!   lost leader is replaced as soon as in a busy group.
+//!   lost leader is replaced after the election timeout.
 //! - A leader that has lost the majority, and still reaches one of its members, would keep that one from electing
 //!   another leader. So it is silent half of the time. openraft's `quorum_loss_probe_interval` does that as soon as
 //!   the lease has lapsed, for which one late heartbeat of a quiet group is enough.
@@ -17,7 +17,7 @@ pub(crate) const BEAT: Duration = Duration::from_millis(100);
 /// One beat less than the lease. A group whose answers take longer than a beat never becomes quiet.
 pub(crate) const QUIET_BEAT: Duration = Duration::from_millis(400);
 /// Time without a new entry or a missing answer after which a group is quiet.
-const QUIET_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const QUIET_AFTER: Duration = Duration::from_secs(2);
 /// Heartbeats without the answer of a majority after which a leader falls silent. They are counted, not timed: a
 /// leader that stood still has not asked.
 const UNCONFIRMED_LIMIT: u32 = 4;

@@ -13,7 +13,7 @@ pub(crate) async fn record_leader_changes(node: Arc<Node>) {
 }
 
 async fn record_changes_in(node: &Node, group: &Group) {
-    let mut metrics = group.raft.metrics();
+    let mut metrics = group.raft.server_metrics();
     let mut led = false;
     loop {
         let leads = metrics.borrow_and_update().current_leader == Some(node.me.0);

@@ -15,8 +15,9 @@ use crate::{
 /// How long an append looks for a leader that accepts it. After that its outcome is reported as
 /// unknown, and it is sent again.
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Interval at which to check for a new leader.
-const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Range of the pause before the same leader is asked again. A new one refuses until a majority has answered it.
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
+const LONGEST_PAUSE: Duration = Duration::from_millis(10);
 /// Time for another node to answer; longer than that node itself waits for a majority.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_200);
 
@@ -31,10 +32,12 @@ pub(crate) async fn ask_leader(
     let group = node.group(shard).ok_or_else(|| format!("there is no shard {shard} in this room"))?;
     let deadline = Instant::now() + timeout;
     let mut hint = None;
+    let mut pause = FIRST_PAUSE;
     let mut in_doubt = false;
     let mut last_error = format!("shard {shard} has no leader: most of its voters cannot be reached");
     loop {
-        let leader = hint.take().or_else(|| group.leader());
+        let known = group.leader();
+        let leader = hint.take().or(known);
         let answer = match leader {
             None => None,
             Some(leader) if leader == node.me.0 => Some(node.handle_request(node.me, request()).await),
@@ -51,7 +54,7 @@ pub(crate) async fn ask_leader(
                         }
                     },
                     // A frozen leader does not answer for long; its successor answers at once.
-                    () = group.wait_for_other_leader(leader) => None,
+                    () = group.wait_for_other_leader(Some(leader)) => None,
                 }
             }
         };
@@ -60,7 +63,7 @@ pub(crate) async fn ask_leader(
             Some(Answer::Failed(reason)) => (in_doubt, last_error) = (true, reason),
             Some(Answer::Refused(Refusal::DiskFull)) => {
                 let voters = group.metrics().membership_config.membership().voter_ids().count();
-                let another = group.wait_for_other_leader(leader.unwrap_or(node.me.0));
+                let another = group.wait_for_other_leader(leader);
                 let has_new_leader = voters > 1 && time::timeout_at(deadline, another).await.is_ok();
                 last_error = format!("the disk of the leader of shard {shard} is full");
                 match (has_new_leader, in_doubt) {
@@ -75,7 +78,8 @@ pub(crate) async fn ask_leader(
         if Instant::now() >= deadline {
             return Err(last_error);
         }
-        time::sleep(LEADER_POLL_INTERVAL).await;
+        let has_changed = time::timeout(pause, group.wait_for_other_leader(known)).await.is_ok();
+        pause = if has_changed { FIRST_PAUSE } else { LONGEST_PAUSE.min(2 * pause) };
     }
 }
 

@@ -37,6 +37,7 @@ use crate::{
     network::Network,
     peers::Peers,
     purge::Purges,
+    record::term,
     room_clock::RoomClock,
     snapshot_transfer::SnapshotReceiver,
     split_history::{self, SplitOptions},
@@ -246,6 +247,15 @@ impl Node {
         done.unwrap_or_else(|| Err("writing the snapshot panicked".to_owned()))
     }
 
+    /// Sends a request to another member. A failure to reach it is an [`Answer::Failed`].
+    pub(crate) async fn ask(&self, member: MemberId, request: &Request, timeout: Duration) -> Answer {
+        let answer = self.peers.call(member, encode(request), timeout).await;
+        answer
+            .map_err(|error| error.to_string())
+            .and_then(|bytes| decode(&bytes))
+            .unwrap_or_else(Answer::Failed)
+    }
+
     pub fn now(&self) -> Duration {
         self.settings.clock.monotonic()
     }
@@ -373,9 +383,7 @@ impl Node {
         group: &Group,
         to: u64,
     ) -> Result<(), String> {
-        let request = encode(&Request::CanLead(shard.0));
-        let answer = self.peers.call(MemberId(to), request, CAN_LEAD_TIMEOUT).await;
-        match decode(&answer.map_err(|error| error.to_string())?)? {
+        match self.ask(MemberId(to), &Request::CanLead(shard.0), CAN_LEAD_TIMEOUT).await {
             Answer::Done => {}
             Answer::Failed(reason) => return Err(reason),
             other => return Err(format!("unexpected answer: {other:?}")),
@@ -412,9 +420,9 @@ impl Group {
     }
 
     /// Returns when a member other than `than` leads.
-    pub(crate) async fn wait_for_other_leader(&self, than: u64) {
-        let mut metrics = self.raft.metrics();
-        while metrics.borrow_and_update().current_leader.is_none_or(|leader| leader == than) {
+    pub(crate) async fn wait_for_other_leader(&self, than: Option<u64>) {
+        let mut metrics = self.raft.server_metrics();
+        while metrics.borrow_and_update().current_leader.is_none_or(|leader| Some(leader) == than) {
             if metrics.changed().await.is_err() {
                 // The group has stopped, and the node stops as well.
                 return std::future::pending().await;
@@ -469,6 +477,15 @@ impl Group {
         caught_up.insert(me);
         caught_up
     }
+}
+
+/// Until a leader has, a change of voters that an earlier leader began may still take effect.
+pub(crate) fn has_committed_in_term(metrics: &RaftMetrics<TypeConfig>) -> bool {
+    metrics.last_applied.as_ref().map(term) == Some(metrics.current_term)
+}
+
+pub(crate) fn is_membership_committed(metrics: &RaftMetrics<TypeConfig>) -> bool {
+    metrics.membership_config.log_id() == metrics.committed_membership_config.log_id()
 }
 
 fn state_machine(

@@ -19,7 +19,7 @@ use crate::{
         Announcement, Answer, Heartbeat, LogEnd, Refusal, Request, SnapshotOffer, SnapshotPiece, Welcome,
         decode, encode,
     },
-    node::{Announced, Group, Node},
+    node::{Announced, Group, Node, has_committed_in_term},
     pacing::Urgency,
     peers::Reply,
     runtime::Instant,
@@ -146,6 +146,9 @@ impl Node {
             group.log.announce(rpc.last_log_id(), urgency);
         }
         let arrived = Instant::now();
+        if !rpc.entries.is_empty() {
+            group.timer.record_entries(arrived);
+        }
         let answer = group.raft.append_entries(rpc).await.map(AppendAnswer::from);
         if !matches!(answer, Ok(AppendAnswer::HigherVote(_)) | Err(_)) {
             group.timer.record_leader(arrived);
@@ -327,12 +330,7 @@ impl Node {
 
     /// Makes the sender the only voter of a group that this node leads.
     async fn make_sole_voter(&self, from: MemberId, shard: ShardId, group: &Group) -> Answer {
-        // A leader must commit an entry of its term first, or an earlier leader's change of voters could still take
-        // effect beside this one.
-        let metrics = group.metrics();
-        let has_committed =
-            metrics.last_applied.as_ref().map(crate::record::term) == Some(metrics.current_term);
-        if !group.leads(self.me.0) || !has_committed {
+        if !group.leads(self.me.0) || !has_committed_in_term(&group.metrics()) {
             return Answer::NotLeader(group.leader());
         }
         let voters = ChangeMembers::ReplaceAllVoters(BTreeSet::from([from.0]));

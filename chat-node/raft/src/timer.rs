@@ -14,14 +14,17 @@ use openraft::{AsyncRuntime, Instant as _, async_runtime::WatchReceiver};
 use tokio::sync::watch;
 
 use crate::{
-    heartbeats::{BEAT, Heartbeats, NextBeats, QUIET_BEAT},
+    fast_election::{Absence, stand_for_election},
+    heartbeats::{BEAT, Heartbeats, NextBeats, QUIET_AFTER, QUIET_BEAT},
     journal::Journal,
-    node::{ELECTION_TIMEOUT_MS, Group, Node},
+    node::{ELECTION_TIMEOUT_MS, Group, Node, is_membership_committed},
     runtime::{Instant, Runtime},
 };
 
 /// Time after a leader's last message from which Raft's timer runs: one of its ticks before the earliest election.
 const TICK_AFTER: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.0 + ELECTION_TIMEOUT_MS.1 - 50);
+/// Time after a leader's last message during which Raft votes for nobody else.
+const LEASE: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.1);
 
 pub(crate) struct Timer {
     origin: Instant,
@@ -37,8 +40,19 @@ pub(crate) struct GroupTimer(Mutex<GroupState>);
 struct GroupState {
     /// Arrival of the last message that Raft has accepted from a leader.
     leader_heard_at: Option<Instant>,
+    /// Arrival of the last entries, until their leader is overdue.
+    entries_heard_at: Option<Instant>,
     /// While this node leads.
     heartbeats: Option<Heartbeats>,
+}
+
+impl GroupState {
+    /// The end of the lease of a leader that owes a heartbeat at every beat until then. That of a quiet group lapses with
+    /// a single late heartbeat, which is no reason for an election.
+    fn overdue_at(&self, last_contact: Instant) -> Option<Instant> {
+        let busy_until = self.entries_heard_at? + QUIET_AFTER;
+        Some(last_contact + LEASE).filter(|end| *end < busy_until)
+    }
 }
 
 impl Timer {
@@ -78,6 +92,10 @@ impl GroupTimer {
         state.leader_heard_at = state.leader_heard_at.max(Some(heard_at));
     }
 
+    pub(crate) fn record_entries(&self, heard_at: Instant) {
+        self.state().entries_heard_at = Some(heard_at);
+    }
+
     pub(crate) fn has_heard_leader(&self, within: Duration) -> bool {
         self.state().leader_heard_at.is_some_and(|at| at + within > Instant::now())
     }
@@ -100,6 +118,7 @@ impl Node {
 struct Needs {
     heartbeat: bool,
     ticks: bool,
+    election: Option<Absence>,
     /// When to look again at the latest; `None` for the next beat.
     rests_until: Option<Instant>,
 }
@@ -115,6 +134,7 @@ fn needs(group: &Group, now: Instant, next: NextBeats) -> Needs {
         return Needs {
             heartbeat,
             ticks: false,
+            election: None,
             rests_until: heartbeats.is_quiet().then_some(next.quiet_beat),
         };
     }
@@ -124,14 +144,24 @@ fn needs(group: &Group, now: Instant, next: NextBeats) -> Needs {
         state.leader_heard_at = None;
     }
     let rests_until = state.leader_heard_at.map(|at| at + TICK_AFTER).filter(|until| *until > now);
-    Needs { heartbeat: false, ticks: rests_until.is_none(), rests_until }
+    let mut needs = Needs { heartbeat: false, ticks: rests_until.is_none(), election: None, rests_until };
+    if let Some(contact) = metrics.last_leader_contact
+        && let Some(overdue_at) = state.overdue_at(*contact)
+    {
+        if overdue_at > now {
+            needs.rests_until = rests_until.min(Some(overdue_at));
+        } else {
+            (needs.election, state.entries_heard_at) = (Some(Absence::SilentSince(*contact)), None);
+        }
+    }
+    needs
 }
 
 /// None while the membership changes.
 fn learners(group: &Group) -> BTreeSet<u64> {
     let metrics = group.raft.metrics();
     let metrics = metrics.borrow_watched();
-    let is_settled = metrics.membership_config.log_id() == metrics.committed_membership_config.log_id();
+    let is_settled = is_membership_committed(&metrics);
     metrics.membership_config.membership().non_write_voter_ids().filter(|_| is_settled).collect()
 }
 
@@ -149,9 +179,12 @@ pub(crate) async fn run_timer(node: Arc<Node>) {
             node.groups.iter().for_each(|group| group.log.pacing.beat(|| learners(group)));
             node.journal.submit_deferred();
         }
-        for group in &node.groups {
+        for (shard, group) in node.shards().zip(&node.groups) {
             is_quiet &= !group.log.pacing.may_hold();
-            let Needs { heartbeat, ticks, rests_until } = needs(group, now, next);
+            let Needs { heartbeat, ticks, election, rests_until } = needs(group, now, next);
+            if let Some(absence) = election {
+                tokio::spawn(stand_for_election(Arc::clone(&node), shard, absence));
+            }
             group.raft.runtime_config().tick(ticks);
             if heartbeat {
                 // Fails only if the group has stopped, and then the node stops as well.
@@ -166,5 +199,19 @@ pub(crate) async fn run_timer(node: Arc<Node>) {
         timer.is_quiet.send_replace(is_quiet);
         woken.mark_unchanged();
         let _ = Runtime::timeout_at(wake_at, woken.changed()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_leader_of_a_busy_group_is_overdue_at_the_end_of_its_lease() {
+        let written = Instant::now();
+        let state = GroupState { entries_heard_at: Some(written), ..GroupState::default() };
+        assert_eq!(state.overdue_at(written + BEAT), Some(written + BEAT + LEASE));
+        assert_eq!(state.overdue_at(written + QUIET_AFTER - BEAT), None, "the next beat is a quiet one");
+        assert_eq!(GroupState::default().overdue_at(written), None);
     }
 }

@@ -41,10 +41,11 @@ pub(super) async fn request_join(
     for address in addresses {
         // The nearest node behind a name may be waiting to join as well.
         let nodes = stream::iter(peers.nodes_behind(address).await);
-        let mut answers =
-            nodes.map(|node| ask_to_join(peers, node, &request)).buffer_unordered(PARALLEL_REQUESTS);
+        // In tasks, so that the first welcome breaks off no handshake, about which the other node would warn.
+        let ask = |node| tokio::spawn(ask_to_join(peers.clone(), node, request.clone()));
+        let mut answers = nodes.map(ask).buffer_unordered(PARALLEL_REQUESTS);
         while let Some(answer) = answers.next().await {
-            match answer {
+            match answer.ok().flatten() {
                 Some(Answer::Welcome(welcome)) => return Ok(welcome),
                 Some(Answer::Refused(Refusal::Removed)) => return Err(JoinError::Removed),
                 Some(Answer::Refused(Refusal::Other(reason))) => refusal = Some(reason),
@@ -57,7 +58,7 @@ pub(super) async fn request_join(
     Err(JoinError::NotAdmitted(refusal.unwrap_or(last_error)))
 }
 
-async fn ask_to_join(peers: &Peers, mut address: String, request: &Bytes) -> Option<Answer> {
+async fn ask_to_join(peers: Peers, mut address: String, request: Bytes) -> Option<Answer> {
     // A node that is not the leader names the leader's address, which may be outdated.
     for _ in 0..3 {
         match peers.ask(&address, request.clone(), ANSWER_TIMEOUT).await {
@@ -108,9 +109,9 @@ impl Announcer {
     /// Uses the connection to the directory's leader, which saves a lookup and a handshake each time.
     async fn announce_to_leader(&self, announcement: &Announcement) -> Option<Welcome> {
         let leader = self.node.directory().leader().filter(|leader| *leader != self.node.me.0)?;
-        let request = encode(&Request::Announce(announcement.clone()));
-        match decode(&self.node.peers.call(MemberId(leader), request, RETRY_INTERVAL).await.ok()?) {
-            Ok(Answer::Welcome(welcome)) => Some(welcome),
+        match self.node.ask(MemberId(leader), &Request::Announce(announcement.clone()), RETRY_INTERVAL).await
+        {
+            Answer::Welcome(welcome) => Some(welcome),
             _ => None,
         }
     }

@@ -28,7 +28,7 @@ const RESOLVED_LIMIT: usize = 16;
 /// A host on which the process is gone refuses a connection within this time.
 const REFUSED_TIMEOUT: Duration = Duration::from_millis(100);
 /// A dying process closes its sockets one after the other, and may still seem to listen.
-const RETRY_DELAY: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// Everything that is needed to dial a node, except for its addresses.
 #[derive(Clone)]
@@ -86,11 +86,13 @@ impl Dialer {
         let sockets = self.resolve(address).await.unwrap_or_default();
         let Some(socket) = sockets.into_iter().next() else { return false };
         let refused = async {
+            let mut delay = RETRY_DELAY;
             loop {
                 match self.net.connect(socket).await {
-                    Ok(_) => time::sleep(RETRY_DELAY).await,
+                    Ok(_) => time::sleep(delay).await,
                     Err(error) => return error.kind() == io::ErrorKind::ConnectionRefused,
                 }
+                delay *= 2;
             }
         };
         time::timeout(REFUSED_TIMEOUT, refused).await.unwrap_or(false)

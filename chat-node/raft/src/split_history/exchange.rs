@@ -9,7 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::{leader::Decision, state::Shard, status::stored};
 use crate::{
-    messages::{Answer, Directive, Request, decode, encode},
+    messages::{Answer, Directive, Request},
     node::Node,
     threads,
 };
@@ -62,10 +62,7 @@ impl Node {
                 directives: self.shards().filter_map(directive).collect(),
             }
         };
-        let Ok(answer) = self.peers.call(MemberId(member), encode(&request), ANSWER_TIMEOUT).await else {
-            return;
-        };
-        if let Ok(Answer::Holdings(holdings)) = decode(&answer) {
+        if let Answer::Holdings(holdings) = self.ask(MemberId(member), &request, ANSWER_TIMEOUT).await {
             self.history().others.insert(member, (self.now(), holdings));
         }
     }

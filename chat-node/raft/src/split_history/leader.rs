@@ -9,9 +9,8 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::{
     messages::{Directive, Holding, Role},
-    node::{Group, Node},
+    node::{Group, Node, has_committed_in_term, is_membership_committed},
     placement::{full_voter_count, target_voter_count},
-    record::term,
 };
 
 pub(super) struct Decision {
@@ -46,9 +45,7 @@ impl Node {
         let (own_term, voters, is_settled) = {
             let metrics = group.raft.metrics();
             let metrics = metrics.borrow_watched();
-            // Before an entry of this term is committed, a change of an earlier leader may still take effect.
-            let is_settled = metrics.last_applied.as_ref().map(term) == Some(metrics.current_term)
-                && metrics.membership_config.log_id() == metrics.committed_membership_config.log_id();
+            let is_settled = has_committed_in_term(&metrics) && is_membership_committed(&metrics);
             (metrics.current_term, metrics.membership_config.voter_ids().collect::<BTreeSet<_>>(), is_settled)
         };
         let is_full =

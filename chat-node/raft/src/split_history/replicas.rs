@@ -11,7 +11,8 @@ use chat_state::ids::{MemberId, Position, ShardId};
 use tokio::runtime::Handle;
 
 use crate::{
-    messages::{Answer, Request, decode, encode},
+    admin::hex,
+    messages::{Answer, Request},
     node::Node,
     threads,
 };
@@ -52,23 +53,15 @@ struct Peer {
 }
 
 impl Peer {
-    async fn ask(&self, request: &Request) -> Answer {
-        let answer = self.node.peers.call(self.member, encode(request), ANSWER_TIMEOUT).await;
-        answer
-            .map_err(|error| error.to_string())
-            .and_then(|bytes| decode(&bytes))
-            .unwrap_or_else(Answer::Failed)
-    }
-
     fn failed(&self, answer: &Answer) -> ChunkError {
         let reason = if let Answer::Failed(reason) = answer { reason } else { "unexpected answer" };
-        ChunkError::Unavailable(format!("cannot read the history of member {:016x}: {reason}", self.member.0))
+        ChunkError::Unavailable(format!("cannot read the history of member {}: {reason}", hex(self.member.0)))
     }
 }
 
 impl ChunkStore for Peer {
     async fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
-        match self.ask(&Request::Catalog(shard.0)).await {
+        match self.node.ask(self.member, &Request::Catalog(shard.0), ANSWER_TIMEOUT).await {
             Answer::Catalog(file) => Ok(file),
             other => Err(self.failed(&other)),
         }
@@ -82,7 +75,8 @@ impl ChunkStore for Peer {
     ) -> Result<Vec<u8>, ChunkError> {
         let mut bytes = Vec::new();
         for from in range.clone().step_by(PIECE_BYTES as usize) {
-            match self.ask(&Request::ReadChunk(shard.0, chunk, from, range.end)).await {
+            let request = Request::ReadChunk(shard.0, chunk, from, range.end);
+            match self.node.ask(self.member, &request, ANSWER_TIMEOUT).await {
                 Answer::ChunkBytes(piece) => bytes.extend_from_slice(&piece),
                 other => return Err(self.failed(&other)),
             }

@@ -47,8 +47,11 @@ impl Node {
 
     /// Why the others cannot take over the history of a member. One that does not answer has to be replaced anyway.
     pub(crate) fn reason_to_keep(&self, member: u64) -> Option<String> {
+        if !self.history().is_room_split() {
+            return None;
+        }
         let (placement, members) = (self.even_placement(Some(member)), self.members());
-        let state = Some(self.history()).filter(|state| state.is_room_split())?;
+        let state = self.history();
         let shards = || self.shards().skip(1).zip(&placement);
         for (shard, (voters, _)) in shards() {
             let fresh = state.fresh(shard);
@@ -67,7 +70,8 @@ impl Node {
         };
         let (bytes, id) = all.map(shortfall).max().filter(|(bytes, _)| *bytes > 0)?;
         Some(format!(
-            "the history would not fit on the other members: the disk of {} needs {} more",
+            "the history would not fit on the other members: the disk of {} needs {} more. Enlarge that volume, or \
+             add a node first",
             members.get(id)?.name,
             history_size::text(bytes)
         ))

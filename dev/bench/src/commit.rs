@@ -69,7 +69,7 @@ impl Subject {
     /// The room that is compared with this system, and the goals of the comparison.
     fn counterpart(&self) -> Option<(Self, &'static str)> {
         match *self {
-            Self::Redis => Some((Self::SingleNode, "2.00, 1.00")),
+            Self::Redis => Some((Self::SingleNode, "1.50, 1.00")),
             Self::JetStream { streams, .. } => Some((Self::Room { nodes: 3, shards: streams }, "3.00, 0.50")),
             Self::Etcd { .. } => Some((Self::Room { nodes: 3, shards: 4 }, "10.00, none")),
             Self::SingleNode => Some((Self::Room { nodes: 1, shards: SingleNode::SHARDS }, "0.95, 1.05")),

@@ -67,8 +67,8 @@ impl Fault {
 
     fn goal(self) -> &'static str {
         match self {
-            Self::Killed => "p50 50, p99 1200",
-            Self::Frozen => "p50 1000, p99 2000",
+            Self::Killed => "p50 20, p99 200",
+            Self::Frozen => "p50 500, p99 1000",
             Self::Stopped => "p99 300",
         }
     }

@@ -33,6 +33,7 @@ pub(crate) struct Options {
 const SHARDS: u16 = 4;
 /// Nodes and channel shards of the stateful rooms.
 const STATEFUL: [(usize, u16); 4] = [(1, SHARDS), (3, SHARDS), (5, SHARDS), (3, 64)];
+const WITH_LEARNERS: (usize, u16) = (7, 16);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let (program, time) = (&options.chat_node, Duration::from_secs(options.seconds));
@@ -50,6 +51,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let room = Room::start(program, nodes, shards)?;
         room.wait_leaders_stable()?;
         println!("| Raft | {nodes} | {shards} | {} |", usage(&room, time)?);
+    }
+    for (log, is_split) in [("Raft, three voters", false), ("Raft, split history", true)] {
+        let (nodes, shards) = WITH_LEARNERS;
+        let mut room = Room::stateful(program, nodes, shards)?;
+        (room.tolerate, room.splits_history) = (Some(1), is_split);
+        room.bootstrap()?;
+        room.wait_leaders_stable()?;
+        println!("| {log} | {nodes} | {shards} | {} |", usage(&room, time)?);
     }
     failovers(program, options.rounds)
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 
-/// What the threads of some processes have used, by thread id. A thread that has ended is missing.
+/// Processor time and wake-ups of the threads of some processes, by thread id. A thread that has ended is missing.
 pub(crate) struct Usage(BTreeMap<u32, Thread>);
 
 struct Thread {

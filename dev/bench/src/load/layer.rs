@@ -18,7 +18,7 @@ pub(crate) enum Layer {
     },
 }
 
-/// What a WebSocket frame carries.
+/// The content of a WebSocket frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Payload {
     /// One line without its ending.

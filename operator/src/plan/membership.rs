@@ -4,6 +4,8 @@
 //!
 //! Members whose volume is empty, or whose Kubernetes node is gone, are removed too.
 
+use std::cmp::Reverse;
+
 use contract::status::{Member, Membership};
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -29,6 +31,8 @@ pub struct ScalePlan {
     pub step: Option<Step>,
     /// Reason why the current change of members has to wait.
     pub blocked_by: Option<String>,
+    /// Reason why the room cannot shrink. That may last, so nothing waits for it.
+    pub lack_of_space: Option<String>,
     /// Ordinals of pods that remain on a dead Kubernetes node, although others have taken their place. Nothing waits
     /// for them.
     pub written_off: Vec<i32>,
@@ -63,7 +67,7 @@ pub(super) fn scale_plan(
         pods::is_lost(node.pod, now) && was_replaced(node, stateful, cluster_view, observed, now)
     };
     let written_off = cluster_view.nodes.iter().filter(is_written_off).map(|node| node.ordinal).collect();
-    ScalePlan { replicas, target, step, blocked_by, written_off }
+    ScalePlan { replicas, target, step, blocked_by, lack_of_space: planner.lack_of_space(), written_off }
 }
 
 /// Members that are not alive and whose pods are bound to a Kubernetes node that is not available
@@ -274,12 +278,31 @@ impl MembershipPlanner<'_> {
             .count()
     }
 
+    /// The members beyond the target, in the order in which they leave.
+    fn surplus(&self) -> Vec<&Member> {
+        let ordinal = |member: &&Member| self.cluster_view.ordinal_of(member);
+        let mut surplus: Vec<_> = self
+            .cluster_view
+            .members()
+            .iter()
+            .filter(|member| ordinal(member) >= Some(self.target))
+            .collect();
+        surplus.sort_by_key(|member| Reverse(ordinal(member)));
+        surplus
+    }
+
+    /// Before the first member leaves, the history has to fit on the last that stay.
+    fn lack_of_space(&self) -> Option<String> {
+        let surplus = self.surplus();
+        let next = *surplus.first()?;
+        let without = |leaving: &[&Member]| self.cluster_view.lack_of_space_without(leaving, self.stateful);
+        let why = without(&surplus).or_else(|| without(&[next]))?;
+        Some(format!("node {} cannot be removed: {why}", next.name))
+    }
+
     /// Removes the surplus member with the highest ordinal, if every shard has full redundancy
     /// without it.
     fn scale_down(&self) -> (Option<Step>, Option<String>) {
-        let too_many = |member: &&Member| {
-            self.cluster_view.ordinal_of(member).is_some_and(|ordinal| ordinal >= self.target)
-        };
         let members = self.cluster_view.members();
         if let Some(member) = members.iter().find(|member| member.leaving) {
             return (
@@ -294,9 +317,10 @@ impl MembershipPlanner<'_> {
                 )),
             );
         }
-        let Some(member) =
-            members.iter().filter(too_many).max_by_key(|member| self.cluster_view.ordinal_of(member))
-        else {
+        if self.lack_of_space().is_some() {
+            return (None, None);
+        }
+        let Some(&member) = self.surplus().first() else {
             let first = self.cluster_view.nodes.iter().find(|node| node.ordinal >= self.target);
             return (
                 None,
@@ -311,14 +335,7 @@ impl MembershipPlanner<'_> {
             let why = format!("only {left} of {} members would be left", self.desired);
             return (None, cannot_remove(why));
         }
-        // Before the first member leaves, the history has to fit on the last that stay.
-        let surplus: Vec<_> = members.iter().filter(too_many).collect();
-        let history = || {
-            let without =
-                |leaving: &[&Member]| self.cluster_view.lack_of_space_without(leaving, self.stateful);
-            without(&surplus).or_else(|| without(&[member]))
-        };
-        match self.cluster_view.redundancy_gap(self.stateful, Some(&member.id)).or_else(history) {
+        match self.cluster_view.redundancy_gap(self.stateful, Some(&member.id)) {
             Some(why) => (None, cannot_remove(why)),
             None => (self.remove_member(member, "the room needs fewer nodes now"), None),
         }

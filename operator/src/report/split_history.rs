@@ -36,7 +36,13 @@ pub(super) fn reconciling(
     if room.pending_history.is_some() {
         return Some(backup::restoring_history(observed, now));
     }
-    Some(ReasonAndMessage::new(condition_types::MOVING_HISTORY, view.cluster.moving_history()?))
+    let Some(moving) = view.cluster.moving_history() else {
+        return Some(ReasonAndMessage::new(
+            condition_types::CHANGING_MEMBERS,
+            view.scale_plan.lack_of_space.clone()?,
+        ));
+    };
+    Some(ReasonAndMessage::new(condition_types::MOVING_HISTORY, moving))
 }
 
 pub(super) fn stalled(

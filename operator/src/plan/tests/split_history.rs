@@ -104,6 +104,12 @@ fn no_member_leaves_unless_the_history_fits_on_the_last_that_stay() {
     assert!(message.contains("does not fit on 3 nodes") && message.contains("at least 1200Mi"), "{message}");
     assert_eq!(model.cluster.members.len(), 5);
 
+    let before = uids(&model);
+    model.edit(|spec| spec.node.workers = 2);
+    model.settle();
+    assert!(uids(&model).iter().all(|uid| !before.contains(uid)), "a rollout does not wait for that");
+    assert_eq!(model.cluster.members.len(), 5);
+
     store(&mut model, 600, FIVE);
     assert!(model.cluster.members.len() < 5);
 }

@@ -233,6 +233,10 @@ impl Node {
         self.background_jobs.set_settings(settings, SettingsRevision::Automatic);
     }
 
+    pub(crate) fn restore_settings(&mut self, plan: &Plan) {
+        self.background_jobs.set_settings(settings(plan), SettingsRevision::Automatic);
+    }
+
     pub(crate) fn accepts_clients(&self) -> bool {
         self.settled && self.may_drain()
     }

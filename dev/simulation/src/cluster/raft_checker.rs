@@ -106,7 +106,8 @@ impl RaftChecker {
                 );
                 continue;
             }
-            env.note(format_args!("{shard}/{} is committed on node {slot}", stored.index));
+            let first = format!("{:?}", entry.proposals.first().map(|proposal| &proposal.command));
+            env.note(format_args!("{shard}/{} is committed on node {slot}: {first:.90}", stored.index));
             reference.apply(shard, &entry)?;
         }
         let place = group.state_machine.last_included().map(|(_, place)| place.last);

@@ -26,6 +26,8 @@ use crate::{
 const NOTICE_DELAY: Duration = Duration::from_millis(5);
 /// Duration of an election, after which the next voter stands.
 const ELECTION_TURN: Duration = Duration::from_millis(20);
+/// The same after half a second of silence. Beside that it costs little, and distant voters do not split the vote.
+const PATIENT_TURN: Duration = Duration::from_millis(100);
 /// Attempts of each voter. After that the regular election timeout applies.
 const MAX_ATTEMPTS: u32 = 5;
 
@@ -58,6 +60,13 @@ pub(crate) enum Absence {
 }
 
 impl Absence {
+    fn turn(self) -> Duration {
+        match self {
+            Self::Dead(_) => ELECTION_TURN,
+            Self::SilentSince(_) => PATIENT_TURN,
+        }
+    }
+
     fn lasts(self, metrics: &RaftMetrics<TypeConfig>) -> bool {
         match self {
             Self::Dead(lost) => metrics.current_leader == Some(lost.0),
@@ -90,13 +99,13 @@ pub(crate) async fn stand_for_election(node: Arc<Node>, shard: ShardId, absence:
         }
         node.expect_election(group);
     }
-    time::sleep(NOTICE_DELAY + ELECTION_TURN * turn).await;
+    time::sleep(NOTICE_DELAY + absence.turn() * turn).await;
     for _ in 0..MAX_ATTEMPTS {
         let may_lead =
             !node.is_shutting_down() && node.knows_acknowledged() && !node.lacks_acknowledged(shard);
         if !is_absent() || !may_lead || group.raft.trigger().elect(true).await.is_err() {
             return;
         }
-        time::sleep(ELECTION_TURN * 3).await;
+        time::sleep(absence.turn() * 3).await;
     }
 }

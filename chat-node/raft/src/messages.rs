@@ -146,6 +146,8 @@ pub struct Holding {
     pub bytes: u64,
     /// Version of the directive that the member follows.
     pub follows: (u64, u64),
+    /// Older segments are on its disk, and its next snapshot will list them.
+    pub has_import: bool,
 }
 
 /// The end of a log. Of two logs of a shard, the one with the greater end may hold acknowledged

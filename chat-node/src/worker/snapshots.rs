@@ -2,7 +2,7 @@
 //! is cheap because unchanged data is shared. This thread encodes it and waits for the disk.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     io,
     sync::{
         Arc, Mutex, PoisonError,
@@ -159,7 +159,7 @@ pub(crate) fn start(
         verify_at: now + FIRST_VERIFICATION,
         look_at: now,
         copy_at: None,
-        sweep_at: now,
+        swept_at: BTreeMap::new(),
     };
     Ok((queue, std::thread::Builder::new().name("snapshots".to_owned()).spawn(move || thread.run(&pending))?))
 }
@@ -175,7 +175,8 @@ struct Thread {
     look_at: Instant,
     /// While history is being copied.
     copy_at: Option<Instant>,
-    sweep_at: Instant,
+    /// The shards that still wait after their last sweep.
+    swept_at: BTreeMap<ShardId, Instant>,
 }
 
 impl Thread {
@@ -223,11 +224,11 @@ impl Thread {
     fn look(&mut self) {
         Verifier::verify_suspects(&self.store);
         self.store.keep_recent();
-        if self.log.writes_snapshots() && Instant::now() >= self.sweep_at {
-            let waiting = self.writer.waiting_shards();
-            if !waiting.is_empty() {
-                self.sweep_at = Instant::now() + SWEEP_AGAIN_AFTER;
-            }
+        if self.log.writes_snapshots() {
+            let mut waiting = self.writer.waiting_shards();
+            self.swept_at.retain(|shard, at| waiting.contains(shard) && at.elapsed() < SWEEP_AGAIN_AFTER);
+            waiting.retain(|shard| !self.swept_at.contains_key(shard));
+            self.swept_at.extend(waiting.iter().map(|shard| (*shard, Instant::now())));
             self.wanted_sweeps.lock().unwrap_or_else(PoisonError::into_inner).extend(waiting);
         }
     }
@@ -250,7 +251,7 @@ impl Thread {
         };
         let answer = self.log.save_snapshot(new).blocking_recv().unwrap_or(Err(SnapshotError::Stopped));
         if answer.is_ok() && was_awaited {
-            self.sweep_at = Instant::now();
+            self.swept_at.remove(&shard);
         }
         self.writer.saved(shard, &answer);
         match answer {
@@ -261,7 +262,7 @@ impl Thread {
             // Another node has written a snapshot meanwhile.
             Err(SnapshotError::UnknownChunk { .. }) => {}
             // The node is to become a voter, and its next snapshot keeps that history.
-            Err(SnapshotError::DropsNeededHistory { .. }) => self.sweep_at = Instant::now(),
+            Err(SnapshotError::DropsNeededHistory { .. }) => _ = self.swept_at.remove(&shard),
             // The previous snapshot remains valid, and the log will request another one.
             Err(error) => tracing::warn!(shard = shard.0, %error, "cannot write a snapshot"),
         }

@@ -117,7 +117,13 @@ fn answers() -> Vec<Answer> {
         Answer::ChunkBytes(Bytes::from_static(b"block")),
         Answer::Holdings(Holdings {
             free_bytes: 1,
-            shards: vec![Holding { cutoff: Cutoff::default(), end: CUTOFF, bytes: 2, follows: (3, 4) }],
+            shards: vec![Holding {
+                cutoff: Cutoff::default(),
+                end: CUTOFF,
+                bytes: 2,
+                follows: (3, 4),
+                has_import: true,
+            }],
         }),
     ]
 }

@@ -62,7 +62,9 @@ impl Shard {
     pub(super) fn holding(&self) -> Holding {
         let (_, stored) = self.stored;
         let follows = self.directive.map(|(_, directive)| directive.version).unwrap_or_default();
-        Holding { cutoff: stored.cutoff.max(self.saving).max(self.receiving), follows, ..stored }
+        let cutoff = stored.cutoff.max(self.saving).max(self.receiving);
+        let has_import = self.import.as_ref().is_some_and(|import| import.precedes(cutoff));
+        Holding { cutoff, follows, has_import, ..stored }
     }
 }
 
@@ -179,9 +181,8 @@ impl Node {
             && self.settings.split.borrow().abandon_history_of.as_ref().is_some_and(is_named)
             && {
                 let fresh = state.fresh(shard);
-                self.members()
-                    .keys()
-                    .all(|id| fresh.get(id).is_some_and(|it| it.cutoff.position >= cutoff.position))
+                let has_no_more = |it: &Holding| it.cutoff.position >= cutoff.position && !it.has_import;
+                self.members().keys().all(|id| fresh.get(id).is_some_and(has_no_more))
             }
     }
 

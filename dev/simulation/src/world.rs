@@ -25,8 +25,9 @@ use crate::{
 /// Steps within which everything must settle once the faults have stopped.
 pub(crate) const HEALING_STEPS: u64 = 60_000;
 const HEALING_STEP_MS: u64 = 5;
-/// Time after the faults until every node has the same settings in its file.
-const FILES_DIFFER_MS: u64 = 20_000;
+/// Steps of a wait after which all nodes get the same file. Until then they may replace each other's settings, and in a
+/// large room they never rest at the same moment.
+const DIFFERING_FILES_STEPS: u64 = 15_000;
 
 pub(crate) struct World {
     pub(crate) plan: Plan,
@@ -147,12 +148,7 @@ impl World {
             self.outage_of_minority()?;
         }
         self.heal();
-        if !self.run_at_most(FILES_DIFFER_MS, |world| world.is_settled())? {
-            // Nodes with different files replace each other's settings, and many of them never rest at the same moment.
-            let nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
-            nodes.for_each(|node| node.restore_settings(&self.plan));
-            self.run_until(|world| world.is_settled())?;
-        }
+        self.run_until(|world| world.is_settled())?;
         self.check()?;
         // Every node crashes once more and loses all that was not synced. The rest must be
         // recovered.
@@ -174,6 +170,10 @@ impl World {
         while !is_reached(self) {
             ensure!(left > 0, Liveness, "{}", self.unsettled());
             left -= 1;
+            if left == HEALING_STEPS - DIFFERING_FILES_STEPS {
+                let nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
+                nodes.for_each(|node| node.restore_settings(&self.plan));
+            }
             self.step()?;
         }
         Ok(())

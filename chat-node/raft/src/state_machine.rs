@@ -172,6 +172,13 @@ impl StateMachine {
         Some((state.last, LastIncluded { last: state.applied?, membership }))
     }
 
+    /// Whether the last applied entry is one of Raft's own, and no snapshot covers it.
+    pub(crate) fn ends_with_raft_entry(&self) -> bool {
+        let state = self.state();
+        let covered = state.snapshot.as_ref().map(|newest| newest.last_included.last);
+        state.applied > state.tail.back().map(|applied| applied.log_id).max(covered)
+    }
+
     /// Records that a snapshot was saved. Returns the position of the previous snapshot: entries up
     /// to there are not needed any more.
     pub fn snapshot_saved(&self, index: Index, last_included: LastIncluded) -> Option<LogId> {

@@ -15,6 +15,7 @@ use chat_log::{
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
 use chat_state::{
+    entry::Entry,
     hint::Hint,
     ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
@@ -220,11 +221,27 @@ impl RaftStore {
         let Some(shard) = self.node.disk_health.compaction_blocked_by().map(ShardId) else { return };
         let Some(group) = self.node.group(shard) else { return };
         let extent = group.state_machine.extent();
-        if extent.snapshot == extent.last
-            && let Some(snapshot) = group.metrics().snapshot
-            && group.metrics().purged < Some(snapshot)
-        {
+        if extent.snapshot < extent.last {
+            return;
+        }
+        let metrics = group.metrics();
+        if let Some(snapshot) = metrics.snapshot.filter(|_| metrics.purged < metrics.snapshot) {
             self.node.purges.request(shard, snapshot, self.node.now());
+        }
+        if group.state_machine.ends_with_raft_entry() {
+            self.cover_raft_entries();
+        }
+    }
+
+    /// A snapshot ends at an entry of the shard, so none can cover an election or a change of voters that came last. An empty
+    /// entry lets it. All such shards get one, since they would keep the same file one after the other.
+    fn cover_raft_entries(&self) {
+        let groups = self.node.shards().zip(&self.node.groups);
+        for (shard, _) in groups.filter(|(_, group)| group.state_machine.ends_with_raft_entry()) {
+            let node = Arc::clone(&self.node);
+            let request = move || Request::Propose(shard.0, Entry::encode_proposals(&[]).into());
+            // The next heartbeat repeats it if necessary.
+            tokio::spawn(async move { ask_leader(&node, shard, request, APPEND_TIMEOUT).await.is_ok() });
         }
     }
 

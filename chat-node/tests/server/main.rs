@@ -19,6 +19,7 @@ mod identity_provider;
 mod leaving;
 mod lifecycle;
 mod limits;
+mod log_files;
 mod memory;
 mod messaging;
 mod no_space;

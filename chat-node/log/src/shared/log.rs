@@ -387,7 +387,10 @@ impl SharedLog {
         let Some(shard) = shard else { return };
         // Once for each snapshot: the store needs a moment to compact after it.
         let newest = self.extents.get(usize::from(shard.0)).map(|extent| (shard, extent.snapshot));
-        if newest.is_some() && newest != self.snapshot_requested_for {
+        // The store may be ahead of the workers, which would find nothing new.
+        if newest.is_some_and(|(_, covered)| covered < self.append_pipeline.last_read(shard))
+            && newest != self.snapshot_requested_for
+        {
             self.snapshot_requested_for = newest;
             self.subscribers.broadcast(&Delivery::SnapshotWanted { shard });
         }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use openraft::{
-    EntryPayload, OptionalSend, RaftLogReader,
+    EntryPayload, LogIdOptionExt, OptionalSend, RaftLogReader,
     entry::RaftEntry,
     storage::{IOFlushed, LogState, RaftLogStorage},
 };
@@ -51,6 +51,11 @@ impl InMemoryLog {
     pub fn contains(&self, log_id: LogId) -> bool {
         self.purged == Some(log_id)
             || self.range(&(log_id.index..=log_id.index)).any(|entry| entry.log_id == log_id)
+    }
+
+    pub(crate) fn has_uncommitted(&self, payload: &[u8]) -> bool {
+        self.range(&(self.committed.next_index()..))
+            .any(|entry| matches!(&entry.payload, EntryPayload::Normal(batch) if batch.payload == payload))
     }
 
     /// Approximate memory of the entries from this index on.

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -65,6 +65,8 @@ const CAN_LEAD_TIMEOUT: Duration = Duration::from_millis(300);
 const DECLINE_FOR: Duration = Duration::from_secs(30);
 /// A write that takes this long means that the disk is stalled.
 const DISK_STALLED_AFTER: Duration = Duration::from_secs(2);
+/// Appends that wait in memory for such a disk, or a full one.
+const MAX_UNWRITABLE_BYTES: usize = 4 << 20;
 /// A learner that lags by at most this many entries gets its vote.
 const MAX_LEARNER_LAG: u64 = 256;
 /// A member that has answered the group's leader within this time counts as reachable.
@@ -126,6 +128,8 @@ pub struct Node {
     shutting_down: AtomicBool,
     /// The node accepts no leadership before this time, in monotonic milliseconds.
     declines_until: AtomicU64,
+    /// Size of the appends that have arrived since the disk became full or stalled.
+    unwritable_bytes: AtomicUsize,
     /// The writer stops when the last reference is dropped; then the data directory is unlocked.
     pub(crate) journal: Arc<JournalWriter>,
 }
@@ -193,6 +197,7 @@ impl Node {
             purges: Purges::default(),
             shutting_down: AtomicBool::new(false),
             declines_until: AtomicU64::new(0),
+            unwritable_bytes: AtomicUsize::new(0),
             journal,
         }))
     }
@@ -282,6 +287,15 @@ impl Node {
     /// Whether this node can store entries: its disk has space and answers.
     pub fn is_disk_healthy(&self) -> bool {
         !self.disk_health.is_full() && !self.is_disk_stalled()
+    }
+
+    /// Whether to take an append of this size. Leaders repeat those that get no answer, and Raft would queue every copy.
+    pub(crate) fn admits_append(&self, bytes: usize) -> bool {
+        if self.is_disk_healthy() {
+            self.unwritable_bytes.store(0, Ordering::Relaxed);
+            return true;
+        }
+        self.unwritable_bytes.fetch_add(bytes, Ordering::Relaxed) < MAX_UNWRITABLE_BYTES
     }
 
     /// Whether a write has been waiting for the disk for long.
@@ -426,6 +440,19 @@ impl Group {
             if metrics.changed().await.is_err() {
                 // The group has stopped, and the node stops as well.
                 return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Waits while this node leads and has the same proposal uncommitted. Voters with full disks answer heartbeats but commit
+    /// nothing, and each retry would take more of the leader's memory.
+    pub(crate) async fn wait_for_earlier_attempt(&self, me: u64, payload: &[u8]) {
+        let mut metrics = self.raft.metrics();
+        while metrics.borrow_and_update().current_leader == Some(me)
+            && self.log.inspect(|log| log.has_uncommitted(payload))
+        {
+            if metrics.changed().await.is_err() {
+                return;
             }
         }
     }

@@ -38,9 +38,16 @@ impl Node {
     /// Answers a request of another node. The first poll submits the request to Raft, so that
     /// requests keep their order.
     pub async fn handle(self: Arc<Self>, from: MemberId, body: Bytes) -> Reply {
-        let request = decode(&body);
+        let (request, bytes) = (decode(&body), body.len());
+        // It keeps the whole buffer of the connection from being used again, and the answer may wait for the disk.
+        drop(body);
         let is_lazy = matches!(request, Ok(Request::LazyAppend(..)));
         let answer = match request {
+            Ok(Request::Append(_, append) | Request::LazyAppend(_, append))
+                if !append.entries.is_empty() && !self.admits_append(bytes) =>
+            {
+                Answer::Failed("the disk of this node is full or stalled".to_owned())
+            }
             Ok(request) => self.handle_request(from, request).await,
             Err(reason) => Answer::Failed(reason),
         };
@@ -180,7 +187,11 @@ impl Node {
             return Answer::Refused(Refusal::DiskFull);
         }
         let batch = Batch { time_ms: self.room_time_ms().await, payload };
-        let written = time::timeout(COMMIT_TIMEOUT, group.raft.client_write(batch)).await;
+        let writing = async {
+            group.wait_for_earlier_attempt(self.me.0, &batch.payload).await;
+            group.raft.client_write(batch).await
+        };
+        let written = time::timeout(COMMIT_TIMEOUT, writing).await;
         match hint {
             Some(members) => {
                 group.log.pacing.release(members);

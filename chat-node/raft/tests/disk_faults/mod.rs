@@ -1,6 +1,11 @@
 //! Tests nodes whose disks stall, lose power or are full.
 
-use chat_raft::peers;
+use chat_raft::{
+    peers,
+    record::log_id,
+    types::{Batch, Entry, TypeConfig, Vote},
+};
+use openraft::{EntryPayload, raft::AppendEntriesRequest};
 
 use super::*;
 
@@ -54,6 +59,55 @@ async fn entries_on_a_quorum_of_followers_survive_power_loss() {
     for node in &nodes {
         assert_eq!(read_to(node, "afterwards").await, ["on every disk", "on two disks", "afterwards"]);
     }
+}
+
+#[tokio::test]
+async fn appends_do_not_pile_up_before_a_stalled_disk() {
+    let nodes = three_nodes().await;
+    let slow = nodes[2].control().node().expect("it runs");
+    nodes[2].stalled.store(true, Ordering::Relaxed);
+    append(&nodes[0], "waits").await;
+    until("the disk counts as stalled", || (!slow.is_disk_healthy()).then_some(())).await;
+    let payload = EntryPayload::Normal(Batch { time_ms: 0, payload: vec![0; 1 << 20].into() });
+    let entries = vec![Entry { log_id: log_id(0, 0), payload }];
+    // Of an earlier leader, so that it has no effect.
+    let repeated = AppendEntriesRequest::<TypeConfig> {
+        vote: Vote::new_committed(0, 1),
+        prev_log_id: None,
+        entries,
+        leader_commit: None,
+    };
+    let request = encode(&Request::Append(SHARD.0, repeated.into()));
+    let mut refused = 0;
+    for _ in 0..10 {
+        let reply =
+            time::timeout(Duration::from_millis(250), Arc::clone(&slow).handle(MemberId(1), request.clone()))
+                .await;
+        refused += u32::from(reply.is_ok_and(
+            |reply| matches!(decode(&reply.0), Ok(Answer::Failed(why)) if why.contains("stalled")),
+        ));
+    }
+    nodes[2].stalled.store(false, Ordering::Relaxed);
+    assert_eq!(refused, 6);
+    append(&nodes[0], "after").await;
+    read_to(&nodes[2], "after").await;
+}
+
+#[tokio::test]
+async fn retries_do_not_pile_up_while_nothing_can_be_committed() {
+    let mut node = TestNode::new("lounge-0", &[]);
+    node.start();
+    node.control().bootstrap(node.member().await).await.expect("bootstrapped");
+    node.opened().await;
+    let before = append(&node, "before").await;
+    node.stalled.store(true, Ordering::Relaxed);
+    for _ in 0..2 {
+        let _ = node.store().append(SHARD, b"again"[..].into()).await;
+    }
+    node.stalled.store(false, Ordering::Relaxed);
+    let after = append(&node, "after").await;
+    let entries = node.store().range(SHARD, before, usize::MAX).await.expect("readable");
+    assert_eq!(entries.iter().filter(|entry| entry.payload == b"again").count(), 1, "up to entry {after}");
 }
 
 struct FullDisk(MemoryDisk);

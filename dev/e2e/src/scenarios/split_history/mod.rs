@@ -38,7 +38,11 @@ pub(super) async fn room_holds_more_than_a_volume(world: &mut World) -> Result<S
     room.wait_nodes(7, WITHIN).await?;
     room.wait_rolled_out().await?;
     let addresses = room.irc_addresses(&[LOST]).await?;
+    // Each snapshot has the events for resumes, which would triple the work of writing.
+    room.patch(json!({"node": {"resumeWindow": "1s"}})).await?;
     let mut archive = Archive::write(&addresses, volumes::MIB * MIB * 3 / 2).await?;
+    room.patch(json!({"node": {"resumeWindow": "5m"}})).await?;
+    room.wait_rolled_out().await?;
     let mut group = ClientGroup::start(Endpoints::fixed(addresses.clone()), 3, 2).await?;
     let on_seven = parts(room, 7).await?;
 
@@ -90,7 +94,7 @@ async fn create(world: &World, room: Room<'_>, mut spec: Value) -> Result<()> {
         "imagePullPolicy": "Never", "drainDeadline": "10s", "commandBurst": 100_000, "commandsPerSecond": 100_000,
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "384Mi"}},
     });
-    spec["chat"] = json!({"history": {"maxMessages": 1_000_000, "maxBytes": "2Gi"}, "channels": channels});
+    spec["chat"] = json!({"history": {"maxMessages": 1_000_000, "maxBytes": "4Gi"}, "channels": channels});
     spec["service"] = json!({"type": "NodePort"});
     let metadata = json!({"name": room.name, "namespace": room.namespace});
     let manifest = json!({"apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom", "metadata": metadata, "spec": spec});

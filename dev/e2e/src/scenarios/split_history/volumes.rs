@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::scenarios::{World, disk::run_on_kubernetes_node};
 
 pub(super) const CLASS: &str = "sized";
-pub(super) const MIB: u64 = 640;
+pub(super) const MIB: u64 = 960;
 pub(super) const MACHINES: usize = 4;
 const PER_MACHINE: usize = 3;
 /// On the disk of the machine: the rest of its `/var/lib` does not survive a power failure.

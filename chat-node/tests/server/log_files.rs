@@ -1,19 +1,20 @@
 //! The files of a replicated log are removed when snapshots cover them.
 
-use std::fs;
+use std::{fs, thread, time::Duration};
 
 use crate::{client::Client, node::until, room::Room};
 
 #[test]
-fn an_election_in_a_quiet_shard_keeps_no_file() {
-    let room = Room::new(1);
+fn a_change_of_members_in_a_quiet_shard_keeps_no_file() {
+    let room = Room::new(2);
     let first = room.start(0);
     room.bootstrap(0);
     let node = first.ready();
     until("the room has segments", || node.status().feature_level >= 5);
-    drop(node);
+    // The shards follow the directory at the next run of the background jobs.
+    thread::sleep(Duration::from_secs(3));
+    let _second = room.start(1).ready();
 
-    let node = room.start(0).ready();
     let files = fs::read_dir(&room.node_specs[0].data).expect("a folder").map(|file| file.expect("a file"));
     let of_log = files.filter(|file| file.file_name().to_string_lossy().starts_with("wal-"));
     let file = of_log.map(|file| file.path()).max().expect("a log");

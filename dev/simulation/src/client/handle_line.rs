@@ -62,6 +62,8 @@ impl Client {
             }
             "366" => return self.handle_names_end(line.param(1), reference),
             "401" | "403" | "404" | "442" => self.refused(line),
+            // The reply to a KICK of an absent account, which is no event of the log.
+            "NOTICE" if line.source_user() == Some(("ChanServ", "services")) => {}
             "PRIVMSG" | "NOTICE" if self.has_waited(line) => {}
             "JOIN" | "PART" | "KICK" | "NICK" | "QUIT" | "TOPIC" | "MODE" | "PRIVMSG" | "NOTICE" | "AWAY"
             | "SETNAME" | "TAGMSG" | "INVITE" => return self.handle_event(line, reference),

@@ -8,7 +8,7 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{sync::watch, time};
 
 use crate::{
-    messages::{Answer, Request, decode, encode},
+    messages::{Answer, Request},
     node::Node,
 };
 
@@ -63,8 +63,8 @@ impl Node {
         let most = others.len().div_ceil(2).max(NEEDED - 1);
         let ask = async |id| {
             let (asked_at, own_ms) = (self.now(), self.settings.clock.now_ms());
-            let answer = self.peers.call(MemberId(id), encode(&Request::Clock), ANSWER_TIMEOUT).await.ok()?;
-            let Ok(Answer::Clock(their_ms)) = decode(&answer) else { return None };
+            let answer = self.ask(MemberId(id), &Request::Clock, ANSWER_TIMEOUT).await;
+            let Answer::Clock(their_ms) = answer else { return None };
             let half = (self.now().saturating_sub(asked_at) / 2).as_millis();
             Some(their_ms.cast_signed() - own_ms.cast_signed() - i64::try_from(half).unwrap_or(0))
         };

@@ -62,12 +62,13 @@ pub(super) fn scale_plan(
     let target = target(stateful, cluster_view, observed, &lost, desired, now);
     let planner = MembershipPlanner { stateful, observed, cluster_view, desired, target };
     let replicas = planner.replicas();
-    let (step, blocked_by) = planner.step(&lost, replicas);
+    let lack_of_space = planner.lack_of_space();
+    let (step, blocked_by) = planner.step(&lost, replicas, lack_of_space.is_none());
     let is_written_off = |node: &&ClusterNode<'_>| {
         pods::is_lost(node.pod, now) && was_replaced(node, stateful, cluster_view, observed, now)
     };
     let written_off = cluster_view.nodes.iter().filter(is_written_off).map(|node| node.ordinal).collect();
-    ScalePlan { replicas, target, step, blocked_by, lack_of_space: planner.lack_of_space(), written_off }
+    ScalePlan { replicas, target, step, blocked_by, lack_of_space, written_off }
 }
 
 /// Members that are not alive and whose pods are bound to a Kubernetes node that is not available
@@ -199,7 +200,7 @@ impl MembershipPlanner<'_> {
             || self.observed.claims.iter().any(|found| found.name_any() == claim)
     }
 
-    fn step(&self, lost: &[&Member], replicas: i32) -> (Option<Step>, Option<String>) {
+    fn step(&self, lost: &[&Member], replicas: i32, history_fits: bool) -> (Option<Step>, Option<String>) {
         if self.cluster_view.directory.is_none() {
             let blocked_by = (replicas > self.target).then(|| {
                 "the members of the room are not known: the directory has no leader that a majority of its \
@@ -221,7 +222,7 @@ impl MembershipPlanner<'_> {
             );
             return (None, Some(blocked_by));
         }
-        let (step, blocked_by) = self.scale_down();
+        let (step, blocked_by) = self.scale_down(history_fits);
         let step =
             step.or_else(|| self.restart_removed(replicas)).or_else(|| self.delete_unused_claim(replicas));
         match (step, self.stranded()) {
@@ -302,7 +303,7 @@ impl MembershipPlanner<'_> {
 
     /// Removes the surplus member with the highest ordinal, if every shard has full redundancy
     /// without it.
-    fn scale_down(&self) -> (Option<Step>, Option<String>) {
+    fn scale_down(&self, history_fits: bool) -> (Option<Step>, Option<String>) {
         let members = self.cluster_view.members();
         if let Some(member) = members.iter().find(|member| member.leaving) {
             return (
@@ -317,7 +318,7 @@ impl MembershipPlanner<'_> {
                 )),
             );
         }
-        if self.lack_of_space().is_some() {
+        if !history_fits {
             return (None, None);
         }
         let Some(&member) = self.surplus().first() else {

@@ -53,10 +53,14 @@ fn split_room() -> (Team, [Node; 2], Node) {
         nodes[n % 3].writer.compact();
     }
     let [one, two, mut learner] = nodes;
-    let end = one.store.catalog(SHARD);
-    learner.replicas.set([&one, &two], Duty::Release(Cutoff { position: end.through, lineage: end.lineage }));
+    learner.replicas.set([&one, &two], release_up_to(&one));
     settle(&mut team, &mut learner);
     (team, [one, two], learner)
+}
+
+fn release_up_to(voter: &Node) -> Duty {
+    let end = voter.store.catalog(SHARD);
+    Duty::Release(Cutoff { position: end.through, lineage: end.lineage })
 }
 
 fn settle(team: &mut Team, node: &mut Node) {
@@ -91,10 +95,6 @@ fn a_learner_frees_its_disk_and_shows_every_page_while_one_voter_has_it() {
 #[test]
 fn a_learner_whose_segment_is_ahead_of_the_voters_asks_for_snapshots_but_not_for_ever() {
     let (mut team, [mut voter, mut learner]) = (Team::new(), [(); 2].map(|()| Node::new()));
-    let release_up_to = |voter: &Node| {
-        let end = voter.store.catalog(SHARD);
-        Duty::Release(Cutoff { position: end.through, lineage: end.lineage })
-    };
     for node in [&mut voter, &mut learner] {
         team.talk(50);
         assert!(node.save(&team.room));

@@ -78,7 +78,7 @@ impl Compaction {
     pub(crate) fn step(&mut self, target: &dyn Chunks) -> Result<Option<Segment>, HistoryError> {
         for _ in 0..BLOCKS_PER_STEP {
             for input in &mut self.inputs {
-                input.fill(&*self.source, self.shard)?;
+                input.fill(&*self.source, self.shard, &self.retention)?;
             }
             // Of equal keys this takes the first, which has the older messages.
             let waiting = self.inputs.iter_mut().filter(|input| input.key().is_some());
@@ -110,13 +110,19 @@ impl Input {
     }
 
     /// Afterwards it has rows, unless it has ended.
-    fn fill(&mut self, source: &dyn Chunks, shard: ShardId) -> Result<(), HistoryError> {
+    fn fill(
+        &mut self,
+        source: &dyn Chunks,
+        shard: ShardId,
+        retention: &Retention,
+    ) -> Result<(), HistoryError> {
         while self.rows.is_empty() {
             let Some(Block { slice, .. }) = self.blocks.pop_front() else {
                 let Some(chunk) = self.segment.chunks.get(self.next_chunk) else { return Ok(()) };
                 let index = source.read(shard, &chunk.file, chunk.index.range());
                 let index = index.and_then(|bytes| chunk.index.decode_index(&bytes));
                 self.blocks = index.map_err(HistoryError::of(shard, chunk.file))?.into();
+                self.blocks.retain(|block| !self.segment.has_lost_all_of(block, retention));
                 (self.next_chunk, self.read) = (self.next_chunk + 1, (0, Vec::new()));
                 continue;
             };

@@ -77,6 +77,14 @@ impl Segment {
         self.chunks.iter().map(|chunk| chunk.extent).reduce(Extent::followed_by)
     }
 
+    /// Whether it is certain, without reading the block, that all its messages are gone.
+    pub(crate) fn has_lost_all_of(&self, block: &Block, retention: &Retention) -> bool {
+        // A conversation loses its oldest messages first, unless their author is erased.
+        let Extent { first, last: Place { key, at, number, .. }, newest_ms, .. } = block.extent;
+        let newest = Stamp { at, number, time_ms: newest_ms, author: None };
+        first.key == key && self.has(at) && !retention.keeps(key, &newest)
+    }
+
     /// Whether at least one in `share` of its messages seems to be gone.
     pub(crate) fn has_lost_one_in(&self, share: usize, retention: &Retention) -> bool {
         let is_gone =

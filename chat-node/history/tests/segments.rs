@@ -243,6 +243,30 @@ fn erased_and_expired_text_is_hidden_at_once_and_leaves_an_idle_disk_within_a_da
 }
 
 #[test]
+fn compaction_keeps_exactly_the_newest_messages_of_a_channel_at_its_limit() {
+    const KEPT: usize = 50;
+    let (mut team, mut node) = (Team::new(), Node::new());
+    let settings = Settings { revision: 1, history_max_messages: KEPT as u32, ..Settings::default() };
+    team.room.settings(team.node, &settings);
+    for round in 0..20 {
+        // The oldest message that stays is at another place of its block each time.
+        team.talk(61 + round);
+        assert!(team.sweep(&mut node, 1_000));
+        for channel in team.channels {
+            let said: Vec<_> =
+                team.said.iter().filter(|said| said.0 == channel).map(|said| said.3.clone()).collect();
+            let newest = said[said.len().saturating_sub(KEPT)..].to_vec();
+            assert_eq!(
+                team.page(&node, channel, Page::Latest(None), usize::MAX),
+                Ok(newest),
+                "round {round}"
+            );
+        }
+    }
+    assert!(!node.has_text("says 00101"), "messages beyond the limit have left the disk");
+}
+
+#[test]
 fn damage_is_an_error_until_another_node_has_repaired_it() {
     for (is_removed, is_suspected) in [(false, false), (true, false), (false, true)] {
         let (mut team, mut other) = (Team::new(), Node::new());

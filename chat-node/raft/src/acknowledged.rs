@@ -25,8 +25,9 @@ use openraft::{async_runtime::WatchReceiver, raft::VoteRequest};
 use tokio::{sync::watch, time};
 
 use crate::{
+    group::Group,
     messages::{Answer, LogEnd, Request},
-    node::{Group, Node},
+    node::Node,
     record::term,
     types::{LogId, Vote},
 };

@@ -221,7 +221,7 @@ impl Control {
     }
 }
 
-fn group_status(node: &Node, shard: u16, group: &crate::node::Group) -> status::Group {
+fn group_status(node: &Node, shard: u16, group: &crate::group::Group) -> status::Group {
     let metrics = group.metrics();
     let membership = metrics.membership_config.membership();
     let leads = group.leads(node.me.0);

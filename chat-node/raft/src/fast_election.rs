@@ -16,11 +16,7 @@ use chat_state::ids::{MemberId, ShardId};
 use openraft::{RaftMetrics, async_runtime::WatchReceiver, raft::TransferLeaderRequest};
 use tokio::{sync::broadcast::error::RecvError, time};
 
-use crate::{
-    node::{Group, Node},
-    runtime::Instant,
-    types::TypeConfig,
-};
+use crate::{group::Group, node::Node, runtime::Instant, types::TypeConfig};
 
 /// Time within which the other voters notice the loss as well.
 const NOTICE_DELAY: Duration = Duration::from_millis(5);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::node::{Group, Node};
+use crate::{group::Group, node::Node};
 
 /// Records each election of this node, as long as its groups run.
 pub(crate) async fn record_leader_changes(node: Arc<Node>) {

@@ -13,7 +13,7 @@
 //!   carry Raft's own messages, and [`pacing`] decides when.
 //! - Node: [`live_members`] tracks which members are alive, `leader_history` how long a shard was
 //!   without a leader, `unsafe_recovery_state` whether an unsafe recovery is possible or requested.
-//!   [`node`] holds all of that and the groups, [`request_handler`] answers the other nodes.
+//!   [`node`] holds all of that and a [`group`] for each shard, [`request_handler`] answers the other nodes.
 //! - Leader client: `leader_client` sends requests to the leader of a group.
 //! - Tasks: `timer` drives all groups, at the pace that `heartbeats` decides. `purge` shortens their logs.
 //!   [`voter_rebalancing`] changes the voters of a group to those of its placement.
@@ -42,6 +42,7 @@ pub mod admin;
 pub mod control;
 pub mod data_dir;
 pub mod fast_election;
+pub mod group;
 pub mod group_log;
 mod heartbeats;
 pub mod journal;

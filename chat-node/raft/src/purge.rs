@@ -12,11 +12,7 @@ use std::{
 use chat_state::ids::ShardId;
 use openraft::{LogIdOptionExt, async_runtime::WatchReceiver};
 
-use crate::{
-    messages::LogEnd,
-    node::{Group, Node},
-    types::LogId,
-};
+use crate::{group::Group, messages::LogEnd, node::Node, types::LogId};
 
 /// Nothing is kept for a member that makes no progress for so long: a single entry keeps all later files of the
 /// write-ahead log.

@@ -14,12 +14,13 @@ use openraft::{
 use tokio::time;
 
 use crate::{
+    group::{Group, has_committed_in_term},
     group_log::InMemoryLog,
     messages::{
         Announcement, Answer, Heartbeat, LogEnd, Refusal, Request, SnapshotOffer, SnapshotPiece, Welcome,
         decode, encode,
     },
-    node::{Announced, Group, Node, has_committed_in_term},
+    node::{Announced, Node},
     pacing::Urgency,
     peers::Reply,
     runtime::Instant,

@@ -15,9 +15,10 @@ use tokio::sync::watch;
 
 use crate::{
     fast_election::{Absence, stand_for_election},
+    group::{ELECTION_TIMEOUT_MS, Group, is_membership_committed},
     heartbeats::{BEAT, Heartbeats, NextBeats, QUIET_AFTER, QUIET_BEAT},
     journal::Journal,
-    node::{ELECTION_TIMEOUT_MS, Group, Node, is_membership_committed},
+    node::Node,
     runtime::{Instant, Runtime},
 };
 

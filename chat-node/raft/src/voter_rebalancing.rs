@@ -19,7 +19,8 @@ use openraft::ChangeMembers;
 use tokio::time;
 
 use crate::{
-    node::{Announced, Group, Node},
+    group::Group,
+    node::{Announced, Node},
     placement,
     types::PeerNode,
 };

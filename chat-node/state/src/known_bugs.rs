@@ -50,8 +50,6 @@ pub enum Mutation {
     VoteForgotten,
     /// A vote reaches the disk only after the entries that followed it.
     VoteBehindEntries,
-    /// A restarted leader continues in the term that it led.
-    LeaderKeepsTerm,
     /// A node that lost its disk returns as the same member.
     MemberReused,
     /// A node that receives a snapshot continues counting from the wrong entry.

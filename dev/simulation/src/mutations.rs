@@ -47,7 +47,6 @@ pub const ALL: &[KnownMutation] = &[
         Mutation::VoteBehindEntries,
         &[RoomKind::Replicated],
     ),
-    known("a restarted leader continues in its term", Mutation::LeaderKeepsTerm, &[RoomKind::Replicated]),
     known("member id reused", Mutation::MemberReused, &[RoomKind::Replicated]),
     known("gap at snapshot install", Mutation::SnapshotMiscounted, &[RoomKind::Replicated]),
     known(

@@ -8,8 +8,9 @@ use contract::even_placement::{self, Candidate};
 use openraft::async_runtime::WatchReceiver;
 
 use crate::{
+    group::{Group, has_committed_in_term, is_membership_committed},
     messages::{Directive, Holding, Role},
-    node::{Group, Node, has_committed_in_term, is_membership_committed},
+    node::Node,
     placement::{full_voter_count, target_voter_count},
 };
 

@@ -3,10 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_raft::{
-    node::{Group, Node},
-    state_machine::Compacted,
-};
+use chat_raft::{group::Group, node::Node, state_machine::Compacted};
 use chat_state::{
     entry::Entry,
     ids::{Index, ShardId},

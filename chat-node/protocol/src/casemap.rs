@@ -2,6 +2,7 @@
 //!
 //! The standard library does that; [`Folded`] only tells folded names from typed ones.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
@@ -11,15 +12,20 @@ pub struct Folded(Arc<str>);
 
 impl Folded {
     pub fn new(name: &str) -> Self {
-        if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
-            Self(name.to_ascii_lowercase().into())
-        } else {
-            Self(name.into())
-        }
+        Self(fold(name).into())
     }
 
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+}
+
+/// Folds a name for one lookup. Most names need no copy for that.
+pub fn fold(name: &str) -> Cow<'_, str> {
+    if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        Cow::Owned(name.to_ascii_lowercase())
+    } else {
+        Cow::Borrowed(name)
     }
 }
 

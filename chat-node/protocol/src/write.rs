@@ -11,16 +11,8 @@ use crate::wire_sizes;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source<'a> {
     Server(&'a str),
-    User { nick: &'a str, user: &'a str, host: &'a str },
-}
-
-impl fmt::Display for Source<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Server(name) => f.write_str(name),
-            Self::User { nick, user, host } => write!(f, "{nick}!{user}@{host}"),
-        }
-    }
+    /// `nick!user@host`.
+    User(&'a str),
 }
 
 /// Appends one line to a buffer: tags, then source, command and parameters, then
@@ -114,16 +106,8 @@ impl<'b> LineWriter<'b> {
     pub fn command(self, source: Source<'_>, verb: &str) -> BodyWriter<'b> {
         let mut body = self.body();
         body.out.push(b':');
-        match source {
-            Source::Server(name) => body.middle(name),
-            Source::User { nick, user, host } => {
-                body.middle(nick);
-                body.out.push(b'!');
-                body.middle(user);
-                body.out.push(b'@');
-                body.middle(host);
-            }
-        }
+        let (Source::Server(name) | Source::User(name)) = source;
+        body.middle(name);
         body.out.push(b' ');
         body.middle(verb);
         body
@@ -293,7 +277,7 @@ mod tests {
                 .tag("chatroom.dev/id", "a;b")
                 .tag("bot", "")
                 .client_tags("+typing=active")
-                .command(Source::User { nick: "a", user: "~b", host: "c" }, "TAGMSG")
+                .command(Source::User("a!~b@c"), "TAGMSG")
                 .param("#x")
                 .finish();
         });

@@ -81,7 +81,7 @@ proptest! {
         let body = LineWriter::begin(&mut out)
             .tag("label", &tag_value)
             .client_tags(&client_tags)
-            .command(Source::User { nick: "nick", user: "~user", host: "0::1" }, &verb)
+            .command(Source::User("nick!~user@0::1"), &verb)
             .params(params.iter().map(String::as_str));
         match &trailing {
             Some(trailing) => body.trailing(trailing),

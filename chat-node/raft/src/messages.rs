@@ -225,7 +225,9 @@ pub struct SnapshotPiece {
 }
 
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
-    postcard::to_allocvec(message).expect("writing to memory does not fail").into()
+    // An append of one chat message fits, and a larger one grows once for each entry at most.
+    let space = Vec::with_capacity(512);
+    postcard::to_extend(message, space).expect("writing to memory does not fail").into()
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use chat_protocol::Folded;
+use chat_protocol::{Folded, casemap};
 use chat_state::{
     channels::{Channel, ChannelShard},
     directory::{Directory, User},
@@ -130,10 +130,12 @@ impl Replicas {
     }
 
     pub(crate) fn channel(&self, name: &str) -> Option<ChannelRef> {
-        let name = Folded::new(name);
-        self.shard(channel_shard(name.as_str(), self.shards()))
-            .channel_by_name(name.as_str())
-            .map(ChannelRef::of)
+        self.find_channel(name).map(ChannelRef::of)
+    }
+
+    pub(crate) fn find_channel(&self, name: &str) -> Option<&Channel> {
+        let name = casemap::fold(name);
+        self.shard(channel_shard(&name, self.shards())).channel_by_name(&name)
     }
 
     /// The channels that a user is in.

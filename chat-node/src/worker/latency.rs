@@ -1,7 +1,7 @@
 //! Measures the time from receiving a message to its commit.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     time::Instant,
 };
 
@@ -17,7 +17,7 @@ use crate::worker::stats::DurationHistogram;
 /// were sent.
 #[derive(Debug, Default)]
 pub(crate) struct Latency {
-    in_flight: HashMap<ShardId, VecDeque<(Origin, Instant)>>,
+    in_flight: BTreeMap<ShardId, VecDeque<(Origin, Instant)>>,
     pub(crate) durations: DurationHistogram,
 }
 

@@ -83,6 +83,8 @@ pub struct Origin {
 
 /// Version of the encoding, stored in its first byte.
 const VERSION: u8 = 2;
+/// Space for most messages, so that a buffer need not grow.
+const USUAL_PROPOSAL_BYTES: usize = 256;
 
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum DecodeError {
@@ -122,7 +124,8 @@ impl Entry {
     /// Encodes proposals that have no place in the log yet, for a log that adds its own index and
     /// time to make them an entry.
     pub fn encode_proposals(proposals: &[Proposal]) -> Vec<u8> {
-        let mut out = vec![VERSION];
+        let mut out = Vec::with_capacity(proposals.len() * USUAL_PROPOSAL_BYTES);
+        out.push(VERSION);
         postcard::to_io(proposals, &mut out).expect("writing to memory does not fail");
         out
     }

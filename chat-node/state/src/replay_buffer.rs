@@ -148,7 +148,8 @@ impl Index {
         for (nth, event) in (0..).zip(&block.events) {
             concerns(event, |concern| entries.push((concern, nth)));
         }
-        entries.sort_unstable();
+        // The events of each concern stay in order, and a block with few concerns takes few passes.
+        entries.sort_by_key(|(concern, _)| *concern);
         entries.dedup();
         let mut index = Self::empty(block.events[0].position, block.events.len(), entries.len());
         entries.into_iter().for_each(|(concern, nth)| index.add(concern, [nth]));

@@ -9,6 +9,7 @@ use chat_state::{
     },
     ids::{PersonId, ShardId},
 };
+use smallvec::SmallVec;
 
 use crate::{
     connection::pending::PendingKind,
@@ -20,6 +21,9 @@ use crate::{
     types::Flow,
     worker::Worker,
 };
+
+/// One element for each target of a line. Nearly every line has one.
+type PerTarget<T> = SmallVec<[T; 1]>;
 
 /// The destination of a message, as far as this node knows it.
 struct Recipient {
@@ -78,7 +82,7 @@ impl Request<'_> {
                 }
             },
         };
-        let written: Vec<&str> = targets.split(',').filter(|target| !target.is_empty()).collect();
+        let written: PerTarget<&str> = targets.split(',').filter(|target| !target.is_empty()).collect();
         if written.is_empty() {
             self.no_recipient(verb);
             return Flow::Done;
@@ -110,7 +114,7 @@ impl Request<'_> {
 
     fn send_to(&mut self, written: &[&str], verb: &'static str, draft: &Draft<'_>) -> Flow {
         let has_mailboxes = self.worker.config.offline_messages && self.worker.knows_devices();
-        let found: Vec<Result<Recipient, &str>> = written
+        let found: PerTarget<Result<Recipient, &str>> = written
             .iter()
             .map(|target| self.worker.replicas.recipient(target, has_mailboxes).ok_or(*target))
             .collect();
@@ -128,7 +132,7 @@ impl Request<'_> {
             self.open_mailbox(account);
             return Flow::Wait;
         }
-        let shards: Vec<ShardId> = found.iter().flatten().map(|recipient| recipient.shard).collect();
+        let shards: PerTarget<ShardId> = found.iter().flatten().map(|recipient| recipient.shard).collect();
         if shards.iter().any(|shard| self.worker.has_backlog(*shard)) {
             let Some(reason) = self.worker.overload().filter(|_| !pending) else {
                 self.worker.throttled.push(self.id);
@@ -226,10 +230,10 @@ impl Replicas {
         // Before every node knows the rank, its symbol is a part of the name.
         let plain = if status.is_some() && at_least.is_none() { written } else { plain };
         if name::names_channel(plain) {
-            let channel = self.channel(plain)?;
-            let target = Target::Channel { channel: channel.id, at_least };
+            let channel = self.find_channel(plain)?.id;
+            let target = Target::Channel { channel, at_least };
             return Some(Recipient {
-                shard: channel.id.shard,
+                shard: channel.shard,
                 target,
                 written: written.to_owned(),
                 to_nick: String::new(),

@@ -131,7 +131,8 @@ pub(crate) fn find(line: &Line<'_>) -> Option<&'static CommandInfo> {
         "NS" => "NICKSERV",
         name => name,
     };
-    COMMANDS.binary_search_by_key(&name, |command| command.name).ok().map(|at| &COMMANDS[at])
+    // Most names differ in the first byte, for which a call of `memcmp` costs too much.
+    COMMANDS.binary_search_by(|command| command.name.bytes().cmp(name.bytes())).ok().map(|at| &COMMANDS[at])
 }
 
 const fn command(name: &'static str, parameters: &'static str) -> CommandInfo {

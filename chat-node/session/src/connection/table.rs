@@ -1,6 +1,6 @@
 //! The connections of a worker, by number, session, user and channel.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use chat_state::ids::{ChannelId, SessionId, UserId};
 
@@ -8,6 +8,9 @@ use crate::{
     connection::{Connection, output::Output},
     types::{ConnectionId, Identity},
 };
+
+/// The log assigns the keys, so no client can make them collide.
+type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>;
 
 const FORGOTTEN: &str = "the I/O layer has not forgotten the connection";
 

@@ -1,6 +1,6 @@
 //! Events of channel shards: members, modes and messages.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use chat_protocol::{Capability, numeric};
 use chat_state::{
@@ -10,6 +10,7 @@ use chat_state::{
     event::{Event, EventKind},
     ids::{ChannelId, ShardId, UserId},
 };
+use smallvec::SmallVec;
 
 use crate::{
     connection::pending::{Asker, PendingKind, Requester},
@@ -26,6 +27,9 @@ impl Worker {
         event: &Arc<Event>,
         requester: Option<&Requester>,
     ) {
+        if matches!(event.kind, EventKind::Message { .. }) {
+            return self.deliver_message(shard, event, requester);
+        }
         let own = requester.map(Requester::asker);
         // A closing user keeps its last prefix.
         let live = event.actor.and_then(|actor| self.replicas.directory().prefix(actor)).cloned();
@@ -94,45 +98,25 @@ impl Worker {
                     }
                 }
             }
-            EventKind::Message { .. } => {
-                let prefix = live.unwrap_or_else(|| Arc::from(""));
-                self.deliver_message(shard, event, requester, &prefix);
-            }
             EventKind::Forgotten { user, channels } => self.on_user_forgotten(*user, channels),
             _ => {}
         }
     }
 
-    fn deliver_message(
-        &mut self,
-        shard: ShardId,
-        event: &Arc<Event>,
-        requester: Option<&Requester>,
-        live: &Arc<str>,
-    ) {
+    fn deliver_message(&mut self, shard: ShardId, event: &Arc<Event>, requester: Option<&Requester>) {
         let EventKind::Message { target, name, message, session, .. } = &event.kind else { return };
-        let prefix = if live.is_empty() { &message.prefix } else { live };
         let sender = self.connections.of_session(*session);
-        let (receivers, shown): (Vec<ConnectionId>, String) = match target {
-            Target::Channel { channel, at_least } => {
-                let members = self.connections.of_channel(*channel).to_vec();
-                let members = match at_least {
-                    None => members,
-                    Some(rank) => {
-                        members.into_iter().filter(|id| self.has_rank(*id, *channel, *rank)).collect()
-                    }
-                };
-                (members, [status(*at_least), name].concat())
-            }
-            Target::User { user } => {
-                let mut receivers = self.connections.of_user(*user).to_vec();
-                if let Some(actor) = event.actor.filter(|actor| actor != user) {
-                    // The sender's other sessions see the message too.
-                    let own = self.connections.of_user(actor).iter();
-                    receivers.extend(own.filter(|id| Some(**id) != sender));
-                }
-                (receivers, self.replicas.nick_or(*user, &message.to_nick))
-            }
+        let receivers = self.receivers_of(target, event.actor, sender);
+        // In a room of many nodes, most of them have no reader.
+        if receivers.is_empty() && sender.is_none() {
+            return;
+        }
+        let live = event.actor.and_then(|actor| self.replicas.directory().prefix(actor)).cloned();
+        let prefix = live.as_ref().filter(|live| !live.is_empty()).unwrap_or(&message.prefix);
+        let shown = match target {
+            Target::Channel { at_least: None, .. } => Cow::Borrowed(&**name),
+            Target::Channel { at_least, .. } => [status(*at_least), name].concat().into(),
+            Target::User { user } => self.replicas.nick_or(*user, &message.to_nick).into(),
         };
         let body = Body::Message {
             prefix,
@@ -162,6 +146,32 @@ impl Worker {
         let PendingKind::Message { away, .. } = &pending.kind else { return };
         if let (Some(away), MessageKind::Privmsg) = (away, message.kind) {
             self.answer(requester.asker()).numeric_text(numeric::RPL_AWAY, &[&shown], away);
+        }
+    }
+
+    fn receivers_of(
+        &self,
+        target: &Target,
+        actor: Option<UserId>,
+        sender: Option<ConnectionId>,
+    ) -> SmallVec<[ConnectionId; 8]> {
+        match *target {
+            Target::Channel { channel, at_least } => {
+                let mut members = SmallVec::from_slice(self.connections.of_channel(channel));
+                if let Some(rank) = at_least {
+                    members.retain(|id| self.has_rank(*id, channel, rank));
+                }
+                members
+            }
+            Target::User { user } => {
+                let mut receivers = SmallVec::from_slice(self.connections.of_user(user));
+                if let Some(actor) = actor.filter(|actor| *actor != user) {
+                    // The sender's other sessions see the message too.
+                    let own = self.connections.of_user(actor).iter().copied();
+                    receivers.extend(own.filter(|id| Some(*id) != sender));
+                }
+                receivers
+            }
         }
     }
 

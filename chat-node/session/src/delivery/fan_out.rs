@@ -13,7 +13,7 @@ use crate::{
     connection::pending::Asker,
     lines::{
         Body, Meta, RecipientTags,
-        encode::{Variant, frame},
+        encode::{Variant, frame_with},
         msgid,
     },
     replicas::Replicas,
@@ -61,6 +61,9 @@ impl Worker {
         skip: Option<ConnectionId>,
         body: &Body<'_>,
     ) -> u64 {
+        if receivers.iter().all(|id| Some(*id) == skip) {
+            return 0;
+        }
         let (mark, meta, required_capability) =
             (self.connections.next_broadcast(), self.replicas.meta(shard, event), body.required_capability());
         self.shared_lines.make_space(self.connections.outputs());
@@ -78,8 +81,8 @@ impl Worker {
             connection.mark = mark;
             let variant = connection.variant;
             let line = *encoded[variant.index()].get_or_insert_with(|| {
-                let line = body.line(meta, variant, RecipientTags::default());
-                self.shared_lines.add(variant, |out| frame(&line, variant.framing(), out))
+                let write = |out: &mut Vec<u8>| body.write(meta, variant, RecipientTags::default(), out);
+                self.shared_lines.add(variant, |out| frame_with(variant.framing(), out, write))
             });
             connection.output.push(line, &mut self.shared_lines);
             if connection.mark_dirty(self.now) {
@@ -110,9 +113,14 @@ impl Worker {
         if body.required_capability().is_some_and(|capability| !connection.has(capability)) {
             return;
         }
-        let tag = label.and_then(|label| connection.labels.tag(label));
-        let line = body.line(meta, connection.variant, RecipientTags { tag: tag.as_ref(), id: id_tag });
-        self.send(id, &line);
+        let (tag, variant) = (label.and_then(|label| connection.labels.tag(label)), connection.variant);
+        if connection.has_ended {
+            return;
+        }
+        frame_with(connection.framing(), connection.output.own(&mut self.shared_lines), |out| {
+            body.write(meta, variant, RecipientTags { tag: tag.as_ref(), id: id_tag }, out);
+        });
+        self.mark_dirty(id);
     }
 }
 

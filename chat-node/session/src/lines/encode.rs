@@ -1,7 +1,7 @@
 //! Encoding of lines. An event's line is encoded once per [`Variant`]; all its recipients share the
 //! bytes.
 
-use chat_protocol::{Capabilities, Capability};
+use chat_protocol::{Capabilities, Capability, wire_sizes::BODY_BYTES};
 
 use crate::types::Framing;
 
@@ -90,6 +90,17 @@ pub(crate) fn frame(lines: &[u8], framing: Framing, out: &mut Vec<u8>) {
             }
         }
         out.extend_from_slice(line);
+    }
+}
+
+/// Like [`frame`] for the line that `write` appends. Over TCP that needs no copy.
+pub(crate) fn frame_with(framing: Framing, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+    // Enough for most lines. An empty buffer would grow five times.
+    out.reserve(BODY_BYTES);
+    let start = out.len();
+    write(out);
+    if framing != Framing::Tcp {
+        frame(&out.split_off(start), framing, out);
     }
 }
 

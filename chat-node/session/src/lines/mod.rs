@@ -169,7 +169,7 @@ impl Body<'_> {
         }
         match self {
             Self::Join { prefix, name, real_name, .. } => {
-                let line = line.command(source(prefix), "JOIN").param(name);
+                let line = line.command(Source::User(prefix), "JOIN").param(name);
                 if variant.extended_join() {
                     line.param(meta.account.unwrap_or("*")).trailing(real_name);
                 } else {
@@ -177,38 +177,44 @@ impl Body<'_> {
                 }
             }
             Self::Part { prefix, name, reason } => {
-                end(line.command(source(prefix), "PART").param(name), *reason);
+                end(line.command(Source::User(prefix), "PART").param(name), *reason);
             }
             Self::Kick { prefix, name, nick, reason } => {
-                line.command(source(prefix), "KICK").param(name).param(nick).trailing(reason);
+                line.command(Source::User(prefix), "KICK").param(name).param(nick).trailing(reason);
             }
             Self::Topic { prefix, name, topic } => {
-                line.command(source(prefix), "TOPIC").param(name).trailing(topic);
+                line.command(Source::User(prefix), "TOPIC").param(name).trailing(topic);
             }
             Self::Mode { prefix, name, changes } => {
                 let (letters, params) = mode_text(changes);
                 let params = params.iter().map(String::as_str);
-                line.command(source(prefix), "MODE").param(name).param(&letters).params(params).finish();
+                line.command(Source::User(prefix), "MODE")
+                    .param(name)
+                    .param(&letters)
+                    .params(params)
+                    .finish();
             }
             Self::Invite { prefix, nick, name } => {
-                line.command(source(prefix), "INVITE").param(nick).param(name).finish();
+                line.command(Source::User(prefix), "INVITE").param(nick).param(name).finish();
             }
             Self::Message { prefix, kind, target, text, tags } => {
                 if variant.tags() {
                     line = line.client_tags(tags);
                 }
-                let line = line.command(source(prefix), verb(*kind)).param(target);
+                let line = line.command(Source::User(prefix), verb(*kind)).param(target);
                 if *kind == MessageKind::Tagmsg { line.finish() } else { line.trailing(text) }
             }
-            Self::Nick { prefix, nick } => line.command(source(prefix), "NICK").param(nick).finish(),
-            Self::Away { prefix, message } => end(line.command(source(prefix), "AWAY"), *message),
+            Self::Nick { prefix, nick } => line.command(Source::User(prefix), "NICK").param(nick).finish(),
+            Self::Away { prefix, message } => end(line.command(Source::User(prefix), "AWAY"), *message),
             Self::SetName { prefix, real_name } => {
-                line.command(source(prefix), "SETNAME").trailing(real_name);
+                line.command(Source::User(prefix), "SETNAME").trailing(real_name);
             }
-            Self::Announcement { prefix, text } => line.command(source(prefix), "WALLOPS").trailing(text),
-            Self::Quit { prefix, reason } => line.command(source(prefix), "QUIT").trailing(reason),
+            Self::Announcement { prefix, text } => {
+                line.command(Source::User(prefix), "WALLOPS").trailing(text);
+            }
+            Self::Quit { prefix, reason } => line.command(Source::User(prefix), "QUIT").trailing(reason),
             Self::Account { prefix, account } => {
-                line.command(source(prefix), "ACCOUNT").param(account.unwrap_or("*")).finish();
+                line.command(Source::User(prefix), "ACCOUNT").param(account.unwrap_or("*")).finish();
             }
         }
     }
@@ -312,15 +318,6 @@ pub(crate) fn verb(kind: MessageKind) -> &'static str {
         MessageKind::Privmsg => "PRIVMSG",
         MessageKind::Notice => "NOTICE",
         MessageKind::Tagmsg => "TAGMSG",
-    }
-}
-
-/// Parses `nick!user@host` as a source. Anything else is a server's name.
-pub(crate) fn source(prefix: &str) -> Source<'_> {
-    let parts = prefix.split_once('!').and_then(|(nick, rest)| Some((nick, rest.split_once('@')?)));
-    match parts {
-        Some((nick, (user, host))) => Source::User { nick, user, host },
-        None => Source::Server(prefix),
     }
 }
 

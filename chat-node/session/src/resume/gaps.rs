@@ -98,7 +98,7 @@ impl Worker {
     pub(crate) fn resync_channel(&mut self, id: ConnectionId, identity: Identity, known: &ChannelRef) {
         let Some(prefix) = self.replicas.prefix_of(identity) else { return };
         self.to(id).reply(|_, out| {
-            LineWriter::begin(out).command(crate::lines::source(&prefix), "JOIN").param(&known.name).finish();
+            LineWriter::begin(out).command(Source::User(&prefix), "JOIN").param(&known.name).finish();
         });
         self.to(id).of(identity).channel_modes(known);
         self.to(id).send_topic_and_names(known);

@@ -211,8 +211,8 @@ impl<Who> Request<'_, Who> {
     pub(crate) fn notice_from(&mut self, service: Service, text: &str) {
         let client = self.client_name();
         self.reply(|server, out| {
-            let source = Source::User { nick: service.name(), user: "services", host: server };
-            LineWriter::begin(out).command(source, "NOTICE").param(&client).trailing(text);
+            let prefix = format!("{}!services@{server}", service.name());
+            LineWriter::begin(out).command(Source::User(&prefix), "NOTICE").param(&client).trailing(text);
         });
     }
 

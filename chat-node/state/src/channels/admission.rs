@@ -186,7 +186,7 @@ impl ChannelShard {
         let (Some(found), Some(door)) = (self.channel(channel), self.door(channel)) else { return };
         let is_banned = |Invitee { prefix, account }: &Invitee| {
             let account = account.as_ref().map(|account| &*account.name);
-            let person = Person { prefix, hidden_prefix: None, account, level: self.level() };
+            let person = Person::new(prefix, None, account, self.level());
             person.is(mask) && !found.matches(ListKind::Exception, &person)
         };
         let banned = door.invitations.iter().filter(|(_, (_, invitee))| is_banned(invitee));

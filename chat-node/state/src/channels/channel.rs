@@ -1,6 +1,7 @@
 //! A channel: its state, and what each user may do in it.
 
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -26,19 +27,32 @@ const EXTENDED_MASKS_SINCE: FeatureLevel = FeatureLevel(3);
 #[derive(Debug)]
 pub(super) struct Person<'a> {
     pub(super) prefix: &'a str,
-    /// The same with the address, if others see another host.
-    pub(super) hidden_prefix: Option<String>,
+    /// The address, if others see another host.
+    address: Option<&'a str>,
+    /// The prefix with that address. Only a channel with masks needs it.
+    hidden_prefix: OnceCell<Option<String>>,
     pub(super) account: Option<&'a str>,
     pub(super) level: FeatureLevel,
 }
 
-impl Person<'_> {
+impl<'a> Person<'a> {
+    pub(super) fn new(
+        prefix: &'a str,
+        address: Option<&'a str>,
+        account: Option<&'a str>,
+        level: FeatureLevel,
+    ) -> Self {
+        Self { prefix, address, hidden_prefix: OnceCell::new(), account, level }
+    }
+
     pub(super) fn is(&self, mask: &str) -> bool {
         // Earlier versions know no other masks.
         if self.level < EXTENDED_MASKS_SINCE {
             return glob(mask, self.prefix);
         }
-        let prefixes = [self.prefix].into_iter().chain(self.hidden_prefix.as_deref());
+        let with_address = || Some(format!("{}@{}", self.prefix.rsplit_once('@')?.0, self.address?));
+        let prefixes =
+            [self.prefix].into_iter().chain(self.hidden_prefix.get_or_init(with_address).as_deref());
         names(mask, prefixes, self.account)
     }
 }

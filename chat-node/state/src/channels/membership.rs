@@ -92,13 +92,9 @@ impl ChannelShard {
 
     /// Somebody as the lists of channels see them.
     pub(super) fn person<'a>(&self, prefix: &'a str, identity: Option<&'a Identity>) -> Person<'a> {
-        let with = |address: &Arc<str>| Some(format!("{}@{address}", prefix.rsplit_once('@')?.0));
-        Person {
-            prefix,
-            hidden_prefix: identity.and_then(|identity| with(identity.address.as_ref()?)),
-            account: identity.and_then(|identity| identity.account.as_deref()),
-            level: self.level(),
-        }
+        let address = identity.and_then(|identity| identity.address.as_deref());
+        let account = identity.and_then(|identity| identity.account.as_deref());
+        Person::new(prefix, address, account, self.level())
     }
 
     pub(super) fn part(

@@ -40,7 +40,7 @@ impl ChannelShard {
         if message.author().is_some_and(|author| self.is_erased(author.number)) {
             return Err(Refusal::CannotSend);
         }
-        let name = match target {
+        let (name, is_ranked) = match target {
             Target::Channel { channel, .. } => {
                 let channel = self.known_channel(*channel)?;
                 let identity = self.identities.get(&origin.user);
@@ -55,12 +55,12 @@ impl ChannelShard {
                 if channel.has(ChannelFlag::NoCtcp) && message.is_ctcp() {
                     return Err(Refusal::NoCtcp);
                 }
-                Arc::clone(&channel.name)
+                (Arc::clone(&channel.name), channel.rank(origin.user).is_some())
             }
             Target::User { user } => {
                 self.check_recipient(*user, directory_position)?;
                 self.state.participant_mut(*user);
-                Arc::from("")
+                (Arc::from(""), false)
             }
         };
         let stored = truncated(message, target, &name);
@@ -70,7 +70,7 @@ impl ChannelShard {
         }
         if let Target::Channel { channel, .. } = target
             && message.kind != MessageKind::Tagmsg
-            && self.channel(*channel).is_some_and(|found| found.rank(origin.user).is_none())
+            && !is_ranked
         {
             self.flood_limits.count(*channel, origin.user, self.state.common.age_ms())?;
         }

@@ -48,8 +48,8 @@ pub struct Snapshot {
 
 /// An event of the replay buffer.
 #[derive(Serialize, Deserialize)]
-enum ReplayEvent {
-    Whole(Arc<Event>),
+enum ReplayEvent<E> {
+    Whole(E),
     /// A message that a chunk contains at this position; only below feature level 5.
     InHistory,
 }
@@ -70,14 +70,15 @@ impl Snapshot {
             let own = early.records().filter(|record| record.source == self.state.common.shard);
             (in_history, index) = (own.map(|record| record.at).collect(), early.index());
         }
-        let events: Vec<ReplayEvent> = self
+        let events: Vec<ReplayEvent<&Event>> = self
             .replay_buffer
             .after(Position(0))
             .map(|event| {
-                if in_history.contains(&event.position) {
+                // Reading the position of each event would fetch all of them from memory twice.
+                if !in_history.is_empty() && in_history.contains(&event.position) {
                     ReplayEvent::InHistory
                 } else {
-                    ReplayEvent::Whole(Arc::clone(event))
+                    ReplayEvent::Whole(&**event)
                 }
             })
             .collect();
@@ -173,7 +174,7 @@ impl ChannelShard {
     /// Restores a shard. Below feature level 5, `chunks` must contain every message in history, in any order. From then
     /// on they are not read, and the shard relies on segments for all its messages.
     pub fn restore<'a>(state: &[u8], chunks: impl Iterator<Item = &'a [u8]>) -> Result<Self, RestoreError> {
-        type Stored = (State, Position, Vec<ReplayEvent>, Vec<ConversationIndex>);
+        type Stored = (State, Position, Vec<ReplayEvent<Arc<Event>>>, Vec<ConversationIndex>);
         let ((mut state, oldest, events, index), mut added): (Stored, _) =
             decode_state(Content::Channels, state)?;
         type Added = (Absences, Registrations, Identities, BTreeSet<UserId>, FloodLimits);

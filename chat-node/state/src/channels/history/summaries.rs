@@ -172,8 +172,10 @@ impl Summaries {
             expiry_before.map(|before| self.by_age.remove(&(before, key)));
             self.by_age.extend(expiry.map(|expiry| (expiry, key)));
         }
-        self.by_size.remove(&(bytes_before, key));
-        self.by_size.extend(expiry.map(|_| (bytes, key)));
+        if (expiry.is_some(), bytes) != (expiry_before.is_some(), bytes_before) {
+            self.by_size.remove(&(bytes_before, key));
+            self.by_size.extend(expiry.map(|_| (bytes, key)));
+        }
         self.bytes = self.bytes - bytes_before + bytes;
     }
 }

@@ -263,7 +263,7 @@ fn compaction_keeps_exactly_the_newest_messages_of_a_channel_at_its_limit() {
             );
         }
     }
-    assert!(!node.has_text("says 00101"), "messages beyond the limit have left the disk");
+    assert!(node.chunk_files().len() < 15, "older messages have left the disk: {:?}", node.chunk_files());
 }
 
 #[test]

@@ -101,7 +101,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let added = paired(rows, |ours, bare| (ours.p50.as_secs_f64() - bare.p50.as_secs_f64()) * 1e3);
         let ratio = paired(rows, |ours, bare| ours.cpu.as_secs_f64() / bare.cpu.as_secs_f64());
         println!(
-            "{}, {nodes} nodes: {added:+.2} ms at the median (goal: +0.30), {ratio:.2} times the CPU (goal: 1.6)",
+            "{}, {nodes} nodes: {added:+.2} ms at the median (goal: +0.20), {ratio:.2} times the CPU (goal: 1.3)",
             store.key()
         );
     }

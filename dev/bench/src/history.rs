@@ -144,9 +144,10 @@ fn fill(room: &Room, messages: usize, always_on: bool, times: &mut Vec<String>) 
         }
         writers.into_iter().try_for_each(Writer::quit)?;
     }
-    let users = room.status(0).context("the node does not answer")?.users;
-    ensure!(!always_on || users as usize >= ACCOUNTS, "only {users} accounts have stayed in their channels");
-    Ok(())
+    // The status is up to a tick old.
+    wait_until("all accounts have stayed in their channels", || {
+        (!always_on || room.status(0)?.users as usize >= ACCOUNTS).then_some(())
+    })
 }
 
 /// Median and 99th percentile of full pages, each of another channel and time.

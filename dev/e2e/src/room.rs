@@ -283,6 +283,14 @@ impl Room<'_> {
     }
 }
 
+/// The names of the rooms in a namespace that are Ready.
+pub async fn ready_rooms(cluster: &Cluster, namespace: &str) -> Result<Vec<String>> {
+    let rooms = cluster.objects("/apis/chatroom.dev/v1alpha1/…/chatrooms", namespace, "").await?;
+    let ready =
+        rooms.iter().filter(|room| condition(room, "Ready").is_some_and(|ready| ready.status == "True"));
+    Ok(ready.filter_map(|room| Some(room["metadata"]["name"].as_str()?.to_owned())).collect())
+}
+
 /// The number of the Kubernetes node that a pod runs on.
 pub fn node_of(pod: &Value) -> Result<usize> {
     let name = pod["spec"]["nodeName"].as_str().unwrap_or_default();

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
 use futures::future::join_all;
 use tokio::{
@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{ALL, World, install, print_diagnostics, run_one};
-use crate::room::Room;
+use crate::room::{Room, ready_rooms};
 
 /// How long a room may need to recover from what a scenario of another track did to the cluster.
 const SETTLES_WITHIN: Duration = Duration::from_secs(90);
@@ -205,7 +205,7 @@ impl Run {
             let start = Instant::now();
             let limit = if scenario.has(Flag::Long) { LONG_LIMIT } else { LIMIT };
             let outcome = match settle(track, world).await {
-                Ok(()) => timeout(limit, run_one(name, world))
+                Ok(()) => timeout(limit, run_and_clean_up(scenario, world))
                     .await
                     .unwrap_or_else(|_| Err(anyhow!("the scenario did not end within its time limit"))),
                 Err(error) => Err(error.context("the room did not recover from an earlier scenario")),
@@ -228,6 +228,24 @@ impl Run {
         }
         passed
     }
+}
+
+/// A scenario that runs alone ends only when the rooms of the other tracks are as ready as it found them.
+async fn run_and_clean_up(scenario: &Scenario, world: &mut World) -> Result<String> {
+    let mut bystanders = Vec::new();
+    if scenario.has(Flag::Alone) {
+        let others = SIDE_BY_SIDE.into_iter().flatten().map(|track| track.namespace());
+        for namespace in others.filter(|namespace| *namespace != world.namespace) {
+            let names = ready_rooms(&world.cluster, namespace).await?;
+            bystanders.extend(names.into_iter().map(|name| (namespace, name)));
+        }
+    }
+    let found = run_one(scenario.name, world).await?;
+    for (namespace, name) in &bystanders {
+        let recovered = world.room(namespace, name).wait_ready(SETTLES_WITHIN).await;
+        recovered.with_context(|| format!("the room {namespace}/{name} of another track did not recover"))?;
+    }
+    Ok(found)
 }
 
 /// Waits until the track's room and clients have recovered from what ran alone in another track.

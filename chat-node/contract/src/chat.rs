@@ -46,14 +46,14 @@ pub struct DeclaredChannel {
     #[cfg_attr(feature = "schema", schemars(length(max = 100)))]
     pub operator_rules: Vec<SignInRule>,
 
-    /// Channel modes that are always on: C (no CTCP requests), R (only people with an account join), i (by
-    /// invitation only), m (only operators and people with voice write), n (only members write), s (not
-    /// listed), t (only operators set the topic).
+    /// Channel modes that are always on: C (no CTCP requests), M (only people with an account or voice write;
+    /// from feature level 5 on), R (only people with an account join), i (by invitation only), m (only operators and
+    /// people with voice write), n (only members write), s (not listed), t (only operators set the topic).
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = 10)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
-        "rule": "self.matches('^[CRimnst]*$')",
-        "message": "write the letters of modes without a parameter: C, R, i, m, n, s and t"
+        "rule": "self.matches('^[CMRimnst]*$')",
+        "message": "write the letters of modes without a parameter: C, M, R, i, m, n, s and t"
     }])))]
     pub modes: String,
 
@@ -139,7 +139,7 @@ pub struct ChatLimits {
 }
 
 /// The letters of channel modes without a parameter.
-pub const CHANNEL_FLAGS: &str = "CRimnst";
+pub const CHANNEL_FLAGS: &str = "CMRimnst";
 
 /// Largest number of messages that a channel may keep.
 pub const MAX_HISTORY_MESSAGES: u32 = 10_000_000;

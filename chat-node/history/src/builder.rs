@@ -10,6 +10,7 @@ use zstd::bulk::Compressor;
 use crate::{
     block::{self, Row},
     plan::Options,
+    search::index::IndexBuilder,
     segment::{Block, Chunk, Extent, Segment, Slice},
 };
 
@@ -25,6 +26,7 @@ pub(crate) struct SegmentBuilder {
     bytes: Vec<u8>,
     blocks: Vec<Block>,
     positions: Option<(Position, Position)>,
+    words: IndexBuilder,
     /// Bytes of messages between two samples, and since the last.
     sample_every: usize,
     unsampled: usize,
@@ -49,6 +51,7 @@ impl SegmentBuilder {
             bytes: Vec::new(),
             blocks: Vec::new(),
             positions: None,
+            words: IndexBuilder::default(),
             sample_every: 1,
             unsampled: 0,
         }
@@ -73,7 +76,9 @@ impl SegmentBuilder {
         if self.row_bytes >= self.options.block_bytes {
             self.end_block();
         }
-        if self.bytes.len() >= self.options.chunk_bytes { self.end_chunk(store) } else { Ok(()) }
+        let is_full =
+            self.bytes.len() + self.words.bytes() >= self.options.chunk_bytes || self.words.is_full();
+        if is_full { self.end_chunk(store) } else { Ok(()) }
     }
 
     pub(crate) fn finish<E>(
@@ -104,6 +109,7 @@ impl SegmentBuilder {
         let Some(extent) = self.rows.iter().map(Extent::of).reduce(Extent::followed_by) else { return };
         let block = block::encode(&self.rows, &mut self.compressor);
         self.blocks.push(Block { slice: Slice::append(&mut self.bytes, &block), extent });
+        self.words.add_block(&self.rows);
         self.rows.clear();
         self.row_bytes = 0;
     }
@@ -116,7 +122,13 @@ impl SegmentBuilder {
             &mut bytes,
             &postcard::to_allocvec(&blocks).expect("writing to memory does not fail"),
         );
-        self.segment.chunks.push(Chunk { file: store(NewChunk { first, last, bytes })?, index, extent });
+        let words = std::mem::take(&mut self.words).append_to(&mut bytes);
+        self.segment.chunks.push(Chunk {
+            file: store(NewChunk { first, last, bytes })?,
+            index,
+            words,
+            extent,
+        });
         Ok(())
     }
 }

@@ -121,7 +121,7 @@ impl Input {
                 let Some(chunk) = self.segment.chunks.get(self.next_chunk) else { return Ok(()) };
                 let index = source.read(shard, &chunk.file, chunk.index.range());
                 let index = index.and_then(|bytes| chunk.index.decode_index(&bytes));
-                self.blocks = index.map_err(HistoryError::of(shard, chunk.file))?.into();
+                self.blocks = index.map_err(HistoryError::of(shard, chunk.file))?;
                 self.blocks.retain(|block| !self.segment.has_lost_all_of(block, retention));
                 (self.next_chunk, self.read) = (self.next_chunk + 1, (0, Vec::new()));
                 continue;

@@ -5,7 +5,7 @@
 //! *catalog*. *Compaction* merges segments, and leaves out what the state no longer has.
 //!
 //! - Formats: `block.rs`, `segment.rs`, `catalog.rs`.
-//! - Reading: `store.rs` with its `cache.rs`; `verifier.rs` looks for damage.
+//! - Reading: `store.rs` with its `cache.rs` and `reader.rs`; `verifier.rs` looks for damage. Searching: `search/mod.rs`.
 //! - Writing: `snapshots.rs` makes snapshots of `pending.rs` states, and runs each `compaction.rs` that `plan.rs` finds
 //!   due; `builder.rs` writes a segment, small ones into `staged.rs`, and `early.rs` the chunks below feature level 5.
 //!   `export.rs` copies segments for a backup.
@@ -24,8 +24,10 @@ mod early;
 mod export;
 mod pending;
 mod plan;
+mod reader;
 mod remote;
 mod replicas;
+mod search;
 mod segment;
 mod snapshots;
 mod staged;
@@ -37,6 +39,7 @@ pub use export::export;
 pub use pending::PendingSnapshot;
 pub use plan::Options;
 pub use replicas::{Duty, NoReplicas, Replicas};
+pub use search::SideBySide;
 pub use snapshots::SnapshotWriter;
 pub use store::{HistoryError, MemoryLimits, SegmentStore};
 pub use verifier::Verifier;

@@ -84,7 +84,7 @@ fn needs_purge(segment: &Segment, retention: &Retention, options: Options) -> bo
     }
     let has_expired = segment.extent().is_some_and(|extent| extent.oldest_ms < retention.expired_before_ms());
     let age = Duration::from_millis(retention.time_ms.abs_diff(segment.filtered_ms));
-    (has_expired || segment.filtered_at < retention.deleted_at)
+    (has_expired || segment.filtered_at < retention.deleted_at(segment.after, segment.through))
         && segment.filtered_at <= retention.position
         && (segment.bytes() <= options.small_bytes || age >= options.purge_within / 2)
 }

@@ -1,13 +1,13 @@
-//! The description of a segment and its chunks. A chunk is a sequence of blocks, followed by their index.
+//! The description of a segment and its chunks. A chunk is a sequence of blocks, followed by their index and that of their words.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use chat_log::{chunks::ChunkError, snapshot::ChunkRef};
 use chat_state::{
     channels::history::{ConversationKey, Retention, Scan, Stamp},
     ids::{Position, ShardId},
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::block::{self, Row};
 
@@ -28,6 +28,8 @@ pub(crate) struct Segment {
 pub(crate) struct Chunk {
     pub(crate) file: ChunkRef,
     pub(crate) index: Slice,
+    /// The head of its [word index](crate::search::index), if it has one.
+    pub(crate) words: Option<Slice>,
     pub(crate) extent: Extent,
 }
 
@@ -79,10 +81,9 @@ impl Segment {
 
     /// Whether it is certain, without reading the block, that all its messages are gone.
     pub(crate) fn has_lost_all_of(&self, block: &Block, retention: &Retention) -> bool {
-        // A conversation loses its oldest messages first, unless their author is erased.
         let Extent { first, last: Place { key, at, number, .. }, newest_ms, .. } = block.extent;
         let newest = Stamp { at, number, time_ms: newest_ms, author: None };
-        first.key == key && self.has(at) && !retention.keeps(key, &newest)
+        first.key == key && self.has(at) && retention.has_lost_through(key, &newest)
     }
 
     /// Whether at least one in `share` of its messages seems to be gone.
@@ -113,7 +114,7 @@ impl Slice {
         Ok(bytes)
     }
 
-    pub(crate) fn decode_index(self, bytes: &[u8]) -> Result<Vec<Block>, ChunkError> {
+    pub(crate) fn decode_index<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, ChunkError> {
         postcard::from_bytes(self.verify(bytes)?).map_err(|_| self.unreadable())
     }
 
@@ -151,6 +152,11 @@ impl Extent {
         Self { first: self.first, last: next.last, oldest_ms, newest_ms }
     }
 
+    /// The conversations of its messages lie in this range.
+    pub(crate) fn keys(&self) -> RangeInclusive<ConversationKey> {
+        self.first.key..=self.last.key
+    }
+
     pub(crate) fn may_have(&self, scan: &Scan) -> bool {
         let (Self { first, last, .. }, Scan { key, window, spans, .. }) = (self, scan);
         let is_before = last.key == *key
@@ -160,7 +166,7 @@ impl Extent {
         let is_after = first.key == *key
             && (first.position >= window.positions.end
                 || spans.last().is_none_or(|span| first.at > *span.end()));
-        (first.key..=last.key).contains(key)
+        self.keys().contains(key)
             && !is_before
             && !is_after
             && self.newest_ms >= window.times_ms.start

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::{ControlFlow, Range},
+    ops::ControlFlow,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -20,9 +20,11 @@ use crate::{
     block::{self, Row},
     cache::Cache,
     catalog::Catalog,
+    reader::ChunkReader,
     remote::{Remote, Source},
     replicas::{NoReplicas, Replicas},
-    segment::{Block, Chunk, Segment, Slice, part_of, verify_chunk},
+    search::index::Head,
+    segment::{Block, Chunk, Segment, Slice, verify_chunk},
 };
 
 /// Attempts to read while compactions replace the chunks.
@@ -74,9 +76,10 @@ pub struct SegmentStore {
     pub(crate) chunks: Arc<dyn Chunks>,
     pub(crate) replicas: Arc<dyn Replicas>,
     shards: BTreeMap<ShardId, Mutex<Shard>>,
-    remotes: BTreeMap<ShardId, Remote>,
+    pub(crate) remotes: BTreeMap<ShardId, Remote>,
     pub(crate) recent_bytes_per_shard: u64,
     indexes: Cache<(ShardId, ChunkRef), Vec<Block>>,
+    pub(crate) word_indexes: Cache<(ShardId, ChunkRef), Head>,
     blocks: Cache<(ShardId, ChunkRef, u64), Vec<Row>>,
 }
 
@@ -106,7 +109,8 @@ impl SegmentStore {
             remotes: (1..=shards).map(|shard| (ShardId(shard), Remote::default())).collect(),
             recent_bytes_per_shard: limits.recent_bytes / u64::from(shards),
             indexes: Cache::new(limits.cache_bytes / 4),
-            blocks: Cache::new(limits.cache_bytes / 4 * 3),
+            word_indexes: Cache::new(limits.cache_bytes / 8),
+            blocks: Cache::new(limits.cache_bytes / 8 * 5),
         }
     }
 
@@ -179,9 +183,14 @@ impl SegmentStore {
 
     /// A page is complete, or an error.
     pub fn answer(&self, query: &Query) -> Result<Vec<Record>, HistoryError> {
+        self.retrying(|| query.answer(self))
+    }
+
+    /// Reads again while compactions replace the chunks.
+    pub(crate) fn retrying<T>(&self, read: impl Fn() -> Result<T, HistoryError>) -> Result<T, HistoryError> {
         let mut tries = 0;
         loop {
-            match query.answer(self) {
+            match read() {
                 Err(error) if tries < TRIES && self.was_replaced(&error)? => tries += 1,
                 answer => return answer,
             }
@@ -272,42 +281,27 @@ impl SegmentStore {
         }
     }
 
-    fn read(
-        &self,
-        from: &dyn Chunks,
-        shard: ShardId,
-        file: &ChunkRef,
-        range: Range<u64>,
-    ) -> Result<Vec<u8>, ChunkError> {
-        let recent = self.shard(shard).recent.get(file).cloned();
-        match recent {
-            Some(bytes) => Ok(part_of(&bytes, 0, range).to_vec()),
-            None => from.read(shard, file, range),
+    /// A chunk of this node, or of another.
+    pub(crate) fn reader(&self, from: &Arc<dyn Chunks>, shard: ShardId, file: ChunkRef) -> ChunkReader {
+        ChunkReader {
+            from: Arc::clone(from),
+            shard,
+            file,
+            recent: self.shard(shard).recent.get(&file).cloned(),
         }
     }
 
-    fn index(
-        &self,
-        from: &dyn Chunks,
-        shard: ShardId,
-        Chunk { file, index, .. }: &Chunk,
-    ) -> Result<Arc<Vec<Block>>, ChunkError> {
-        self.indexes.get((shard, *file), || {
-            let blocks = index.decode_index(&self.read(from, shard, file, index.range())?)?;
+    pub(crate) fn index(&self, reader: &ChunkReader, index: Slice) -> Result<Arc<Vec<Block>>, ChunkError> {
+        self.indexes.get((reader.shard, reader.file), || {
+            let blocks: Vec<Block> = index.decode_index(&reader.read(index.range())?)?;
             let bytes = blocks.capacity() * size_of::<Block>();
             Ok((blocks, bytes))
         })
     }
 
-    fn block(
-        &self,
-        from: &dyn Chunks,
-        shard: ShardId,
-        file: &ChunkRef,
-        slice: Slice,
-    ) -> Result<Arc<Vec<Row>>, ChunkError> {
-        self.blocks.get((shard, *file, slice.range().start), || {
-            let rows = slice.decode_block(shard, &self.read(from, shard, file, slice.range())?)?;
+    fn block(&self, reader: &ChunkReader, slice: Slice) -> Result<Arc<Vec<Row>>, ChunkError> {
+        self.blocks.get((reader.shard, reader.file, slice.range().start), || {
+            let rows = reader.block(slice)?;
             let bytes = rows.iter().map(|(_, record)| ROW_BYTES + block::size(record)).sum();
             Ok((rows, bytes))
         })
@@ -315,14 +309,15 @@ impl SegmentStore {
 
     fn scan_chunk(
         &self,
-        from: &dyn Chunks,
+        from: &Arc<dyn Chunks>,
         scan: &Scan,
         chunk: &Chunk,
         mut visit: impl FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, ChunkError> {
-        let index = self.index(from, scan.shard, chunk)?;
+        let reader = self.reader(from, scan.shard, chunk.file);
+        let index = self.index(&reader, chunk.index)?;
         for block in in_order(&index, scan.direction).filter(|block| block.extent.may_have(scan)) {
-            let rows = self.block(from, scan.shard, &chunk.file, block.slice)?;
+            let rows = self.block(&reader, block.slice)?;
             let own = in_order(&rows, scan.direction).filter(|(key, _)| *key == scan.key);
             if own.map(|(_, record)| record).try_for_each(&mut visit).is_break() {
                 return Ok(ControlFlow::Break(()));
@@ -352,7 +347,7 @@ impl SegmentStore {
                         ControlFlow::Continue(())
                     }
                 };
-                let scanned = self.scan_chunk(&**chunks, scan, chunk, own);
+                let scanned = self.scan_chunk(chunks, scan, chunk, own);
                 #[cfg(feature = "mutations")]
                 if scanned.is_err()
                     && chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ReadErrorEndsPage)

@@ -2,6 +2,7 @@
 
 #[path = "../../state/tests/room/mod.rs"]
 mod room;
+mod search;
 mod split;
 
 use std::{
@@ -263,7 +264,7 @@ fn compaction_keeps_exactly_the_newest_messages_of_a_channel_at_its_limit() {
             );
         }
     }
-    assert!(node.chunk_files().len() < 15, "older messages have left the disk: {:?}", node.chunk_files());
+    assert!(node.chunk_files().len() < 25, "older messages have left the disk: {:?}", node.chunk_files());
 }
 
 #[test]

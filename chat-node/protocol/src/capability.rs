@@ -68,6 +68,13 @@ capabilities! {
     SetName = "setname",
     StandardReplies = "standard-replies",
     UserhostInNames = "userhost-in-names",
+    // New ones go to the end: a client below version 302 learns only of those that fit into one line.
+    EventPlayback = "draft/event-playback",
+    Redaction = "draft/message-redaction",
+    Multiline = "draft/multiline",
+    Search = "soju.im/search",
+    /// Whom and what a person does not want to hear of, on all its clients.
+    Preferences = "chatroom.dev/preferences",
 }
 
 impl Capability {
@@ -75,13 +82,16 @@ impl Capability {
     /// any order, so a request for this one alone is accepted; see [`Capabilities::effective`].
     pub const fn requires(self) -> Capabilities {
         match self {
-            Self::LabeledResponse => Capabilities::EMPTY.with(Self::Batch),
+            Self::LabeledResponse | Self::Multiline | Self::Preferences => {
+                Capabilities::EMPTY.with(Self::Batch)
+            }
+            Self::Redaction => Capabilities::EMPTY.with(Self::MessageTags),
             Self::Resume => Capabilities::EMPTY.with(Self::Batch).with(Self::MessageTags),
             _ => Capabilities::EMPTY,
         }
     }
 
-    const fn bit(self) -> u32 {
+    const fn bit(self) -> u64 {
         1 << self as u8
     }
 }
@@ -94,7 +104,7 @@ impl fmt::Display for Capability {
 
 /// A set of capabilities.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Capabilities(u32);
+pub struct Capabilities(u64);
 
 impl Capabilities {
     pub const EMPTY: Self = Self(0);
@@ -106,7 +116,7 @@ impl Capabilities {
 
     /// The set for a number, without the bits that stand for no capability. The numbers change from one version
     /// to another, so use [`Self::names`] in anything that is stored.
-    pub const fn from_bits(bits: u32) -> Self {
+    pub const fn from_bits(bits: u64) -> Self {
         Self(bits & Self::all().0)
     }
 
@@ -270,7 +280,7 @@ mod tests {
             assert_eq!(Capability::from_name(capability.name()), Some(*capability));
         }
         assert_eq!(ALL.iter().count(), Capability::ALL.len());
-        assert_eq!(Capabilities::from_bits(u32::MAX), ALL);
+        assert_eq!(Capabilities::from_bits(u64::MAX), ALL);
         assert_eq!(Capability::from_name("Batch"), None);
     }
 

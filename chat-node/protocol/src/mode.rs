@@ -1,5 +1,5 @@
 //! The MODE command: parses the changes that clients request, and formats those that were made. The
-//! channel modes are those of `CHANMODES=beI,k,fl,CRimnst` and `PREFIX=(qaohv)~&@%+`.
+//! channel modes are those of `CHANMODES=beI,k,fl,CMRimnst` and `PREFIX=(qaohv)~&@%+`.
 
 use std::borrow::Cow;
 
@@ -87,6 +87,7 @@ letters! {
     /// Channel modes that are on or off.
     Flag {
         NoCtcp = 'C',
+        OnlyAccountsSpeak = 'M',
         AccountsOnly = 'R',
         InviteOnly = 'i',
         Moderated = 'm',
@@ -101,6 +102,8 @@ letters! {
     UserMode {
         Invisible = 'i',
         Bot = 'B',
+        /// Guests may not write to the user.
+        AccountsOnly = 'R',
         /// A server operator. Users can only remove it.
         Operator = 'o',
     }

@@ -21,6 +21,10 @@ impl<'a> Tags<'a> {
         Self { raw }
     }
 
+    pub const fn raw(&self) -> &'a str {
+        self.raw
+    }
+
     pub const fn is_empty(&self) -> bool {
         self.raw.is_empty()
     }

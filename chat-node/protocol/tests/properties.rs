@@ -211,7 +211,7 @@ proptest! {
     }
 
     #[test]
-    fn capability_lines_fit_their_capacity(bits in any::<u32>(), capacity in 40_usize..500, value in "[a-z]{0,8}") {
+    fn capability_lines_fit_their_capacity(bits in any::<u64>(), capacity in 40_usize..500, value in "[a-z]{0,8}") {
         let set = Capabilities::from_bits(bits);
         let words = || capability::words(set, CapVersion::V302, |_| Some(value.clone()));
         let lines = capability::lines(words(), CapVersion::V302, capacity);

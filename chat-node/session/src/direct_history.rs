@@ -10,7 +10,7 @@ use chat_state::{
         history::{Newest, Part},
     },
     directory::Account,
-    ids::{PersonId, Position, ShardId, UserId},
+    ids::{AccountNumber, PersonId, Position, ShardId, UserId},
 };
 
 use crate::replicas::Replicas;
@@ -105,6 +105,29 @@ impl Replicas {
             Who::Account(name) => self.directory().users_of_account(name),
             Who::Other(person) => person.guest().into_iter().collect(),
         }
+    }
+
+    /// Whether a message of this person is one of the user's own.
+    pub(crate) fn is_person_of(&self, user: UserId, person: PersonId) -> bool {
+        self.who(person) == self.who(PersonId::Guest(user))
+    }
+
+    /// The account that a person is today.
+    pub(crate) fn account_of_person(&self, person: PersonId) -> Option<AccountNumber> {
+        match self.who(person) {
+            Who::Account(name) => self.directory().account_number(name),
+            Who::Other(PersonId::Account(number)) => Some(number),
+            Who::Other(PersonId::Guest(_)) => None,
+        }
+    }
+
+    /// Whether history has a direct message from a user to a guest.
+    pub(crate) fn has_written_to(&self, user: UserId, guest: UserId) -> bool {
+        let (account, guest) = (self.directory().named_account_of(user), PersonId::Guest(guest));
+        let mut own = [PersonId::Guest(user)]
+            .into_iter()
+            .chain(account.map(|account| PersonId::Account(account.number)));
+        own.any(|own| self.channels().iter().any(|shard| shard.history_between(own, guest).has_author(own)))
     }
 
     fn histories_by_person(&self, user: UserId) -> BTreeMap<Who<'_>, DirectHistory<'_>> {

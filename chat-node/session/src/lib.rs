@@ -59,7 +59,7 @@ pub use types::{
 pub use worker::{
     StopReason, Worker,
     backlog::MemoryPressure,
-    history_job::{HistoryJob, ReadHistory},
+    history_job::{HistoryJob, ReadHistory, SearchJob, Searched},
     newcomers::Newcomers,
     passwords::{HashedPassword, PasswordJob, derived_salt, password_keys},
     token_job::{Person, TokenJob, VerifiedToken},

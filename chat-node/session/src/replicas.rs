@@ -7,6 +7,7 @@ use std::sync::Arc;
 use chat_protocol::{Folded, casemap};
 use chat_state::{
     channels::{Channel, ChannelShard},
+    command::Message,
     directory::{Directory, User},
     entry::{Entry, Proposal},
     ids::{
@@ -80,6 +81,11 @@ impl Replicas {
     /// The feature level that every channel shard has reached.
     pub(crate) fn level(&self) -> FeatureLevel {
         self.channels.iter().map(ChannelShard::level).min().unwrap_or_default()
+    }
+
+    /// Whether all shards have the feature level of multiline messages, redactions, search and preferences.
+    pub(crate) fn has_rich_messages(&self) -> bool {
+        self.level().min(self.directory.level()) >= Message::RICH_SINCE
     }
 
     pub(crate) fn position(&self, shard: ShardId) -> Position {

@@ -325,6 +325,7 @@ impl WorkerThread {
                 WorkerCommand::TokenVerified(verified) => self.core.token_verified(verified, now),
                 WorkerCommand::PasswordHashed(hashed) => self.core.password_hashed(hashed, now),
                 WorkerCommand::HistoryRead(read) => self.core.history_read(read, now),
+                WorkerCommand::Searched(searched) => self.core.searched(searched, now),
                 WorkerCommand::MemoryPressure(pressure) => {
                     self.core.set_memory_pressure(pressure);
                     self.next_tick_ms = self.next_tick_ms.min(now.monotonic_ms);
@@ -352,6 +353,9 @@ impl WorkerThread {
         }
         for job in self.core.take_history_jobs() {
             self.setup.history_reader.read(job, &self.inbox.reply_to);
+        }
+        for job in self.core.take_search_jobs() {
+            self.setup.history_reader.search(job, &self.inbox.reply_to);
         }
         for (shard, request) in self.core.take_requests() {
             self.latency.sent(shard, &request, self.turn_began);

@@ -56,6 +56,7 @@ pub(crate) enum WorkerCommand {
     PasswordHashed(HashedPassword),
     /// History was read for one of the worker's clients.
     HistoryRead(chat_session::ReadHistory),
+    Searched(chat_session::Searched),
     MemoryPressure(chat_session::MemoryPressure),
     /// The configuration file has changed.
     Reconfigure(Arc<contract::config::NodeConfig>),

@@ -6,6 +6,7 @@ mod credentials;
 mod message;
 mod modes;
 mod nested;
+mod preference;
 mod provider;
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -16,8 +17,9 @@ pub use self::{
     accounts::{EndedAccount, Entrant, Invitee, NamedAccount, Period},
     channel::{AccountId, ChannelCommand, Target},
     credentials::{Credentials, Fingerprint, HostKey, Identity, IdentityHash, PasswordKeys, Proof, SignedIn},
-    message::{Attribution, Message, MessageKind},
+    message::{Attribution, MAX_REACTION_BYTES, Message, MessageKind, reaction_bytes},
     modes::{ChannelFlag, FloodLimit, ListKind, MemberPrefix, ModeChange},
+    preference::Preference,
     provider::{Attestation, AttestedPerson, Fact, NameSource, ProviderCommand},
 };
 use crate::{
@@ -56,6 +58,7 @@ impl Command {
             | Self::Channel(ChannelCommand::ShedHistory { .. }) => return deletions::SINCE,
             Self::Common(CommonCommand::SetReplayBudget(_)) => return ReplayBudget::SINCE,
             Self::Common(_) => true,
+            Self::Directory(DirectoryCommand::SetPreference { .. }) => return Preference::SINCE,
             Self::Directory(
                 DirectoryCommand::ForgetAccount { .. } | DirectoryCommand::AnnounceAway { .. },
             ) => {
@@ -346,6 +349,11 @@ pub enum DirectoryCommand {
     /// Marks a user as away whose remaining sessions are.
     AnnounceAway {
         user: UserId,
+    },
+    /// Adds a preference of the origin's person, or removes it.
+    SetPreference {
+        preference: Preference,
+        is_set: bool,
     },
 }
 

@@ -164,7 +164,7 @@ pub enum EventKind {
         #[serde(deserialize_with = "crate::shared_text::deserialize")]
         name: Arc<str>,
         message: Arc<Message>,
-        /// Number in its conversation, 1..n; 0 for TAGMSG and STATUSMSG, which are not in any
+        /// Number in its conversation, 1..n; 0 for STATUSMSG and most TAGMSG, which are not in any
         /// history.
         number: u64,
         session: SessionId,
@@ -279,6 +279,10 @@ pub enum EventKind {
         channels: Vec<ChannelId>,
         readers: Vec<(PersonId, Arc<str>)>,
     },
+
+    // Directory.
+    /// Those of the actor's person.
+    PreferencesChanged,
 }
 
 impl Event {

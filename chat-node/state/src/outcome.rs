@@ -104,4 +104,7 @@ pub enum Refusal {
     DuplicateWindow,
     /// The id was already used for another message.
     IdReused,
+
+    /// The message to delete is not in history any more.
+    NoSuchMessage,
 }

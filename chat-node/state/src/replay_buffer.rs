@@ -346,12 +346,20 @@ impl ReplayBuffer {
     pub(crate) fn erase(&mut self, is_erased: impl Fn(&Event) -> bool) {
         let found = self.after(Position(0)).filter(|event| is_erased(event));
         for position in found.map(|event| event.position).collect::<Vec<_>>() {
-            let slot = self.slot_after(position) - 1;
-            let event = &mut Arc::make_mut(&mut self.blocks[slot / BLOCK]).events[slot % BLOCK];
-            let blank = Event { actor: None, kind: EventKind::Erased, ..**event };
-            self.bytes = self.bytes - weight(event) + weight(&blank);
-            *event = Arc::new(blank);
+            self.erase_at(position);
         }
+    }
+
+    /// The same for the event at this position, if it is still here.
+    pub(crate) fn erase_at(&mut self, position: Position) {
+        if self.get(position).is_none() {
+            return;
+        }
+        let slot = self.slot_after(position) - 1;
+        let event = &mut Arc::make_mut(&mut self.blocks[slot / BLOCK]).events[slot % BLOCK];
+        let blank = Event { actor: None, kind: EventKind::Erased, ..**event };
+        self.bytes = self.bytes - weight(event) + weight(&blank);
+        *event = Arc::new(blank);
     }
 
     /// Position of the oldest event; in an empty buffer, of the next event.

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use chat_state::{
+    channels::history::{self, ConversationKey},
     command::{
         AccountId, AttachSession, Attestation, AttestedPerson, Attribution, ChannelCommand, ChannelFlag,
         Command, CommonCommand, Credentials, DirectoryCommand, EndedAccount, Entrant, Fact, Fingerprint,
         FloodLimit, HostKey, Identity, IdentityHash, Invitee, ListKind, MemberPrefix, Message, MessageKind,
-        ModeChange, NameSource, NamedAccount, OpenSession, PasswordKeys, Period, Proof, ProviderCommand,
-        SignedIn, Target, TokenHash, UserModes,
+        ModeChange, NameSource, NamedAccount, OpenSession, PasswordKeys, Period, Preference, Proof,
+        ProviderCommand, SignedIn, Target, TokenHash, UserModes,
     },
     deletions::{Deletion, GracePeriod, Subject},
     entry::{Entry, Origin, Proposal, Stamp},
@@ -40,6 +41,17 @@ pub(crate) fn message() -> Arc<Message> {
         id: Some(300),
         attribution: None,
     })
+}
+
+fn redaction() -> ChannelCommand {
+    let stamp =
+        history::Stamp { at: Position(1), number: 2, time_ms: 3, author: Some(PersonId::Account(ACCOUNT)) };
+    ChannelCommand::Redact {
+        original: Box::new((ConversationKey::Channel(CHANNEL), stamp)),
+        is_own: true,
+        target: Target::Channel { channel: CHANNEL, at_least: None },
+        message: message(),
+    }
 }
 
 /// The commands of the first release.
@@ -181,6 +193,7 @@ fn directory() -> Vec<DirectoryCommand> {
         DirectoryCommand::Provider(ProviderCommand::EndServerOperator { user: UserId(1) }),
         DirectoryCommand::ForgetAccount { account: ACCOUNT },
         DirectoryCommand::AnnounceAway { user: UserId(1) },
+        DirectoryCommand::SetPreference { preference: Preference::AccountsOnly, is_set: true },
     ]
 }
 
@@ -325,6 +338,7 @@ fn channels() -> Vec<ChannelCommand> {
             },
         },
         ChannelCommand::Unlist { account: ACCOUNT, name: "#lounge".into() },
+        redaction(),
     ]
 }
 
@@ -391,7 +405,12 @@ pub(crate) fn add(list: &mut List) {
         "target",
         vec![Target::Channel { channel: CHANNEL, at_least: None }, Target::User { user: UserId(5) }],
     );
-    list.variants("message-kind", vec![MessageKind::Privmsg, MessageKind::Notice, MessageKind::Tagmsg]);
+    list.variants(
+        "message-kind",
+        vec![MessageKind::Privmsg, MessageKind::Notice, MessageKind::Tagmsg, MessageKind::Redact],
+    );
+    let (silence, mute) = (Preference::Silence("~a:bob".into()), Preference::Mute("#lounge".into()));
+    list.variants("preference", vec![Preference::AccountsOnly, Preference::Accept(UserId(5)), silence, mute]);
     list.variants(
         "member-prefix",
         vec![
@@ -414,6 +433,7 @@ pub(crate) fn add(list: &mut List) {
             ChannelFlag::OpTopic,
             ChannelFlag::NoCtcp,
             ChannelFlag::AccountsOnly,
+            ChannelFlag::OnlyAccountsSpeak,
         ],
     );
     list.variants("list", vec![ListKind::Ban, ListKind::Exception, ListKind::Invitation]);

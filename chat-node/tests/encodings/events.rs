@@ -96,6 +96,7 @@ fn kinds() -> Vec<EventKind> {
             channels: vec![channel],
             readers: vec![(PersonId::Account(ACCOUNT), "bob".into())],
         },
+        EventKind::PreferencesChanged,
     ]
 }
 

@@ -2,16 +2,18 @@
 //! wrote to each other.
 
 use crate::{
-    client::Client,
+    client::{Client, tag},
     node::{Node, Signal, until},
     room::Room,
     store,
 };
 
-const CAPABILITIES: &str = "message-tags batch server-time echo-message draft/chathistory draft/read-marker";
+const CAPABILITIES: &str = "message-tags batch server-time echo-message draft/chathistory draft/read-marker \
+    draft/multiline draft/message-redaction draft/event-playback soju.im/search chatroom.dev/preferences";
 
 /// Two people register, one of them a channel, and write to each other. Then they leave.
 pub(crate) fn found(node: &Node) {
+    until("the room reaches its feature level", || node.status().feature_level >= 5);
     let [mut ada, mut bea] = ["ada", "bea"].map(|nick| {
         let mut client = Client::tcp(node).register(nick, CAPABILITIES);
         client.send("REGISTER * * correct-horse");
@@ -27,6 +29,12 @@ pub(crate) fn found(node: &Node) {
     ada.wait(" TOPIC #club :For members");
     ada.send("PRIVMSG #club :welcome");
     ada.wait(" PRIVMSG #club :welcome");
+    ada.send("PRIVMSG #club :a mistake");
+    let mistake = tag(&ada.wait(" :a mistake"), "msgid").expect("a msgid").to_owned();
+    ada.send(&format!("@+reply={mistake};+draft/react=👍 TAGMSG #club\r\nREDACT #club {mistake}"));
+    ada.send("BATCH +b draft/multiline #club\r\n@batch=b PRIVMSG #club :a trace\r\n@batch=b PRIVMSG #club :  at main");
+    ada.send("BATCH -b\r\nMODE #club +M\r\nMODE ada +R\r\nSILENCE +troll\r\nMUTE +#noise");
+    ada.wait(" MUTE +#noise");
     ada.send("PRIVMSG bea :between us");
     bea.wait(" PRIVMSG bea :between us");
     ada.send("MARKREAD #club timestamp=2026-01-01T00:00:00.000Z");
@@ -48,14 +56,26 @@ pub(crate) fn is_whole(node: &Node) {
     ada.send("PASS ada:correct-horse");
     ada.send("NICK ada\r\nUSER test 0 * :A test\r\nCAP END");
     ada.wait(" 001 ada ");
+    for preference in ["MODE +R", "SILENCE troll!*@*", "MUTE #noise"] {
+        ada.wait(&format!(" PREFERENCE {preference}"));
+    }
     ada.send("JOIN #club");
     ada.wait(" 332 ada #club :For members");
     ada.wait(" MODE #club +q ada");
     ada.send("MODE #club");
     let modes = ada.wait(" 324 ada #club ");
-    assert!(modes.contains('m'), "the channel's modes are {modes}");
+    assert!(modes.contains('m') && modes.contains('M'), "the channel's modes are {modes}");
     ada.send("CHATHISTORY LATEST #club * 10");
     ada.wait(" PRIVMSG #club :welcome");
+    for next in ["+draft/react=👍", " REDACT #club ", " draft/multiline #club", " :a trace", " :  at main"]
+    {
+        let line = ada.wait(" :ada!");
+        assert!(line.contains(next), "expected {next} in history, got {line}");
+    }
+    ada.send("SEARCH text=a");
+    ada.wait(" soju.im/search");
+    let found = ada.read_until("the end of the search", |line| line.ends_with("BATCH -history")).concat();
+    assert!(found.contains("a trace") && !found.contains("a mistake"), "{found}");
     ada.send("CHATHISTORY LATEST bea * 10");
     ada.wait(" PRIVMSG bea :between us");
     ada.send("MARKREAD #club");

@@ -196,6 +196,39 @@ fn people_and_bots_return_after_a_crash() {
     talk(&mut early, &mut programs.irssi, dir.path(), 2);
 }
 
+#[test]
+fn people_with_terminal_clients_follow_a_modern_conversation() {
+    let (dir, node) = (temp_dir(), Node::temporary());
+    register_accounts(&node);
+    let mut witness = witness(&node);
+    let mut programs = Programs::start(dir.path(), node.irc.port());
+    talk(&mut witness, &mut programs.irssi, dir.path(), 1);
+    witness.send("CAP REQ :batch message-tags echo-message draft/multiline draft/message-redaction");
+    witness.send("@+typing=active TAGMSG #lounge\r\nBATCH +b draft/multiline #lounge");
+    witness.send("@batch=b PRIVMSG #lounge :Traceback\r\n@batch=b PRIVMSG #lounge :\r\n@batch=b PRIVMSG #lounge :  in main\r\nBATCH -b");
+    let trace = tag(&witness.wait(" draft/multiline #lounge"), "msgid").expect("a msgid").to_owned();
+    witness.send(&format!("@+reply={trace};+draft/react=👀 TAGMSG #lounge"));
+    witness.send(&format!("@+reply={trace} PRIVMSG #lounge :wrong channel\r\nREDACT #lounge {trace}"));
+    for log in ["irssi/log", "weechat/log"].map(|log| dir.path().join(log)) {
+        for text in
+            ["Traceback", "  in main", "wrong channel", "(deleted their own message from a moment ago)"]
+        {
+            until(&format!("{} has {text}", log.display()), || count(&log, &[text]) == 1);
+        }
+        for raw in ["BATCH", "TAGMSG", "REDACT"] {
+            assert_eq!(count(&log, &[raw]), 0, "{} shows {raw}", log.display());
+        }
+    }
+    type_in(&mut programs.irssi, "/mode ann +R");
+    tell_weechat(&dir.path().join("weechat"), "/quote -server chat SILENCE +witness");
+    for (nick, numeric) in [("ann", " 486 "), ("ben", " 531 ")] {
+        until(&format!("{nick} is left in peace"), || {
+            witness.send(&format!("PRIVMSG {nick} :hello"));
+            witness.wait_any(&[numeric, &format!("PRIVMSG {nick} :hello")]).contains(numeric)
+        });
+    }
+}
+
 /// The node of the programs is killed, and the Service leads them to the other one.
 fn return_to_another_node(one: Node, other: &Node) {
     let dir = temp_dir();

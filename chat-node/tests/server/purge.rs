@@ -1,11 +1,11 @@
-//! Erased and expired text leaves every disk and store, although nobody writes. The nodes' day has twelve seconds.
+//! Erased, redacted and expired text leaves every disk and store, although nobody writes. The nodes' day has twelve seconds.
 
 use std::{fs, path::Path, process::Command};
 
 use tempfile::TempDir;
 
 use crate::{
-    client::Client,
+    client::{Client, tag},
     node::{NO_RATE_LIMIT, Node, Starting, program, temp_dir, until},
     room::{Room, config_with},
     store::{RoomOn, Store, on_every_store},
@@ -21,6 +21,7 @@ const EXPIRING: &str = "resumeWindow: 10s\nchat: {history: {maxAge: 10s}}\n";
 on_every_store! {
     erased_text_leaves_a_store
     expired_text_leaves_a_store
+    redacted_text_leaves_a_store
 }
 
 /// A node, and the values in which its room is stored.
@@ -36,20 +37,23 @@ impl Stored<'_> {
 
     fn member(&self, nick: &str) -> Client {
         until("the room has segments", || self.node.status().feature_level >= 5);
-        let mut client = Client::tcp(self.node).register(nick, "echo-message batch draft/chathistory");
+        let mut client =
+            Client::tcp(self.node).register(nick, "echo-message batch message-tags draft/chathistory");
         client.join("#lounge");
         client
     }
 
-    /// Returns when segments have the text, in a channel and in a direct message.
-    fn write(&self, client: &mut Client, to: &str) {
-        for target in ["#lounge", to] {
+    /// Returns when segments have the text, in a channel and in a direct message: the target and msgid of each.
+    fn write(&self, client: &mut Client, to: &str) -> [String; 2] {
+        let written = ["#lounge", to].map(|target| {
             let before = self.node.metric("chat_history_stored_bytes");
             client.send(&format!("PRIVMSG {target} :{REMOVED}"));
-            client.wait(&format!("PRIVMSG {target} :{REMOVED}"));
+            let echo = client.wait(&format!("PRIVMSG {target} :{REMOVED}"));
             until("it is in a segment", || self.node.metric("chat_history_stored_bytes") > before);
-        }
+            format!("{target} {}", tag(&echo, "msgid").expect("a msgid"))
+        });
         until("the search finds it", || self.has(REMOVED));
+        written
     }
 
     fn wait_until_purged(&self) {
@@ -66,6 +70,19 @@ impl Stored<'_> {
         bob.wait(KEPT);
         ann.send("NICKSERV DROP ann EVERYTHING");
         ann.wait("is deleted");
+        self.wait_until_purged();
+        assert_eq!(self.member("cyd").history("#lounge"), [KEPT]);
+    }
+
+    fn redact(&self) {
+        let (mut ann, mut bob) = (self.member("ann"), self.member("bob"));
+        let written = self.write(&mut ann, "bob");
+        bob.send(&format!("PRIVMSG #lounge :{KEPT}"));
+        bob.wait(KEPT);
+        for message in written {
+            ann.send(&format!("REDACT {message}"));
+            bob.wait("(deleted their own message");
+        }
         self.wait_until_purged();
         assert_eq!(self.member("cyd").history("#lounge"), [KEPT]);
     }
@@ -128,6 +145,15 @@ fn erased_text_leaves_a_store<S: Store>() {
 
 fn expired_text_leaves_a_store<S: Store>() {
     in_store::<S>(EXPIRING, |stored| stored.expire());
+}
+
+fn redacted_text_leaves_a_store<S: Store>() {
+    in_store::<S>(ERASING, |stored| stored.redact());
+}
+
+#[test]
+fn redacted_text_leaves_the_disks_of_all_members() {
+    on_three_disks(ERASING, |stored| stored.redact());
 }
 
 #[test]

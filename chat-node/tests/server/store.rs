@@ -61,6 +61,7 @@ on_every_store! {
     a_store_restart_loses_nothing_and_keeps_connections
     a_node_that_starts_before_its_store_waits_for_it
     a_new_node_replays_history
+    a_burst_of_the_largest_messages_is_stored_and_found
     a_nick_is_released_after_its_node_died
     a_node_declared_dead_exits_and_its_clients_resume_elsewhere
     a_drained_node_exits_at_once_and_clients_resume_elsewhere
@@ -124,6 +125,29 @@ pub(crate) fn resume(node: &Node, token: &str, seen: &[&str]) -> Client {
     client.send(&format!("RESUME {token} {seen}"));
     client.send("CAP END");
     client
+}
+
+/// Together they are larger than a store takes in one request.
+fn a_burst_of_the_largest_messages_is_stored_and_found<S: Store>() {
+    const MESSAGES: usize = 80;
+    let mut room = RoomOn::<S>::new();
+    let node = room.node();
+    until("the room reaches its feature level", || node.status().feature_level >= 5);
+    let mut ann = Client::tcp(&node).register("ann", "batch draft/multiline");
+    ann.join("#lounge");
+    let message = |n: usize| {
+        let line = format!("@batch=b PRIVMSG #lounge :{:x<400}\r\n", format!("trace{n:02}-"));
+        format!("BATCH +b draft/multiline #lounge\r\n{}BATCH -b\r\n", line.repeat(40))
+    };
+    ann.send(&format!("{}PING stored", (0..MESSAGES).map(message).collect::<String>()));
+    ann.wait(":stored");
+    let mut bob = Client::tcp(&room.node()).register("bob", "");
+    bob.join("#lounge");
+    for n in [0, MESSAGES / 2, MESSAGES - 1] {
+        bob.send(&format!("SEARCH text=trace{n:02}\r\nPING found"));
+        let lines = bob.read_until("the results", |line| line.ends_with(":found"));
+        assert_eq!(lines.iter().filter(|line| line.contains(&format!(" :trace{n:02}-x"))).count(), 40);
+    }
 }
 
 fn clients_on_two_nodes_share_one_room<S: Store>() {

@@ -350,8 +350,8 @@ fn clients_are_offered_sts() {
     let port = fixture.node.address("ircs").port();
     let offered = |mut client: Client, version: &str| {
         client.send(&format!("CAP LS{version}"));
-        let line = client.wait(" LS ");
-        line.split([' ', ':']).find(|word| word.starts_with("sts")).map(str::to_owned)
+        let lines = client.read_until("the last line of CAP LS", |line| line.contains(" LS :")).join(" ");
+        lines.split([' ', ':']).find(|word| word.starts_with("sts")).map(str::to_owned)
     };
     assert_eq!(offered(Client::tcp(&fixture.node), " 302"), Some(format!("sts=port={port}")));
     assert_eq!(

@@ -9,6 +9,7 @@ use chat_protocol::{
     list::ListRequest,
     mask,
     mode::{self, ChannelModeItem, Shown},
+    search,
     tags::{escape_into, unescape},
     who::WhoRequest,
     wire_sizes::{BODY_TEXT_BYTES, CLIENT_LINE_BYTES, MASK_BYTES, TAGS_BYTES},
@@ -28,6 +29,7 @@ pub(crate) fn lines(input: &[u8]) {
         let Ok(line) = Line::parse(bytes) else { continue };
         let _ = (line.label(), chathistory::parse(&line.params, 100), WhoRequest::parse(&line.params));
         for param in line.params.as_slice() {
+            let _ = search::parse(param);
             let _ = ListRequest::parse(Some(param));
             let _ = capability::request(param, Capabilities::EMPTY, Capabilities::all(), CapVersion::V302);
             round_trip::<MsgId>(param);

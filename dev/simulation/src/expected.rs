@@ -266,7 +266,7 @@ impl Walk<'_> {
         let verb = match message.kind {
             MessageKind::Privmsg => "PRIVMSG",
             MessageKind::Notice => "NOTICE",
-            MessageKind::Tagmsg => return,
+            MessageKind::Tagmsg | MessageKind::Redact => return,
         };
         let shown = match target {
             Target::Channel { channel, at_least } => self

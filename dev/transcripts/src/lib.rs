@@ -28,6 +28,7 @@
 //! | `@wait <seconds>` | advances the time |
 //! | `@hold directory` `@hold channels` | pauses these logs |
 //! | `@release directory` `@release channels` | resumes these logs |
+//! | `@hold searches` `@release searches` | the same for searches |
 //! | `@lineage <number>` | continues the log of every shard under that lineage |
 //! | `@repeat` | commits every entry twice from now on |
 //! | `@refuse <reason>` | refuses the requests that wait in paused logs |

@@ -85,9 +85,11 @@ fn a_learner_frees_its_disk_and_shows_every_page_while_one_voter_has_it() {
     assert!(2 * files[0] < files[1], "{files:?}");
     assert_every_page(&team, &learner);
     lose_chunks(&voters[0]);
+    assert_eq!(team.search(&learner, "text=ann 00"), Ok(team.said_with(&["ann", "00"])));
     assert_eq!(team.all(&learner), Ok(team.expected()));
     lose_chunks(&voters[1]);
     assert!(matches!(team.all(&learner), Err(HistoryError::Replica { .. })));
+    assert!(matches!(team.search(&learner, "text=00001"), Err(HistoryError::Replica { .. })));
     assert!(team.page(&learner, team.channels[0], Page::Latest(None), 1).is_ok(), "the newest are its own");
     assert!(learner.store.damaged(SHARD).is_empty());
 }

@@ -24,7 +24,8 @@ pub(crate) fn set_declared_modes(worker: &Worker, shard: &ChannelShard, job_requ
     for (name, DeclaredModes { letters, key, flood }) in &worker.config.channel_modes {
         let Some(channel) = shard.channel_by_name(name) else { continue };
         let flags = letters.chars().filter_map(Flag::from_letter).map(channel_flag);
-        let missing: Vec<ChannelFlag> = flags.filter(|flag| !channel.has(*flag)).collect();
+        let missing: Vec<ChannelFlag> =
+            flags.filter(|flag| flag.since() <= shard.level() && !channel.has(*flag)).collect();
         let key = key.clone().filter(|key| channel.key.as_ref() != Some(key));
         let flood = flood.filter(|limit| shard.flood_limit(channel.id) != Some(*limit));
         if !missing.is_empty() || key.is_some() || flood.is_some() {

@@ -6,12 +6,12 @@
 //! so that the client can ask by time instead of mistaking an empty reply for the end.
 
 use chat_protocol::{
-    Line,
+    Capability, Line, MsgId,
     chathistory::{self, HistoryRequest, Selector},
     name,
 };
 use chat_state::{
-    channels::history::{Anchor, Page, Part, Query},
+    channels::history::{Anchor, Events, Page, Part, Query},
     ids::{Position, ShardId, UserId},
 };
 
@@ -28,9 +28,9 @@ use crate::{
 const SEARCHED_FOR_PLAYBACK: usize = 3 * PLAYED_BACK;
 
 /// The conversation whose history is requested, as far as the user may read it.
-struct Buffer<'a> {
-    name: &'a str,
-    parts: Vec<Part<'a>>,
+pub(super) struct Buffer<'a> {
+    pub(super) name: &'a str,
+    pub(super) parts: Vec<Part<'a>>,
     /// The shards in which its next messages will be.
     streams: Vec<ShardId>,
 }
@@ -59,7 +59,14 @@ impl Request<'_> {
         match self.worker.replicas.page(&buffer, &request) {
             Ok((page, limit, keep)) => {
                 let (name, context) = (buffer.name.to_owned(), [subcommand, target].map(str::to_owned));
-                let query = self.worker.replicas.query(buffer.parts, page, limit as usize);
+                let has = |capability| {
+                    self.connection().has(Capability::EventPlayback) && self.connection().has(capability)
+                };
+                let events = Events {
+                    reactions: has(Capability::MessageTags),
+                    redactions: has(Capability::Redaction),
+                };
+                let query = self.worker.replicas.query(buffer.parts, page, limit as usize).with(events);
                 self.read_history(vec![query], HistoryReply::Page { name, keep, context });
             }
             Err(Selector::Message(msgid)) => {
@@ -124,7 +131,7 @@ impl Worker {
 impl Replicas {
     /// The buffer for a target: a channel that the user is in, another user who is online, or one who
     /// has left after a conversation with this user.
-    fn buffer(&self, user: UserId, target: &str) -> Option<Buffer<'_>> {
+    pub(super) fn buffer(&self, user: UserId, target: &str) -> Option<Buffer<'_>> {
         if !name::names_channel(target) {
             let (name, history) = self.direct_history(user, target)?;
             let users = [user].into_iter().chain(self.addressee(target).map(|(peer, _)| peer));
@@ -145,9 +152,26 @@ impl Replicas {
         now_ms.max(self.directory().time_ms()).max(last_ms.unwrap_or(0))
     }
 
-    fn query<'a>(&self, parts: impl IntoIterator<Item = Part<'a>>, page: Page, limit: usize) -> Query {
-        let most = self.channels().iter().map(|shard| shard.history_limits().max_messages).max();
-        Query::new(parts, page, limit, most.unwrap_or_default())
+    /// For texts only.
+    pub(super) fn query<'a>(
+        &self,
+        parts: impl IntoIterator<Item = Part<'a>>,
+        page: Page,
+        limit: usize,
+    ) -> Query {
+        Query::new(parts, page, limit, self.max_messages()).with(Events::NONE)
+    }
+
+    pub(super) fn max_messages(&self) -> u32 {
+        self.channels().iter().map(|shard| shard.history_limits().max_messages).max().unwrap_or_default()
+    }
+
+    /// The shard and position of a msgid that this log has given.
+    pub(super) fn place_of(&self, msgid: MsgId) -> Option<(ShardId, Position)> {
+        let shard = self.channels().get(usize::try_from(msgid.stream.shard).ok()?.checked_sub(1)?)?;
+        let position = Position(msgid.position);
+        let is_known = position <= shard.position() && shard.lineage_at(position).0 == msgid.stream.lineage;
+        is_known.then_some((shard.shard(), position))
     }
 
     /// Returns the page with its limit, or the selector that has no position in this conversation.
@@ -173,18 +197,14 @@ impl Replicas {
             Selector::Time(time) => return Some(Anchor::Time(time.0)),
             Selector::Message(msgid) => msgid,
         };
-        let source = ShardId(u16::try_from(at.stream.shard).ok()?);
-        let has_source = |part: &Part<'_>| part.source() == source;
-        if !buffer.streams.contains(&source) && !buffer.parts.iter().any(has_source) {
-            return None;
-        }
-        let (shard, position) = (self.shard(source), Position(at.position));
-        let known = position <= shard.position() && shard.lineage_at(position).0 == at.stream.lineage;
-        known.then_some(Anchor::Message { source, position })
+        let (source, position) = self.place_of(at)?;
+        let is_its =
+            buffer.streams.contains(&source) || buffer.parts.iter().any(|part| part.source() == source);
+        is_its.then_some(Anchor::Message { source, position })
     }
 
     /// The user's channels by name, with their history as far as the user may read it.
-    fn channel_histories(&self, user: UserId) -> impl Iterator<Item = (&str, Part<'_>)> {
+    pub(super) fn channel_histories(&self, user: UserId) -> impl Iterator<Item = (&str, Part<'_>)> {
         self.channels_of(user).filter_map(move |id| {
             let shard = self.shard(id.shard);
             Some((&*shard.channel(id)?.name, shard.history_for(id, user)?))

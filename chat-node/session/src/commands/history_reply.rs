@@ -1,11 +1,11 @@
 //! Sends messages of history: at once if they are in memory, else when a job has read them.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range};
 
-use chat_protocol::{Capability, LineWriter, Source, UnixMillis};
+use chat_protocol::{Capability, LineWriter, Source, UnixMillis, wire_sizes::BODY_BYTES};
 use chat_state::{
     channels::history::{Query, Record},
-    command::Target,
+    command::{MessageKind, Target},
     event::EventKind,
     ids::UserId,
 };
@@ -15,7 +15,7 @@ use crate::{
         pending::Asker,
         reading::{HistoryReply, Keep, Reading},
     },
-    lines::{RecipientTags, historical_body, label::LabelTag, msgid},
+    lines::{Body, RecipientTags, label::LabelTag, msgid},
     request::Request,
     types::{Flow, Now},
     worker::{
@@ -26,6 +26,18 @@ use crate::{
 
 /// Reference tag of the batch. A reply is written as a whole, so there is only one batch at a time.
 const BATCH: &str = "history";
+
+/// Tag of a batch that has fewer messages than there are.
+const MORE_TAG: &str = "chatroom.dev/more";
+
+pub(super) const NO_SPACE: &str = "Too much output is already waiting for you, please try again";
+
+/// The lines of some messages of a reply.
+pub(super) struct Lines {
+    pub(super) bytes: Vec<u8>,
+    /// The messages that have fit into the output.
+    pub(super) shown: Range<usize>,
+}
 
 /// Messages of each conversation that a returning client is sent unasked.
 pub(super) const PLAYED_BACK: usize = 100;
@@ -81,12 +93,14 @@ impl<Who> Request<'_, Who> {
     fn send_history(&mut self, reply: HistoryReply, found: Vec<Found>) {
         match reply {
             HistoryReply::Page { name, keep, context } => {
-                let too_long = || "Too much output is already waiting for you, please try again".to_owned();
                 let records = found.into_iter().next().unwrap_or(Ok(Vec::new()));
-                match records
-                    .and_then(|records| self.history_lines(&name, &records, keep).ok_or_else(too_long))
-                {
-                    Ok(lines) => self.history_batch("chathistory", Some(&name), &lines),
+                let page = |records: Vec<Record>| {
+                    let named: Vec<_> = records.iter().map(|record| (&*name, record)).collect();
+                    let lines = self.history_lines(&named, keep, false).ok_or_else(|| NO_SPACE.to_owned())?;
+                    Ok(((lines.shown.len() < records.len()).then_some(""), lines.bytes))
+                };
+                match records.and_then(page) {
+                    Ok((more, lines)) => self.history_batch("chathistory", Some(&name), more, &lines),
                     Err(text) => {
                         self.fail("CHATHISTORY", "MESSAGE_ERROR", &[&context[0], &context[1]], &text);
                     }
@@ -103,6 +117,7 @@ impl<Who> Request<'_, Who> {
                 }
                 self.send_targets(known, (from_ms, to_ms), limit);
             }
+            HistoryReply::Original => self.connection_mut().original = found.into_iter().next().map(Box::new),
             HistoryReply::Playback { names, recipient } => {
                 for (name, found) in names.iter().zip(found) {
                     match found {
@@ -137,7 +152,7 @@ impl<Who> Request<'_, Who> {
                 .param(&UnixMillis(at_ms).to_string())
                 .finish();
         }
-        self.history_batch("draft/chathistory-targets", None, &lines);
+        self.history_batch("draft/chathistory-targets", None, None, &lines);
     }
 
     fn send_missed(&mut self, name: &str, mut records: Vec<Record>, recipient: UserId) {
@@ -147,49 +162,79 @@ impl<Who> Request<'_, Who> {
             _ => true,
         });
         let newest = &records[records.len().saturating_sub(PLAYED_BACK)..];
-        if let Some(lines) = self.history_lines(name, newest, Keep::Newest).filter(|lines| !lines.is_empty())
+        let named: Vec<_> = newest.iter().map(|record| (name, record)).collect();
+        if let Some(lines) =
+            self.history_lines(&named, Keep::Newest, false).filter(|lines| !lines.bytes.is_empty())
         {
-            self.history_batch("chathistory", Some(name), &lines);
+            self.history_batch("chathistory", Some(name), None, &lines.bytes);
         }
     }
 
-    /// The lines that fit into the output, or `None` if not even one does.
-    fn history_lines(&self, name: &str, records: &[Record], keep: Keep) -> Option<Vec<u8>> {
-        let connection = self.connection();
-        let tag = LabelTag { key: "batch", value: BATCH.to_owned() };
-        let tag = connection.has(Capability::Batch).then_some(&tag);
-        let mut lines: VecDeque<Vec<u8>> = records
-            .iter()
-            .filter_map(|record| {
-                let EventKind::Message { target, message, .. } = &record.event.kind else { return None };
-                let shown = match target {
-                    Target::User { .. } => &message.to_nick,
-                    Target::Channel { .. } => name,
-                };
-                let body = historical_body(&record.event, shown)?;
-                let lineage = self.worker.replicas.shard(record.source).lineage_at(record.event.position);
-                let msgid = msgid(record.source, lineage, record.event.position);
-                let meta = self.worker.replicas.meta_with(&record.event, msgid);
-                Some(body.line(meta, connection.variant, RecipientTags { tag, id: None }))
-            })
-            .collect();
-        let (found, capacity) = (lines.len(), self.reply_capacity());
-        let mut bytes: usize = lines.iter().map(Vec::len).sum();
-        while bytes > capacity {
-            let newest = match keep {
-                Keep::Oldest => true,
-                Keep::Newest => false,
-                Keep::Middle => lines.len().is_multiple_of(2),
-            };
-            let gone = if newest { lines.pop_back() } else { lines.pop_front() };
-            bytes -= gone.map_or(bytes, |line| line.len());
+    /// The lines that fit into the output, or `None` if not even one message does. Each comes with the name of its
+    /// conversation; with `names_people`, a direct message says that name.
+    pub(super) fn history_lines(
+        &self,
+        records: &[(&str, &Record)],
+        keep: Keep,
+        names_people: bool,
+    ) -> Option<Lines> {
+        let first = match keep {
+            Keep::Oldest => 0,
+            Keep::Newest => records.len(),
+            Keep::Middle => records.len() / 2,
+        };
+        let (mut shown, mut lines, mut capacity) = (first..first, VecDeque::new(), self.reply_capacity());
+        while shown.len() < records.len() {
+            let is_later = shown.start == 0 || (shown.end < records.len() && shown.len().is_multiple_of(2));
+            let (name, record) = records[if is_later { shown.end } else { shown.start - 1 }];
+            let line = self.history_line(name, record, names_people);
+            let Some(left) = capacity.checked_sub(line.len()) else { break };
+            capacity = left;
+            if is_later {
+                lines.push_back(line);
+                shown.end += 1;
+            } else {
+                lines.push_front(line);
+                shown.start -= 1;
+            }
         }
-        (found == 0 || !lines.is_empty()).then(|| lines.into_iter().flatten().collect())
+        (records.is_empty() || !shown.is_empty())
+            .then(|| Lines { bytes: lines.make_contiguous().concat(), shown })
+    }
+
+    fn history_line(&self, name: &str, record: &Record, names_people: bool) -> Vec<u8> {
+        let Some((target, message)) = record.message() else { return Vec::new() };
+        let (connection, replicas, position) =
+            (self.connection(), &self.worker.replicas, record.event.position);
+        let (target, conversation) = match target {
+            Target::User { .. } => (&*message.to_nick, names_people.then_some(name)),
+            Target::Channel { .. } => (name, None),
+        };
+        let (text, tags) = match message.kind {
+            // Nobody could delete the reason.
+            MessageKind::Redact => ("", message.tags.clone()),
+            _ => (&*message.text, without_typing(&message.tags)),
+        };
+        let body = Body::Message { prefix: &message.prefix, kind: message.kind, target, text, tags: &tags };
+        let msgid = msgid(record.source, replicas.shard(record.source).lineage_at(position), position);
+        let tag =
+            connection.has(Capability::Batch).then(|| LabelTag { key: "batch", value: BATCH.to_owned() });
+        let recipient = RecipientTags { tag: tag.as_ref(), id: None, conversation };
+        let mut line = Vec::with_capacity(BODY_BYTES);
+        body.write(replicas.meta_with(&record.event, msgid), connection.variant, recipient, &mut line);
+        line
     }
 
     /// Sends lines that carry the batch tag, enclosed in their batch. For a client without batches
-    /// the lines have no tag.
-    fn history_batch(&mut self, kind: &str, target: Option<&str>, lines: &[u8]) {
+    /// the lines have no tag. `more` is the value of [`MORE_TAG`].
+    pub(super) fn history_batch(
+        &mut self,
+        kind: &str,
+        target: Option<&str>,
+        more: Option<&str>,
+        lines: &[u8],
+    ) {
+        let more = more.filter(|_| self.connection().has(Capability::MessageTags));
         let batch = self.connection().has(Capability::Batch);
         if let Some(label) = self.label.filter(|_| batch) {
             self.connection_mut().labels.set_own_batch(label);
@@ -197,6 +242,7 @@ impl<Who> Request<'_, Who> {
         self.reply(|server, out| {
             if batch {
                 LineWriter::begin(out)
+                    .tag_if_some(MORE_TAG, more)
                     .command(Source::Server(server), "BATCH")
                     .params([&*format!("+{BATCH}"), kind].into_iter().chain(target))
                     .finish();
@@ -210,4 +256,10 @@ impl<Who> Request<'_, Who> {
             }
         });
     }
+}
+
+/// Some clients say with a message that they are no longer typing.
+fn without_typing(tags: &str) -> String {
+    let is_typing = |tag: &&str| matches!(tag.split('=').next(), Some("+typing" | "+draft/typing"));
+    tags.split(';').filter(|tag| !is_typing(tag)).collect::<Vec<_>>().join(";")
 }

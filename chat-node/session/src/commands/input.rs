@@ -17,6 +17,9 @@ const SHORTEST_CUT: usize = 250;
 const TOO_LONG: &str = "Input line was too long, and nothing of it was sent: \
     write lines of up to 510 bytes, and 4094 more for tags";
 
+/// Stands in the queue for a line that was too long. No other line begins with CR.
+const DROPPED: &[u8] = b"\r";
+
 impl Worker {
     /// Handles one line, without its line ending.
     pub fn receive(&mut self, id: ConnectionId, line: &[u8], now: Now) {
@@ -47,7 +50,8 @@ impl Worker {
         if connection.input_bytes <= limit {
             return;
         }
-        if connection.throttled {
+        // One message of such a client may be larger than the limit.
+        if connection.throttled && !connection.has(Capability::Multiline) {
             self.counters.closed_flood += 1;
             self.close(id, CloseReason::ExcessFlood);
         } else {
@@ -68,6 +72,12 @@ impl Worker {
         if !connection.bucket.take(&limits, now) && !connection.paused {
             connection.paused = true;
             self.throttled.push(id);
+        }
+        if connection.input.is_empty() {
+            connection.lose_line();
+        } else if connection.has(Capability::Multiline) {
+            connection.input.push_back(DROPPED.into());
+            connection.input_bytes += DROPPED.len();
         }
         self.to(id).numeric_text(numeric::ERR_INPUTTOOLONG, &[], TOO_LONG);
     }
@@ -117,10 +127,18 @@ impl Worker {
         if connection.credential_check.is_some() || !connection.readings.is_empty() {
             return Flow::Wait;
         }
+        if bytes == DROPPED {
+            connection.lose_line();
+            return Flow::Done;
+        }
         let (line, is_cut) = match Line::parse(bytes) {
             Err(LineError::InvalidUtf8) => (without_half_letter(bytes).ok_or(LineError::InvalidUtf8), true),
             line => (line, false),
         };
+        let is_collected = line.as_ref().is_ok_and(|line| connection.collect(line, is_cut));
+        if is_collected && connection.is_line_free() {
+            return Flow::Done;
+        }
         let command = line.as_ref().ok().and_then(table::find);
         let is_extra =
             command.is_some_and(|command| command.is_for_each_channel) && connection.arrival.take(ticks);
@@ -130,6 +148,7 @@ impl Worker {
             return Flow::Wait;
         }
         let flow = match line {
+            Ok(_) if is_collected => Flow::Done,
             Ok(line) => {
                 let flow = self.run_command(id, command, &line);
                 // In Latin-1, the last letter may have been a whole one.
@@ -153,6 +172,9 @@ impl Worker {
         let connection = self.connections.get_mut(id);
         if !connection.pending.is_empty() {
             return Flow::Wait;
+        }
+        if !matches!(error, LineError::Empty | LineError::NoCommand) {
+            connection.lose_line();
         }
         let label = label_of(bytes).filter(|_| connection.has(Capability::LabeledResponse));
         let label = label.map(|label| connection.labels.begin(&label));

@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
-use chat_protocol::{Capability, Line, name, numeric};
+use chat_protocol::{Capability, Line, Numeric, Tags, multiline::MultilineError, name, numeric};
 use chat_state::{
     command::{
-        Attribution, ChannelCommand, Command, DirectoryCommand, MemberPrefix, Message, MessageKind, Target,
+        Attribution, ChannelCommand, Command, DirectoryCommand, MAX_REACTION_BYTES, MemberPrefix, Message,
+        MessageKind, Target, reaction_bytes,
     },
-    ids::{PersonId, ShardId},
+    ids::{PersonId, ShardId, UserId},
 };
 use smallvec::SmallVec;
 
 use crate::{
     connection::pending::PendingKind,
     limits::MAX_TARGETS,
-    lines::{ID_TAG, shown_rank},
+    lines::{ID_TAG, shown_rank, verb},
     replicas::Replicas,
     request::Request,
     service::Service,
@@ -35,15 +36,24 @@ struct Recipient {
     away: Option<String>,
 }
 
+/// The reply for a target that gets no message.
+struct Undeliverable<'a> {
+    numeric: Numeric,
+    target: &'a str,
+}
+
 impl Request<'_> {
     pub(crate) fn message(&mut self, line: &Line<'_>) -> Flow {
-        let (verb, kind) = match &*line.verb_upper() {
-            "PRIVMSG" => ("PRIVMSG", MessageKind::Privmsg),
-            "NOTICE" => ("NOTICE", MessageKind::Notice),
-            _ => ("TAGMSG", MessageKind::Tagmsg),
+        let kind = match &*line.verb_upper() {
+            "PRIVMSG" => MessageKind::Privmsg,
+            "NOTICE" => MessageKind::Notice,
+            _ => MessageKind::Tagmsg,
         };
+        if self.connection().has(Capability::Multiline) && line.tags.get("batch").is_some() {
+            return self.refuse_batch(&MultilineError::Invalid("this line names a batch that is not open"));
+        }
         let Some(targets) = line.params.filled(0) else {
-            self.no_recipient(verb);
+            self.no_recipient(verb(kind));
             return Flow::Done;
         };
         let text = match (kind, line.params.at(1)) {
@@ -56,8 +66,19 @@ impl Request<'_> {
                 return Flow::Done;
             }
         };
+        self.send_message(kind, targets, text, line.tags)
+    }
+
+    pub(super) fn send_message(
+        &mut self,
+        kind: MessageKind,
+        targets: &str,
+        text: &str,
+        sent_tags: Tags<'_>,
+    ) -> Flow {
+        let verb = verb(kind);
         let tags = if self.connection().has(Capability::MessageTags) {
-            line.tags.client_only_raw()
+            sent_tags.client_only_raw()
         } else {
             String::new()
         };
@@ -65,7 +86,7 @@ impl Request<'_> {
         {
             return Flow::Done;
         }
-        let id_text = line.tags.get(ID_TAG).filter(|_| self.connection().has(Capability::MessageId));
+        let id_text = sent_tags.get(ID_TAG).filter(|_| self.connection().has(Capability::MessageId));
         let message_id = match &id_text {
             None => None,
             // Digits only: `parse` would accept a sign as well.
@@ -109,25 +130,39 @@ impl Request<'_> {
         if !self.may_write(verb) {
             return Flow::Done;
         }
-        self.send_to(&written, verb, &Draft { kind, text, tags: &tags, id: message_id })
+        let flow = self.send_to(&written, &Draft { kind, text, tags: &tags, id: message_id });
+        let is_too_long = || reaction_bytes(&tags).is_some_and(|bytes| bytes > MAX_REACTION_BYTES);
+        if flow == Flow::Done
+            && kind == MessageKind::Tagmsg
+            && is_too_long()
+            && self.worker.replicas.has_rich_messages()
+        {
+            let text = format!(
+                "History keeps reactions of up to {MAX_REACTION_BYTES} bytes; this one is only relayed"
+            );
+            self.standard_reply("WARN", verb, "NOT_STORED", &[], &text);
+        }
+        flow
     }
 
-    fn send_to(&mut self, written: &[&str], verb: &'static str, draft: &Draft<'_>) -> Flow {
-        let has_mailboxes = self.worker.config.offline_messages && self.worker.knows_devices();
-        let found: PerTarget<Result<Recipient, &str>> = written
-            .iter()
-            .map(|target| self.worker.replicas.recipient(target, has_mailboxes).ok_or(*target))
-            .collect();
+    fn send_to(&mut self, written: &[&str], draft: &Draft<'_>) -> Flow {
+        let (verb, has_mailboxes) = (verb(draft.kind), self.worker.has_mailboxes());
+        let found: PerTarget<Result<Recipient, Undeliverable<'_>>> =
+            written.iter().map(|target| self.recipient(target, has_mailboxes)).collect();
         let pending = !self.connection().pending.is_empty();
         if pending && found.iter().any(Result::is_err) {
             // An error must not overtake the replies to earlier messages.
             return Flow::Wait;
         }
-        // Typing notifications and reactions are not stored, so they open no mailbox.
+        // What is not stored opens no mailbox.
         let mut unknown = found.iter().filter_map(|recipient| recipient.as_ref().err());
+        let is_absent = |found: &&Undeliverable<'_>| {
+            found.numeric == numeric::ERR_NOSUCHNICK && self.worker.has_owner(found.target)
+        };
         if has_mailboxes
-            && draft.kind != MessageKind::Tagmsg
-            && let Some(account) = unknown.find(|nick| self.worker.has_owner(nick))
+            && let Some(Undeliverable { target: account, .. }) = unknown.find(is_absent)
+            && (draft.kind.is_text()
+                || (reaction_bytes(draft.tags).is_some() && self.worker.replicas.has_rich_messages()))
         {
             self.open_mailbox(account);
             return Flow::Wait;
@@ -148,29 +183,50 @@ impl Request<'_> {
         if !self.reaches(&shards) {
             return Flow::Wait;
         }
-        let Some(prefix) =
-            self.worker.replicas.directory().user(self.identity.user).map(|user| Arc::clone(&user.prefix))
-        else {
-            return Flow::Done;
-        };
         for recipient in found {
             match recipient {
-                Ok(recipient) => {
-                    let Recipient { shard, target, written, to_nick, away } = recipient;
-                    let attribution = self.attribution(shard, &target);
-                    let message = Arc::new(draft.message(Arc::clone(&prefix), to_nick, attribution));
-                    let away = away.filter(|_| draft.kind == MessageKind::Privmsg);
-                    let kind = PendingKind::Message { verb, target: written, id: draft.id, away };
-                    let command = Command::Channel(ChannelCommand::Message { target, message });
-                    self.propose(shard, command, kind);
-                }
-                Err(target) => self.no_such_target(verb, target),
+                Ok(recipient) => self.propose_message(recipient, draft),
+                // RFC 2812 section 3.3.2: a NOTICE must never get an automatic reply.
+                Err(_) if draft.kind == MessageKind::Notice => {}
+                Err(Undeliverable { numeric, target }) => self.numeric(numeric, &[target]),
             }
         }
         Flow::Done
     }
 
-    fn attribution(&self, shard: ShardId, target: &Target) -> Option<Attribution> {
+    fn recipient<'a>(&self, target: &'a str, has_mailboxes: bool) -> Result<Recipient, Undeliverable<'a>> {
+        let replicas = &self.worker.replicas;
+        let numeric = match replicas.recipient(target, has_mailboxes) {
+            Some(Recipient { target: Target::User { user }, .. })
+                if let Some(numeric) = replicas.refusal_of(user, self.identity.user) =>
+            {
+                numeric
+            }
+            Some(recipient) => return Ok(recipient),
+            None if name::names_channel(target.trim_start_matches(['@', '+'])) => numeric::ERR_NOSUCHCHANNEL,
+            None => numeric::ERR_NOSUCHNICK,
+        };
+        Err(Undeliverable { numeric, target })
+    }
+
+    fn propose_message(&mut self, recipient: Recipient, draft: &Draft<'_>) {
+        let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
+        let Recipient { shard, target, written, to_nick, away } = recipient;
+        let message = Arc::new(draft.message(prefix, to_nick, self.attribution(shard, &target)));
+        let away = away.filter(|_| draft.kind == MessageKind::Privmsg);
+        let kind = PendingKind::Message { verb: verb(draft.kind), target: written, id: draft.id, away };
+        self.propose(shard, Command::Channel(ChannelCommand::Message { target, message }), kind);
+    }
+
+    /// Sends a NOTICE in the user's name, which must reach the recipient's shard.
+    pub(super) fn notify(&mut self, recipient: UserId, text: &str, tags: &str) {
+        let replicas = &self.worker.replicas;
+        if let Some(recipient) = replicas.recipient(&replicas.nick_or(recipient, ""), true) {
+            self.propose_message(recipient, &Draft { kind: MessageKind::Notice, text, tags, id: None });
+        }
+    }
+
+    pub(super) fn attribution(&self, shard: ShardId, target: &Target) -> Option<Attribution> {
         let (worker, sender) = (&*self.worker, self.identity.user);
         let is_bot =
             worker.replicas.directory().user(sender).filter(|_| worker.knows_people(shard))?.modes.bot;
@@ -187,7 +243,7 @@ impl Request<'_> {
         Some(Attribution { author, is_bot, recipient, follows_ms })
     }
 
-    fn open_mailbox(&mut self, account: &str) {
+    pub(super) fn open_mailbox(&mut self, account: &str) {
         // The label belongs to the line, which will run again.
         let command =
             DirectoryCommand::OpenMailbox { account: account.to_owned(), shards: self.worker.config.shards };
@@ -200,23 +256,16 @@ impl Request<'_> {
             self.numeric_text(numeric::ERR_NORECIPIENT, &[], &text);
         }
     }
-
-    fn no_such_target(&mut self, verb: &str, target: &str) {
-        // RFC 2812 section 3.3.2: a NOTICE must never get an automatic reply.
-        if verb == "NOTICE" {
-            return;
-        }
-        if name::names_channel(target.trim_start_matches(['@', '+'])) {
-            self.numeric(numeric::ERR_NOSUCHCHANNEL, &[target]);
-        } else {
-            self.numeric(numeric::ERR_NOSUCHNICK, &[target]);
-        }
-    }
 }
 
 impl Worker {
+    /// Whether messages wait for accounts that are not connected.
+    pub(super) fn has_mailboxes(&self) -> bool {
+        self.config.offline_messages && self.knows_devices()
+    }
+
     /// Whether the nick is the name of one person's account.
-    fn has_owner(&self, nick: &str) -> bool {
+    pub(super) fn has_owner(&self, nick: &str) -> bool {
         self.replicas.directory().account(nick).is_some() && !self.is_guest_account(nick)
     }
 }

@@ -5,10 +5,10 @@
 //! been answered. A reply therefore always reflects the client's earlier commands.
 //!
 //! `input.rs` queues the lines, `table.rs` lists every command, and `timers.rs` has the timeouts of
-//! connections. A file for each topic carries the commands out: `channel.rs`, `message.rs`, `mode.rs`,
-//! `moderate.rs`, `history.rs` with `history_reply.rs`, `users.rs` with WHOIS, `who.rs`, `list.rs`, `monitor.rs`, `read_marker.rs`,
-//! `account.rs` with NickServ, `channel_service.rs` with ChanServ, `server_operator.rs`, `session.rs` with
-//! NICK and QUIT, `server.rs` with MOTD.
+//! connections. A file for each topic carries the commands out: `channel.rs`, `message.rs` with `multiline.rs`, `redact.rs`,
+//! `mode.rs`, `moderate.rs`, `invite.rs`, `history.rs` with `history_reply.rs`, `search.rs`, `users.rs` with WHOIS, `who.rs`,
+//! `list.rs`, `monitor.rs`, `read_marker.rs`, `preferences.rs`, `account.rs` with NickServ, `channel_service.rs` with
+//! ChanServ, `server_operator.rs`, `session.rs` with NICK and QUIT, `server.rs` with MOTD.
 
 mod account;
 mod channel;
@@ -16,13 +16,18 @@ mod channel_service;
 mod history;
 mod history_reply;
 pub(crate) mod input;
+mod invite;
 mod list;
 mod long_reply;
 mod message;
 mod mode;
 mod moderate;
 mod monitor;
+pub(crate) mod multiline;
+mod preferences;
 mod read_marker;
+mod redact;
+pub(crate) mod search;
 mod server;
 mod server_operator;
 mod session;
@@ -56,6 +61,9 @@ impl Request<'_> {
     fn dispatch(&mut self, command: Option<&CommandInfo>, line: &Line<'_>) -> Flow {
         match command.map(|command| (command, command.handler)) {
             None => self.numeric(numeric::ERR_UNKNOWNCOMMAND, &[&line.verb_upper()]),
+            Some((command, _)) if command.is_rich && !self.worker.replicas.has_rich_messages() => {
+                self.numeric(numeric::ERR_UNKNOWNCOMMAND, &[command.name]);
+            }
             Some((_, None)) => self.numeric(numeric::ERR_ALREADYREGISTERED, &[]),
             Some((command, _)) if command.lacks_parameters(line) => self.need_more_params(command.name),
             Some((_, Some(Handler::Runs(run)))) => run(self, line),
@@ -127,7 +135,7 @@ impl Worker {
         if !self.may_run(id, command.is_some_and(|command| command.is_message)) {
             return Flow::Wait;
         }
-        let label = match line.label() {
+        let label = match self.connections.get(id).label_of(line) {
             Some(label) if self.connections.get(id).has(Capability::LabeledResponse) => {
                 Some(self.connections.get_mut(id).labels.begin(&label))
             }
@@ -147,7 +155,9 @@ impl Worker {
             return true;
         }
         let connection = self.connections.get(id);
-        if connection.token_confirmation == Some(TokenConfirmation::Refused) {
+        if connection.token_confirmation == Some(TokenConfirmation::Refused)
+            || (connection.search.is_some() && !is_message)
+        {
             return false;
         }
         let pending = &connection.pending;

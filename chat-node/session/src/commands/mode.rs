@@ -10,7 +10,8 @@ use chat_protocol::{
 };
 use chat_state::{
     command::{
-        ChannelCommand, Command, DirectoryCommand, FloodLimit, ListKind, MemberPrefix, ModeChange, UserModes,
+        ChannelCommand, Command, DirectoryCommand, FloodLimit, ListKind, MemberPrefix, ModeChange,
+        Preference, UserModes,
     },
     ids::ShardId,
 };
@@ -267,11 +268,14 @@ impl Request<'_> {
         };
         let is_operator = self.worker.is_server_operator(self.identity.user);
         let Some(modes) = modes else {
-            let letters = format!("+{}{}", user_mode_letters(present), if is_operator { "o" } else { "" });
+            let is_closed =
+                self.worker.replicas.directory().prefers(self.identity.user, &Preference::AccountsOnly);
+            let (operator, closed) = (if is_operator { "o" } else { "" }, if is_closed { "R" } else { "" });
+            let letters = format!("+{}{operator}{closed}", user_mode_letters(present));
             self.numeric_words(numeric::RPL_UMODEIS, &[&letters]);
             return;
         };
-        let (mut set, mut clear) = (UserModes::default(), UserModes::default());
+        let (mut set, mut clear, mut accounts_only) = (UserModes::default(), UserModes::default(), None);
         for item in parse_user_modes(modes) {
             match item {
                 UserModeItem::Change(Sign::Remove, UserMode::Operator) if is_operator => {
@@ -280,6 +284,14 @@ impl Request<'_> {
                 }
                 // OPER sets it.
                 UserModeItem::Change(_, UserMode::Operator) => {}
+                UserModeItem::Change(sign, UserMode::AccountsOnly)
+                    if self.worker.replicas.has_rich_messages() =>
+                {
+                    accounts_only = Some(sign == Sign::Add);
+                }
+                UserModeItem::Change(_, UserMode::AccountsOnly) | UserModeItem::Unknown(_) => {
+                    self.numeric(numeric::ERR_UMODEUNKNOWNFLAG, &[]);
+                }
                 // Only what changes the current modes.
                 UserModeItem::Change(sign, mode) => {
                     let (changes, wanted) = match sign {
@@ -290,8 +302,10 @@ impl Request<'_> {
                         *change = holds(present, mode) != wanted;
                     }
                 }
-                UserModeItem::Unknown(_) => self.numeric(numeric::ERR_UMODEUNKNOWNFLAG, &[]),
             }
+        }
+        if let Some(is_set) = accounts_only {
+            self.set_preference("MODE", "R", Preference::AccountsOnly, is_set);
         }
         let nothing = UserModes::default();
         if (set == nothing && clear == nothing) || !self.may_write("MODE") {
@@ -364,8 +378,8 @@ fn slot(modes: &mut UserModes, mode: UserMode) -> Option<&mut bool> {
     match mode {
         UserMode::Invisible => Some(&mut modes.invisible),
         UserMode::Bot => Some(&mut modes.bot),
-        // The directory has it elsewhere.
-        UserMode::Operator => None,
+        // The directory has these elsewhere.
+        UserMode::Operator | UserMode::AccountsOnly => None,
     }
 }
 

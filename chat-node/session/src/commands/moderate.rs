@@ -1,8 +1,8 @@
-//! KICK and INVITE.
+//! KICK.
 
 use chat_protocol::{Folded, Line, name, numeric};
 use chat_state::{
-    command::{ChannelCommand, Command, Invitee},
+    command::{ChannelCommand, Command},
     ids::UserId,
 };
 
@@ -80,50 +80,6 @@ impl Request<'_> {
             self.worker.with_authority(self.identity, ChannelCommand::Dismiss { channel: id, account });
         self.propose(id.shard, Command::Channel(command), kind);
         true
-    }
-
-    pub(crate) fn invite(&mut self, line: &Line<'_>) {
-        let Some(nick) = line.params.filled(0) else {
-            self.show_invitations();
-            return;
-        };
-        let Some(name) = line.params.filled(1) else {
-            self.need_more_params("INVITE");
-            return;
-        };
-        let Some((target, target_nick)) = self.user_or_401(nick) else { return };
-        let Some(channel_ref) = self.channel_or_403(name) else { return };
-        if !self.may_act(&channel_ref) || !self.may_write("INVITE") {
-            return;
-        }
-        let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
-        let kind = PendingKind::Invite { name: channel_ref.name.to_string(), nick: target_nick.clone() };
-        let mut command = ChannelCommand::Invite { channel: channel_ref.id, target, target_nick, prefix };
-        let shard = channel_ref.id.shard;
-        if let Some(prefix) =
-            self.worker.replicas.directory().prefix(target).filter(|_| self.worker.knows_people(shard))
-        {
-            let invitee = Invitee { prefix: prefix.clone(), account: self.worker.account_in(shard, target) };
-            command = ChannelCommand::InviteAs { invitee, invite: Box::new(command) };
-        }
-        let command = self.worker.with_authority(self.identity, command);
-        self.propose(shard, Command::Channel(command), kind);
-    }
-
-    /// Sends 336 and 337: the channels to which the user was invited and that it has not joined.
-    fn show_invitations(&mut self) {
-        let (replicas, user) = (&self.worker.replicas, self.identity.user);
-        let account = replicas.directory().named_account_of(user).map(|account| account.number);
-        let invited = replicas.channels().iter().flat_map(|shard| {
-            shard.channels().filter(move |channel| {
-                shard.is_invited(channel, user, account) && channel.member(user).is_none()
-            })
-        });
-        let invited: Vec<ChannelRef> = invited.map(ChannelRef::of).collect();
-        for channel_ref in invited {
-            self.numeric_words(numeric::RPL_INVITELIST, &[&channel_ref.name]);
-        }
-        self.numeric(numeric::RPL_ENDOFINVITELIST, &[]);
     }
 
     pub(crate) fn user_or_401(&mut self, nick: &str) -> Option<(UserId, String)> {

@@ -17,6 +17,8 @@ pub(crate) struct CommandInfo {
     pub(crate) is_message: bool,
     /// Clients send it for each of their channels when they return.
     pub(crate) is_for_each_channel: bool,
+    /// It is unknown below [`Message::RICH_SINCE`](chat_state::command::Message::RICH_SINCE).
+    pub(crate) is_rich: bool,
     /// Runs it during registration; none if it needs a session.
     pub(crate) early: Option<fn(&mut Request<'_, Anybody>, &Line<'_>)>,
     /// None if it is a part of registration only.
@@ -36,6 +38,7 @@ pub(crate) enum Handler {
     reason = "a method's path is not general over its lifetime"
 )]
 pub(crate) const COMMANDS: &[CommandInfo] = &[
+    command("ACCEPT", "[[-]<nick>{,[-]<nick>}]").rich().runs(|request, line| request.accept(line)),
     command("ADMIN", "").runs(|request, line| request.about_server(line, Request::admin)),
     command("AUTHENTICATE", "PLAIN|SCRAM-SHA-256|EXTERNAL|OAUTHBEARER|*|<response>")
         .needs(1)
@@ -44,6 +47,11 @@ pub(crate) const COMMANDS: &[CommandInfo] = &[
     command("AWAY", "[<message>]")
         .early(|request, line| request.set_away(line))
         .runs(|request, line| request.away(line)),
+    command("BATCH", "+<reference> draft/multiline <target> | -<reference>")
+        .needs(1)
+        .rich()
+        .message()
+        .may_wait(|request, line| request.batch(line)),
     command("CAP", "LS|LIST|REQ|END [<parameter>]")
         .needs(1)
         .early(|request, line| request.cap(line))
@@ -55,7 +63,7 @@ pub(crate) const COMMANDS: &[CommandInfo] = &[
         .runs(|request, line| request.chat_history(line)),
     command("HELP", "[<command>]").runs(|request, line| request.help(line)),
     command("INFO", "").runs(|request, _| request.info()),
-    command("INVITE", "[<nick> <channel>]").runs(|request, line| request.invite(line)),
+    command("INVITE", "[<nick> <channel>]").may_wait(|request, line| request.invite(line)),
     command("ISON", "<nick> [<nick> ...]").needs(1).runs(|request, line| request.ison(line)),
     command("JOIN", "<channel>{,<channel>} [<key>{,<key>}] | 0")
         .needs(1)
@@ -76,6 +84,7 @@ pub(crate) const COMMANDS: &[CommandInfo] = &[
         .runs(|request, line| request.mode(line)),
     command("MONITOR", "+|- <nick>{,<nick>} | C|L|S").needs(1).runs(|request, line| request.monitor(line)),
     command("MOTD", "").runs(|request, line| request.about_server(line, Request::motd)),
+    command("MUTE", "[+|-<channel or nick>]").rich().runs(|request, line| request.mute(line)),
     command("NAMES", "<channel>{,<channel>}").for_each_channel().runs(|request, line| request.names(line)),
     command("NICK", "<nick>")
         .early(|request, line| request.set_nick(line))
@@ -96,12 +105,21 @@ pub(crate) const COMMANDS: &[CommandInfo] = &[
     command("QUIT", "[<reason>]")
         .early(|request, _| request.worker.close(request.id, CloseReason::Quit))
         .runs(|request, line| request.quit(line)),
+    command("REDACT", "<target> <msgid> [<reason>]")
+        .needs(2)
+        .rich()
+        .may_wait(|request, line| request.redact(line)),
     command("REGISTER", "<nick or *> <email or *> <password>")
         .early(|request, line| request.register_early(line))
         .runs(|request, line| request.register_own_nick(line)),
     command("RESUME", "<token or +> <msgid>{,<msgid>}|*").early(|request, line| request.set_resume(line)),
+    command("SEARCH", "text=<words>[;in=<target>][;from=<nick>][;after=<time>][;before=<time>][;limit=<n>]")
+        .needs(1)
+        .rich()
+        .runs(|request, line| request.search(line)),
     command("SETNAME", "<real name>").needs(1).runs(|request, line| request.set_name(line)),
     command("SIGNOUT", "<token>|*").needs(1).runs(|request, line| request.sign_out(line)),
+    command("SILENCE", "[+|-<nick or mask>]").rich().runs(|request, line| request.silence(line)),
     command("STATS", "u|k").needs(1).runs(|request, line| request.stats(line)),
     command("TAGMSG", "<target>{,<target>}").message().may_wait(|request, line| request.message(line)),
     command("TIME", "").runs(|request, line| request.about_server(line, Request::time)),
@@ -142,6 +160,7 @@ const fn command(name: &'static str, parameters: &'static str) -> CommandInfo {
         needs: 0,
         is_message: false,
         is_for_each_channel: false,
+        is_rich: false,
         early: None,
         handler: None,
     }
@@ -162,6 +181,10 @@ impl CommandInfo {
 
     const fn for_each_channel(self) -> Self {
         Self { is_for_each_channel: true, ..self }
+    }
+
+    const fn rich(self) -> Self {
+        Self { is_rich: true, ..self }
     }
 
     const fn early(self, handler: fn(&mut Request<'_, Anybody>, &Line<'_>)) -> Self {

@@ -14,9 +14,10 @@ pub(crate) mod table;
 use std::collections::VecDeque;
 
 use chat_protocol::{Capabilities, Capability, capability::CapVersion};
-use chat_state::ids::Position;
+use chat_state::{command::MessageKind, ids::Position};
 
 use crate::{
+    commands::{multiline::OpenBatch, search::RunningSearch},
     connection::{
         credential_check::{CredentialCheck, Exchange, Purpose},
         output::Output,
@@ -28,6 +29,7 @@ use crate::{
     lines::{encode::Variant, label::Labels},
     token::Token,
     types::{ClientInfo, Framing, Identity, Now},
+    worker::history_job::Found,
 };
 
 /// Phase of a connection, from registration to its end.
@@ -102,6 +104,10 @@ pub(crate) struct Connection {
     /// Boxed, like the next: few connections have one.
     pub(crate) sasl: Option<Box<Exchange>>,
     pub(crate) credential_check: Option<Box<CredentialCheck>>,
+    pub(crate) batch: Option<Box<OpenBatch>>,
+    pub(crate) search: Option<Box<RunningSearch>>,
+    /// The answer of history to the REDACT that runs again next.
+    pub(crate) original: Option<Box<Found>>,
 
     pub(crate) pending: VecDeque<Pending>,
     pub(crate) next_request: u32,
@@ -152,6 +158,9 @@ impl Connection {
             refused_nick: None,
             sasl: None,
             credential_check: None,
+            batch: None,
+            search: None,
+            original: None,
             pending: VecDeque::new(),
             next_request: 0,
             labels: Labels::default(),
@@ -174,6 +183,11 @@ impl Connection {
 
     pub(crate) fn has(&self, capability: Capability) -> bool {
         self.capabilities.contains(capability)
+    }
+
+    /// Whether the client is sent its own messages of this kind.
+    pub(crate) fn gets_echo(&self, kind: MessageKind) -> bool {
+        self.has(Capability::EchoMessage) || kind == MessageKind::Redact
     }
 
     /// User and session, once the connection is registered and has caught up.

@@ -101,6 +101,15 @@ pub(crate) enum PendingKind {
     ServerBan {
         mask: String,
     },
+    Redact {
+        target: String,
+        msgid: String,
+    },
+    /// `subject` is the nick, mask or conversation.
+    Preference {
+        verb: &'static str,
+        subject: String,
+    },
 }
 
 /// The connection that requested a proposal, if this worker serves it, and the pending command.

@@ -44,26 +44,32 @@ impl Arrival {
 /// Token bucket for the rate limit, in thousandths of a command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TokenBucket {
-    milli: u64,
+    /// Below zero after a [charge](Self::charge).
+    milli: i64,
     filled_ms: u64,
 }
 
 impl TokenBucket {
     pub(crate) fn full(limits: &ConnectionLimits, now: Now) -> Self {
-        Self { milli: u64::from(limits.command_burst) * 1000, filled_ms: now.monotonic_ms }
+        Self { milli: i64::from(limits.command_burst) * 1000, filled_ms: now.monotonic_ms }
     }
 
     /// Takes the tokens of one command. Returns false if there are not enough.
     pub(crate) fn take(&mut self, limits: &ConnectionLimits, now: Now) -> bool {
         let elapsed = now.monotonic_ms.saturating_sub(self.filled_ms);
         let gained = elapsed.saturating_mul(u64::from(limits.commands_per_second));
-        self.milli = (self.milli.saturating_add(gained)).min(u64::from(limits.command_burst) * 1000);
+        self.milli = (self.milli.saturating_add_unsigned(gained)).min(i64::from(limits.command_burst) * 1000);
         self.filled_ms = now.monotonic_ms;
         let enough = self.milli >= 1000;
         if enough {
             self.milli -= 1000;
         }
         enough
+    }
+
+    /// Counts a command that has run as so many more. Later ones wait for the tokens.
+    pub(crate) fn charge(&mut self, commands: usize) {
+        self.milli = self.milli.saturating_sub_unsigned(commands as u64 * 1000);
     }
 
     /// Returns the tokens of a command that could not run yet.

@@ -21,6 +21,8 @@ pub(crate) enum HistoryReply {
     Targets { known: Vec<(u64, String)>, asked: Vec<String>, from_ms: u64, to_ms: u64, limit: usize },
     /// A query for each conversation, of which the messages that `recipient` has missed are sent.
     Playback { names: Vec<String>, recipient: UserId },
+    /// One query, for the message that a REDACT names. Nothing is sent: the line runs again.
+    Original,
 }
 
 /// The part of a page that the client needs most if not everything fits.

@@ -69,6 +69,9 @@ impl Worker {
                     let prefix = self.replicas.directory().prefix(*user).cloned().unwrap_or_default();
                     let body = Body::Account { prefix: &prefix, account: None };
                     self.broadcast(shard, event, &receivers, None, &body);
+                    for id in self.connections.of_user(*user).to_vec() {
+                        self.to(id).send_preferences();
+                    }
                 }
                 if let Some(requester) = requester {
                     self.reply_account_deleted(requester, account);

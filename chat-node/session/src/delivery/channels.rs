@@ -8,7 +8,7 @@ use chat_state::{
     directory::User,
     entry::Proposal,
     event::{Event, EventKind},
-    ids::{ChannelId, ShardId, UserId},
+    ids::{ChannelId, PersonId, ShardId, UserId},
 };
 use smallvec::SmallVec;
 
@@ -27,9 +27,6 @@ impl Worker {
         event: &Arc<Event>,
         requester: Option<&Requester>,
     ) {
-        if matches!(event.kind, EventKind::Message { .. }) {
-            return self.deliver_message(shard, event, requester);
-        }
         let own = requester.map(Requester::asker);
         // A closing user keeps its last prefix.
         let live = event.actor.and_then(|actor| self.replicas.directory().prefix(actor)).cloned();
@@ -96,6 +93,9 @@ impl Worker {
                     if let Some(away) = user.and_then(User::absence).map(str::to_owned) {
                         self.answer(own).numeric_text(numeric::RPL_AWAY, &[&nick], &away);
                     }
+                    if let Some(identity) = self.connections.get(own.id).identity() {
+                        self.to(own.id).of(identity).leave_invitation(*target, name);
+                    }
                 }
             }
             EventKind::Forgotten { user, channels } => self.on_user_forgotten(*user, channels),
@@ -103,16 +103,24 @@ impl Worker {
         }
     }
 
-    fn deliver_message(&mut self, shard: ShardId, event: &Arc<Event>, requester: Option<&Requester>) {
+    pub(super) fn deliver_message(
+        &mut self,
+        shard: ShardId,
+        event: &Arc<Event>,
+        requester: Option<&Requester>,
+    ) {
         let EventKind::Message { target, name, message, session, .. } = &event.kind else { return };
         let sender = self.connections.of_session(*session);
-        let receivers = self.receivers_of(target, event.actor, sender);
+        let mut receivers = self.receivers_of(target, event.actor, sender);
+        if message.kind == MessageKind::Redact {
+            receivers.extend(self.other_readers(event));
+        }
         // In a room of many nodes, most of them have no reader.
         if receivers.is_empty() && sender.is_none() {
             return;
         }
         let live = event.actor.and_then(|actor| self.replicas.directory().prefix(actor)).cloned();
-        let prefix = live.as_ref().filter(|live| !live.is_empty()).unwrap_or(&message.prefix);
+        let prefix = live.as_ref().unwrap_or(&message.prefix);
         let shown = match target {
             Target::Channel { at_least: None, .. } => Cow::Borrowed(&**name),
             Target::Channel { at_least, .. } => [status(*at_least), name].concat().into(),
@@ -131,7 +139,7 @@ impl Worker {
         self.counters.deliveries += sent;
         // This also applies if the session has moved to another connection since: what that
         // connection had missed was sent to it before this line.
-        if let Some(id) = sender.filter(|id| self.connections.get(*id).has(Capability::EchoMessage)) {
+        if let Some(id) = sender.filter(|id| self.connections.get(*id).gets_echo(message.kind)) {
             let id_tag = message.id.filter(|_| self.connections.get(id).has(Capability::MessageId));
             self.send_to_requester(
                 shard,
@@ -173,6 +181,20 @@ impl Worker {
                 receivers
             }
         }
+    }
+
+    /// The connections of all users of the two accounts of a direct message. They may have read it in history.
+    fn other_readers(&self, event: &Event) -> Vec<ConnectionId> {
+        let EventKind::Message { target: Target::User { .. }, message, .. } = &event.kind else {
+            return Vec::new();
+        };
+        let recipient = message.attribution.as_ref().and_then(|found| found.recipient).map(PersonId::Account);
+        let users = event
+            .author()
+            .into_iter()
+            .chain(recipient)
+            .flat_map(|person| self.replicas.users_of_person(person));
+        users.flat_map(|user| self.connections.of_user(user)).copied().collect()
     }
 
     fn has_rank(&self, id: ConnectionId, channel: ChannelId, rank: MemberPrefix) -> bool {

@@ -8,9 +8,10 @@ use chat_state::{
     ids::{ChannelId, Position, ShardId},
     replay::names_changed,
 };
+use smallvec::SmallVec;
 
 use crate::{
-    connection::pending::Asker,
+    connection::{output::Span, pending::Asker},
     lines::{
         Body, Meta, RecipientTags,
         encode::{Variant, frame_with},
@@ -67,7 +68,7 @@ impl Worker {
         let (mark, meta, required_capability) =
             (self.connections.next_broadcast(), self.replicas.meta(shard, event), body.required_capability());
         self.shared_lines.make_space(self.connections.outputs());
-        let mut encoded = [None; Variant::COUNT];
+        let mut encoded: SmallVec<[(Variant, Span); 8]> = SmallVec::new();
         let (mut reached, mut too_slow) = (0, Vec::new());
         for id in receivers.iter().filter(|id| Some(**id) != skip) {
             let Some(connection) = self.connections.find_mut(*id) else { continue };
@@ -80,9 +81,12 @@ impl Worker {
             }
             connection.mark = mark;
             let variant = connection.variant;
-            let line = *encoded[variant.index()].get_or_insert_with(|| {
+            let known = encoded.iter().find(|(other, _)| *other == variant).map(|(_, line)| *line);
+            let line = known.unwrap_or_else(|| {
                 let write = |out: &mut Vec<u8>| body.write(meta, variant, RecipientTags::default(), out);
-                self.shared_lines.add(variant, |out| frame_with(variant.framing(), out, write))
+                let line = self.shared_lines.add(variant, |out| frame_with(variant.framing(), out, write));
+                encoded.push((variant, line));
+                line
             });
             connection.output.push(line, &mut self.shared_lines);
             if connection.mark_dirty(self.now) {
@@ -118,7 +122,12 @@ impl Worker {
             return;
         }
         frame_with(connection.framing(), connection.output.own(&mut self.shared_lines), |out| {
-            body.write(meta, variant, RecipientTags { tag: tag.as_ref(), id: id_tag }, out);
+            body.write(
+                meta,
+                variant,
+                RecipientTags { tag: tag.as_ref(), id: id_tag, conversation: None },
+                out,
+            );
         });
         self.mark_dirty(id);
     }

@@ -231,8 +231,9 @@ impl Worker {
             | EventKind::TopicChanged { .. }
             | EventKind::ModeChanged { .. }
             | EventKind::Invited { .. }
-            | EventKind::Message { .. }
             | EventKind::Forgotten { .. } => self.handle_channel_event(shard, event, requester),
+            EventKind::Message { .. } => self.deliver_message(shard, event, requester),
+            EventKind::PreferencesChanged => self.preferences_changed(proposal, requester),
             EventKind::MessagesErased { .. } => self.announce_erasure(&event.kind, None),
             // Clients have shown what was there.
             EventKind::Erased | EventKind::DeletionsChanged => {}

@@ -98,7 +98,7 @@ impl Worker {
     }
 
     /// Tells a client that its own modes have changed.
-    fn send_user_modes(&mut self, own: Asker, changes: &str) {
+    pub(crate) fn send_user_modes(&mut self, own: Asker, changes: &str) {
         let nick = self.client_name(own.id);
         self.answer(own).reply(|_, out| {
             LineWriter::begin(out).command(Source::Server(&nick), "MODE").param(&nick).trailing(changes);

@@ -14,11 +14,10 @@ const TAGS: u8 = 1 << 2;
 const TIME: u8 = 1 << 3;
 const EXTENDED_JOIN: u8 = 1 << 4;
 const ACCOUNT: u8 = 1 << 5;
+const MULTILINE: u8 = 1 << 6;
+const REDACTION: u8 = 1 << 7;
 
 impl Variant {
-    /// Number of possible variants.
-    pub(crate) const COUNT: usize = 1 << 6;
-
     pub(crate) fn new(framing: Framing, capabilities: Capabilities) -> Self {
         let mut bits = match framing {
             Framing::Tcp => 0,
@@ -30,16 +29,14 @@ impl Variant {
             (Capability::ServerTime, TIME),
             (Capability::ExtendedJoin, EXTENDED_JOIN),
             (Capability::AccountTag, ACCOUNT),
+            (Capability::Multiline, MULTILINE),
+            (Capability::Redaction, REDACTION),
         ] {
             if capabilities.contains(capability) {
                 bits |= bit;
             }
         }
         Self(bits)
-    }
-
-    pub(crate) fn index(self) -> usize {
-        usize::from(self.0)
     }
 
     pub(crate) fn framing(self) -> Framing {
@@ -67,6 +64,14 @@ impl Variant {
     pub(crate) fn account(self) -> bool {
         self.0 & ACCOUNT != 0
     }
+
+    pub(crate) fn multiline(self) -> bool {
+        self.0 & MULTILINE != 0
+    }
+
+    pub(crate) fn redaction(self) -> bool {
+        self.0 & REDACTION != 0
+    }
 }
 
 /// Appends `lines`, each ended by CR LF, to `out` in the given framing.
@@ -93,7 +98,7 @@ pub(crate) fn frame(lines: &[u8], framing: Framing, out: &mut Vec<u8>) {
     }
 }
 
-/// Like [`frame`] for the line that `write` appends. Over TCP that needs no copy.
+/// Like [`frame`] for the lines that `write` appends. Over TCP that needs no copy.
 pub(crate) fn frame_with(framing: Framing, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     // Enough for most lines. An empty buffer would grow five times.
     out.reserve(BODY_BYTES);

@@ -1,12 +1,16 @@
 //! Event lines: the body is the same for every recipient, the tags depend on the variant.
+//!
+//! `multiline.rs` and `redaction.rs` write the messages that clients without their capability get in another form.
 
 pub(crate) mod encode;
 pub(crate) mod label;
+mod multiline;
+pub(crate) mod redaction;
 
 use chat_protocol::{
     Capability, LineWriter, MsgId, Source, StreamId, UnixMillis,
     mode::{FLOOD_LETTER, Flag, Rank},
-    wire_sizes::BODY_BYTES,
+    multiline::is_multiline,
 };
 use chat_state::{
     command::{ChannelFlag, ListKind, MemberPrefix, MessageKind, ModeChange},
@@ -14,10 +18,13 @@ use chat_state::{
     ids::{Lineage, Position, ShardId},
 };
 
-use crate::lines::{encode::Variant, label::LabelTag};
+use crate::lines::{encode::Variant, label::LabelTag, redaction::Redaction};
 
 /// Tag with a second msgid that the client has seen once it has received this line.
 const SEEN_TAG: &str = "chatroom.dev/seen";
+
+/// Tag of a search result with the nick under which its direct conversation is listed.
+const CONVERSATION_TAG: &str = "chatroom.dev/conversation";
 
 /// Data for the tags of an event's line.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +42,45 @@ pub(crate) struct RecipientTags<'a> {
     pub(crate) tag: Option<&'a LabelTag>,
     /// `chatroom.dev/id`, for the sender.
     pub(crate) id: Option<u64>,
+    pub(crate) conversation: Option<&'a str>,
+}
+
+/// Everything that decides the tags of a line.
+#[derive(Clone, Copy)]
+struct Head<'a> {
+    meta: Meta<'a>,
+    variant: Variant,
+    recipient: RecipientTags<'a>,
+}
+
+impl Head<'_> {
+    /// Begins a line with the tags that each line of an event has.
+    fn begin_further<'o>(&self, tag: Option<&LabelTag>, out: &'o mut Vec<u8>) -> LineWriter<'o> {
+        let mut line = LineWriter::begin(out);
+        if let Some(tag) = tag {
+            line = line.tag(tag.key, &tag.value);
+        }
+        if self.variant.time() {
+            line = line.tag("time", &UnixMillis(self.meta.time_ms).to_string());
+        }
+        if self.variant.account() { line.tag_if_some("account", self.meta.account) } else { line }
+    }
+
+    /// Begins the first line of an event.
+    fn begin<'o>(&self, client_tags: &str, out: &'o mut Vec<u8>) -> LineWriter<'o> {
+        let mut line = self.begin_further(self.recipient.tag, out);
+        if !self.variant.tags() {
+            return line;
+        }
+        line = line.tag("msgid", &self.meta.msgid.to_string());
+        if self.meta.is_bot {
+            line = line.tag("bot", "");
+        }
+        if let Some(id) = self.recipient.id {
+            line = line.tag(ID_TAG, &id.to_string());
+        }
+        line.tag_if_some(CONVERSATION_TAG, self.recipient.conversation).client_tags(client_tags)
+    }
 }
 
 /// The line of an event without its tags.
@@ -120,53 +166,36 @@ impl Body<'_> {
             Self::SetName { .. } => Some(Capability::SetName),
             Self::Account { .. } => Some(Capability::AccountNotify),
             Self::Message { kind: MessageKind::Tagmsg, .. } => Some(Capability::MessageTags),
+            // Nobody is told in words that a reaction is gone.
+            Self::Message { kind: MessageKind::Redact, tags, .. } if Redaction::of(tags).is_reaction => {
+                Some(Capability::Redaction)
+            }
             _ => None,
         }
     }
 
-    /// The line with its tags, ended by CR LF.
-    pub(crate) fn line(
-        &self,
-        meta: Meta<'_>,
-        variant: Variant,
-        recipient_tags: RecipientTags<'_>,
-    ) -> Vec<u8> {
-        // Enough for most lines. An empty buffer would grow five times.
-        let mut line = Vec::with_capacity(BODY_BYTES);
-        self.write(meta, variant, recipient_tags, &mut line);
-        line
-    }
-
-    /// Appends the line with its tags, ended by CR LF.
+    /// Appends the line with its tags, ended by CR LF; for some messages, several.
     pub(crate) fn write(
         &self,
         meta: Meta<'_>,
         variant: Variant,
-        recipient_tags: RecipientTags<'_>,
+        recipient: RecipientTags<'_>,
         out: &mut Vec<u8>,
     ) {
-        let mut line = LineWriter::begin(out);
-        if let Some(tag) = recipient_tags.tag {
-            line = line.tag(tag.key, &tag.value);
-        }
-        if variant.time() {
-            line = line.tag("time", &UnixMillis(meta.time_ms).to_string());
-        }
-        if variant.account() {
-            line = line.tag_if_some("account", meta.account);
-        }
-        if variant.tags() {
-            line = line.tag("msgid", &meta.msgid.to_string());
-            if meta.is_bot {
-                line = line.tag("bot", "");
+        let head = Head { meta, variant, recipient };
+        let line = match *self {
+            Self::Message { prefix, kind: MessageKind::Redact, target, text, tags } => {
+                return Redaction::of(tags).write(head, (prefix, target), text, out);
             }
-            if let Self::Join { seen: Some(seen), .. } = self {
-                line = line.tag(SEEN_TAG, &seen.to_string());
+            Self::Message { prefix, kind, target, text, tags } if is_multiline(text) => {
+                return multiline::write(head, (prefix, verb(kind), target), text, tags, out);
             }
-            if let Some(id) = recipient_tags.id {
-                line = line.tag(crate::lines::ID_TAG, &id.to_string());
+            Self::Message { tags, .. } => head.begin(tags, out),
+            Self::Join { seen: Some(seen), .. } if variant.tags() => {
+                head.begin("", out).tag(SEEN_TAG, &seen.to_string())
             }
-        }
+            _ => head.begin("", out),
+        };
         match self {
             Self::Join { prefix, name, real_name, .. } => {
                 let line = line.command(Source::User(prefix), "JOIN").param(name);
@@ -197,10 +226,7 @@ impl Body<'_> {
             Self::Invite { prefix, nick, name } => {
                 line.command(Source::User(prefix), "INVITE").param(nick).param(name).finish();
             }
-            Self::Message { prefix, kind, target, text, tags } => {
-                if variant.tags() {
-                    line = line.client_tags(tags);
-                }
+            Self::Message { prefix, kind, target, text, .. } => {
                 let line = line.command(Source::User(prefix), verb(*kind)).param(target);
                 if *kind == MessageKind::Tagmsg { line.finish() } else { line.trailing(text) }
             }
@@ -266,7 +292,7 @@ impl<'a> Body<'a> {
     }
 }
 
-/// The line of an event as it was at the time, for resumes and history.
+/// The line of an event as it was at the time, for resumes.
 pub(crate) fn historical_body<'a>(event: &'a Event, target_nick: &'a str) -> Option<Body<'a>> {
     Some(match &event.kind {
         EventKind::Joined { name, prefix, real_name, .. } => {
@@ -318,6 +344,7 @@ pub(crate) fn verb(kind: MessageKind) -> &'static str {
         MessageKind::Privmsg => "PRIVMSG",
         MessageKind::Notice => "NOTICE",
         MessageKind::Tagmsg => "TAGMSG",
+        MessageKind::Redact => "REDACT",
     }
 }
 
@@ -357,6 +384,7 @@ pub(crate) fn flag_letter(flag: ChannelFlag) -> char {
         ChannelFlag::OpTopic => 't',
         ChannelFlag::NoCtcp => 'C',
         ChannelFlag::AccountsOnly => 'R',
+        ChannelFlag::OnlyAccountsSpeak => 'M',
     }
 }
 
@@ -391,5 +419,6 @@ pub(crate) fn channel_flag(flag: Flag) -> ChannelFlag {
         Flag::TopicLocked => ChannelFlag::OpTopic,
         Flag::NoCtcp => ChannelFlag::NoCtcp,
         Flag::AccountsOnly => ChannelFlag::AccountsOnly,
+        Flag::OnlyAccountsSpeak => ChannelFlag::OnlyAccountsSpeak,
     }
 }

@@ -3,7 +3,7 @@
 use chat_protocol::{
     Capabilities, Capability, Line, LineWriter, Source,
     capability::{self, CapVersion, Nak},
-    numeric, wire_sizes,
+    multiline, numeric, wire_sizes,
 };
 
 use crate::{lines::encode::Variant, request::Request, worker::Worker};
@@ -88,6 +88,9 @@ impl<Who> Request<'_, Who> {
             let words = capability::words(set, version, |capability| match capability {
                 Capability::Sasl if offers => Some(mechanisms.clone()),
                 Capability::AccountRegistration if offers && is_early => Some("before-connect".to_owned()),
+                Capability::Multiline if offers => {
+                    Some(format!("max-bytes={},max-lines={}", multiline::MAX_BYTES, multiline::MAX_LINES))
+                }
                 _ => None,
             })
             .chain(sts);
@@ -118,6 +121,16 @@ impl Worker {
         }
         if self.replicas.directory().level() < chat_state::ids::AccountNumber::SINCE {
             offered = offered.without(Capability::Channels);
+        }
+        if !self.replicas.has_rich_messages() {
+            let rich = [
+                Capability::EventPlayback,
+                Capability::Multiline,
+                Capability::Preferences,
+                Capability::Redaction,
+                Capability::Search,
+            ];
+            offered = rich.into_iter().fold(offered, Capabilities::without);
         }
         offered
     }

@@ -2,7 +2,7 @@
 
 use chat_protocol::{isupport::Isupport, mode::Rank, numeric, wire_sizes};
 use chat_state::{
-    command::{ChannelFlag, MemberPrefix},
+    command::{ChannelFlag, MemberPrefix, Preference},
     settings::Limits,
 };
 
@@ -27,20 +27,25 @@ impl<Who> Request<'_, Who> {
         let text = format!("Your host is {server}, running version {version}");
         self.numeric_text(numeric::RPL_YOURHOST, &[], &text);
         self.numeric_text(numeric::RPL_CREATED, &[], &format!("This server was started {created}"));
-        let (modes, with_parameter) = if self.worker.replicas.has_all_modes() {
-            ("abCefhIiklmnoqRstv", "abefhIkloqv")
+        let (of_users, modes, with_parameter) = if self.worker.replicas.has_rich_messages() {
+            ("BioR", "abCefhIiklMmnoqRstv", "abefhIkloqv")
+        } else if self.worker.replicas.has_ranks() {
+            ("Bio", "abCefhIiklmnoqRstv", "abefhIkloqv")
         } else {
-            ("beIiklmnostv", "beIklov")
+            ("Bio", "beIiklmnostv", "beIklov")
         };
-        self.numeric_words(numeric::RPL_MYINFO, &[&server, &version, "Bio", modes, with_parameter]);
+        self.numeric_words(numeric::RPL_MYINFO, &[&server, &version, of_users, modes, with_parameter]);
         self.isupport();
         self.lusers();
         self.send_channels_of_account();
+        self.greet_with_preferences();
         self.motd();
     }
 
     pub(crate) fn isupport(&mut self) {
-        let (flags, ranks) = if self.worker.replicas.has_all_modes() {
+        let (flags, ranks) = if self.worker.replicas.has_rich_messages() {
+            ("fl,CMRimnst", Rank::ALL)
+        } else if self.worker.replicas.has_ranks() {
             ("fl,CRimnst", Rank::ALL)
         } else {
             ("l,imnst", &[Rank::Op, Rank::Voice][..])
@@ -49,6 +54,11 @@ impl<Who> Request<'_, Who> {
         let tokens = isupport(&self.worker.config.network, limits, flags, ranks);
         let tokens = if self.worker.offers_accounts() {
             tokens.token("EXTBAN", "~,aq").token("ACCOUNTEXTBAN", "a")
+        } else {
+            tokens
+        };
+        let tokens = if self.worker.replicas.has_rich_messages() {
+            tokens.token("ACCEPT", Preference::MAX_ACCEPTED).token("SILENCE", Preference::MAX_SILENCED)
         } else {
             tokens
         };
@@ -100,8 +110,8 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Replicas {
-    /// Whether every node knows the modes that the first version lacked.
-    fn has_all_modes(&self) -> bool {
+    /// Whether every node knows the ranks and modes of feature level 3.
+    fn has_ranks(&self) -> bool {
         self.level() >= ChannelFlag::NoCtcp.since().max(MemberPrefix::Founder.since())
     }
 }

@@ -137,9 +137,12 @@ impl Replicas {
 /// wait for them, with `standard-replies` or without.
 fn defines_replies(command: &str) -> Option<Capability> {
     match command {
+        "BATCH" => Some(Capability::Multiline),
         "CHATHISTORY" => Some(Capability::ChatHistory),
         "MARKREAD" => Some(Capability::ReadMarker),
+        "REDACT" => Some(Capability::Redaction),
         "REGISTER" => Some(Capability::AccountRegistration),
+        "SEARCH" => Some(Capability::Search),
         "SETNAME" => Some(Capability::SetName),
         _ => None,
     }

@@ -24,6 +24,17 @@ impl<Who> Request<'_, Who> {
     fn reply_rule_refusal(&mut self, kind: &PendingKind, refusal: &Refusal) {
         let subject = kind.subject().to_owned();
         match refusal {
+            Refusal::NoSuchMessage
+            | Refusal::NoSuchChannel
+            | Refusal::NotOnChannel
+            | Refusal::NotOperator
+                if let PendingKind::Redact { target, msgid } = kind =>
+            {
+                self.refuse_redaction([target, msgid], refusal);
+            }
+            Refusal::ListFull if let PendingKind::Preference { verb, .. } = kind => {
+                self.too_many_preferences(verb, &subject);
+            }
             Refusal::NickInUse => self.numeric(numeric::ERR_NICKNAMEINUSE, &[&subject]),
             Refusal::NickOwned => {
                 self.numeric_text(numeric::ERR_NICKNAMEINUSE, &[&subject], NICK_OWNED);
@@ -38,11 +49,15 @@ impl<Who> Request<'_, Who> {
                 _ => self.numeric(numeric::ERR_NOSUCHNICK, &[kind.nick().unwrap_or(&subject)]),
             },
             Refusal::CannotSend => self.cannot_send(kind),
-            Refusal::NoCtcp | Refusal::TooFast(_) if kind.command() == "NOTICE" => {}
+            Refusal::NoCtcp | Refusal::TooFast(_) | Refusal::NeedsAccount if kind.command() == "NOTICE" => {}
             Refusal::TooFast(limit) => {
                 let FloodLimit { messages, seconds } = limit;
                 let text = format!("You may write {messages} messages in {seconds} seconds here (+f)");
                 self.numeric_text(numeric::ERR_CANNOTSENDTOCHAN, &[&subject], &text);
+            }
+            Refusal::NeedsAccount if matches!(kind, PendingKind::Message { .. }) => {
+                let text = "Only people with an account may write here (+M): sign in, or register your nick";
+                self.numeric_text(numeric::ERR_NEEDREGGEDNICK, &[&subject], text);
             }
             Refusal::NeedsAccount => self.numeric(numeric::ERR_NEEDREGGEDNICK, &[&subject]),
             Refusal::NoCtcp => {
@@ -80,6 +95,7 @@ impl<Who> Request<'_, Who> {
             }
             // These concern sessions that do not exist yet, or are handled by the caller.
             Refusal::InvalidToken
+            | Refusal::NoSuchMessage
             | Refusal::Duplicate { .. }
             | Refusal::DuplicateWindow
             | Refusal::IdReused
@@ -220,7 +236,8 @@ impl PendingKind {
     /// The command's name in the protocol.
     fn command(&self) -> &'static str {
         match self {
-            Self::Message { verb, .. } => verb,
+            Self::Message { verb, .. } | Self::Preference { verb, .. } => verb,
+            Self::Redact { .. } => "REDACT",
             Self::Join { .. } => "JOIN",
             Self::Part { .. } => "PART",
             Self::Topic { .. } => "TOPIC",
@@ -250,7 +267,10 @@ impl PendingKind {
     /// The subject of the command: a channel, a nick, a target.
     fn subject(&self) -> &str {
         match self {
-            Self::Message { target, .. } | Self::MarkRead { target } => target,
+            Self::Message { target, .. }
+            | Self::MarkRead { target }
+            | Self::Redact { target, .. }
+            | Self::Preference { subject: target, .. } => target,
             Self::Join { name, .. }
             | Self::Part { name }
             | Self::Topic { name }

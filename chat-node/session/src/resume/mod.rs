@@ -240,6 +240,7 @@ impl Worker {
                 self.to(id).send_read_marker(identity.user, &known.name);
             }
         }
+        self.to(id).send_preferences();
         // The PING is the last line of the resume: a client that answers it has received
         // everything, and no longer needs the previous token.
         self.connections.get_mut(id).token_confirmation = Some(TokenConfirmation::AwaitsPong);
@@ -326,9 +327,9 @@ impl Worker {
             EventKind::Invited { target, .. } => {
                 *target == identity.user || connection.has(Capability::InviteNotify)
             }
-            EventKind::Message { target, session, .. } => {
+            EventKind::Message { target, session, message, .. } => {
                 let to_self = *target == Target::User { user: identity.user };
-                *session != identity.session || to_self || connection.has(Capability::EchoMessage)
+                *session != identity.session || to_self || connection.gets_echo(message.kind)
             }
             _ => true,
         }
@@ -374,7 +375,12 @@ impl Worker {
         }
         let tag = LabelTag { key: "batch", value: BATCH.to_owned() };
         let mut line = Vec::new();
-        body.write(meta, connection.variant, RecipientTags { tag: Some(&tag), id: own_message }, &mut line);
+        body.write(
+            meta,
+            connection.variant,
+            RecipientTags { tag: Some(&tag), id: own_message, conversation: None },
+            &mut line,
+        );
         self.send(id, &line);
     }
 }

@@ -312,6 +312,7 @@ impl Worker {
         };
         self.answer(requester.asker()).reply_signed_in(account, via);
         self.answer(requester.asker()).send_channels_of_account();
+        self.to(id).greet_with_preferences();
         if let Some(Identity { user, .. }) = self.connections.get(id).identity() {
             for channel in self.replicas.joined_channels(user) {
                 self.claim_rank(user, &channel);

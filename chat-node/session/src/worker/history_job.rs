@@ -1,6 +1,6 @@
-//! Reads of history that need segments. The I/O layer runs them on other threads.
+//! Reads of history that need segments, and searches. The I/O layer runs them on other threads.
 
-use chat_state::channels::history::{Query, Record};
+use chat_state::channels::history::{Matches, Query, Record, Search};
 
 use crate::types::ConnectionId;
 
@@ -28,5 +28,27 @@ impl HistoryJob {
         let found =
             self.queries.iter().map(|query| query.answer_from_memory().map_or_else(|| answer(query), Ok));
         ReadHistory { connection: self.connection, number: self.number, found: found.collect() }
+    }
+}
+
+#[derive(Debug)]
+pub struct SearchJob {
+    pub(crate) connection: ConnectionId,
+    pub(crate) number: u64,
+    pub(crate) search: Search,
+}
+
+/// The result of a [`SearchJob`], for [`Worker::searched`](crate::Worker::searched).
+#[derive(Debug)]
+pub struct Searched {
+    pub(crate) connection: ConnectionId,
+    pub(crate) number: u64,
+    pub(crate) matches: Result<Matches, String>,
+}
+
+impl SearchJob {
+    /// The client sees the error of `answer`.
+    pub fn run(self, answer: impl FnOnce(&Search) -> Result<Matches, String>) -> Searched {
+        Searched { connection: self.connection, number: self.number, matches: answer(&self.search) }
     }
 }

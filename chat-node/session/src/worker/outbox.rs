@@ -7,7 +7,11 @@ use chat_state::{entry::Request, ids::ShardId};
 use crate::{
     close::CloseReason,
     types::ConnectionId,
-    worker::{history_job::HistoryJob, passwords::PasswordJob, token_job::TokenJob},
+    worker::{
+        history_job::{HistoryJob, SearchJob},
+        passwords::PasswordJob,
+        token_job::TokenJob,
+    },
 };
 
 #[derive(Default)]
@@ -15,6 +19,7 @@ pub(crate) struct Outbox {
     /// Requests for the log, in the order in which they must reach it.
     pub(crate) requests: Vec<(ShardId, Request)>,
     pub(crate) history_jobs: Vec<HistoryJob>,
+    pub(crate) search_jobs: Vec<SearchJob>,
     pub(crate) last_history_job: u64,
     /// Connections whose output grew.
     pub(crate) dirty: Vec<ConnectionId>,

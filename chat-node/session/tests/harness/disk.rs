@@ -59,6 +59,24 @@ impl Disk {
         has_any
     }
 
+    /// Returns whether there was a search.
+    pub(crate) fn search(&self, worker: &mut Worker, now: Now) -> bool {
+        let jobs = worker.take_search_jobs();
+        let has_any = !jobs.is_empty();
+        for job in jobs {
+            worker.searched(
+                job.run(|search| {
+                    Ok(self
+                        .segments
+                        .search(search, |_| false, |reads| reads.iter().for_each(|read| read()))
+                        .expect("the disk works"))
+                }),
+                now,
+            );
+        }
+        has_any
+    }
+
     /// The states in the newest snapshots.
     pub(crate) fn states(&self) -> (Directory, Vec<ChannelShard>) {
         let load = |shard| self.snapshots.load(shard).expect("the disk works").expect("a snapshot").snapshot;

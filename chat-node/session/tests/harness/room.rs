@@ -54,6 +54,7 @@ pub(crate) struct Room {
     logs: BTreeMap<ShardId, Log>,
     /// Shards whose logs are paused.
     paused_logs: BTreeSet<ShardId>,
+    pauses_searches: bool,
     /// Connections that the worker closed and that the script has not checked yet.
     pub(crate) closed: BTreeMap<ConnectionId, CloseReason>,
     /// Connections whose clients have left, and lines behind.
@@ -128,6 +129,7 @@ impl Room {
             repeats_entries: false,
             logs: (0..=shards).map(|shard| (ShardId(shard), Log::default())).collect(),
             paused_logs: BTreeSet::new(),
+            pauses_searches: false,
             closed: BTreeMap::new(),
             left: BTreeSet::new(),
         };
@@ -274,6 +276,11 @@ impl Room {
         self.run_until_idle();
     }
 
+    pub(crate) fn pause_searches(&mut self, on: bool) {
+        self.pauses_searches = on;
+        self.run_until_idle();
+    }
+
     /// Refuses the requests that wait in paused logs.
     pub(crate) fn refuse(&mut self, reason: &str) {
         for shard in self.paused_logs.clone() {
@@ -330,7 +337,9 @@ impl Room {
     fn run_until_idle(&mut self) {
         loop {
             while self.worker.replay_missed(self.now, || false) {}
-            while self.disk.read_history(&mut self.worker, self.now) {}
+            while self.disk.read_history(&mut self.worker, self.now)
+                || (!self.pauses_searches && self.disk.search(&mut self.worker, self.now))
+            {}
             for job in self.worker.take_token_jobs() {
                 let person = person_of(job.token());
                 self.worker.token_verified(job.finish(person), self.now);

@@ -202,6 +202,7 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
                 room.now.unix_ms = room.now.unix_ms.saturating_add_signed(days * 86_400_000);
             }
             "directory-ahead" => room.directory_ahead_ms = u64::from(number()?) * 1000,
+            "hold" | "release" if rest == "searches" => room.pause_searches(verb == "hold"),
             "hold" => room.pause_logs(rest == "directory", true),
             "release" => room.pause_logs(rest == "directory", false),
             "lineage" => room.begin_lineage(Lineage(number()?)),

@@ -3,7 +3,10 @@
 use crate::{
     harness::random::Seeded,
     model::Model,
-    steps::{Action, CHANNELS, Device, Key, Mask, Moderation, NICKS, Name, REGULAR, Rank, Step, is_channel},
+    steps::{
+        Action, CHANNELS, Device, Key, Mask, Moderation, NICKS, Name, Preference, REGULAR, Rank, Step,
+        is_channel,
+    },
 };
 
 /// The names that people register. The other nicks stay free for guests.
@@ -62,7 +65,9 @@ impl Choice {
         }
         let action = match self.below(200) {
             0..40 => return self.talk(model, device),
-            40..100 => return self.moderation(model, &connected),
+            40..48 => return self.redaction(model, &connected),
+            48..54 => return self.wish_for_peace(model, device, &connected),
+            54..100 => return self.moderation(model, &connected),
             100..134 => self.join(model),
             134..142 => Action::Part(self.channel()),
             142..160 => Action::Quit,
@@ -209,6 +214,42 @@ impl Choice {
         (0..=self.below(3)).map(|_| self.pick(&lines)).collect()
     }
 
+    /// Mostly of a message that the client can read.
+    fn redaction(&mut self, model: &Model, connected: &[Device]) -> Vec<Step> {
+        let target = self.channel();
+        let (other, target) =
+            (self.pick(connected), if self.chance(50) { target } else { self.present(model) });
+        let device = self.pick(&[moderator(model, target, connected), other, other]);
+        let (readable, count) = (model.history(device, target).unwrap_or_default(), model.message_count());
+        let later = if readable.is_empty() || self.chance(15) {
+            self.below(10)
+        } else {
+            count - 1 - self.pick(&readable)
+        };
+        vec![Step::By(device, Action::Redact(target, later))]
+    }
+
+    /// Somebody changes a preference, and another person writes or invites.
+    fn wish_for_peace(&mut self, model: &Model, device: Device, connected: &[Device]) -> Vec<Step> {
+        let other = self.pick(connected);
+        let (nick, visit) = (model.visit_of(device).nick, model.visit_of(other));
+        let mask = self.pick(&[
+            Mask::Nick(visit.nick),
+            Mask::Account(model.account_name(visit.person).unwrap_or(visit.nick)),
+        ]);
+        let closing = (Preference::AccountsOnly, self.chance(70));
+        let changes = [
+            closing,
+            closing,
+            (Preference::Accept(visit.nick), self.chance(70)),
+            (Preference::Silence(mask), self.chance(40)),
+        ];
+        let (preference, is_set) = self.pick(&changes);
+        let invitation = Action::Moderate(self.channel(), Moderation::Invite(nick));
+        let attempt = self.pick(&[Action::Say(nick), Action::Say(nick), invitation]);
+        vec![Step::By(device, Action::Prefer(preference, is_set)), Step::By(other, attempt)]
+    }
+
     fn join(&mut self, model: &Model) -> Action {
         let name = self.channel();
         let key = model.channels.get(name).and_then(|channel| channel.key.as_ref()).map(|(key, _)| *key);
@@ -234,7 +275,8 @@ impl Choice {
                 Moderation::Access(account, is_set.then_some(rank))
             }
             6 if !is_set => Moderation::Unregister,
-            6..14 => Moderation::Invite(nick),
+            6..13 => Moderation::Invite(nick),
+            13 => Moderation::Invite(account),
             14..19 => Moderation::Kick(self.pick(&[nick, account])),
             19..24 => Moderation::InviteOnly(is_set),
             24..27 => {
@@ -242,9 +284,10 @@ impl Choice {
                 Moderation::Key(is_set.then_some(Key(self.keys)))
             }
             27 => Moderation::AccountsOnly(is_set),
+            35 => Moderation::OnlyAccountsSpeak(is_set),
             28 => Moderation::Limit((!is_set).then_some(2)),
-            29..36 if self.below(4) < bans.len() => Moderation::Ban(self.pick(&bans), false),
-            29..36 => Moderation::Ban(self.pick(&[Mask::Nick(nick), Mask::Account(account)]), true),
+            29..35 if self.below(4) < bans.len() => Moderation::Ban(self.pick(&bans), false),
+            29..35 => Moderation::Ban(self.pick(&[Mask::Nick(nick), Mask::Account(account)]), true),
             36..38 => Moderation::BanException(account, is_set),
             _ => Moderation::InviteException(account, is_set),
         };

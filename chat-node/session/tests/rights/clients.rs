@@ -15,7 +15,7 @@ use contract::{config::ConnectionLimits, duration::Span};
 use crate::{
     harness::room::Room,
     model::MessageNumber,
-    steps::{Action, DECLARED, Device, Key, MANAGED, Mask, Moderation, Name, Step},
+    steps::{Action, DECLARED, Device, Form, Key, MANAGED, Mask, Moderation, Name, Preference, Step},
 };
 
 /// Longer than all steps of a run together, so that only [`Step::ResumeWindowPasses`] ends it.
@@ -28,6 +28,9 @@ const LEVEL_BEFORE_RULES: FeatureLevel = FeatureLevel(4);
 
 const CAPABILITIES: &str =
     "sasl batch message-tags server-time echo-message standard-replies draft/chathistory chatroom.dev/resume";
+/// A room offers these only after its upgrade.
+const LATER_CAPABILITIES: &str =
+    "chatroom.dev/channels draft/multiline draft/message-redaction draft/event-playback soju.im/search";
 const SERVER_OPERATOR: Name = "root";
 /// A connection that ends within its step.
 const VISITOR: Device = Device(0);
@@ -37,6 +40,7 @@ pub(crate) struct Clients {
     pub(crate) all: BTreeMap<Device, Client>,
     passwords: BTreeMap<Name, String>,
     passwords_made: usize,
+    msgids: BTreeMap<MessageNumber, String>,
     /// The lines of all steps, for the report of a failure.
     pub(crate) sent: Vec<String>,
 }
@@ -65,7 +69,8 @@ impl Received {
     }
 
     pub(crate) fn message(&self) -> Option<MessageNumber> {
-        self.0.rsplit_once(" :message ")?.1.parse().ok()
+        let reaction = || self.0.split_once("+draft/react=")?.1.split(' ').next();
+        self.0.rsplit_once(" :message ").map(|(_, number)| number).or_else(reaction)?.parse().ok()
     }
 }
 
@@ -83,6 +88,7 @@ pub(crate) struct Context {
     pub(crate) nick: Name,
     pub(crate) account: Name,
     pub(crate) message: MessageNumber,
+    pub(crate) form: Form,
 }
 
 impl Clients {
@@ -108,6 +114,7 @@ impl Clients {
             all: BTreeMap::new(),
             passwords: BTreeMap::new(),
             passwords_made: 0,
+            msgids: BTreeMap::new(),
             sent: Vec::new(),
         };
         clients.manage(SERVER_OPERATOR);
@@ -148,7 +155,7 @@ impl Clients {
         }
     }
 
-    fn act(&mut self, device: Device, action: Action, Context { nick, account, message }: Context) {
+    fn act(&mut self, device: Device, action: Action, Context { nick, account, message, form }: Context) {
         match action {
             Action::Quit => self.send(device, "QUIT"),
             Action::LoseConnection => self.disconnect(device),
@@ -178,12 +185,46 @@ impl Clients {
                     self.replace_node("fail over", Room::fail_over);
                 }
             }
-            Action::Say(target) => self.send(device, &format!("PRIVMSG {target} :message {message}")),
+            Action::Say(target) => self.say(device, target, message, form),
+            Action::Redact(target, _) => {
+                let msgid = self.msgids.get(&message).map_or("none", String::as_str);
+                self.send(device, &format!("REDACT {target} {msgid}"));
+            }
+            Action::Prefer(preference, is_set) => {
+                let sign = if is_set { '+' } else { '-' };
+                let line = match preference {
+                    Preference::AccountsOnly => format!("MODE {nick} {sign}R"),
+                    Preference::Accept(guest) => format!("ACCEPT {sign}{guest}"),
+                    Preference::Silence(Mask::Nick(other)) => format!("SILENCE {sign}{other}!*@*"),
+                    Preference::Silence(Mask::Account(other)) => format!("SILENCE {sign}~a:{other}"),
+                };
+                self.send(device, &line);
+            }
             Action::Join(name, None) => self.send(device, &format!("JOIN {name}")),
             Action::Join(name, Some(Key(key))) => self.send(device, &format!("JOIN {name} key{key}")),
             Action::Part(name) => self.send(device, &format!("PART {name}")),
             Action::Moderate(name, moderation) => self.send(device, &moderation_line(name, moderation)),
         }
+    }
+
+    fn say(&mut self, device: Device, target: Name, message: MessageNumber, form: Form) {
+        let text = format!("PRIVMSG {target} :message {message}");
+        let lines = match form {
+            Form::Multiline => vec![
+                format!("BATCH +b draft/multiline {target}"),
+                format!("@batch=b PRIVMSG {target} :the first line"),
+                format!("@batch=b {text}"),
+                "BATCH -b".to_owned(),
+            ],
+            Form::Reaction => vec![format!("@+reply=1.0-1;+draft/react={message} TAGMSG {target}")],
+            Form::Line | Form::Generated => vec![text],
+        };
+        lines.iter().for_each(|line| self.send(device, line));
+        let inbox = &self.all[&device].inbox;
+        let echo =
+            inbox.iter().position(|line| line.message() == Some(message)).map_or(&[][..], |at| &inbox[..=at]);
+        let msgid = echo.iter().rev().find_map(|line| line.line().tags.get("msgid"));
+        self.msgids.extend(msgid.map(|msgid| (message, msgid.into_owned())));
     }
 
     fn open(&mut self, device: Device) {
@@ -198,8 +239,7 @@ impl Clients {
         });
         self.all.entry(device).or_default().connection = Some(connection);
         self.ask(device, &format!("CAP REQ :{CAPABILITIES}"));
-        // By itself, since a room may not offer it before its upgrade.
-        self.ask(device, "CAP REQ chatroom.dev/channels");
+        self.ask(device, &format!("CAP REQ :{LATER_CAPABILITIES}"));
     }
 
     fn connect(&mut self, device: Device, nick: Name, account: Option<Name>) {
@@ -332,6 +372,7 @@ fn moderation_line(channel: Name, moderation: Moderation) -> String {
         Moderation::Kick(nick) => format!("KICK {channel} {nick}"),
         Moderation::InviteOnly(is_set) => mode(is_set, "i"),
         Moderation::AccountsOnly(is_set) => mode(is_set, "R"),
+        Moderation::OnlyAccountsSpeak(is_set) => mode(is_set, "M"),
         Moderation::Key(Some(Key(key))) => mode(true, &format!("k key{key}")),
         Moderation::Key(None) => mode(false, "k *"),
         Moderation::Limit(Some(limit)) => mode(true, &format!("l {limit}")),

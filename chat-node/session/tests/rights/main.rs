@@ -66,6 +66,9 @@ fn everybody_enters_and_reads_what_the_rules_allow() {
         for rule in rights.into_iter().chain(obstacles.map(|obstacle| format!("{obstacle:?}"))) {
             assert!(decisive.contains(&rule), "the runs prove nothing about {rule}: it decided no JOIN");
         }
+        for reply in ["477", "486", "531", "REDACT", "REDACT_FORBIDDEN", "UNKNOWN_MSGID", "INVALID_TARGET"] {
+            assert!(decisive.contains(reply), "the runs prove nothing about {reply}: nobody got it");
+        }
         assert!(most_visits >= 200, "no account came more than {most_visits} times");
     }
 }

@@ -1,4 +1,4 @@
-//! Compares what `CHATHISTORY` gives each client with what the model lets it read.
+//! Compares what `CHATHISTORY` and `SEARCH` give each client with what the model lets it read.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +29,7 @@ impl Run {
     pub(crate) fn read_all(&mut self) -> Result<(), Violation> {
         for device in self.readers() {
             self.read_targets(device)?;
+            self.search(device, "", &self.model.searchable(device))?;
             for target in CHANNELS.into_iter().chain(NICKS) {
                 self.read(device, target, &PAGINGS)?;
             }
@@ -64,20 +65,17 @@ impl Run {
         let listed: Vec<&str> = lines.map(|params| params[0]).collect();
         let expected = self.model.targets(device);
         let details = || format!("{device:?} expected one of each of {expected:?}, got {listed:?}");
-        let has_all = expected.iter().all(|names| names.iter().any(|name| listed.contains(name)));
+        let has_all =
+            expected.iter().all(|(names, is_due)| !is_due || names.iter().any(|name| listed.contains(name)));
         require(has_all, "every conversation is listed", details)?;
-        let allowed: BTreeSet<&str> = expected.iter().flatten().copied().collect();
+        let allowed: BTreeSet<&str> = expected.iter().flat_map(|(names, _)| names).copied().collect();
         let distinct: BTreeSet<&str> = listed.iter().copied().collect();
         let has_no_more = distinct.is_subset(&allowed) && listed.len() <= distinct.len().min(expected.len());
         require(has_no_more, "nothing else is listed", details)
     }
 
     fn read(&mut self, device: Device, target: Name, pagings: &[Paging]) -> Result<(), Violation> {
-        let allowed = if is_channel(target) {
-            self.model.channel_history(device, target)
-        } else {
-            Some(self.model.direct_history(device, target))
-        };
+        let allowed = self.model.history(device, target);
         let answer = self.clients.ask(device, &format!("CHATHISTORY LATEST {target} * 500"));
         let is_refused = has(&answer, "FAIL", &["CHATHISTORY", "INVALID_TARGET"]);
         let rule = "members read a channel, and only they";
@@ -97,7 +95,32 @@ impl Run {
             let paged = self.page_back(device, target, *paging, expected.len());
             require(paged == expected, paging.rule, || details(&paged))?;
         }
-        Ok(())
+        let texts = expected.iter().copied().filter(|number| self.model.is_text(*number)).collect();
+        if pagings.is_empty() { Ok(()) } else { self.search(device, &format!(";in={target}"), &texts) }
+    }
+
+    /// Asks for more results as long as there are some.
+    fn search(
+        &mut self,
+        device: Device,
+        attributes: &str,
+        expected: &BTreeSet<MessageNumber>,
+    ) -> Result<(), Violation> {
+        let (mut found, mut before) = (BTreeSet::new(), Some(String::new()));
+        for _ in 0..=expected.len() {
+            let Some(until) = before else { break };
+            let answer =
+                self.clients.ask(device, &format!("SEARCH text=message;limit=20{attributes}{until}"));
+            found.extend(numbers(&answer));
+            before = answer
+                .iter()
+                .find_map(|line| Some(format!(";before={}", line.line().tags.get("chatroom.dev/more")?)));
+        }
+        require(
+            found == *expected,
+            "a search finds the texts that the person may read, and no others",
+            || format!("{device:?} expected {expected:?} for {attributes:?}, got {found:?}"),
+        )
     }
 
     fn page_back(
@@ -111,10 +134,10 @@ impl Run {
         let limit = 1 + length / (5 + self.steps.len() % 7);
         let mut request = format!("CHATHISTORY LATEST {target} * {limit}");
         let mut all = Vec::new();
-        while all.len() <= length {
+        // A page may have nothing but redactions.
+        for _ in 0..=self.model.message_count() {
             let page = self.clients.ask(device, &request);
-            let Some(oldest) = page.iter().find(|line| line.message().is_some()) else { break };
-            let at = oldest.line().tags.get(paging.tag).unwrap_or_default();
+            let Some(at) = page.iter().find_map(|line| line.line().tags.get(paging.tag)) else { break };
             request = format!("CHATHISTORY BEFORE {target} {}={at} {limit}", paging.selector);
             all.splice(..0, numbers(&page));
         }

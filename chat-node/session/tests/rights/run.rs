@@ -37,7 +37,7 @@ pub(crate) struct Run {
     pub(crate) model: Model,
     pub(crate) clients: Clients,
     pub(crate) steps: Vec<Step>,
-    /// The rights and obstacles that have decided a JOIN.
+    /// The rights and obstacles that have decided a JOIN, and the replies that have decided a message or its deletion.
     pub(crate) decisive: BTreeSet<String>,
     /// The conversation to which the last step wrote.
     written_to: Option<Conversation>,
@@ -76,8 +76,12 @@ impl Run {
         let Some(expected) = self.model.apply(step) else { return Ok(()) };
         self.steps.push(step);
         let mut written_to = None;
-        if let Expected::Said(number, conversation) = expected {
-            (context.message, written_to) = (number, conversation);
+        match expected {
+            Expected::Said(number, form, conversation) => {
+                (context.message, context.form, written_to) = (number, form, conversation);
+            }
+            Expected::Redacted(number, _) => context.message = number,
+            _ => {}
         }
         // Successive messages of one conversation are written within the same millisecond.
         if written_to.is_none() || written_to != self.written_to || self.model.awaits_upgrade {
@@ -101,7 +105,30 @@ impl Run {
         let answer = &self.clients.all[&device].inbox;
         let details = || format!("expected {expected:?}, got{}", quote(answer));
         match expected {
-            Expected::Nothing | Expected::Said(..) => Ok(()),
+            Expected::Nothing => Ok(()),
+            Expected::Said(..) => {
+                let refusals = ["477", "486", "531"].into_iter().filter(|numeric| has(answer, numeric, &[]));
+                self.decisive.extend(refusals.map(str::to_owned));
+                Ok(())
+            }
+            Expected::Redacted(_, told) if told.is_empty() => {
+                let refusal =
+                    answer.iter().find_map(|line| Some(line.after("FAIL", &["REDACT"])?[0].to_owned()));
+                self.decisive.extend(refusal.clone());
+                require(refusal.is_some(), "nobody else deletes a message", details)
+            }
+            Expected::Redacted(_, told) => {
+                self.decisive.insert("REDACT".to_owned());
+                require(has(answer, "REDACT", &[]), "authors and moderators delete a message", details)?;
+                self.clients.all.iter().try_for_each(|(device, client)| {
+                    let is_right = has(&client.inbox, "REDACT", &[]) == told.contains(device);
+                    require(
+                        is_right,
+                        "the readers of a message are told of its deletion, and only they",
+                        || format!("expected {told:?}, {device:?} got{}", quote(&client.inbox)),
+                    )
+                })
+            }
             Expected::NotSignedIn => {
                 require(!has(answer, "900", &[]), "one account for a connection", details)
             }

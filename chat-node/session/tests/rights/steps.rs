@@ -48,12 +48,13 @@ impl Step {
 
     /// The channel or nick whose conversation the step is most likely to affect.
     pub(crate) fn target(self) -> Option<Name> {
-        use Action::{Join, Moderate, Nick, Part, Say};
+        use Action::{Join, Moderate, Nick, Part, Redact, Say};
         match self {
             Self::Connect { nick: name, .. }
-            | Self::By(_, Nick(name) | Say(name) | Join(name, _) | Part(name) | Moderate(name, _)) => {
-                Some(name)
-            }
+            | Self::By(
+                _,
+                Nick(name) | Say(name) | Redact(name, _) | Join(name, _) | Part(name) | Moderate(name, _),
+            ) => Some(name),
             _ => None,
         }
     }
@@ -76,9 +77,30 @@ pub(crate) enum Action {
     /// The node dies as soon as it has confirmed the command.
     DropEverythingAndFailOver,
     Say(Name),
+    /// The message that has so many later ones in the room, whether it is in this conversation or not.
+    Redact(Name, usize),
+    Prefer(Preference, bool),
     Join(Name, Option<Key>),
     Part(Name),
     Moderate(Name, Moderation),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Preference {
+    AccountsOnly,
+    Accept(Name),
+    Silence(Mask),
+}
+
+/// How a message is sent. The rules are the same for all.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Form {
+    #[default]
+    Line,
+    Multiline,
+    Reaction,
+    /// The room writes it in the person's name, for a redaction or the invitation of an absent account.
+    Generated,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +112,7 @@ pub(crate) enum Moderation {
     Kick(Name),
     InviteOnly(bool),
     AccountsOnly(bool),
+    OnlyAccountsSpeak(bool),
     Key(Option<Key>),
     Limit(Option<usize>),
     Ban(Mask, bool),

@@ -141,6 +141,7 @@ impl ChannelShard {
                     ChannelCommand::Message { target, message } => {
                         self.message(origin, proposal.directory_position, target, message)
                     }
+                    ChannelCommand::Redact { .. } => self.redact(origin, command, authority),
                     ChannelCommand::Topic { channel, topic, prefix } => {
                         self.topic(user, *channel, topic, prefix, authority)
                     }

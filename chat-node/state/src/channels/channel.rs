@@ -272,6 +272,9 @@ impl Channel {
         if !raised && (self.has(ChannelFlag::Moderated) || self.is_banned(person) || self.is_quiet(person)) {
             return Err(Refusal::CannotSend);
         }
+        if !raised && person.account.is_none() && self.has(ChannelFlag::OnlyAccountsSpeak) {
+            return Err(Refusal::NeedsAccount);
+        }
         Ok(())
     }
 

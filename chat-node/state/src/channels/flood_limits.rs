@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use chat_protocol::multiline::pieces;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::FloodLimit,
+    command::{FloodLimit, Message},
     ids::{ChannelId, UserId},
     outcome::Refusal,
 };
@@ -49,8 +50,14 @@ impl FloodLimits {
         Ok(())
     }
 
-    /// Counts a message, or refuses it if there were too many.
-    pub(super) fn count(&mut self, channel: ChannelId, user: UserId, now_ms: u64) -> Result<(), Refusal> {
+    /// Counts a message with each of its lines, or refuses it if there were too many before it.
+    pub(super) fn count(
+        &mut self,
+        channel: ChannelId,
+        user: UserId,
+        message: &Message,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
         let Some(Limited { limit, written }) = self.0.get_mut(&channel) else { return Ok(()) };
         let window_ms = u64::from(limit.seconds) * 1000;
         let is_over = |counter: &Written| now_ms >= counter.since_ms.saturating_add(window_ms);
@@ -64,7 +71,8 @@ impl FloodLimits {
         if counter.messages >= limit.messages {
             return Err(Refusal::TooFast(*limit));
         }
-        counter.messages += 1;
+        let lines = if message.is_multiline() { pieces(&message.text, usize::MAX).count() } else { 1 };
+        counter.messages = counter.messages.saturating_add(u16::try_from(lines).unwrap_or(u16::MAX));
         Ok(())
     }
 }

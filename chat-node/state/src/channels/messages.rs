@@ -7,6 +7,7 @@ use chat_protocol::wire_sizes::BODY_TEXT_BYTES;
 use crate::{
     channels::{
         Authority, ChannelShard,
+        channel::Person,
         history::{ConversationKey, Record, SEGMENTS_SINCE},
         sender::digest,
     },
@@ -29,7 +30,7 @@ impl ChannelShard {
         target: &Target,
         message: &Arc<Message>,
     ) -> Result<EventKind, Refusal> {
-        if message.kind != MessageKind::Tagmsg && message.text.is_empty() {
+        if message.kind == MessageKind::Redact || (message.kind.is_text() && message.text.is_empty()) {
             return Err(Refusal::Malformed);
         }
         // Check the id first: everything else may have changed since the first copy was stored.
@@ -43,12 +44,7 @@ impl ChannelShard {
         let (name, is_ranked) = match target {
             Target::Channel { channel, .. } => {
                 let channel = self.known_channel(*channel)?;
-                let identity = self.identities.get(&origin.user);
-                let mut person = self.person(&message.prefix, identity);
-                if message.attribution.is_some() {
-                    person.account = message.author().map(|author| &*author.name);
-                }
-                channel.can_speak(origin.user, &person)?;
+                channel.can_speak(origin.user, &self.sender_of(origin.user, message))?;
                 if is_statusmsg(target) {
                     channel.as_member(origin.user)?;
                 }
@@ -64,15 +60,15 @@ impl ChannelShard {
             }
         };
         let stored = truncated(message, target, &name);
-        if stored.kind != MessageKind::Tagmsg && stored.text.is_empty() {
+        if stored.kind.is_text() && stored.text.is_empty() {
             // The prefix and the target leave no space for any text.
             return Err(Refusal::Malformed);
         }
         if let Target::Channel { channel, .. } = target
-            && message.kind != MessageKind::Tagmsg
+            && message.is_lasting()
             && !is_ranked
         {
-            self.flood_limits.count(*channel, origin.user, self.state.common.age_ms())?;
+            self.flood_limits.count(*channel, origin.user, message, self.state.common.age_ms())?;
         }
         if let Some(id) = message.id {
             let position = self.state.common.next_position();
@@ -90,6 +86,15 @@ impl ChannelShard {
         })
     }
 
+    /// The sender of a message, as masks see it.
+    pub(super) fn sender_of<'a>(&'a self, user: UserId, message: &'a Message) -> Person<'a> {
+        let mut person = self.person(&message.prefix, self.identities.get(&user));
+        if message.attribution.is_some() {
+            person.account = message.author().map(|author| &*author.name);
+        }
+        person
+    }
+
     fn check_recipient(&self, recipient: UserId, directory_position: Position) -> Result<(), Refusal> {
         if home_shard(recipient, self.state.shards) != self.shard() {
             return Err(Refusal::Malformed);
@@ -98,7 +103,7 @@ impl ChannelShard {
     }
 
     /// The message's number in its conversation; 0 if it is not stored in history.
-    fn next_number(&self, sender: UserId, target: &Target, message: &Message) -> u64 {
+    pub(super) fn next_number(&self, sender: UserId, target: &Target, message: &Message) -> u64 {
         if !is_for_history(target, message) {
             return 0;
         }
@@ -148,12 +153,8 @@ impl ChannelShard {
 
     fn conversation_of(&self, sender: UserId, target: &Target, message: &Message) -> ConversationKey {
         match target {
-            Target::Channel { channel, .. } => ConversationKey::Channel(*channel),
             Target::User { user } if self.level() < SEGMENTS_SINCE => ConversationKey::direct(sender, *user),
-            Target::User { user } => ConversationKey::between(
-                PersonId::of(sender, message.author().map(|author| author.number)),
-                PersonId::of(*user, message.attribution.as_ref().and_then(|found| found.recipient)),
-            ),
+            _ => ConversationKey::of(sender, target, message),
         }
     }
 
@@ -200,7 +201,7 @@ fn truncated(message: &Arc<Message>, target: &Target, name: &str) -> Arc<Message
         + name.len().max(message.to_nick.len())
         + " :".len();
     let text_bytes = message.text.floor_char_boundary(BODY_TEXT_BYTES.saturating_sub(around));
-    if text_bytes == message.text.len() {
+    if text_bytes == message.text.len() || message.is_multiline() {
         return Arc::clone(message);
     }
     Arc::new(Message { text: message.text[..text_bytes].to_owned(), ..Message::clone(message) })
@@ -211,8 +212,7 @@ fn is_statusmsg(target: &Target) -> bool {
     matches!(target, Target::Channel { at_least: Some(_), .. })
 }
 
-/// Whether the message is stored in history. A TAGMSG matters only at the moment. A STATUSMSG in
-/// history would be shown to readers for whom it was not meant.
+/// Whether the message is stored in history. A STATUSMSG would be shown to readers for whom it was not meant.
 fn is_for_history(target: &Target, message: &Message) -> bool {
-    message.kind != MessageKind::Tagmsg && !is_statusmsg(target)
+    message.is_lasting() && !is_statusmsg(target)
 }

@@ -5,7 +5,7 @@
 //!   `flood_limits.rs`, `declared.rs` channels, `registrations.rs`, members whose lost connection is not
 //!   announced yet (`absences.rs`), `lent_ranks.rs`.
 //! - Accounts: whose users are whose (`people.rs`), their channels (`standings.rs`).
-//! - Messages: `messages.rs` and their repetitions, and `history/mod.rs`.
+//! - Messages: `messages.rs` and their repetitions, `redaction.rs`, and `history/mod.rs`.
 
 mod absences;
 mod admission;
@@ -22,6 +22,7 @@ mod membership;
 mod messages;
 mod modes;
 mod people;
+mod redaction;
 mod registrations;
 mod sender;
 mod snapshot;

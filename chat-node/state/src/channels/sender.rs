@@ -112,6 +112,7 @@ pub(crate) fn digest(target: &Target, message: &Message) -> u64 {
         MessageKind::Privmsg => 1,
         MessageKind::Notice => 2,
         MessageKind::Tagmsg => 3,
+        MessageKind::Redact => 4,
     }]);
     eat(&(message.text.len() as u64).to_le_bytes());
     eat(message.text.as_bytes());

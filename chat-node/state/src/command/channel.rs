@@ -8,7 +8,10 @@ use super::{
     ChannelFlag, EndedAccount, Entrant, FloodLimit, Identity, Invitee, MemberPrefix, Message, ModeChange,
     nested,
 };
-use crate::ids::{AccountNumber, ChannelId, Lineage, Position, ShardId, UserId};
+use crate::{
+    channels::history::{ConversationKey, Stamp},
+    ids::{AccountNumber, ChannelId, Lineage, Position, ShardId, UserId},
+};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ChannelCommand {
@@ -188,6 +191,14 @@ pub enum ChannelCommand {
         account: AccountNumber,
         name: String,
     },
+    /// Deletes a message, and sends `message` to tell of that. The state has no messages, so the node has read the
+    /// original, and found whether the origin's person wrote it.
+    Redact {
+        original: Box<(ConversationKey, Stamp)>,
+        is_own: bool,
+        target: Target,
+        message: Arc<Message>,
+    },
 }
 
 impl ChannelCommand {
@@ -202,6 +213,7 @@ impl ChannelCommand {
             | Self::Dismiss { .. }
             | Self::ForgetAs { .. }
             | Self::Unlist { .. }
+            | Self::Redact { .. }
             | Self::EndAccount { .. } => true,
             _ => false,
         }

@@ -128,6 +128,8 @@ pub enum ChannelFlag {
     NoCtcp,
     /// `R`
     AccountsOnly,
+    /// `M`
+    OnlyAccountsSpeak,
 }
 
 impl ChannelFlag {
@@ -139,6 +141,7 @@ impl ChannelFlag {
             }
             Self::NoCtcp => FeatureLevel(2),
             Self::AccountsOnly => FeatureLevel(3),
+            Self::OnlyAccountsSpeak => FeatureLevel(5),
         }
     }
 }

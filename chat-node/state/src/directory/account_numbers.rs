@@ -8,7 +8,7 @@ use crate::{
     command::{EndedAccount, NamedAccount, Period},
     directory::{Account, Directory, apply::Effect},
     event::EventKind,
-    ids::{AccountNumber, UserId},
+    ids::{AccountNumber, PersonId, UserId},
     names::folded,
     outcome::Refusal,
 };
@@ -162,6 +162,7 @@ impl Directory {
 
     pub(super) fn forget_account(&mut self, number: AccountNumber) -> Result<Effect, Refusal> {
         self.accounts.numbers.ended.remove(&number).ok_or(Refusal::NoChange)?;
+        self.preferences.remove(&PersonId::Account(number));
         Ok((None, EventKind::Noted))
     }
 }

@@ -179,6 +179,9 @@ impl Directory {
                 DirectoryCommand::Provider(command) => self.provider_command(proposal, command),
                 DirectoryCommand::ForgetAccount { account } => self.forget_account(*account),
                 DirectoryCommand::AnnounceAway { user } => self.announce_away(*user),
+                DirectoryCommand::SetPreference { preference, is_set } => {
+                    self.set_preference(self.requesting_user(proposal)?, preference, *is_set)
+                }
                 DirectoryCommand::EndAbsence { user } => self.end_absence(*user),
                 DirectoryCommand::UnbanFromServer { mask } => {
                     self.unban_from_server(self.requesting_user(proposal)?, mask)

@@ -3,7 +3,7 @@
 //! - Presence: `users.rs`, `sessions.rs`, `away.rs`, how many may stay `detached.rs`, `nodes.rs`.
 //! - Accounts: `accounts.rs`, `account_numbers.rs`, `managed_accounts.rs`, `identities.rs` and `attestations.rs` of a
 //!   provider, `certificates.rs`, `devices.rs`, users without a client (`absent_users.rs`), `mailboxes.rs`,
-//!   `read_markers.rs`.
+//!   `read_markers.rs`, `preferences.rs`.
 //! - Moderation: `server_operators.rs`, `server_bans.rs`, `hidden_hosts.rs`.
 //! - Which room's data this is: `data_id.rs`.
 
@@ -23,6 +23,7 @@ mod identities;
 mod mailboxes;
 mod managed_accounts;
 mod nodes;
+mod preferences;
 mod read_markers;
 mod server_bans;
 mod server_operators;
@@ -51,7 +52,7 @@ pub use self::{
     snapshot::Snapshot,
     tolerance::Tolerance,
 };
-use self::{away::AwaySessions, detached::Detached};
+use self::{away::AwaySessions, detached::Detached, preferences::Preferences};
 use crate::{
     channels::MAX_FORGOTTEN_USERS,
     command::{TokenHash, UserModes},
@@ -76,6 +77,7 @@ pub struct Directory {
     hidden_hosts: HiddenHosts,
     /// Part of the state from feature level [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
     away: AwaySessions,
+    preferences: Preferences,
     pub(crate) replay_buffer: ReplayBuffer,
     /// Owner of each folded nick, including closing users. Derived from the state.
     nicks: BTreeMap<String, UserId>,
@@ -214,6 +216,7 @@ impl Directory {
             server_bans: ServerBans::new(),
             hidden_hosts: HiddenHosts::default(),
             away: AwaySessions::default(),
+            preferences: Preferences::new(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             nicks: BTreeMap::new(),
             tokens: BTreeMap::new(),

@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     clock::DoubtedJump,
-    command::{Attestation, DirectoryCommand},
+    command::{Attestation, DirectoryCommand, Preference},
     deletions,
     directory::{
         Accounts, DataId, Directory, HiddenHosts, ServerBans, State, Tolerance, away::AwaySessions,
-        detached::Detached,
+        detached::Detached, preferences::Preferences,
     },
     event::Event,
     ids::{AccountNumber, Index, Position},
@@ -28,6 +28,7 @@ pub struct Snapshot {
     server_bans: ServerBans,
     hidden_hosts: HiddenHosts,
     away: AwaySessions,
+    preferences: Preferences,
     replay_buffer: ReplayBuffer,
 }
 
@@ -75,6 +76,9 @@ impl Snapshot {
         if self.state.common.level >= AccountNumber::SINCE {
             encode_added(&mut bytes, &(&self.accounts.numbers, &self.away));
         }
+        if self.state.common.level >= Preference::SINCE {
+            encode_added(&mut bytes, &self.preferences);
+        }
         bytes
     }
 }
@@ -89,6 +93,7 @@ impl Directory {
             server_bans: self.server_bans.clone(),
             hidden_hosts: self.hidden_hosts.clone(),
             away: self.away.clone(),
+            preferences: self.preferences.clone(),
             replay_buffer: self.replay_buffer.clone(),
         }
     }
@@ -112,6 +117,7 @@ impl Directory {
         state.common.replay_budget = take_added(state.common.level >= ReplayBudget::SINCE, &mut added)?;
         let away;
         (accounts.numbers, away) = take_added(state.common.level >= AccountNumber::SINCE, &mut added)?;
+        let preferences = take_added(state.common.level >= Preference::SINCE, &mut added)?;
         accounts.index_sign_ins();
         let replay_buffer = ReplayBuffer::refill(oldest, events, state.common.position)?;
         let open = state.users.iter().map(|(id, user)| (folded(&user.nick), *id));
@@ -135,6 +141,7 @@ impl Directory {
             server_bans,
             hidden_hosts,
             away,
+            preferences,
             replay_buffer,
             nicks,
             tokens,

@@ -131,6 +131,7 @@ impl Directory {
             self.remove_session(*session);
             self.end_away(user, *session);
         }
+        self.hand_over_preferences(user);
         let max_age_ms = self.history_limits().max_age_ms;
         self.accounts.forget_user(user, self.state.common.age_ms(), max_age_ms);
         self.hidden_hosts.forget_user(user);

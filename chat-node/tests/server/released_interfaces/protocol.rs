@@ -18,7 +18,7 @@ fn capabilities_tokens_and_commands_are_still_there() {
         let tokens = client.wait(" 005 early ");
         client.send("QUIT");
         client.rest();
-        tokens.contains(",CRimnst ")
+        tokens.contains(",CMRimnst ")
     });
     let mut client = Client::tcp(&node);
     client.send("CAP LS 302");

@@ -66,6 +66,7 @@ pub(crate) struct Channel {
     /// While `+k` is set: the key, and the accounts that need not give it.
     pub(crate) key: Option<(Key, BTreeSet<Person>)>,
     pub(super) is_accounts_only: bool,
+    pub(super) only_accounts_speak: bool,
     pub(super) limit: Option<usize>,
     /// With the time at which each was set.
     pub(crate) bans: BTreeMap<Mask, usize>,

@@ -1,6 +1,7 @@
 //! The rules of `docs/rights.md`, with nothing of the product in them.
 //!
 //! - `enter.rs`, `read.rs`, `change.rs`: the three tables.
+//! - `redact.rs`: the deletion of one message. `peace.rs`: who may write to a person.
 //! - `people.rs`: who is who, from a connection to the end of a visit.
 //! - `moderate.rs`: what members do to a channel.
 //!
@@ -9,17 +10,19 @@
 mod change;
 mod enter;
 mod moderate;
+mod peace;
 mod people;
 mod read;
+mod redact;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::{enter::Channel, read::Message};
+use self::{enter::Channel, peace::Preferences, read::Message};
 pub(crate) use self::{
     enter::{Obstacle, Right},
     read::{Conversation, MessageNumber},
 };
-use crate::steps::{Action, DECLARED, Device, MANAGED, Name, Rank, Step};
+use crate::steps::{Action, DECLARED, Device, Form, MANAGED, Name, Rank, Step};
 
 /// An account, or a guest for one visit. No number is used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +43,7 @@ pub(crate) struct Model {
     /// The last nicks of guests who have left.
     departed: BTreeMap<Person, Name>,
     messages: Vec<Message>,
+    preferences: BTreeMap<Person, Preferences>,
     /// Numbers everything, and so also tells what is older.
     counter: usize,
 }
@@ -84,7 +88,9 @@ pub(crate) enum Expected {
     /// For any of these reasons.
     NotJoined(Vec<Obstacle>),
     /// Without a conversation, the message is refused.
-    Said(MessageNumber, Option<Conversation>),
+    Said(MessageNumber, Form, Option<Conversation>),
+    /// With the clients that must be told. Without any, the deletion is refused.
+    Redacted(MessageNumber, Vec<Device>),
     /// Who must be told, and of which conversation.
     Erased(BTreeSet<(Device, Conversation)>),
 }
@@ -145,6 +151,8 @@ impl Model {
                 self.lose_connections();
             }
             Action::Say(target) => return self.say(visit, target),
+            Action::Redact(target, later) => return self.redact(device, target, later),
+            Action::Prefer(preference, is_set) => self.prefer(visit, preference, is_set)?,
             Action::Join(name, key) => return self.join(visit, name, key),
             Action::Part(name) => self.part(visit, name)?,
             Action::Moderate(name, moderation) => self.moderate(visit, name, moderation)?,

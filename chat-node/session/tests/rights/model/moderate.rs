@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use super::{
     Model, Person, VisitNumber,
     enter::{Channel, Invitation},
+    peace::list,
+    read::{Message, Side},
 };
 use crate::steps::{Mask, Moderation, Name, Rank};
 
@@ -23,8 +25,13 @@ impl Model {
             }
             Moderation::InviteOnly(_)
             | Moderation::AccountsOnly(_)
+            | Moderation::OnlyAccountsSpeak(_)
             | Moderation::Key(_)
             | Moderation::Limit(_) => rank >= Some(Rank::Op),
+            Moderation::Invite(_) => {
+                rank >= Some(Rank::HalfOp)
+                    || (channel.members.contains_key(&visit) && channel.invite_passes.is_none())
+            }
             _ => rank >= Some(Rank::HalfOp),
         };
         if !is_allowed {
@@ -41,18 +48,13 @@ impl Model {
                 self.channel(name).access.remove(&account);
                 self.channel(name).access.extend(rank.map(|rank| (account, rank)));
             }
-            Moderation::Invite(nick) => {
-                let invited = self.holder_of(nick)?;
-                let person = self.visits[&invited].person;
-                if !channel.members.contains_key(&invited) {
-                    self.channel(name).invitations.insert(person, Invitation { at, nick });
-                }
-            }
+            Moderation::Invite(nick) => self.invite(visit, name, Invitation { at, nick }, rank)?,
             Moderation::Kick(nick) => self.kick(name, nick, rank)?,
             Moderation::InviteOnly(true) => _ = self.channel(name).invite_passes.get_or_insert(accounts),
             Moderation::InviteOnly(false) => self.channel(name).invite_passes = None,
             Moderation::Key(key) => self.channel(name).key = key.map(|key| (key, accounts)),
             Moderation::AccountsOnly(is_set) => self.channel(name).is_accounts_only = is_set,
+            Moderation::OnlyAccountsSpeak(is_set) => self.channel(name).only_accounts_speak = is_set,
             Moderation::Limit(limit) => self.channel(name).limit = limit,
             Moderation::Ban(mask, true) => self.ban(name, mask, at)?,
             Moderation::Ban(mask, false) => _ = self.channel(name).bans.remove(&mask),
@@ -67,6 +69,29 @@ impl Model {
             }
         }
         self.end_empty_channels();
+        Some(())
+    }
+
+    /// "An account that is not connected finds a direct message." Only a moderator's invitation gives it a right.
+    fn invite(
+        &mut self,
+        visit: VisitNumber,
+        name: Name,
+        invitation: Invitation,
+        rank: Option<Rank>,
+    ) -> Option<()> {
+        let (nick, holder) = (invitation.nick, self.holder_of(invitation.nick));
+        let person = holder.map(|holder| self.visits[&holder].person).or(self.account_named(nick))?;
+        let is_member = holder.is_some_and(|holder| self.channels[name].members.contains_key(&holder));
+        if is_member || !self.may_write_to(visit, person, holder)? {
+            return Some(());
+        }
+        let clients = self.devices(|session| Some(session.visit) == holder && session.is_connected);
+        if clients.is_empty() && self.accounts.contains_key(&person) {
+            let to = Side { person, nick, original: person };
+            self.messages.push(Message::generated(self.side(visit), Some(to)));
+        }
+        self.channel(name).invitations.extend((rank >= Some(Rank::HalfOp)).then_some((person, invitation)));
         Some(())
     }
 
@@ -132,13 +157,5 @@ impl Model {
 
     fn channel(&mut self, name: Name) -> &mut Channel {
         self.channels.get_mut(name).expect("the channel exists")
-    }
-}
-
-fn list(entries: &mut BTreeSet<Person>, account: Person, is_set: bool) {
-    if is_set {
-        entries.insert(account);
-    } else {
-        entries.remove(&account);
     }
 }

@@ -138,6 +138,7 @@ impl Model {
     fn end_visit(&mut self, visit: VisitNumber, ending: Ending) {
         let Visit { person, guest, nick } = self.visits.remove(&visit).expect("the visit goes on");
         self.sessions.retain(|_, session| session.visit != visit);
+        self.hand_over_preferences(guest, person);
         if person == guest {
             self.departed.insert(person, nick);
         } else if self.nicks_of(person).is_empty() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Expected, Model, Person, Visit, VisitNumber};
-use crate::steps::{Device, Name, is_channel};
+use crate::steps::{Device, Form, Name, is_channel};
 
 /// Messages are numbered in the order in which they were written.
 pub(crate) type MessageNumber = usize;
@@ -19,7 +19,11 @@ pub(super) struct Message {
     pub(super) from: Side,
     pub(super) to: Option<Side>,
     pub(super) delivered_to: BTreeSet<VisitNumber>,
+    pub(super) form: Form,
+    /// With its account.
     pub(super) is_erased: bool,
+    pub(super) is_redacted: bool,
+    pub(super) predates_upgrade: bool,
 }
 
 /// The sender or the recipient of a message.
@@ -32,6 +36,11 @@ pub(super) struct Side {
 }
 
 impl Message {
+    pub(super) fn generated(from: Side, to: Option<Side>) -> Self {
+        let (form, delivered_to) = (Form::Generated, BTreeSet::new());
+        Self { from, to, form, delivered_to, is_erased: false, is_redacted: false, predates_upgrade: false }
+    }
+
     pub(super) fn sides(&mut self) -> impl Iterator<Item = &mut Side> {
         self.to.iter_mut().chain([&mut self.from])
     }
@@ -44,21 +53,50 @@ impl Message {
 }
 
 impl Model {
+    /// What a client reads under the name of a channel or a nick. `None` if it may not ask.
+    pub(crate) fn history(&self, device: Device, target: Name) -> Option<Vec<MessageNumber>> {
+        if is_channel(target) {
+            self.channel_history(device, target)
+        } else {
+            Some(self.direct_history(device, target))
+        }
+    }
+
+    /// "A search finds the texts that the person may read."
+    pub(crate) fn searchable(&self, device: Device) -> BTreeSet<MessageNumber> {
+        let channels = self.channels.keys().filter_map(|name| self.channel_history(device, name));
+        let people = self.direct_conversations(device).into_values().map(|(_, numbers)| numbers);
+        channels.chain(people).flatten().filter(|number| self.is_text(*number)).collect()
+    }
+
+    fn is_shown(&self, number: MessageNumber) -> bool {
+        !self.is_erased(number) && self.messages[number].form != Form::Generated
+    }
+
+    pub(crate) fn is_text(&self, number: MessageNumber) -> bool {
+        self.is_shown(number) && self.messages[number].form != Form::Reaction
+    }
+
+    pub(crate) fn message_count(&self) -> usize {
+        self.messages.len()
+    }
+
     /// "Its members, also what is older than their join." `None` for others.
     pub(crate) fn channel_history(&self, device: Device, name: &str) -> Option<Vec<MessageNumber>> {
         let channel = self.channels.get(name)?;
         channel.members.get(&self.sessions[&device].visit)?;
-        Some(channel.history.iter().copied().filter(|number| !self.messages[*number].is_erased).collect())
+        Some(channel.history.iter().copied().filter(|number| self.is_shown(*number)).collect())
     }
 
     /// "Both persons": all conversations with those whom the nick names.
-    pub(crate) fn direct_history(&self, device: Device, nick: Name) -> Vec<MessageNumber> {
+    fn direct_history(&self, device: Device, nick: Name) -> Vec<MessageNumber> {
         let owner = self.account_named(nick);
         let mut numbers: Vec<MessageNumber> = (self.direct_conversations(device).into_iter())
             .filter(|(other, (last_nick, _))| {
                 Some(*other) == owner || self.listed_under(*other, last_nick).contains(&nick)
             })
             .flat_map(|(_, (_, numbers))| numbers)
+            .filter(|number| self.is_shown(*number))
             .collect();
         numbers.sort_unstable();
         numbers
@@ -73,16 +111,25 @@ impl Model {
             let last = &self.messages[numbers[numbers.len() - 1]];
             last.to.iter().chain([&last.from]).any(|side| side.person == *other && side.nick == nick)
         };
-        self.direct_conversations(device).into_iter().filter(has_ended).map(|(_, (_, all))| all).collect()
+        let ended = self.direct_conversations(device).into_iter().filter(has_ended);
+        ended.map(|(_, (_, all))| all.into_iter().filter(|number| self.is_shown(*number)).collect()).collect()
     }
 
-    /// For each conversation that has messages, the names under one of which it is listed.
-    pub(crate) fn targets(&self, device: Device) -> Vec<Vec<Name>> {
-        let has_messages =
-            |name: &&Name| self.channel_history(device, name).is_some_and(|all| !all.is_empty());
-        let channels = self.channels.keys().filter(has_messages).map(|name| vec![*name]);
+    /// For each conversation that has had messages, the names under one of which it is listed, and whether it must be: it
+    /// has a text.
+    pub(crate) fn targets(&self, device: Device) -> Vec<(Vec<Name>, bool)> {
+        let has_text = |numbers: &[MessageNumber]| numbers.iter().any(|number| self.is_text(*number));
+        let channels = self.channels.iter().filter(|(name, channel)| {
+            self.channel_history(device, name).is_some()
+                && channel.history.iter().any(|number| !self.messages[*number].is_erased)
+        });
+        let channels = channels.map(|(name, channel)| (vec![*name], has_text(&channel.history)));
         let people = self.direct_conversations(device).into_iter();
-        channels.chain(people.map(|(other, (last_nick, _))| self.listed_under(other, last_nick))).collect()
+        channels
+            .chain(
+                people.map(|(other, (last_nick, all))| (self.listed_under(other, last_nick), has_text(&all))),
+            )
+            .collect()
     }
 
     /// "The other person's present nick, the name of an absent account, or the last nick of a guest who has left."
@@ -117,16 +164,32 @@ impl Model {
     }
 
     pub(crate) fn is_erased(&self, number: MessageNumber) -> bool {
-        self.messages[number].is_erased
+        self.messages[number].is_erased || self.messages[number].is_redacted
     }
 
     pub(super) fn say(&mut self, visit: VisitNumber, target: Name) -> Option<Expected> {
         let (from, number) = (self.side(visit), self.messages.len());
-        let mut message = Message { from, to: None, delivered_to: BTreeSet::new(), is_erased: false };
+        let form = match number % 7 {
+            2 if !self.awaits_upgrade => Form::Multiline,
+            5 if !self.awaits_upgrade => Form::Reaction,
+            _ => Form::Line,
+        };
+        let mut message = Message {
+            from,
+            to: None,
+            form,
+            delivered_to: BTreeSet::new(),
+            is_erased: false,
+            is_redacted: false,
+            predates_upgrade: self.awaits_upgrade,
+        };
         let mut conversation = None;
         if is_channel(target) {
             let channel = self.channels.get_mut(target)?;
-            if let Some(rank) = channel.members.get(&visit) {
+            let may_speak = |rank: &&Option<_>| {
+                rank.is_some() || !channel.only_accounts_speak || self.accounts.contains_key(&from.person)
+            };
+            if let Some(rank) = channel.members.get(&visit).filter(may_speak) {
                 // Whom a ban silences is no part of these rules.
                 (rank.is_some() || channel.bans.is_empty()).then_some(())?;
                 channel.history.push(number);
@@ -142,18 +205,20 @@ impl Model {
                     Side { person, nick: target, original: person }
                 }
             };
-            message.to = Some(to);
-            message.delivered_to.extend(holder.into_iter().chain([visit]));
-            conversation = Some(Conversation::between(from.person, to.person));
+            if self.may_write_to(visit, to.person, holder)? {
+                message.to = Some(to);
+                message.delivered_to.extend(holder.into_iter().chain([visit]));
+                conversation = Some(Conversation::between(from.person, to.person));
+            }
         }
         for session in self.sessions.values_mut() {
             session.due.extend(message.delivered_to.contains(&session.visit).then_some(number));
         }
         self.messages.push(message);
-        Some(Expected::Said(number, conversation))
+        Some(Expected::Said(number, form, conversation))
     }
 
-    fn side(&self, visit: VisitNumber) -> Side {
+    pub(super) fn side(&self, visit: VisitNumber) -> Side {
         let Visit { person, nick, .. } = self.visits[&visit];
         Side { person, nick, original: person }
     }

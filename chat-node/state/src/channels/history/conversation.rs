@@ -5,7 +5,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    event::Event,
+    command::{Message, Target},
+    event::{Event, EventKind},
     ids::{ChannelId, PersonId, Position, ShardId, UserId},
     replay_buffer::weight,
 };
@@ -30,6 +31,17 @@ impl ConversationKey {
         Self::Between(one.min(other), one.max(other))
     }
 
+    /// That of a new message, from feature level 5 on.
+    pub fn of(sender: UserId, target: &Target, message: &Message) -> Self {
+        match target {
+            Target::Channel { channel, .. } => Self::Channel(*channel),
+            Target::User { user } => Self::between(
+                PersonId::of(sender, message.author().map(|author| author.number)),
+                PersonId::of(*user, message.attribution.as_ref().and_then(|found| found.recipient)),
+            ),
+        }
+    }
+
     /// None for a channel.
     pub(crate) fn people(self) -> Option<(PersonId, PersonId)> {
         match self {
@@ -47,7 +59,7 @@ impl ConversationKey {
     }
 }
 
-/// A message in history: neither TAGMSG nor STATUSMSG.
+/// A message in history: a text, a reaction or a redaction.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
     /// Shard that numbered the message. With [`Event::position`] it is the msgid.
@@ -63,6 +75,11 @@ impl Record {
     /// The size with which it counts against the limits.
     pub fn bytes(&self) -> u64 {
         weight(&self.event) as u64
+    }
+
+    pub fn message(&self) -> Option<(&Target, &Message)> {
+        let EventKind::Message { target, message, .. } = &self.event.kind else { return None };
+        Some((target, message))
     }
 
     pub fn stamp(&self) -> Stamp {

@@ -3,7 +3,7 @@
 //!
 //! - The state: `summary.rs` of one `conversation.rs`, `summaries.rs` with the limits, `erasure.rs`, and `shedding.rs` when
 //!   the disk or store is full. `retention.rs` tells whether a stored message still exists.
-//! - Reading: a `query.rs` over each `part.rs` of a conversation.
+//! - Reading: a `query.rs` over each `part.rs` of a conversation, or a `search.rs` in many.
 //! - `early.rs`: the rules below feature level 5.
 
 mod conversation;
@@ -12,6 +12,7 @@ mod erasure;
 mod part;
 mod query;
 mod retention;
+mod search;
 mod shedding;
 mod summaries;
 mod summary;
@@ -21,9 +22,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 pub use self::{
     conversation::{ConversationKey, Record, Stamp},
-    part::{DirectPart, Direction, Newest, Part, Scan, Segments, Window},
+    part::{DirectPart, Direction, Events, Newest, Part, Scan, Segments, Window},
     query::{Anchor, Page, Query},
     retention::Retention,
+    search::{Matches, Scope, Search},
     shedding::SheddingStep,
 };
 pub(super) use self::{
@@ -40,7 +42,7 @@ use crate::{
 pub const SEGMENTS_SINCE: FeatureLevel = FeatureLevel(5);
 
 /// A message with the longest text and tags counts a little less than this.
-const LARGEST_MESSAGE_BYTES: u64 = 5 << 10;
+const LARGEST_MESSAGE_BYTES: u64 = 21 << 10;
 
 #[derive(Clone, Debug)]
 pub(super) enum History {

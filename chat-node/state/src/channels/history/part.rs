@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     channels::ChannelShard,
+    command::MessageKind,
     event::EventKind,
     ids::{PersonId, Position, ShardId, UserId},
 };
@@ -77,6 +78,23 @@ impl<'a> Part<'a> {
         (at >= self.since).then_some(Newest { time_ms, author, prefix, to_nick })
     }
 
+    /// Whether one of the two people of a direct conversation has a message here, from feature level 5 on.
+    pub fn has_author(&self, person: PersonId) -> bool {
+        let History::Summarized(summaries) = &self.shard.history else { return false };
+        let mut newest = summaries.conversations.get(&self.key).into_iter().flat_map(|found| &found.newest);
+        newest.any(|last| last.stamp.author == Some(person))
+    }
+
+    /// Whether a message that the part once had is still there.
+    pub fn keeps(&self, stamp: &Stamp) -> bool {
+        self.detach().is_some_and(|part| stamp.number < part.numbers.end && part.keeps(stamp))
+    }
+
+    /// Tells the part from all others.
+    pub fn id(&self) -> (ShardId, ConversationKey) {
+        (self.shard.shard(), self.key)
+    }
+
     /// Size of the messages, with those that are erased or have just expired.
     pub fn bytes(&self) -> u64 {
         match &self.shard.history {
@@ -101,21 +119,20 @@ impl<'a> Part<'a> {
         let (shard, key) = (self.shard.shard(), self.key);
         let History::Summarized(summaries) = &self.shard.history else {
             let tail = Arc::clone(self.early_records()?);
-            let (start, removed) = (Start { at: self.since, number: 0 }, Removed::default());
+            let (start, removed) = (Start { at: self.since, ..Start::default() }, Removed::default());
             let numbers = 0..tail.len() as u64;
             return Some(DetachedPart { shard, key, start, numbers, removed, stored: Vec::new(), tail });
         };
         let (summary, tail) = (summaries.conversations.get(&key)?, &self.shard.tail);
         let start = Start::of(summary).map(|start| Start { at: start.at.max(self.since), ..start })?;
-        let spans = summary
-            .runs
-            .iter()
-            .map(|run| (run.first.max(start.at)..=run.last.min(tail.after), run.newest_ms));
+        let first = start.at;
+        let spans =
+            summary.runs.iter().map(|run| (run.first.max(first)..=run.last.min(tail.after), run.newest_ms));
         Some(DetachedPart {
             shard,
             key,
-            start,
             numbers: start.number..summary.last_number + 1,
+            start,
             removed: summaries.removed.clone(),
             stored: spans.filter(|(span, _)| !span.is_empty()).collect(),
             tail: tail.conversations.get(&key).cloned().unwrap_or_default(),
@@ -139,6 +156,26 @@ pub enum Direction {
     Backward,
 }
 
+/// The records that a reader wants besides texts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Events {
+    pub reactions: bool,
+    pub redactions: bool,
+}
+
+impl Events {
+    pub const ALL: Self = Self { reactions: true, redactions: true };
+    pub const NONE: Self = Self { reactions: false, redactions: false };
+
+    fn include(self, kind: MessageKind) -> bool {
+        match kind {
+            MessageKind::Privmsg | MessageKind::Notice => true,
+            MessageKind::Tagmsg => self.reactions,
+            MessageKind::Redact => self.redactions,
+        }
+    }
+}
+
 /// The messages that lie in all ranges.
 #[derive(Clone, Debug)]
 pub struct Window {
@@ -147,6 +184,7 @@ pub struct Window {
     pub positions: Range<Position>,
     /// Time, then position in the shard that keeps them.
     pub(super) places: Range<(u64, Position)>,
+    pub(super) events: Events,
 }
 
 impl Window {
@@ -154,6 +192,7 @@ impl Window {
         times_ms: 0..u64::MAX,
         positions: Position(0)..Position(u64::MAX),
         places: (0, Position(0))..(u64::MAX, Position(0)),
+        events: Events::ALL,
     };
 
     pub(super) fn between(from: (u64, Position), to: (u64, Position)) -> Self {
@@ -165,6 +204,7 @@ impl Window {
         self.times_ms.contains(&record.event.time_ms)
             && self.positions.contains(&record.event.position)
             && self.places.contains(&(record.event.time_ms, record.at))
+            && record.message().is_none_or(|(_, message)| self.events.include(message.kind))
     }
 }
 
@@ -181,6 +221,11 @@ pub struct Scan {
 }
 
 impl Scan {
+    /// Whether a record of a segment counts. A later one is read from the tail.
+    pub(super) fn reaches(&self, record: &Record) -> bool {
+        self.spans.last().is_some_and(|span| record.at <= *span.end())
+    }
+
     /// The lowest position of the shard at which it can find a message.
     pub fn first_position(&self) -> Option<Position> {
         // The window of a copy has the positions of another shard.
@@ -203,13 +248,13 @@ pub trait Segments {
 #[derive(Clone, Debug)]
 pub(super) struct DetachedPart {
     pub(super) shard: ShardId,
-    key: ConversationKey,
+    pub(super) key: ConversationKey,
     start: Start,
     numbers: Range<u64>,
     removed: Removed,
     /// Where segments have its messages, with the newest time there.
     stored: Vec<(RangeInclusive<Position>, u64)>,
-    tail: Arc<VecDeque<Record>>,
+    pub(super) tail: Arc<VecDeque<Record>>,
 }
 
 impl DetachedPart {
@@ -248,8 +293,7 @@ impl DetachedPart {
             && let Some(scan) = self.scan(window, direction)
         {
             segments.scan(&scan, &mut |record| {
-                let is_stored = scan.spans.last().is_some_and(|span| record.at <= *span.end());
-                found.extend((is_stored && self.shows(record, window)).then(|| record.clone()));
+                found.extend((scan.reaches(record) && self.shows(record, window)).then(|| record.clone()));
                 if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })?;
         }
@@ -259,15 +303,16 @@ impl DetachedPart {
         Ok(found)
     }
 
-    fn shows(&self, record: &Record, window: &Window) -> bool {
-        window.contains(record) && record.source == self.source() && {
-            let stamp = record.stamp();
-            self.start.admits(&stamp) && !self.removed.has(&stamp)
-        }
+    pub(super) fn shows(&self, record: &Record, window: &Window) -> bool {
+        window.contains(record) && record.source == self.source() && self.keeps(&record.stamp())
+    }
+
+    fn keeps(&self, stamp: &Stamp) -> bool {
+        self.start.admits(stamp) && !self.removed.has(stamp)
     }
 
     /// None if no segment can have a message of the window.
-    fn scan(&self, window: &Window, direction: Direction) -> Option<Scan> {
+    pub(super) fn scan(&self, window: &Window, direction: Direction) -> Option<Scan> {
         let oldest_ms = window.times_ms.start.max(self.removed.expired_before_ms);
         let window = Window { times_ms: oldest_ms..window.times_ms.end, ..window.clone() };
         let begins_in_tail = self.tail.front().is_some_and(|first| {

@@ -4,7 +4,7 @@ use std::{cmp::Ordering, ops::ControlFlow};
 
 use super::{
     Direction::{self, Backward, Forward},
-    Part, Record, Scan, Segments, Window,
+    Events, Part, Record, Scan, Segments, Window,
     part::DetachedPart,
 };
 use crate::ids::{Position, ShardId};
@@ -28,6 +28,8 @@ pub enum Page {
     Around(Anchor),
     /// Begins at the first anchor, which may be the later one.
     Between(Anchor, Anchor),
+    /// The message at this position of its part.
+    Only(Position),
 }
 
 /// It reads the conversation as it was when the query was made, on any thread.
@@ -37,6 +39,7 @@ pub struct Query {
     page: Page,
     limit: usize,
     max_messages: u64,
+    events: Events,
 }
 
 /// The order of messages in different parts: time, then the shard that keeps them, then the position there.
@@ -93,7 +96,13 @@ impl Query {
         max_messages: u32,
     ) -> Self {
         let parts = parts.into_iter().filter_map(|part| part.detach()).collect();
-        Self { parts, page, limit, max_messages: max_messages.into() }
+        Self { parts, page, limit, max_messages: max_messages.into(), events: Events::ALL }
+    }
+
+    /// Leaves out the other records, which then do not count against the limit.
+    #[must_use]
+    pub fn with(self, events: Events) -> Self {
+        Self { events, ..self }
     }
 
     /// The answer, unless it needs a segment.
@@ -103,8 +112,8 @@ impl Query {
 
     /// The messages, oldest first.
     pub fn answer<S: Segments>(&self, segments: &S) -> Result<Vec<Record>, S::Error> {
-        let mut reader = Reader { parts: &self.parts, segments, oldest_ms: 0 };
-        reader.oldest_ms = reader.oldest_of_newest(self.max_messages)?;
+        let oldest_ms = oldest_of_newest(&self.parts, self.max_messages, segments)?;
+        let reader = Reader { parts: &self.parts, segments, oldest_ms, events: self.events };
         let limit = self.limit;
         match self.page {
             Page::Before(at) => reader.take((Cut::START, reader.cuts(at)?.0), Backward, limit),
@@ -121,6 +130,15 @@ impl Query {
                 page.append(&mut later);
                 Ok(page)
             }
+            Page::Only(position) => {
+                let window = Window {
+                    positions: position..Position(position.0.saturating_add(1)),
+                    events: self.events,
+                    ..Window::ALL
+                };
+                let found = self.parts.iter().map(|part| part.take(&window, Forward, 1, segments));
+                Ok(found.collect::<Result<Vec<_>, _>>()?.concat())
+            }
             Page::Between(from, to) => {
                 let (from, to) = (reader.cuts(from)?, reader.cuts(to)?);
                 let forward = reader.take((from.1, to.0), Forward, limit)?;
@@ -135,6 +153,7 @@ struct Reader<'a, S> {
     segments: &'a S,
     /// Older messages are beyond the limit on their number.
     oldest_ms: u64,
+    events: Events,
 }
 
 impl<S: Segments> Reader<'_, S> {
@@ -164,7 +183,11 @@ impl<S: Segments> Reader<'_, S> {
         let Window { positions: all, places, .. } = Window::ALL;
         let start = from.place_in(part).unwrap_or(places.start).max((self.oldest_ms, Position(0)));
         let positions = from.position_in(part).unwrap_or(all.start)..to.position_in(part).unwrap_or(all.end);
-        Window { positions, ..Window::between(start, to.place_in(part).unwrap_or(places.end)) }
+        Window {
+            positions,
+            events: self.events,
+            ..Window::between(start, to.place_in(part).unwrap_or(places.end))
+        }
     }
 
     /// The first `limit` messages between the cuts in this direction, oldest first.
@@ -199,23 +222,27 @@ impl<S: Segments> Reader<'_, S> {
         let records = part.take(window, direction, limit, self.segments)?.into_iter();
         Ok(records.map(|record| ((record.event.time_ms, part.shard, record.at), record)).collect())
     }
+}
 
-    /// The latest time from which there are still `most` messages; 0 if there are no more than that.
-    fn oldest_of_newest(&self, most: u64) -> Result<u64, S::Error> {
-        if self.parts.len() < 2 || self.parts.iter().map(DetachedPart::count).sum::<u64>() <= most {
-            return Ok(0);
-        }
-        let count = |time_ms| {
-            let window = Window { times_ms: time_ms..u64::MAX, ..Window::ALL };
-            self.parts.iter().map(|part| part.count_in(&window, self.segments)).sum::<Result<u64, _>>()
-        };
-        let (mut low, mut high) = (0, if count(0)? > most { u64::MAX } else { 0 });
-        while low < high {
-            let middle = high - (high - low) / 2;
-            (low, high) = if count(middle)? >= most { (middle, high) } else { (low, middle - 1) };
-        }
-        Ok(low)
+/// The latest time from which there are still `most` messages; 0 if there are no more than that.
+pub(super) fn oldest_of_newest<S: Segments>(
+    parts: &[DetachedPart],
+    most: u64,
+    segments: &S,
+) -> Result<u64, S::Error> {
+    if parts.len() < 2 || parts.iter().map(DetachedPart::count).sum::<u64>() <= most {
+        return Ok(0);
     }
+    let count = |time_ms| {
+        let window = Window { times_ms: time_ms..u64::MAX, ..Window::ALL };
+        parts.iter().map(|part| part.count_in(&window, segments)).sum::<Result<u64, _>>()
+    };
+    let (mut low, mut high) = (0, if count(0)? > most { u64::MAX } else { 0 });
+    while low < high {
+        let middle = high - (high - low) / 2;
+        (low, high) = if count(middle)? >= most { (middle, high) } else { (low, middle - 1) };
+    }
+    Ok(low)
 }
 
 /// Each list keeps its order, whatever its clock did.

@@ -1,7 +1,10 @@
 //! Decides whether a stored message is still part of history. Readers show nothing else, and compaction removes nothing
 //! else. A message that is gone never comes back.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -24,22 +27,49 @@ impl Removed {
     }
 }
 
-/// The beginning of a conversation.
-#[derive(Clone, Copy, Debug, Default)]
+/// The beginning of a conversation, and its holes.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Start {
     /// Tells it from an earlier conversation of the same people, which had the same numbers.
     pub(super) at: Position,
     pub(super) number: u64,
+    pub(super) redacted: Option<Arc<VecDeque<u64>>>,
 }
 
 impl Start {
     /// None if there are no messages.
     pub(super) fn of(summary: &Summary) -> Option<Self> {
-        Some(Self { at: summary.runs.front()?.first, number: summary.first_number() })
+        let (at, number) = (summary.runs.front()?.first, summary.first_number());
+        Some(Self { at, number, redacted: summary.redacted.clone() })
     }
 
-    pub(super) fn admits(self, stamp: &Stamp) -> bool {
+    fn precedes(&self, stamp: &Stamp) -> bool {
         stamp.at >= self.at && stamp.number >= self.number
+    }
+
+    pub(super) fn admits(&self, stamp: &Stamp) -> bool {
+        self.precedes(stamp)
+            && self.redacted.as_ref().is_none_or(|numbers| numbers.binary_search(&stamp.number).is_err())
+    }
+}
+
+/// Where messages were redacted, so that only those segments are rewritten. It outlasts the messages: their text may be
+/// in a segment after their conversation has lost them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Redactions(Arc<BTreeMap<u64, Position>>);
+
+impl Redactions {
+    /// So many positions share an entry, which has the position of their latest redaction.
+    const SPAN: u64 = 16_384;
+
+    pub(super) fn note(&mut self, original: Position, at: Position) {
+        Arc::make_mut(&mut self.0).insert(original.0 / Self::SPAN, at);
+    }
+
+    fn latest(&self, first: Position, last: Position) -> Option<Position> {
+        let spans =
+            self.0.range(first.0 / Self::SPAN..).take_while(|(span, _)| **span <= last.0 / Self::SPAN);
+        spans.map(|(_, at)| *at).max()
     }
 }
 
@@ -52,9 +82,10 @@ pub struct Retention {
     /// The limit on the size of its history.
     pub max_bytes: u64,
     /// Position of the last event by which somebody deleted messages.
-    pub deleted_at: Position,
+    deleted_at: Position,
     /// The same for messages that were deleted for their space.
     pub freed_at: Position,
+    redactions: Redactions,
     removed: Removed,
     starts: BTreeMap<ConversationKey, Start>,
 }
@@ -70,6 +101,7 @@ impl Retention {
             max_bytes,
             deleted_at,
             freed_at,
+            redactions: summaries.redactions.clone(),
             removed: summaries.removed.clone(),
             starts,
         }
@@ -77,6 +109,17 @@ impl Retention {
 
     pub fn keeps(&self, key: ConversationKey, stamp: &Stamp) -> bool {
         self.starts.get(&key).is_some_and(|start| start.admits(stamp)) && !self.removed.has(stamp)
+    }
+
+    /// Whether this message is gone, and all of its conversation before it.
+    pub fn has_lost_through(&self, key: ConversationKey, stamp: &Stamp) -> bool {
+        stamp.time_ms < self.removed.expired_before_ms
+            || self.starts.get(&key).is_none_or(|start| !start.precedes(stamp))
+    }
+
+    /// Position of the last event by which somebody may have deleted a message between these positions.
+    pub fn deleted_at(&self, first: Position, last: Position) -> Position {
+        self.redactions.latest(first, last).unwrap_or_default().max(self.deleted_at)
     }
 
     pub fn expired_before_ms(&self) -> u64 {

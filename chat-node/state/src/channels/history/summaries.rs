@@ -7,7 +7,11 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{ConversationKey, Record, retention::Removed, summary::Summary};
+use super::{
+    ConversationKey, Record, Stamp,
+    retention::{Redactions, Removed},
+    summary::Summary,
+};
 use crate::{
     deletions::HistoryLimits,
     ids::{PersonId, Position, UserId},
@@ -22,6 +26,7 @@ pub(crate) struct Summaries {
     pub(crate) deleted_at: Position,
     /// The same for messages that were deleted for their space.
     pub(crate) freed_at: Position,
+    pub(super) redactions: Redactions,
     /// Conversations, by the time at which their oldest run has expired.
     #[serde(skip)]
     by_age: BTreeSet<(u64, ConversationKey)>,
@@ -39,7 +44,14 @@ impl Summaries {
     pub(crate) fn without_indexes(&self) -> Self {
         let Self { deleted_at, freed_at, .. } = *self;
         let (conversations, removed) = (self.conversations.clone(), self.removed.clone());
-        Self { conversations, removed, deleted_at, freed_at, ..Self::default() }
+        Self {
+            conversations,
+            removed,
+            deleted_at,
+            freed_at,
+            redactions: self.redactions.clone(),
+            ..Self::default()
+        }
     }
 
     /// Completes what was decoded from the snapshot of a shard at this position.
@@ -145,6 +157,12 @@ impl Summaries {
         for key in found.map(|(key, _)| *key).collect::<Vec<_>>() {
             self.change(key, |summary| summary.newest.retain(|last| !is_erased(last.stamp.author)));
         }
+    }
+
+    /// Hides one message from the event at `at` on.
+    pub(crate) fn redact(&mut self, key: ConversationKey, original: &Stamp, at: Position) {
+        self.change(key, |summary| summary.redact(original.number));
+        self.redactions.note(original.at, at);
     }
 
     pub(super) fn end(&mut self, key: ConversationKey) {

@@ -1,5 +1,5 @@
 //! The state's knowledge of one conversation: which of its messages exist, and how large they are. It has no text, and
-//! its size does not depend on their number.
+//! its size depends only on the number of those that were redacted.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -28,6 +28,8 @@ pub(crate) struct Summary {
     pub(super) runs: VecDeque<Run>,
     /// The newest message, then the newest of another author: it is the newest once the first is erased.
     pub(super) newest: Vec<LastMessage>,
+    /// The numbers of the messages that were deleted one by one, in order. They still count in `runs`.
+    pub(super) redacted: Option<Arc<VecDeque<u64>>>,
 }
 
 /// Messages with consecutive numbers.
@@ -150,6 +152,18 @@ impl Summary {
         }
         let first = self.first_number();
         self.newest.retain(|last| last.stamp.number >= first);
+        self.redacted.take_if(|numbers| numbers.back().is_none_or(|last| *last < first));
+        if let Some(numbers) = self.redacted.as_mut().filter(|numbers| numbers[0] < first) {
+            let gone = numbers.partition_point(|number| *number < first);
+            Arc::make_mut(numbers).drain(..gone);
+        }
+    }
+
+    pub(super) fn redact(&mut self, number: u64) {
+        let numbers = Arc::make_mut(self.redacted.get_or_insert_default());
+        if let Err(at) = numbers.binary_search(&number) {
+            numbers.insert(at, number);
+        }
     }
 
     /// Number of the oldest messages that are known to be older than this.

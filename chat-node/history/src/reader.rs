@@ -1,0 +1,36 @@
+//! Reads parts of one chunk, wherever it is.
+
+use std::{ops::Range, sync::Arc};
+
+use chat_log::{
+    chunks::{ChunkError, Chunks},
+    snapshot::ChunkRef,
+};
+use chat_state::ids::ShardId;
+
+use crate::{
+    block::Row,
+    segment::{Slice, part_of},
+};
+
+#[derive(Clone)]
+pub(crate) struct ChunkReader {
+    pub(crate) from: Arc<dyn Chunks>,
+    pub(crate) shard: ShardId,
+    pub(crate) file: ChunkRef,
+    /// All its bytes, if they are in memory.
+    pub(crate) recent: Option<Arc<Vec<u8>>>,
+}
+
+impl ChunkReader {
+    pub(crate) fn read(&self, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
+        match &self.recent {
+            Some(bytes) => Ok(part_of(bytes, 0, range).to_vec()),
+            None => self.from.read(self.shard, &self.file, range),
+        }
+    }
+
+    pub(crate) fn block(&self, slice: Slice) -> Result<Vec<Row>, ChunkError> {
+        slice.decode_block(self.shard, &self.read(slice.range())?)
+    }
+}

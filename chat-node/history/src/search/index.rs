@@ -1,0 +1,306 @@
+//! The word index of a chunk: for each term, the *groups* of messages that have it.
+//!
+//! It is a part of its chunk. So it is copied, backed up and repaired with it, and a compaction that leaves a message out
+//! leaves its words out too. The terms are in tantivy's SSTable, which finds a prefix with one read.
+
+use std::{collections::HashMap, fmt, io, ops::Range, sync::Arc};
+
+use chat_log::chunks::ChunkError;
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+use tantivy_common::{
+    HasLen, OwnedBytes,
+    file_slice::{FileHandle, FileSlice},
+};
+use tantivy_sstable::{
+    Dictionary, SSTable,
+    value::{ValueReader, ValueWriter},
+};
+
+use super::words::{fold, sender_term, senders, terms};
+use crate::{block::Row, reader::ChunkReader, segment::Slice};
+
+/// Messages of a block that share a number. Single ones would take more space; with whole blocks, nearly each would have
+/// all words of a search somewhere.
+const GROUP_ROWS: usize = 8;
+/// Terms are cut to this size.
+const TERM_BYTES: usize = size_of::<u128>();
+/// With the terms of one more block, the builder's table still takes 6 MiB.
+const MAX_TERMS: usize = 90_000;
+/// Size of a block of the table, which is read at once.
+const PAGE_BYTES: usize = 8 << 10;
+/// The table has a checksum for each part of this size.
+const CHECKED_BYTES: usize = 4 << 10;
+
+/// The part of an index that is read first, and cached.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Head {
+    /// The number of groups in each block of the chunk.
+    groups: Vec<u16>,
+    /// Place and size of the table's blocks in the chunk.
+    offset: u64,
+    length: usize,
+    checksums: Vec<u32>,
+    /// The rest of the table: the index of its blocks.
+    footer: Vec<u8>,
+}
+
+impl Head {
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Self>() + 2 * self.groups.len() + 4 * self.checksums.len() + self.footer.len()
+    }
+}
+
+#[derive(Default)]
+struct Postings {
+    /// The number behind that of the last group.
+    next: u32,
+    /// For each group, how many were skipped before it, as a varint.
+    gaps: SmallVec<[u8; 16]>,
+}
+
+#[derive(Default)]
+pub(crate) struct IndexBuilder {
+    /// By term, padded with zeros.
+    terms: HashMap<u128, Postings, foldhash::fast::RandomState>,
+    groups: Vec<u16>,
+    group: u32,
+    bytes: usize,
+    /// The size with which its messages count against the limits of history.
+    counted_bytes: u64,
+}
+
+impl IndexBuilder {
+    /// At least the size of the index.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.terms.len() >= MAX_TERMS
+    }
+
+    pub(crate) fn add_block(&mut self, rows: &[Row]) {
+        let (mut folded, groups) = (String::new(), rows.chunks(GROUP_ROWS));
+        self.groups.push(u16::try_from(groups.len()).expect("a block is small"));
+        self.counted_bytes += rows.iter().map(|(_, record)| record.bytes()).sum::<u64>();
+        for group in groups {
+            let messages = group.iter().filter_map(|(_, record)| Some(record.message()?.1));
+            let mut last_sender = "";
+            for message in messages.filter(|message| message.kind.is_text()) {
+                fold(&message.text, &mut folded);
+                terms(&folded, |term| self.add(term));
+                for sender in senders(message) {
+                    if std::mem::replace(&mut last_sender, sender) != sender {
+                        self.add(&sender_term(sender));
+                    }
+                }
+            }
+            self.group += 1;
+        }
+    }
+
+    fn add(&mut self, term: &str) {
+        let (term, mut padded) = (cut(term), [0; TERM_BYTES]);
+        padded[..term.len()].copy_from_slice(term);
+        let postings = self.terms.entry(u128::from_be_bytes(padded)).or_insert_with(|| {
+            self.bytes += term.len() + 4;
+            Postings::default()
+        });
+        if let Some(gap) = self.group.checked_sub(postings.next) {
+            self.bytes += write_varint(gap, |byte| postings.gaps.push(byte));
+            postings.next = self.group + 1;
+        }
+    }
+
+    /// Returns the place of the head. A chunk gets no index if reading it is as quick, or if it would take more space
+    /// than the limits of history allow for its messages.
+    pub(crate) fn append_to(self, chunk: &mut Vec<u8>) -> Option<Slice> {
+        if self.groups.len() < 2 || (chunk.len() + self.bytes) as u64 > self.counted_bytes {
+            return None;
+        }
+        let mut terms: Vec<_> = self.terms.iter().collect();
+        terms.sort_unstable_by_key(|(term, _)| **term);
+        let table = write_table(&terms).expect("writing to memory does not fail");
+        let length = Dictionary::<Table>::from_bytes(OwnedBytes::new(table.clone()))
+            .expect("the table was just written")
+            .sstable_slice
+            .len();
+        let (blocks, footer) = table.split_at(length);
+        let checksums = blocks.chunks(CHECKED_BYTES).map(crc32c::crc32c).collect();
+        let head = Head {
+            groups: self.groups,
+            offset: chunk.len() as u64,
+            length,
+            checksums,
+            footer: footer.to_vec(),
+        };
+        chunk.extend_from_slice(blocks);
+        Some(Slice::append(chunk, &postcard::to_allocvec(&head).expect("writing to memory does not fail")))
+    }
+}
+
+fn cut(term: &str) -> &[u8] {
+    &term.as_bytes()[..term.len().min(TERM_BYTES)]
+}
+
+fn write_table(terms: &[(&u128, &Postings)]) -> io::Result<Vec<u8>> {
+    let (mut writer, mut page_bytes) = (Dictionary::<Table>::builder(Vec::new())?, 0);
+    for (term, Postings { gaps, .. }) in terms {
+        let (padded, length) = (term.to_be_bytes(), TERM_BYTES - term.trailing_zeros() as usize / 8);
+        // The writer itself counts only the terms.
+        page_bytes += length + gaps.len();
+        page_bytes = if page_bytes < PAGE_BYTES { page_bytes } else { 0 };
+        writer.set_block_len(if page_bytes == 0 { 0 } else { usize::MAX });
+        writer.insert(&padded[..length], gaps)?;
+    }
+    writer.finish()
+}
+
+/// For each block of the chunk, whether one of its groups has terms with all these prefixes.
+pub(super) fn find(
+    reader: &ChunkReader,
+    head: &Arc<Head>,
+    prefixes: &[String],
+) -> Result<Vec<bool>, ChunkError> {
+    let groups = find_groups(reader, head, prefixes).map_err(|error| {
+        error
+            .downcast()
+            .unwrap_or_else(|error| ChunkError::Damaged(format!("its word index is invalid: {error}")))
+    })?;
+    let mut groups = groups.into_iter();
+    let has_any = |count: &u16| groups.by_ref().take(usize::from(*count)).fold(false, |any, has| any | has);
+    Ok(head.groups.iter().map(has_any).collect())
+}
+
+fn find_groups(reader: &ChunkReader, head: &Arc<Head>, prefixes: &[String]) -> io::Result<Vec<bool>> {
+    let file = TableFile { reader: reader.clone(), head: Arc::clone(head) };
+    let table = Dictionary::<Table>::open(FileSlice::new(Arc::new(file)))?;
+    let mut groups = vec![true; head.groups.iter().copied().map(usize::from).sum()];
+    for prefix in prefixes.iter().map(|prefix| cut(prefix)) {
+        let mut remaining = vec![false; groups.len()];
+        // No text has the byte 0xFF.
+        let mut terms = table.range().ge(prefix).lt([prefix, &[0xFF]].concat()).into_stream()?;
+        while terms.advance() {
+            let (mut gaps, mut next) = (&terms.value()[..], 0);
+            while let Some(group) =
+                read_varint(&mut gaps).map(|gap| next + gap).filter(|at| *at < groups.len())
+            {
+                (remaining[group], next) = (groups[group], group + 1);
+            }
+        }
+        groups = remaining;
+        if !groups.contains(&true) {
+            break;
+        }
+    }
+    Ok(groups)
+}
+
+/// The table as the library reads it. It is given only bytes whose checksum matches.
+struct TableFile {
+    reader: ChunkReader,
+    head: Arc<Head>,
+}
+
+impl FileHandle for TableFile {
+    fn read_bytes(&self, range: Range<usize>) -> io::Result<OwnedBytes> {
+        let Head { offset, length, checksums, footer, .. } = &*self.head;
+        if range.is_empty() {
+            return Ok(OwnedBytes::empty());
+        }
+        if range.start >= *length {
+            return Ok(OwnedBytes::new(footer[range.start - length..range.end - length].to_vec()));
+        }
+        let (first, end) =
+            (range.start / CHECKED_BYTES, range.end.next_multiple_of(CHECKED_BYTES).min(*length));
+        let start = first * CHECKED_BYTES;
+        let bytes = self.reader.read(offset + start as u64..offset + end as u64).map_err(io::Error::other)?;
+        let mut parts = bytes.chunks(CHECKED_BYTES).zip(&checksums[first..]);
+        if bytes.len() != end - start || parts.any(|(part, checksum)| crc32c::crc32c(part) != *checksum) {
+            return Err(io::Error::other("a checksum does not match"));
+        }
+        Ok(OwnedBytes::new(bytes).slice(range.start - start..range.end - start))
+    }
+}
+
+impl HasLen for TableFile {
+    fn len(&self) -> usize {
+        self.head.length + self.head.footer.len()
+    }
+}
+
+impl fmt::Debug for TableFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.reader.file.name())
+    }
+}
+
+/// From terms to the gaps of their [`Postings`].
+struct Table;
+
+impl SSTable for Table {
+    type Value = SmallVec<[u8; 16]>;
+    type ValueReader = Values;
+    type ValueWriter = Values;
+}
+
+/// Those of one block of the table: their number, then each with its length.
+#[derive(Default)]
+struct Values(Vec<SmallVec<[u8; 16]>>);
+
+impl ValueWriter for Values {
+    type Value = SmallVec<[u8; 16]>;
+
+    fn write(&mut self, value: &Self::Value) {
+        self.0.push(value.clone());
+    }
+
+    fn serialize_block(&self, out: &mut Vec<u8>) {
+        let small = |count: usize| u32::try_from(count).expect("a chunk is small");
+        write_varint(small(self.0.len()), |byte| out.push(byte));
+        for value in &self.0 {
+            write_varint(small(value.len()), |byte| out.push(byte));
+            out.extend_from_slice(value);
+        }
+    }
+
+    fn clear(&mut self) {
+        self.0.clear();
+    }
+}
+
+impl ValueReader for Values {
+    type Value = SmallVec<[u8; 16]>;
+
+    fn value(&self, nth: usize) -> &Self::Value {
+        &self.0[nth]
+    }
+
+    fn load(&mut self, block: &[u8]) -> io::Result<usize> {
+        let (mut rest, ended) = (block, || io::Error::from(io::ErrorKind::UnexpectedEof));
+        self.0.clear();
+        for _ in 0..read_varint(&mut rest).ok_or_else(ended)? {
+            let length = read_varint(&mut rest).ok_or_else(ended)?;
+            self.0.push(SmallVec::from_slice(rest.split_off(..length).ok_or_else(ended)?));
+        }
+        Ok(block.len() - rest.len())
+    }
+}
+
+/// Returns the number of bytes.
+fn write_varint(mut number: u32, mut write: impl FnMut(u8)) -> usize {
+    let mut count = 1;
+    while number >= 0x80 {
+        write(number.to_le_bytes()[0] | 0x80);
+        (number, count) = (number >> 7, count + 1);
+    }
+    write(number.to_le_bytes()[0]);
+    count
+}
+
+fn read_varint(bytes: &mut &[u8]) -> Option<usize> {
+    let number: u32;
+    (number, *bytes) = postcard::take_from_bytes(bytes).ok()?;
+    usize::try_from(number).ok()
+}

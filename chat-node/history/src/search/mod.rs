@@ -1,0 +1,292 @@
+//! Search in the history of many conversations.
+//!
+//! Chunks and blocks are read in the order of their times, so the first results need only a few. The `index.rs` of a chunk
+//! says which blocks may have a match, `words.rs` whether a message is one, and the state whether it still exists.
+
+pub(crate) mod index;
+mod words;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
+
+use chat_log::chunks::ChunkError;
+use chat_state::{
+    channels::history::{ConversationKey, Direction, Matches, Record, Scan, Scope, Search},
+    ids::{Position, ShardId},
+};
+
+use self::words::Pattern;
+use crate::{
+    block::Row,
+    reader::ChunkReader,
+    remote::Source,
+    segment::{Block, Chunk, Extent, Segment, Slice},
+    store::{HistoryError, SegmentStore},
+};
+
+/// Each costs a read in each chunk, and further ones rule out little.
+const MAX_PREFIXES: usize = 8;
+
+/// Steps whose reads may run side by side. A store or another node takes most of the time for each.
+const STEPS_AT_ONCE: usize = 8;
+
+/// Calls each function once, and returns when all have ended.
+pub type SideBySide = fn(&[&(dyn Fn() + Sync)]);
+
+type PartId = (ShardId, ConversationKey);
+
+/// A time, as a number that rises in the direction of the search.
+type Rank = u64;
+
+impl SegmentStore {
+    /// Ends early when `is_late` says so, which is told whether there is a result. [`Matches::next_ms`] says how far it
+    /// has come.
+    pub fn search(
+        &self,
+        search: &Search,
+        is_late: impl Fn(bool) -> bool,
+        side_by_side: SideBySide,
+    ) -> Result<Matches, HistoryError> {
+        self.retrying(|| {
+            let scopes = search.scopes(self)?;
+            let mut run = Run::new(self, search, &scopes);
+            scopes.iter().for_each(|scope| run.search_tail(scope));
+            self.shards().try_for_each(|shard| run.add_chunks(shard))?;
+            while run.certain().count() < search.request.limit
+                && !is_late(run.certain().next().is_some())
+                && !run.steps.is_empty()
+            {
+                run.take_steps(side_by_side)?;
+            }
+            Ok(run.matches())
+        })
+    }
+}
+
+/// A chunk that may have messages of the search.
+struct Candidate {
+    reader: ChunkReader,
+    segment: Arc<Segment>,
+    nth: usize,
+    /// The other node that has it, and the last position that counts there.
+    remote: Option<(Source, Position)>,
+}
+
+impl Candidate {
+    fn chunk(&self) -> &Chunk {
+        &self.segment.chunks[self.nth]
+    }
+
+    fn has(&self, at: Position) -> bool {
+        self.segment.has(at) && self.remote.as_ref().is_none_or(|(_, last)| at <= *last)
+    }
+
+    fn failed(&self, store: &SegmentStore, error: ChunkError) -> HistoryError {
+        let ChunkReader { shard, file, .. } = self.reader;
+        match &self.remote {
+            Some((source, _)) => store.remotes[&shard].failed(source, shard, &error),
+            None => HistoryError::of(shard, file)(error),
+        }
+    }
+}
+
+/// Reads a block, or finds the blocks of a chunk.
+struct Step {
+    chunk: Arc<Candidate>,
+    block: Option<Slice>,
+}
+
+/// The result of a [`Step`].
+enum Read {
+    Rows(Vec<Row>),
+    Blocks(Vec<Block>),
+}
+
+impl Step {
+    fn read(&self, store: &SegmentStore, prefixes: &[String]) -> Result<Read, ChunkError> {
+        let (reader, chunk) = (&self.chunk.reader, self.chunk.chunk());
+        if let Some(block) = self.block {
+            // Not through the cache, which has the pages that people read.
+            return reader.block(block).map(Read::Rows);
+        }
+        let Some(words) = chunk.words.filter(|_| !prefixes.is_empty()) else {
+            return Ok(Read::Blocks(store.index(reader, chunk.index)?.to_vec()));
+        };
+        let head = store.word_indexes.get((reader.shard, reader.file), || {
+            let head: index::Head = words.decode_index(&reader.read(words.range())?)?;
+            let bytes = head.bytes();
+            Ok::<_, ChunkError>((head, bytes))
+        })?;
+        let may_match = index::find(reader, &head, prefixes)?;
+        let blocks =
+            if may_match.contains(&true) { store.index(reader, chunk.index)? } else { Arc::default() };
+        Ok(Read::Blocks(
+            blocks.iter().zip(may_match).filter(|(_, may)| *may).map(|(block, _)| block.clone()).collect(),
+        ))
+    }
+}
+
+struct Run<'a> {
+    store: &'a SegmentStore,
+    search: &'a Search,
+    scopes: BTreeMap<PartId, &'a Scope<'a>>,
+    pattern: Pattern<'a>,
+    prefixes: Vec<String>,
+    /// By the first message that they may find, then by their number.
+    steps: BTreeMap<(Rank, usize), Step>,
+    added: usize,
+    /// The first matches so far: one more than the limit.
+    found: BTreeMap<(Rank, ShardId, u64), (PartId, Record)>,
+}
+
+impl<'a> Run<'a> {
+    fn new(store: &'a SegmentStore, search: &'a Search, scopes: &'a [Scope<'a>]) -> Self {
+        let pattern = Pattern::new(&search.request);
+        let prefixes = pattern.prefixes().into_iter().take(MAX_PREFIXES).collect();
+        let scopes = scopes.iter().map(|scope| (scope.id(), scope)).collect();
+        Self {
+            store,
+            search,
+            scopes,
+            pattern,
+            prefixes,
+            steps: BTreeMap::new(),
+            added: 0,
+            found: BTreeMap::new(),
+        }
+    }
+
+    /// Also turns a rank back into its time.
+    fn rank(&self, number: u64) -> Rank {
+        if self.search.direction() == Direction::Forward { number } else { !number }
+    }
+
+    /// Returns whether the record is a match.
+    fn compare(&mut self, part: PartId, record: &Record) -> bool {
+        let is_match = record.message().is_some_and(|(_, message)| self.pattern.matches(message));
+        if is_match {
+            let place = (self.rank(record.event.time_ms), part.0, self.rank(record.at.0));
+            self.found.insert(place, (part, record.clone()));
+            if self.found.len() > self.search.request.limit + 1 {
+                self.found.pop_last();
+            }
+        }
+        is_match
+    }
+
+    fn search_tail(&mut self, scope: &Scope<'_>) {
+        let (mut tail, mut wanted) = (scope.tail(), self.search.request.limit + 1);
+        let is_forward = self.search.direction() == Direction::Forward;
+        while wanted > 0
+            && let Some(record) = if is_forward { tail.next() } else { tail.next_back() }
+        {
+            wanted -= usize::from(self.compare(scope.id(), record));
+        }
+    }
+
+    /// Adds a step for each chunk of the shard that concerns the search, here and on another node.
+    fn add_chunks(&mut self, shard: ShardId) -> Result<(), HistoryError> {
+        let scans =
+            self.scopes.values().filter_map(|scope| scope.scan.as_ref()).filter(|scan| scan.shard == shard);
+        let first = scans.clone().filter_map(Scan::first_position).min();
+        let last = scans.filter_map(|scan| Some(*scan.spans.last()?.end())).max();
+        let Some((first, last)) = first.zip(last) else { return Ok(()) };
+        let own = Source { chunks: Arc::clone(&self.store.chunks), catalog: self.store.catalog(shard) };
+        own.catalog.check_reaches(shard, last)?;
+        let cutoff = own.catalog.cutoff.position;
+        let remote = (first <= cutoff).then(|| self.store.source(shard, (first, cutoff))).transpose()?;
+        for (source, last) in [(own, None)].into_iter().chain(remote.map(|source| (source, Some(cutoff)))) {
+            for segment in
+                source.catalog.segments.iter().filter(|segment| last.is_none_or(|last| segment.after < last))
+            {
+                for (nth, Chunk { file, extent, .. }) in segment.chunks.iter().enumerate() {
+                    let (reader, segment) =
+                        (self.store.reader(&source.chunks, shard, *file), Arc::clone(segment));
+                    let chunk =
+                        Candidate { reader, segment, nth, remote: last.map(|last| (source.clone(), last)) };
+                    self.add(Step { chunk: chunk.into(), block: None }, extent);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, step: Step, extent: &Extent) {
+        let (shard, (first, last)) = (step.chunk.reader.shard, extent.keys().into_inner());
+        let scopes = self.scopes.range((shard, first)..).take_while(|(part, _)| **part <= (shard, last));
+        if scopes.filter_map(|(_, scope)| scope.scan.as_ref()).any(|scan| extent.may_have(scan)) {
+            self.added += 1;
+            self.steps
+                .insert((self.rank(extent.oldest_ms).min(self.rank(extent.newest_ms)), self.added), step);
+        }
+    }
+
+    fn take_steps(&mut self, side_by_side: SideBySide) -> Result<(), HistoryError> {
+        let steps = std::iter::from_fn(|| self.steps.pop_first()).take(STEPS_AT_ONCE);
+        let steps: Vec<_> = steps.map(|(_, step)| (step, OnceLock::new())).collect();
+        let (store, prefixes) = (self.store, &self.prefixes);
+        let reads: Vec<_> =
+            steps.iter().map(|(step, read)| move || _ = read.set(step.read(store, prefixes))).collect();
+        side_by_side(&reads.iter().map(|read| read as _).collect::<Vec<_>>());
+        for (Step { chunk, .. }, read) in steps {
+            match read
+                .into_inner()
+                .expect("each function was called")
+                .map_err(|error| chunk.failed(store, error))?
+            {
+                Read::Rows(rows) => self.search_rows(&chunk, rows),
+                Read::Blocks(blocks) => {
+                    for Block { slice, extent } in blocks {
+                        self.add(Step { chunk: Arc::clone(&chunk), block: Some(slice) }, &extent);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn search_rows(&mut self, chunk: &Candidate, rows: Vec<Row>) {
+        for (key, record) in rows {
+            let part = (chunk.reader.shard, key);
+            if chunk.has(record.at) && self.scopes.get(&part).is_some_and(|scope| scope.has_stored(&record)) {
+                self.compare(part, &record);
+            }
+        }
+    }
+
+    /// The rank from which on there may be matches that were not found yet.
+    fn unseen(&self) -> Option<Rank> {
+        self.steps.first_key_value().map(|((rank, _), _)| *rank)
+    }
+
+    /// The matches before which no other can come.
+    fn certain(&self) -> impl Iterator<Item = &(PartId, Record)> {
+        let unseen = self.unseen();
+        let certain =
+            self.found.iter().take_while(move |((rank, ..), _)| unseen.is_none_or(|unseen| *rank < unseen));
+        certain.map(|(_, found)| found)
+    }
+
+    fn matches(&self) -> Matches {
+        let mut records: Vec<_> = self.certain().take(self.search.request.limit).cloned().collect();
+        let next = self
+            .found
+            .keys()
+            .nth(records.len())
+            .map(|(rank, ..)| *rank)
+            .into_iter()
+            .chain(self.unseen())
+            .min();
+        let times_ms = self.search.times_ms();
+        let first = self.rank(times_ms.start).min(self.rank(times_ms.end.saturating_sub(1)));
+        // Otherwise a client would get the same results for ever, if there are too many of one millisecond.
+        let next_ms =
+            next.map(|next| self.rank(next.max(first.saturating_add(u64::from(!records.is_empty())))));
+        if self.search.direction() == Direction::Backward {
+            records.reverse();
+        }
+        Matches { records, next_ms }
+    }
+}

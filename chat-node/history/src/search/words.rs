@@ -1,0 +1,241 @@
+//! The form in which texts are compared, and their words.
+//!
+//! Stored indexes have the terms of this file: a change of them needs a new format of segments.
+
+use chat_protocol::{casemap, name::nick_of, search::SearchRequest};
+use chat_state::command::Message;
+use unicode_normalization::{UnicodeNormalization, char::is_combining_mark};
+
+/// Begins the term of a sender. No folded text has it.
+const SENDER: char = '\x01';
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Class {
+    /// A part of a word.
+    Letter,
+    /// Of a script without spaces, or a symbol: a word may begin at each.
+    Dense,
+    Separator,
+}
+
+fn class(char: char) -> Class {
+    match char {
+        'a'..='z' | '0'..='9' => Class::Letter,
+        '\0'..='\x7f' => Class::Separator,
+        // Thai, Lao, Tibetan, Myanmar; Khmer; symbols; Chinese and Japanese; Korean; emoji; rare ideographs.
+        '\u{e00}'..='\u{109f}'
+        | '\u{1780}'..='\u{17ff}'
+        | '\u{2190}'..='\u{2bff}'
+        | '\u{3005}'..='\u{3007}'
+        | '\u{3040}'..='\u{9fff}'
+        | '\u{ac00}'..='\u{d7a3}'
+        | '\u{1f000}'..='\u{1faff}'
+        | '\u{20000}'..='\u{3ffff}' => Class::Dense,
+        _ if char.is_alphanumeric() || is_combining_mark(char) => Class::Letter,
+        _ => Class::Separator,
+    }
+}
+
+/// Marks that people may as well leave out, and characters that nobody sees.
+fn is_optional(char: char) -> bool {
+    matches!(
+        char,
+        // Accents; vowels of Hebrew; of Arabic, and its tatweel; soft hyphen, joiners, directions; variants.
+        '\u{300}'..='\u{36f}'
+            | '\u{591}'..='\u{5bd}' | '\u{5bf}' | '\u{5c1}' | '\u{5c2}' | '\u{5c7}'
+            | '\u{64b}'..='\u{65f}' | '\u{670}' | '\u{640}'
+            | '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+            | '\u{fe00}'..='\u{fe0f}'
+    )
+}
+
+/// Replaces `out` by the text without case, accents and formatting.
+pub(super) fn fold(text: &str, out: &mut String) {
+    out.clear();
+    // Without an early exit, this is vectorised.
+    if text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {
+        out.push_str(text);
+        return out.make_ascii_lowercase();
+    }
+    let letters = visible(text).nfkd().flat_map(char::to_lowercase).filter(|char| !is_optional(*char));
+    for char in letters.nfc() {
+        match char {
+            'ß' => out.push_str("ss"),
+            'ς' => out.push('σ'),
+            'ı' => out.push('i'),
+            '’' => out.push('\''),
+            _ => out.push(char),
+        }
+    }
+}
+
+/// The characters without IRC's formatting. Each line break is a space.
+fn visible(text: &str) -> impl Iterator<Item = char> {
+    let mut rest = text.strip_prefix("\x01ACTION ").unwrap_or(text).chars();
+    std::iter::from_fn(move || {
+        loop {
+            match rest.next()? {
+                '\n' | '\t' => return Some(' '),
+                '\x03' => rest = after_colours(rest.as_str(), 2, u8::is_ascii_digit).chars(),
+                '\x04' => rest = after_colours(rest.as_str(), 6, u8::is_ascii_hexdigit).chars(),
+                char if char.is_control() => {}
+                char => return Some(char),
+            }
+        }
+    })
+}
+
+/// The text behind `FOREGROUND[,BACKGROUND]`.
+fn after_colours(text: &str, most_digits: usize, is_digit: fn(&u8) -> bool) -> &str {
+    let digits = |text: &str| text.bytes().take(most_digits).take_while(is_digit).count();
+    let rest = &text[digits(text)..];
+    match rest.strip_prefix(',') {
+        Some(second) if rest.len() < text.len() && digits(second) > 0 => &second[digits(second)..],
+        _ => rest,
+    }
+}
+
+/// Calls a function with each word of a folded text, and with each dense character together with the next one.
+pub(super) fn terms(folded: &str, mut call: impl FnMut(&str)) {
+    let (mut start, mut previous) = (0, Class::Separator);
+    for (at, char) in folded.char_indices() {
+        let class = class(char);
+        match (previous, class) {
+            (Class::Letter, Class::Letter) => continue,
+            (Class::Dense, Class::Dense) => call(&folded[start..at + char.len_utf8()]),
+            (Class::Separator, _) => {}
+            _ => call(&folded[start..at]),
+        }
+        (start, previous) = (at, class);
+    }
+    if previous != Class::Separator {
+        call(&folded[start..]);
+    }
+}
+
+/// The nick and the account by which a message is found.
+pub(super) fn senders(message: &Message) -> impl Iterator<Item = &str> {
+    [nick_of(&message.prefix)].into_iter().chain(message.author().map(|author| &*author.name))
+}
+
+pub(super) fn sender_term(name: &str) -> String {
+    format!("{SENDER}{}", casemap::fold(name))
+}
+
+/// The conditions of a search on a message.
+pub(super) struct Pattern<'a> {
+    phrases: Vec<String>,
+    from: Option<&'a str>,
+    /// The text that was last compared.
+    folded: String,
+}
+
+impl<'a> Pattern<'a> {
+    pub(super) fn new(request: &'a SearchRequest) -> Self {
+        let folded = |phrase: &String| {
+            let mut folded = String::new();
+            fold(phrase, &mut folded);
+            folded
+        };
+        let phrases = request.phrases.iter().map(folded).collect();
+        Self { phrases, from: request.from.as_deref(), folded: String::new() }
+    }
+
+    /// Each match has terms that begin with these. The longest are first: they are likely the rarest.
+    pub(super) fn prefixes(&self) -> Vec<String> {
+        let mut prefixes: Vec<String> = self.from.map(sender_term).into_iter().collect();
+        self.phrases.iter().for_each(|phrase| terms(phrase, |term| prefixes.push(term.to_owned())));
+        prefixes.sort_by(|one, other| other.len().cmp(&one.len()).then(one.cmp(other)));
+        prefixes.dedup();
+        prefixes
+    }
+
+    pub(super) fn matches(&mut self, message: &Message) -> bool {
+        if self.from.is_some_and(|from| !senders(message).any(|sender| casemap::same(sender, from))) {
+            return false;
+        }
+        fold(&message.text, &mut self.folded);
+        self.phrases.iter().all(|phrase| has_phrase(&self.folded, phrase))
+    }
+}
+
+/// Whether the phrase occurs, and not in the middle of a word.
+fn has_phrase(text: &str, phrase: &str) -> bool {
+    let Some(first) = phrase.chars().next() else { return false };
+    let is_letter = |char| class(char) == Class::Letter;
+    let mut from = 0;
+    while let Some(at) = text[from..].find(phrase).map(|at| from + at) {
+        if !is_letter(first) || !text[..at].chars().next_back().is_some_and(is_letter) {
+            return true;
+        }
+        from = at + first.len_utf8();
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Also checks that an index would find each match.
+    fn is_found(text: &str, phrase: &str) -> bool {
+        let (mut folded, mut wanted) = (String::new(), String::new());
+        fold(text, &mut folded);
+        fold(phrase, &mut wanted);
+        let (is_found, mut indexed) = (has_phrase(&folded, &wanted), Vec::new());
+        terms(&folded, |term| indexed.push(term.to_owned()));
+        terms(&wanted, |prefix| {
+            assert!(
+                !is_found || indexed.iter().any(|term| term.starts_with(prefix)),
+                "{prefix} in {indexed:?}"
+            );
+        });
+        is_found
+    }
+
+    #[test]
+    fn words_are_found_in_any_script_and_spelling() {
+        for (text, phrase) in [
+            ("The Deployment failed", "deploy"),
+            ("see https://example.org/a_b", "example.org/a"),
+            ("xa a a", "a a"),
+            ("x -> y", "->"),
+            ("Café in der STRASSE", "cafe in der straße"),
+            ("cafe\u{301}", "CAFÉ"),
+            ("it’s ＦＵＬＬ", "it's full"),
+            ("İstanbul ISPARTA", "istanbul ısparta"),
+            ("Привет, МИР", "мир"),
+            ("ΟΔΟΣ", "οδος"),
+            ("שָׁלוֹם עולם", "שלום"),
+            ("مَرْحَبًا بالعالم", "مرحبا"),
+            ("नमस्ते दुनिया", "नमस्ते"),
+            ("明天我们部署新版本", "部署"),
+            ("明天我们部署新版本", "本"),
+            ("明天部署v2版本", "署v2版"),
+            ("ｻｰﾊﾞｰが落ちた", "サーバー"),
+            ("새버전을 배포했습니다", "버전"),
+            ("สวัสดีครับทุกคน", "ครับ"),
+            ("done🎉❤\u{fe0f}", "❤"),
+            ("\x0304,01red\x03 \x02bo\x02ld", "red bold"),
+            ("\x01ACTION waves\x01", "waves"),
+            ("one\ntw\ro", "one two"),
+        ] {
+            assert!(is_found(text, phrase), "{phrase} in {text}");
+        }
+    }
+
+    #[test]
+    fn other_texts_are_not_found() {
+        for (text, phrase) in [
+            ("concatenate", "cat"),
+            ("b a", "a b"),
+            ("部分署名", "部署"),
+            ("がっこう", "かっこう"),
+            ("\x01ACTION waves\x01", "action"),
+            ("\x0304red", "04"),
+            ("anything", "\u{200b}"),
+        ] {
+            assert!(!is_found(text, phrase), "{phrase} in {text}");
+        }
+    }
+}

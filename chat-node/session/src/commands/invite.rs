@@ -1,0 +1,103 @@
+//! INVITE.
+
+use chat_protocol::{Line, numeric, tags};
+use chat_state::{
+    command::{ChannelCommand, Command, Invitee},
+    directory::Session,
+    ids::UserId,
+};
+
+use crate::{
+    connection::pending::PendingKind,
+    replicas::{ChannelRef, Replicas},
+    request::Request,
+    types::Flow,
+};
+
+/// Tag of the NOTICE that an absent account finds in the place of an INVITE. Its value is the channel.
+const INVITE_TAG: &str = "+chatroom.dev/invite";
+
+impl Request<'_> {
+    pub(crate) fn invite(&mut self, line: &Line<'_>) -> Flow {
+        match (line.params.filled(0), line.params.filled(1)) {
+            (None, _) => self.show_invitations(),
+            (_, None) => self.need_more_params("INVITE"),
+            (Some(nick), Some(name)) => return self.invite_to(nick, name).unwrap_or(Flow::Done),
+        }
+        Flow::Done
+    }
+
+    /// None if the client was told why not.
+    fn invite_to(&mut self, nick: &str, name: &str) -> Option<Flow> {
+        let leaves_notices = self.leaves_notices();
+        if !(leaves_notices && self.worker.has_owner(nick)) {
+            self.user_or_401(nick)?;
+        }
+        let channel_ref = self.channel_or_403(name)?;
+        (self.may_act(&channel_ref) && self.may_write("INVITE")).then_some(())?;
+        let replicas = &self.worker.replicas;
+        let Some((target, found)) = replicas.addressee(nick) else {
+            self.open_mailbox(nick);
+            return Some(Flow::Wait);
+        };
+        let (target_nick, invitee_prefix) = (found.nick.clone(), found.prefix.clone());
+        if let Some(numeric) = replicas.refusal_of(target, self.identity.user) {
+            self.numeric(numeric, &[&target_nick]);
+            return None;
+        }
+        if leaves_notices && replicas.has_no_client(target) && !self.reaches(&[replicas.home_shard(target)]) {
+            return Some(Flow::Wait);
+        }
+        let (prefix, shard) = (self.worker.replicas.prefix_of(self.identity)?, channel_ref.id.shard);
+        let kind = PendingKind::Invite { name: channel_ref.name.to_string(), nick: target_nick.clone() };
+        let mut command = ChannelCommand::Invite { channel: channel_ref.id, target, target_nick, prefix };
+        if self.worker.knows_people(shard) {
+            let invitee = Invitee { prefix: invitee_prefix, account: self.worker.account_in(shard, target) };
+            command = ChannelCommand::InviteAs { invitee, invite: Box::new(command) };
+        }
+        let command = self.worker.with_authority(self.identity, command);
+        self.propose(shard, Command::Channel(command), kind);
+        Some(Flow::Done)
+    }
+
+    fn leaves_notices(&self) -> bool {
+        self.worker.has_mailboxes() && self.worker.replicas.has_rich_messages()
+    }
+
+    /// The user has invited somebody. An account that has no client gets a direct message, which history keeps.
+    pub(crate) fn leave_invitation(&mut self, target: UserId, channel: &str) {
+        let (directory, home) = (self.worker.replicas.directory(), self.worker.replicas.home_shard(target));
+        let is_reached = directory.user(self.identity.user).is_some_and(|own| own.reach.contains(&home));
+        if self.worker.replicas.has_no_client(target) && is_reached && self.leaves_notices() {
+            let mut tag = format!("{INVITE_TAG}=").into_bytes();
+            tags::escape_into(channel, &mut tag);
+            self.notify(target, &format!("I have invited you to {channel}"), &String::from_utf8_lossy(&tag));
+        }
+    }
+
+    /// Sends 336 and 337: the channels to which the user was invited and that it has not joined.
+    fn show_invitations(&mut self) {
+        let (replicas, user) = (&self.worker.replicas, self.identity.user);
+        let account = replicas.directory().named_account_of(user).map(|account| account.number);
+        let invited = replicas.channels().iter().flat_map(|shard| {
+            shard.channels().filter(move |channel| {
+                shard.is_invited(channel, user, account) && channel.member(user).is_none()
+            })
+        });
+        let invited: Vec<ChannelRef> = invited.map(ChannelRef::of).collect();
+        for channel_ref in invited {
+            self.numeric_words(numeric::RPL_INVITELIST, &[&channel_ref.name]);
+        }
+        self.numeric(numeric::RPL_ENDOFINVITELIST, &[]);
+    }
+}
+
+impl Replicas {
+    /// Whether the user has an account, and no connection. A session that could be resumed may expire instead.
+    fn has_no_client(&self, user: UserId) -> bool {
+        let directory = self.directory();
+        let sessions = directory.user(user).into_iter().flat_map(|found| &found.sessions);
+        directory.account_of(user).is_some()
+            && sessions.filter_map(|id| directory.session(*id)).all(Session::is_detached)
+    }
+}

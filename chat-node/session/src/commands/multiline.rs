@@ -1,0 +1,166 @@
+//! BATCH: a message of several lines (IRCv3 draft/multiline).
+//!
+//! Its lines are collected as they arrive. The closing line then runs as one PRIVMSG or NOTICE with the tags of the opening
+//! line, and gets the only reply.
+
+use std::borrow::Cow;
+
+use chat_protocol::{
+    Capability, Line, Tags, casemap,
+    multiline::{CONCAT_TAG, Composition, MAX_LINES, MultilineError, Piece},
+};
+use chat_state::command::MessageKind;
+
+use crate::{connection::Connection, request::Request, service::Service, types::Flow};
+
+/// A message counts against the rate limit with one more command for so many bytes, and each line as [`LINE_BYTES`] more.
+const BYTES_PER_COMMAND: usize = 2_048;
+const LINE_BYTES: usize = 64;
+
+/// The batch that a client has opened.
+#[derive(Debug)]
+pub(crate) struct OpenBatch {
+    reference: String,
+    target: String,
+    /// Those of the opening line, as sent.
+    tags: String,
+    label: Option<String>,
+    /// That of its first line.
+    kind: Option<MessageKind>,
+    lines: usize,
+    /// After the first mistake, further lines are dropped.
+    composition: Result<Composition, MultilineError>,
+}
+
+impl OpenBatch {
+    fn fail(&mut self, error: MultilineError) {
+        if self.composition.is_ok() {
+            self.composition = Err(error);
+        }
+    }
+
+    fn add(&mut self, line: &Line<'_>) -> Result<(), MultilineError> {
+        let kind = if line.is("NOTICE") { MessageKind::Notice } else { MessageKind::Privmsg };
+        if !(line.is("PRIVMSG") || line.is("NOTICE")) || *self.kind.get_or_insert(kind) != kind {
+            return Err(MultilineError::Invalid("a batch has only PRIVMSG, or only NOTICE"));
+        }
+        if !casemap::same(line.params.text(0), &self.target) {
+            let (of_batch, given) = (self.target.clone(), line.params.text(0).to_owned());
+            return Err(MultilineError::OtherTarget { of_batch, given });
+        }
+        let piece = Piece { text: line.params.text(1), continues_line: line.tags.get(CONCAT_TAG).is_some() };
+        self.composition.as_mut().map_or(Ok(()), |composition| composition.push(piece))
+    }
+
+    fn is_closed_by(&self, line: &Line<'_>) -> bool {
+        line.is("BATCH") && line.params.text(0).strip_prefix('-') == Some(&self.reference)
+    }
+}
+
+impl Connection {
+    /// Takes a line if it belongs to the open batch. `is_cut`: it has lost its last letter.
+    pub(super) fn collect(&mut self, line: &Line<'_>, is_cut: bool) -> bool {
+        let is_its =
+            |batch: &&mut OpenBatch| line.tags.get("batch").is_some_and(|tag| tag == batch.reference);
+        let Some(batch) = self.batch.as_deref_mut().filter(is_its) else { return false };
+        batch.lines += 1;
+        if let Err(error) = batch.add(line) {
+            batch.fail(error);
+        }
+        if is_cut {
+            self.lose_line();
+        }
+        true
+    }
+
+    /// Whether the line that was collected last does not count against the rate limit.
+    pub(super) fn is_line_free(&self) -> bool {
+        self.batch.as_ref().is_some_and(|batch| batch.lines <= 2 * MAX_LINES)
+    }
+
+    /// A line was rejected. The open batch would be another message without it.
+    pub(super) fn lose_line(&mut self) {
+        if let Some(batch) = &mut self.batch {
+            batch.fail(MultilineError::Invalid("one of its lines was too long, or not valid UTF-8"));
+        }
+    }
+
+    /// The label of the reply to a line.
+    pub(super) fn label_of<'a>(&self, line: &Line<'a>) -> Option<Cow<'a, str>> {
+        let closed = self.batch.as_ref().filter(|batch| batch.is_closed_by(line));
+        closed.and_then(|batch| batch.label.clone()).map(Cow::Owned).or_else(|| line.label())
+    }
+}
+
+impl Request<'_> {
+    pub(crate) fn batch(&mut self, line: &Line<'_>) -> Flow {
+        if let Some(batch) = self.connection_mut().batch.take_if(|batch| batch.is_closed_by(line)) {
+            let flow = self.send_batch(&batch);
+            if flow == Flow::Wait {
+                self.connection_mut().batch = Some(batch);
+            }
+            return flow;
+        }
+        let (reference, target) = (line.params.text(0).strip_prefix('+'), line.params.text(2));
+        let problem = match reference.filter(|reference| !reference.is_empty()) {
+            _ if !self.connection().has(Capability::Multiline) => {
+                "request the capabilities batch and draft/multiline"
+            }
+            None => "no such batch is open",
+            Some(_) if self.connection().batch.is_some() => "close the open batch before the next one",
+            Some(reference) => {
+                self.open_batch(reference, target, line);
+                return Flow::Done;
+            }
+        };
+        self.refuse_batch(&MultilineError::Invalid(problem))
+    }
+
+    fn open_batch(&mut self, reference: &str, target: &str, line: &Line<'_>) {
+        let composition = if line.params.text(1) != Capability::Multiline.name() {
+            Err(MultilineError::Invalid("the only type of batch is draft/multiline"))
+        } else if target.is_empty() || target.contains(',') || Service::named(target).is_some() {
+            Err(MultilineError::Invalid("a batch goes to one channel or person"))
+        } else {
+            Ok(Composition::default())
+        };
+        let (label, connection) = (self.label, self.connection_mut());
+        connection.batch = Some(Box::new(OpenBatch {
+            reference: reference.to_owned(),
+            target: target.to_owned(),
+            tags: line.tags.raw().to_owned(),
+            label: label.and_then(|label| connection.labels.postpone(label)),
+            kind: None,
+            lines: 0,
+            composition,
+        }));
+    }
+
+    fn send_batch(&mut self, batch: &OpenBatch) -> Flow {
+        let text = match batch.composition.as_ref().map_err(Clone::clone).and_then(Composition::text) {
+            Ok(text) => text,
+            Err(error) => return self.refuse_batch(&error),
+        };
+        let kind = batch.kind.unwrap_or(MessageKind::Privmsg);
+        let flow = self.send_message(kind, &batch.target, &text, Tags::from_raw(&batch.tags));
+        if flow == Flow::Done {
+            self.connection_mut().bucket.charge((text.len() + batch.lines * LINE_BYTES) / BYTES_PER_COMMAND);
+        }
+        flow
+    }
+
+    pub(super) fn refuse_batch(&mut self, error: &MultilineError) -> Flow {
+        // An error must not overtake the replies to earlier messages.
+        if !self.connection().pending.is_empty() {
+            return Flow::Wait;
+        }
+        let context = error.context();
+        self.fail(
+            "BATCH",
+            error.code(),
+            &Vec::from_iter(context.iter().map(String::as_str)),
+            &error.to_string(),
+        );
+        Flow::Done
+    }
+}

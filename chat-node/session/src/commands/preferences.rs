@@ -1,0 +1,246 @@
+//! Being left in peace: the user mode `R` with ACCEPT, SILENCE, and MUTE. `chatroom.dev/preferences` tells a client all
+//! of them.
+
+use chat_protocol::{
+    Capability, Line, LineWriter, Mask, Numeric, Source, casemap,
+    mask::{ACCOUNT, names},
+    name, numeric,
+};
+use chat_state::{
+    command::{Command, DirectoryCommand, Preference},
+    entry::Proposal,
+    ids::{PersonId, ShardId, UserId},
+};
+
+use crate::{
+    commands::channel::distinct,
+    connection::pending::{Asker, PendingKind, Requester},
+    limits::MAX_TARGETS,
+    replicas::Replicas,
+    request::Request,
+    worker::Worker,
+};
+
+/// Reference tag of the batch.
+const BATCH: &str = "preferences";
+
+/// `-x` removes, `+x` and `x` add.
+fn change(text: &str) -> (bool, &str) {
+    text.strip_prefix('-')
+        .map_or_else(|| (true, text.strip_prefix('+').unwrap_or(text)), |rest| (false, rest))
+}
+
+impl Request<'_> {
+    pub(crate) fn accept(&mut self, line: &Line<'_>) {
+        let Some(list) = line.params.filled(0).filter(|list| *list != "*") else {
+            for nick in self.listed("ACCEPT") {
+                self.numeric_words(numeric::RPL_ACCEPTLIST, &[&nick]);
+            }
+            return self.numeric(numeric::RPL_ENDOFACCEPT, &[]);
+        };
+        let changes = distinct(list);
+        if changes.len() > MAX_TARGETS {
+            return self.numeric(numeric::ERR_TOOMANYTARGETS, &[list]);
+        }
+        for (is_set, nick) in changes.into_iter().map(change) {
+            let Some((guest, nick)) = self.user_or_401(nick) else { continue };
+            let preference = Preference::Accept(guest);
+            match (self.worker.replicas.directory().prefers(self.identity.user, &preference), is_set) {
+                (true, true) => self.numeric(numeric::ERR_ACCEPTEXIST, &[&nick]),
+                (false, false) => self.numeric(numeric::ERR_ACCEPTNOT, &[&nick]),
+                _ => self.set_preference("ACCEPT", &nick, preference, is_set),
+            }
+        }
+    }
+
+    pub(crate) fn silence(&mut self, line: &Line<'_>) {
+        let Some((is_set, typed)) = line.params.filled(0).map(change) else {
+            let own = self.client_name();
+            for mask in self.listed("SILENCE") {
+                self.numeric_words(numeric::RPL_SILELIST, &[&own, &mask]);
+            }
+            return self.numeric(numeric::RPL_ENDOFSILELIST, &[]);
+        };
+        let mask = match Mask::complete(typed) {
+            Ok(mask) => casemap::fold(mask.as_str()).into_owned(),
+            Err(error) => return self.fail("SILENCE", "INVALID_PARAMS", &[typed], &error.to_string()),
+        };
+        // An account is silenced under any nick. A mask that is on the list is removed as it stands.
+        let (replicas, directory) = (&self.worker.replicas, self.worker.replicas.directory());
+        let is_listed =
+            |mask: &str| directory.prefers(self.identity.user, &Preference::Silence(mask.to_owned()));
+        let by_account = |name: &str| format!("{ACCOUNT}{}", casemap::fold(name));
+        let account = replicas
+            .user_named(typed)
+            .map_or(directory.account(typed), |(user, _)| directory.account_of(user));
+        let mask = match account {
+            _ if !is_set && is_listed(&mask) => mask,
+            _ if !is_set && is_listed(&by_account(typed)) => by_account(typed),
+            Some(account) => by_account(&account.name),
+            None => mask,
+        };
+        self.set_preference("SILENCE", &mask, Preference::Silence(mask.clone()), is_set);
+    }
+
+    pub(crate) fn mute(&mut self, line: &Line<'_>) {
+        let Some((is_set, target)) = line.params.filled(0).map(change) else {
+            for name in self.listed("MUTE") {
+                self.standard_reply("NOTE", "MUTE", "MUTED", &[&name], "This conversation is muted");
+            }
+            return self.standard_reply("NOTE", "MUTE", "END_OF_LIST", &[], "End of the muted conversations");
+        };
+        let limits = self.worker.replicas.directory().settings().limits;
+        if is_set
+            && !name::is_channel(target, usize::from(limits.channel_length))
+            && !name::is_nick(target, usize::from(limits.nick_length))
+        {
+            return self.fail("MUTE", "INVALID_PARAMS", &[target], "This is neither a channel nor a nick");
+        }
+        self.set_preference("MUTE", target, Preference::Mute(casemap::fold(target).into_owned()), is_set);
+    }
+
+    pub(super) fn set_preference(
+        &mut self,
+        verb: &'static str,
+        subject: &str,
+        preference: Preference,
+        is_set: bool,
+    ) {
+        if self.worker.replicas.directory().prefers(self.identity.user, &preference) != is_set
+            && self.may_write(verb)
+        {
+            let command = Command::Directory(DirectoryCommand::SetPreference { preference, is_set });
+            self.propose(
+                ShardId::DIRECTORY,
+                command,
+                PendingKind::Preference { verb, subject: subject.to_owned() },
+            );
+        }
+    }
+
+    fn listed(&self, verb: &str) -> Vec<String> {
+        let all = self.worker.replicas.shown_preferences(self.identity.user);
+        all.filter(|(of, _)| *of == verb).map(|(_, subject)| subject.to_owned()).collect()
+    }
+}
+
+impl<Who> Request<'_, Who> {
+    pub(crate) fn too_many_preferences(&mut self, verb: &str, subject: &str) {
+        match verb {
+            "ACCEPT" => self.numeric(numeric::ERR_ACCEPTFULL, &[]),
+            "SILENCE" => self.numeric(numeric::ERR_SILELISTFULL, &[subject]),
+            _ => {
+                let text =
+                    format!("You can mute {} conversations: unmute another one first", Preference::MAX_MUTED);
+                self.fail(verb, "LIST_FULL", &[subject], &text);
+            }
+        }
+    }
+
+    /// For a client that has registered or signed in. Any client learns of the mode that its account has.
+    pub(crate) fn greet_with_preferences(&mut self) {
+        let user = self.connection().attached().map(|identity| identity.user);
+        if user.is_some_and(|user| self.worker.replicas.directory().prefers(user, &Preference::AccountsOnly))
+        {
+            self.worker.send_user_modes(Asker { id: self.id, label: self.label }, "+R");
+        }
+        self.send_preferences();
+    }
+
+    pub(crate) fn send_preferences(&mut self) {
+        let connection = self.connection();
+        let Some(identity) = connection.attached().filter(|_| connection.has(Capability::Preferences)) else {
+            return;
+        };
+        let (server, mut lines) = (Source::Server(&self.worker.config.server_name), Vec::new());
+        let opening = [&*format!("+{BATCH}"), Capability::Preferences.name()];
+        LineWriter::begin(&mut lines).command(server, "BATCH").params(opening).finish();
+        for (verb, subject) in self.worker.replicas.shown_preferences(identity.user) {
+            let line = LineWriter::begin(&mut lines).tag("batch", BATCH);
+            line.command(server, "PREFERENCE").param(verb).param(subject).finish();
+        }
+        LineWriter::begin(&mut lines).command(server, "BATCH").param(&format!("-{BATCH}")).finish();
+        self.worker.send(self.id, &lines);
+    }
+}
+
+impl Worker {
+    /// Tells all clients of the person.
+    pub(crate) fn preferences_changed(&mut self, proposal: &Proposal, requester: Option<&Requester>) {
+        let (Some(origin), Command::Directory(DirectoryCommand::SetPreference { preference, is_set })) =
+            (proposal.origin, &proposal.command)
+        else {
+            return;
+        };
+        let (own, sign) = (requester.map(Requester::asker), if *is_set { '+' } else { '-' });
+        let users = self.replicas.users_of_person(PersonId::Guest(origin.user));
+        let clients: Vec<_> =
+            users.iter().flat_map(|user| self.connections.of_user(*user)).copied().collect();
+        for id in clients {
+            self.to(id).send_preferences();
+            if *preference == Preference::AccountsOnly {
+                self.send_user_modes(Asker::among(id, own), &format!("{sign}R"));
+            }
+        }
+        let (Some(own), Some(PendingKind::Preference { verb, subject })) =
+            (own, requester.and_then(|requester| Some(&requester.pending.as_ref()?.kind)))
+        else {
+            return;
+        };
+        let prefix = self.replicas.directory().prefix(origin.user).cloned().unwrap_or_default();
+        match preference {
+            Preference::AccountsOnly => {}
+            Preference::Accept(_) => {
+                let text =
+                    if *is_set { "is on your accept list" } else { "is no longer on your accept list" };
+                self.answer(own).standard_reply(
+                    "NOTE",
+                    verb,
+                    "CHANGED",
+                    &[subject],
+                    &format!("{subject} {text}"),
+                );
+            }
+            Preference::Silence(_) | Preference::Mute(_) => self.answer(own).reply(|_, out| {
+                LineWriter::begin(out)
+                    .command(Source::User(&prefix), verb)
+                    .param(&format!("{sign}{subject}"))
+                    .finish();
+            }),
+        }
+    }
+}
+
+impl Replicas {
+    /// Each with the command that sets it. Guests who have left are not listed.
+    fn shown_preferences(&self, user: UserId) -> impl Iterator<Item = (&'static str, &str)> {
+        self.directory().preferences(user).into_iter().flatten().filter_map(|preference| {
+            Some(match preference {
+                Preference::AccountsOnly => ("MODE", "+R"),
+                Preference::Accept(guest) => ("ACCEPT", &*self.directory().user(*guest)?.nick),
+                Preference::Silence(mask) => ("SILENCE", &**mask),
+                Preference::Mute(name) => ("MUTE", &**name),
+            })
+        })
+    }
+
+    /// The reply to a sender from whom the recipient wants no direct messages and invitations.
+    pub(super) fn refusal_of(&self, recipient: UserId, sender: UserId) -> Option<Numeric> {
+        let directory = self.directory();
+        let preferences = directory.preferences(recipient).filter(|_| recipient != sender)?;
+        // Not the address behind a hidden host, which could be guessed in this way.
+        let (prefix, account) =
+            (&**directory.prefix(sender)?, directory.account_of(sender).map(|found| &*found.name));
+        if preferences
+            .iter()
+            .any(|found| matches!(found, Preference::Silence(mask) if names(mask, [prefix], account)))
+        {
+            return Some(numeric::ERR_CANTSENDTOUSER);
+        }
+        let is_welcome = !preferences.contains(&Preference::AccountsOnly)
+            || directory.account_of(sender).is_some()
+            || preferences.contains(&Preference::Accept(sender))
+            || self.has_written_to(recipient, sender);
+        (!is_welcome).then_some(numeric::ERR_NONONREG)
+    }
+}

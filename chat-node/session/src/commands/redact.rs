@@ -1,0 +1,150 @@
+//! REDACT (IRCv3 draft/message-redaction): deletes a message that is in history.
+//!
+//! The node reads the message first, to learn its author. The state machine then decides whether it still exists, and
+//! whether a moderator may delete it.
+
+use std::sync::Arc;
+
+use chat_protocol::{Line, name};
+use chat_state::{
+    channels::history::{ConversationKey, Events, Page, Part, Query, Record},
+    command::{Attribution, ChannelCommand, Command, Message, MessageKind, Target},
+    ids::{PersonId, UserId},
+    outcome::Refusal,
+};
+
+use crate::{
+    connection::{pending::PendingKind, reading::HistoryReply},
+    lines::redaction::Redaction,
+    request::Request,
+    types::Flow,
+    worker::history_job::Found,
+};
+
+impl Request<'_> {
+    pub(crate) fn redact(&mut self, line: &Line<'_>) -> Flow {
+        let named @ [target, msgid] = [0, 1].map(|at| line.params.text(at));
+        let read = self.connection_mut().original.take();
+        if !self.may_write("REDACT") {
+            return Flow::Done;
+        }
+        let (replicas, is_read) = (&self.worker.replicas, read.is_some());
+        let Some(mut parts) = self.redactable(target) else {
+            self.refuse_redaction(named, &Refusal::NoSuchChannel);
+            return Flow::Done;
+        };
+        let place = msgid.parse().ok().and_then(|msgid| replicas.place_of(msgid));
+        parts.retain(|part| place.is_some_and(|(shard, _)| part.source() == shard));
+        let Some((shard, position)) = place.filter(|_| !parts.is_empty()) else {
+            self.refuse_redaction(named, &Refusal::NoSuchMessage);
+            return Flow::Done;
+        };
+        let query: Query = replicas
+            .query(parts, Page::Only(position), 1)
+            .with(Events { reactions: true, redactions: false });
+        if !is_read && !self.reaches(&[shard]) {
+            return Flow::Wait;
+        }
+        let Some(found): Option<Found> =
+            read.map(|found| *found).or_else(|| query.answer_from_memory().map(Ok))
+        else {
+            // The label belongs to the line, which will run again.
+            self.unlabelled().read_history(vec![query], HistoryReply::Original);
+            return Flow::Wait;
+        };
+        match found.as_deref() {
+            Ok([original, ..]) => self.propose_redaction(named, original, line.params.text(2)),
+            Ok([]) => self.refuse_redaction(named, &Refusal::NoSuchMessage),
+            Err(text) => self.fail("REDACT", "INTERNAL_ERROR", &named, text),
+        }
+        Flow::Done
+    }
+
+    /// The history of a conversation in which the user may delete something.
+    fn redactable(&self, target: &str) -> Option<Vec<Part<'_>>> {
+        let (replicas, user) = (&self.worker.replicas, self.identity.user);
+        match replicas.find_channel(target).filter(|_| self.worker.is_server_operator(user)) {
+            Some(channel) => Some(vec![replicas.shard(channel.id.shard).history(channel.id)]),
+            None => Some(replicas.buffer(user, target)?.parts),
+        }
+    }
+
+    fn propose_redaction(&mut self, named @ [written, msgid]: [&str; 2], original: &Record, reason: &str) {
+        let (replicas, user, shard) = (&self.worker.replicas, self.identity.user, original.source);
+        let (Some(sender), Some((sent_to, sent))) = (original.event.actor, original.message()) else {
+            return;
+        };
+        let is_own = original.event.author().is_some_and(|author| replicas.is_person_of(user, author));
+        let (mut target, mut to_nick, mut reason) = (sent_to.clone(), String::new(), reason);
+        let mut attribution = self.attribution(shard, &target);
+        if let Target::User { user: recipient } = &mut target {
+            if !is_own {
+                return self.refuse_redaction(named, &Refusal::NotOperator);
+            }
+            // The sender's shard has a copy of such a message.
+            let Some(Attribution { recipient: account, .. }) = sent.attribution else {
+                let text = "Direct messages from before the room's upgrade cannot be deleted one by one";
+                return self.fail("REDACT", "REDACT_WINDOW_EXPIRED", &[written, msgid, "0"], text);
+            };
+            // The line goes to the person as it is today, through the shard of the message.
+            let person = PersonId::of(*recipient, account);
+            *recipient = self.present_user(person, written).unwrap_or(*recipient);
+            to_nick = replicas.nick_or(*recipient, written);
+            attribution = self.attribution(shard, &Target::User { user: *recipient });
+            attribution = attribution
+                .map(|found| Attribution { recipient: replicas.account_of_person(person), ..found });
+            if replicas.refusal_of(*recipient, user).is_some()
+                || replicas.directory().user(*recipient).is_none()
+            {
+                reason = "";
+            }
+        }
+        let Some(prefix) = replicas.prefix_of(self.identity) else { return };
+        let age_seconds = self.worker.now.unix_ms.saturating_sub(original.event.time_ms) / 1_000;
+        let message = Arc::new(Message {
+            kind: MessageKind::Redact,
+            prefix,
+            to_nick,
+            text: name::cut(reason, usize::from(replicas.directory().settings().limits.kick_length))
+                .to_owned(),
+            tags: Redaction { msgid, age_seconds, is_own, is_reaction: !sent.kind.is_text() }.stored(),
+            id: None,
+            attribution,
+        });
+        let original = Box::new((ConversationKey::of(sender, sent_to, sent), original.stamp()));
+        let command = self
+            .worker
+            .with_authority(self.identity, ChannelCommand::Redact { original, is_own, target, message });
+        let kind = PendingKind::Redact { target: written.to_owned(), msgid: msgid.to_owned() };
+        self.propose(shard, Command::Channel(command), kind);
+    }
+
+    /// A user of the person: the one with this nick, if there are several.
+    fn present_user(&self, person: PersonId, nick: &str) -> Option<UserId> {
+        let users = self.worker.replicas.users_of_person(person);
+        let named = self.worker.replicas.addressee(nick).map(|(user, _)| user);
+        named.filter(|user| users.contains(user)).or(users.first().copied())
+    }
+}
+
+impl<Who> Request<'_, Who> {
+    /// `named` are the target and the msgid.
+    pub(crate) fn refuse_redaction(&mut self, named: [&str; 2], refusal: &Refusal) {
+        match refusal {
+            Refusal::NoSuchMessage => {
+                let text = "The history of this conversation has no such message: it may be deleted already";
+                self.fail("REDACT", "UNKNOWN_MSGID", &named, text);
+            }
+            Refusal::NotOperator => {
+                let text = "Only its author may delete this message, and in a channel also its moderators";
+                self.fail("REDACT", "REDACT_FORBIDDEN", &named, text);
+            }
+            _ => self.fail(
+                "REDACT",
+                "INVALID_TARGET",
+                &named[..1],
+                "There is no such conversation, or you are not in it",
+            ),
+        }
+    }
+}

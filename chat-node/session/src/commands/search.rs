@@ -1,0 +1,131 @@
+//! SEARCH (soju.im/search), in the history that the user may read.
+//!
+//! Another thread runs it. Unlike a page of history, it holds up neither the messages to its client nor those from it. So
+//! the results are checked again before they are sent.
+
+use std::collections::BTreeMap;
+
+use chat_protocol::{Capability, Line, UnixMillis, search};
+use chat_state::{
+    channels::history::{Direction, Matches, Part, Search},
+    ids::UserId,
+};
+
+use crate::{
+    commands::history_reply::NO_SPACE,
+    connection::{pending::Asker, reading::Keep},
+    replicas::Replicas,
+    request::Request,
+    types::{Flow, Now},
+    worker::{
+        Worker,
+        history_job::{SearchJob, Searched},
+    },
+};
+
+/// A search counts against the rate limit as so many commands.
+const COMMANDS: usize = 5;
+
+/// The search of a connection. Its later commands wait, except for messages.
+#[derive(Debug)]
+pub(crate) struct RunningSearch {
+    number: u64,
+    label: Option<String>,
+    target: Option<String>,
+    direction: Direction,
+}
+
+impl Request<'_> {
+    pub(crate) fn search(&mut self, line: &Line<'_>) {
+        // People who type the command do not escape their spaces.
+        let request = match search::parse(&line.params.join(" ")) {
+            Ok(request) => request,
+            Err(error) => {
+                return self.fail("SEARCH", "INVALID_PARAMS", &[&error.attribute], &error.to_string());
+            }
+        };
+        let (replicas, target) = (&self.worker.replicas, request.target.clone());
+        let Some(conversations) = replicas.searchable(self.identity.user, target.as_deref()) else {
+            return self.fail(
+                "SEARCH",
+                "INVALID_PARAMS",
+                &["in"],
+                "There is no such conversation, or you are not in it",
+            );
+        };
+        let search =
+            Search::new(request, conversations.into_iter().map(|(_, parts)| parts), replicas.max_messages());
+        self.worker.outbox.last_history_job += 1;
+        let (number, label, direction) =
+            (self.worker.outbox.last_history_job, self.label, search.direction());
+        self.worker.outbox.search_jobs.push(SearchJob { connection: self.id, number, search });
+        let connection = self.connection_mut();
+        let label = label.and_then(|label| connection.labels.postpone(label));
+        connection.search = Some(Box::new(RunningSearch { number, label, target, direction }));
+        connection.bucket.charge(COMMANDS - 1);
+    }
+
+    fn send_matches(
+        &mut self,
+        search: &RunningSearch,
+        Matches { records, next_ms }: &Matches,
+    ) -> Result<(), String> {
+        let conversations = self.worker.replicas.searchable(self.identity.user, search.target.as_deref());
+        let parts = conversations
+            .iter()
+            .flatten()
+            .flat_map(|(name, parts)| parts.iter().map(move |part| (*name, part)));
+        let parts: BTreeMap<_, _> = parts.map(|(name, part)| (part.id(), (name, part))).collect();
+        let named = records.iter().filter_map(|(id, record)| {
+            parts.get(id).filter(|(_, part)| part.keeps(&record.stamp())).map(|(name, _)| (*name, record))
+        });
+        let (named, is_forward): (Vec<_>, _) = (named.collect(), search.direction == Direction::Forward);
+        let keep = if is_forward { Keep::Oldest } else { Keep::Newest };
+        let lines = self.history_lines(&named, keep, true).ok_or(NO_SPACE)?;
+        let left_out =
+            if is_forward { named.get(lines.shown.end) } else { named[..lines.shown.start].last() };
+        let next_ms = left_out.map(|(_, record)| record.event.time_ms).or(*next_ms);
+        let more = next_ms.map(|next_ms| UnixMillis(next_ms).to_string());
+        self.history_batch(Capability::Search.name(), None, more.as_deref(), &lines.bytes);
+        Ok(())
+    }
+}
+
+impl Worker {
+    /// Searches to run on another thread. The results go to [`Self::searched`].
+    pub fn take_search_jobs(&mut self) -> Vec<SearchJob> {
+        std::mem::take(&mut self.outbox.search_jobs)
+    }
+
+    pub fn searched(&mut self, Searched { connection: id, number, matches }: Searched, now: Now) {
+        self.now = now;
+        let Some(connection) = self.connections.find_mut(id) else { return };
+        let search = connection.search.take_if(|search| search.number == number);
+        let Some((search, identity)) = search.zip(connection.identity()) else { return };
+        let (label, pending) =
+            (search.label.as_ref().map(|label| connection.labels.begin(label)), connection.pending.len());
+        let mut request = self.answer(Asker { id, label });
+        if let Err(text) = matches.and_then(|matches| request.of(identity).send_matches(&search, &matches)) {
+            request.fail("SEARCH", "INTERNAL_ERROR", &[], &text);
+        }
+        if let Some(label) = label {
+            self.end_of_labelled(id, label, Flow::Done, pending);
+        }
+        self.run_input(id);
+    }
+}
+
+impl Replicas {
+    /// One conversation of the user or all, by name. None if the user has none of this name.
+    fn searchable(&self, user: UserId, target: Option<&str>) -> Option<Vec<(&str, Vec<Part<'_>>)>> {
+        if let Some(target) = target {
+            return self.buffer(user, target).map(|buffer| vec![(buffer.name, buffer.parts)]);
+        }
+        let channels = self.channel_histories(user).map(|(name, part)| (name, vec![part]));
+        let people = self
+            .direct_histories(user)
+            .into_values()
+            .map(|(nick, history)| (nick, history.parts().collect()));
+        Some(channels.chain(people).collect())
+    }
+}

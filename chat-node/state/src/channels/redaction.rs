@@ -1,0 +1,59 @@
+//! REDACT: deletes one message, from history and from the events that resumes replay.
+//!
+//! The line that tells of it is a message of the same conversation. So it is replayed, stored and erased as those are.
+
+use std::sync::Arc;
+
+use crate::{
+    channels::{
+        Authority, ChannelShard,
+        history::{ConversationKey, History},
+    },
+    command::{ChannelCommand, MemberPrefix, Message, MessageKind, Target},
+    entry::Origin,
+    event::EventKind,
+    outcome::Refusal,
+};
+
+impl ChannelShard {
+    pub(super) fn redact(
+        &mut self,
+        Origin { user, session, .. }: Origin,
+        command: &ChannelCommand,
+        authority: Authority,
+    ) -> Result<EventKind, Refusal> {
+        let ChannelCommand::Redact { original, is_own, target, message } = command else {
+            return Err(Refusal::Malformed);
+        };
+        if message.kind != MessageKind::Redact {
+            return Err(Refusal::Malformed);
+        }
+        let (key, stamp) = **original;
+        let (name, may_give_reason) = match (target, key) {
+            (Target::Channel { channel, at_least: None }, ConversationKey::Channel(of)) if *channel == of => {
+                let channel = self.known_channel(of)?;
+                if !is_own {
+                    channel.as_rank(user, MemberPrefix::HalfOperator, authority)?;
+                }
+                let may_speak = channel.can_speak(user, &self.sender_of(user, message)).is_ok();
+                (Arc::clone(&channel.name), may_speak || authority == Authority::ServerOperator)
+            }
+            (Target::User { .. }, ConversationKey::Between(..)) if *is_own => (Arc::from(""), true),
+            _ => return Err(Refusal::Malformed),
+        };
+        let is_erased = message.author().is_some_and(|author| self.is_erased(author.number));
+        let (is_kept, at) = (self.part_of(key).keeps(&stamp), self.state.common.next_position());
+        match &mut self.history {
+            History::Summarized(summaries) if is_kept && !is_erased => summaries.redact(key, &stamp, at),
+            _ => return Err(Refusal::NoSuchMessage),
+        }
+        self.replay_buffer.erase_at(stamp.at);
+        let message = if may_give_reason {
+            Arc::clone(message)
+        } else {
+            Arc::new(Message { text: String::new(), ..Message::clone(message) })
+        };
+        let number = self.next_number(user, target, &message);
+        Ok(EventKind::Message { target: target.clone(), name, message, number, session })
+    }
+}

@@ -1,0 +1,71 @@
+//! The preferences of each person. Those of an account stay between its visits, and end with it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::discriminant,
+    sync::Arc,
+};
+
+use crate::{
+    command::Preference,
+    directory::{Directory, apply::Effect},
+    event::EventKind,
+    ids::{PersonId, UserId},
+    outcome::Refusal,
+};
+
+/// Part of the state from feature level [`Preference::SINCE`] on.
+pub(super) type Preferences = BTreeMap<PersonId, Arc<BTreeSet<Preference>>>;
+
+impl Directory {
+    fn person_of(&self, user: UserId) -> PersonId {
+        PersonId::of(user, self.named_account_of(user).map(|account| account.number))
+    }
+
+    /// A guest who signs in keeps its own, unless the account has some.
+    pub fn preferences(&self, user: UserId) -> Option<&BTreeSet<Preference>> {
+        if self.preferences.is_empty() {
+            return None;
+        }
+        let found = self.preferences.get(&self.person_of(user));
+        found.or_else(|| self.preferences.get(&PersonId::Guest(user))).map(|found| &**found)
+    }
+
+    pub fn prefers(&self, user: UserId, preference: &Preference) -> bool {
+        self.preferences(user).is_some_and(|all| all.contains(preference))
+    }
+
+    pub(super) fn set_preference(
+        &mut self,
+        user: UserId,
+        preference: &Preference,
+        is_set: bool,
+    ) -> Result<Effect, Refusal> {
+        if self.prefers(user, preference) == is_set {
+            return Err(Refusal::NoChange);
+        }
+        let mut all = self.preferences(user).cloned().unwrap_or_default();
+        all.retain(|kept| !matches!(kept, Preference::Accept(guest) if self.user(*guest).is_none()));
+        if !is_set {
+            all.remove(preference);
+        } else if all.iter().filter(|other| discriminant(*other) == discriminant(preference)).count()
+            < preference.most()
+        {
+            all.insert(preference.clone());
+        } else {
+            return Err(Refusal::ListFull);
+        }
+        self.preferences.remove(&PersonId::Guest(user));
+        self.preferences.insert(self.person_of(user), all.into());
+        Ok((Some(user), EventKind::PreferencesChanged))
+    }
+
+    /// The user is about to close.
+    pub(super) fn hand_over_preferences(&mut self, user: UserId) {
+        if let Some(own) = self.preferences.remove(&PersonId::Guest(user))
+            && let account @ PersonId::Account(_) = self.person_of(user)
+        {
+            self.preferences.entry(account).or_insert(own);
+        }
+    }
+}

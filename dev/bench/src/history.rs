@@ -1,8 +1,9 @@
-//! A node with a long history under a memory limit: its memory, its start, old pages, space, backup and restore, and
+//! A node with a long history under a memory limit: its memory, its start, old pages, searches, space, backup and restore, and
 //! on Raft new members and a rescue.
 
 mod backup;
 mod members;
+mod search;
 mod writer;
 
 use std::{
@@ -45,8 +46,11 @@ pub(crate) struct Options {
     /// The accounts stay in their channels while they are not connected, so that the room has 10,000 users.
     #[arg(long)]
     always_on: bool,
+    /// End with searches in a room of four nodes, each with the history of one shard, instead of new members and a rescue.
+    #[arg(long, conflicts_with = "store")]
+    split: bool,
     /// Fail if a start takes more than 5 s, or the 99th percentile of the pages more than 20 ms, or if the segments
-    /// have more than 100 bytes for a message.
+    /// have more than 100 bytes for a message, or if a search takes more than 300 ms.
     #[arg(long)]
     check: bool,
 }
@@ -74,8 +78,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let data = server.as_ref().map_or_else(|| room.data_dir(0), |server| server.data());
     let measured = configure(&mut room, &directory.path().join("accounts"))
         .and_then(|()| print_rows(&mut room, &data, options))
+        .and_then(|()| search::print(&mut room, &data, options.check))
         .and_then(|()| backup::print(&room, &program, options.store))
-        .and_then(|()| if server.is_none() { members::print(&mut room, &program) } else { Ok(()) });
+        .and_then(|()| match options.store {
+            Some(_) => Ok(()),
+            None if options.split => {
+                members::split(&mut room).and_then(|all| search::print(&mut room, &all, options.check))
+            }
+            None => members::print(&mut room, &program),
+        });
     measured.with_context(|| {
         let log = room.log_text(0).unwrap_or_default();
         let lines: Vec<_> = log.lines().collect();
@@ -106,6 +117,9 @@ fn print_rows(room: &mut Room, data: &Path, options: &Options) -> Result<()> {
     let (mut written, mut times) = (0, Vec::new());
     for total in [options.messages / 10, options.messages] {
         let (began, new) = (Instant::now(), total.saturating_sub(written).div_ceil(ACCOUNTS));
+        if written == 0 {
+            search::hide_needles(room)?;
+        }
         fill(room, new, options.always_on, &mut times)?;
         let rate = (new * ACCOUNTS) as f64 / began.elapsed().as_secs_f64();
         written += new * ACCOUNTS;

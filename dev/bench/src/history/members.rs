@@ -1,7 +1,7 @@
-//! Two new members get the history of the room. Then they are lost, and the first one continues alone.
+//! New members get the history of the room: two that are then lost, so that the first continues alone, or a part each.
 
 use std::{
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     thread::sleep,
     time::{Duration, Instant},
@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use contract::status::NodeState;
 use harness::{process, wait_until};
 
-use super::{ENDS_WITHIN, peak_memory};
+use super::{ENDS_WITHIN, SHARDS, peak_memory};
 use crate::room::Room;
 
 pub(super) fn print(room: &mut Room, chat_node: &Path) -> Result<()> {
@@ -46,6 +46,21 @@ pub(super) fn print(room: &mut Room, chat_node: &Path) -> Result<()> {
     })?;
     println!("| rescue | {:.1} | {} | |", began.elapsed().as_secs_f64(), peak(room, 0)?);
     check_history(room, 0, bytes)
+}
+
+/// Adds nodes until each has one shard. Returns the directory with the data of all.
+pub(super) fn split(room: &mut Room) -> Result<PathBuf> {
+    let (bytes, began) = (room.segment_bytes(0)?, Instant::now());
+    room.kill(0);
+    room.add_nodes(usize::from(SHARDS) - 1);
+    (room.tolerate, room.splits_history) = (Some(0), true);
+    (0..room.nodes()).try_for_each(|n| room.start_node(n))?;
+    while !(room.is_settled() && room.segment_bytes(0)? < bytes / 5 * 2) {
+        ensure!(began.elapsed() < ENDS_WITHIN, "the history was not split: {}", room.describe());
+        sleep(Duration::from_millis(100));
+    }
+    println!("\nWith split history, on a node that has {} % of it:\n", 100 * room.segment_bytes(0)? / bytes);
+    Ok(room.data_dir(0).parent().context("the nodes have a common directory")?.to_owned())
 }
 
 /// Compactions change the size a little.

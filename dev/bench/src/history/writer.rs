@@ -18,6 +18,12 @@ const PASSWORD: &str = "benchmark";
 /// Its hash with a single iteration. With the usual number, signing in would take longer than writing.
 const HASH: &str = "SCRAM-SHA-256$1:YmVuY2htYXJrLXNhbHQtMQ==$ZkIxGirVI9YsM8l7aNJ+vhBn+VndXtJswmP6nPS/qb0=:9GRIzBcJe/6vGsZSAXe5d1EAf3UwWmNXTfhgiVekd6I=";
 
+/// A word of the vocabulary.
+pub(super) fn word(number: u64) -> [u8; 6] {
+    let word = (number % VOCABULARY).wrapping_mul(0x9e37_79b1);
+    std::array::from_fn(|digit| b"0123456789abcdef"[(word >> (4 * digit) & 15) as usize])
+}
+
 /// Writes the files of managed accounts.
 pub(super) fn create_accounts(directory: &Path) -> Result<()> {
     fs::create_dir(directory)?;
@@ -64,8 +70,7 @@ impl Writer {
             self.sent += 1;
             for _ in 0..WORDS_PER_MESSAGE {
                 self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                let word = ((self.random >> 33) % VOCABULARY).wrapping_mul(0x9e37_79b1);
-                lines.extend((0..6).map(|digit| b"0123456789abcdef"[(word >> (4 * digit) & 15) as usize]));
+                lines.extend(word(self.random >> 33));
                 lines.push(b' ');
             }
             lines.extend(b"\r\n");

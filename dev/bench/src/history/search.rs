@@ -1,0 +1,139 @@
+//! Searches of somebody who may read the whole room, and what they do to the messages of others.
+
+use std::{
+    io::Write,
+    net::SocketAddr,
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, ensure};
+
+use super::{
+    forget_cached_files, peak_memory,
+    writer::{CHANNELS, word},
+};
+use crate::{
+    load::{
+        ANSWERED_WITHIN,
+        connection::Connection,
+        irc::{self, Echo},
+    },
+    room::Room,
+};
+
+/// Searches of each kind, each for other words.
+const ROUNDS: u64 = 10;
+const GOAL: Duration = Duration::from_millis(300);
+
+/// The name of a kind of search, and its attributes in a round.
+type Kind = (&'static str, fn(u64) -> String);
+
+const KINDS: [Kind; 6] = [
+    ("a word of the room's first messages only", |round| format!("text=needle{round}x")),
+    ("a word that nobody wrote", |round| format!("text={}x", words(round, 1))),
+    ("a frequent word", |round| format!("text={}", words(round, 1))),
+    ("a frequent word in one channel", |round| format!("text={};in=#room{round}", words(round, 1))),
+    ("two frequent words", |round| format!("text={}", words(round, 2))),
+    ("three frequent words, hardly ever together", |round| format!("text={}", words(round, 3))),
+];
+
+fn words(round: u64, count: u64) -> String {
+    let words =
+        (0..count).map(|nth| String::from_utf8_lossy(&word(round * 97 + nth * 1_009 + count)).into_owned());
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// Writes the oldest messages of the room.
+pub(super) fn hide_needles(room: &Room) -> Result<()> {
+    let mut writer = irc::join(room.irc(0), "first", "#room0", Echo::On)?;
+    for round in 0..ROUNDS {
+        writer.queue(&format!("PRIVMSG #room0 :needle{round}x\r\n"));
+        writer.wait_for_line(":needle", ANSWERED_WITHIN)?;
+    }
+    Ok(())
+}
+
+/// `data` is the directory of the nodes or the store. They start anew, so the first search finds nothing in a cache.
+pub(super) fn print(room: &mut Room, data: &Path, check: bool) -> Result<()> {
+    room.chat.limits.channels_per_user = u16::try_from(CHANNELS + 1)?;
+    (0..room.nodes()).for_each(|n| room.kill(n));
+    forget_cached_files(data)?;
+    room.start_nodes()?;
+    let mut reader = irc::join(room.irc(0), &format!("searcher{}", room.nodes()), "#searcher", Echo::Off)?;
+    for channel in 0..CHANNELS {
+        reader.queue(&format!("JOIN #room{channel}\r\n"));
+        reader.wait_for_line(" 366 ", ANSWERED_WITHIN)?;
+    }
+    println!(
+        "| search | results, median | p50, ms | slowest, ms | another's message meanwhile, p99, ms |\n|---|---|---|---|---|"
+    );
+    let (idle, ()) = beside_messages(room.irc(0), &format!("talker{}", room.nodes()), || {
+        thread::sleep(Duration::from_secs(2));
+        Ok(())
+    })?;
+    println!("| none | | | | {:.1} |", milliseconds(idle));
+    let mut longest = Duration::ZERO;
+    for (nth, (name, attributes)) in KINDS.into_iter().enumerate() {
+        let searches =
+            || (0..ROUNDS).map(|round| search(&mut reader, &attributes(round))).collect::<Result<Vec<_>>>();
+        let (other, rounds) =
+            beside_messages(room.irc(0), &format!("talker{}-{nth}", room.nodes()), searches)?;
+        let (mut times, mut counts): (Vec<_>, Vec<_>) = rounds.into_iter().unzip();
+        times.sort_unstable();
+        counts.sort_unstable();
+        ensure!(nth > 0 || counts.iter().all(|count| *count == 1), "a search has not found its message");
+        let (middle, slowest) = (times.len() / 2, times[times.len() - 1]);
+        let [median, most, other] = [times[middle], slowest, other].map(milliseconds);
+        println!("| {name} | {} | {median:.0} | {most:.0} | {other:.1} |", counts[middle]);
+        longest = longest.max(slowest);
+    }
+    println!("\nThe node's peak in these searches: {} MiB\n", peak_memory(room.process(0)?.id())? >> 20);
+    ensure!(!check || longest <= GOAL, "a search misses the goal of --check");
+    Ok(())
+}
+
+fn milliseconds(time: Duration) -> f64 {
+    time.as_secs_f64() * 1e3
+}
+
+/// The time until the whole answer has arrived, and its number of messages.
+fn search(reader: &mut Connection, attributes: &str) -> Result<(Duration, usize)> {
+    let (began, mut count) = (Instant::now(), 0);
+    write!(reader.unsent, "SEARCH {attributes}\r\nPING end\r\n")?;
+    reader.wait_for("the results", ANSWERED_WITHIN, |line| {
+        ensure!(!line.contains("FAIL "), "the node refused a search: {line}");
+        count += usize::from(line.contains(" PRIVMSG "));
+        Ok(line.contains(" PONG "))
+    })?;
+    Ok((began.elapsed(), count))
+}
+
+/// Somebody writes one message after the other meanwhile. Returns the 99th percentile of their acknowledgements too.
+fn beside_messages<T>(
+    server: SocketAddr,
+    nick: &str,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<(Duration, T)> {
+    let (mut talker, is_done) =
+        (irc::join(server, nick, &format!("#{nick}"), Echo::On)?, AtomicBool::new(false));
+    let talk = || {
+        let mut times = Vec::new();
+        while times.is_empty() || !is_done.load(Ordering::Relaxed) {
+            let began = Instant::now();
+            talker.queue(&format!("PRIVMSG #{nick} :meanwhile\r\n"));
+            talker.wait_for_line(":meanwhile", ANSWERED_WITHIN)?;
+            times.push(began.elapsed());
+            thread::sleep(Duration::from_millis(2));
+        }
+        times.sort_unstable();
+        anyhow::Ok(times[times.len() * 99 / 100])
+    };
+    thread::scope(|scope| {
+        let (talking, result) = (scope.spawn(talk), work());
+        is_done.store(true, Ordering::Relaxed);
+        Ok((talking.join().expect("it does not panic")?, result?))
+    })
+}

@@ -1,9 +1,16 @@
-// Tracks the batches of IRCv3. A history batch is collected and returned as a whole; all other
-// lines are returned at once, with the context of their batch.
+// Tracks the batches of IRCv3. History, search results and preferences are collected and returned as
+// a whole, and a multiline message as one line; all other lines are returned at once, with the
+// context of their batch.
+
+import { MULTILINE, joinMultiline } from './multiline.js';
 
 const MAX_OPEN = 64;
 const MAX_LINES = 5_000;
-const HISTORY = 'chathistory';
+const COLLECTED = new Map([
+  ['chathistory', 'history'],
+  ['soju.im/search', 'search'],
+  ['chatroom.dev/preferences', 'preferences'],
+]);
 const RESUME = 'chatroom.dev/resume';
 
 export class Batches {
@@ -11,16 +18,16 @@ export class Batches {
 
   /**
    * Accepts one parsed line and returns what it completes, or null:
-   * `{ kind: 'line', message, label, replay }`, `{ kind: 'history', target, messages, label }` or
-   * `{ kind: 'replayEnd' }`. `label` is that of the line or of an enclosing batch; `replay` is true
-   * for lines that a resumed session had missed.
+   * `{ kind: 'line', message, label, replay }`, `{ kind: 'replayEnd' }`, or
+   * `{ kind, target, messages, tags, label }` with a kind of `COLLECTED`. `label` is that of the line or
+   * of an enclosing batch; `replay` is true for lines that a resumed session had missed.
    */
   accept(message) {
     if (message.command === 'BATCH') return this.#handleBatch(message);
     const enclosing = this.#enclosingBatches(message.tags.batch);
-    const history = enclosing.find((batch) => batch.type === HISTORY);
-    if (history) {
-      if (history.messages.length < MAX_LINES) history.messages.push(message);
+    const collecting = enclosing.find((batch) => batch.type === MULTILINE || COLLECTED.has(batch.type));
+    if (collecting) {
+      if (collecting.messages.length < MAX_LINES) collecting.messages.push(message);
       return null;
     }
     return {
@@ -38,13 +45,18 @@ export class Batches {
       if (this.#open.size >= MAX_OPEN) this.#open.delete(this.#open.keys().next().value);
       const parent = message.tags.batch ?? '';
       const label = message.tags.label ?? this.#enclosingBatches(parent).find((batch) => batch.label)?.label ?? '';
-      this.#open.set(name, { type: type.toLowerCase(), params, label, parent, messages: [] });
+      this.#open.set(name, { type: type.toLowerCase(), params, label, parent, opening: message, messages: [] });
       return null;
     }
     const batch = this.#open.get(name);
     this.#open.delete(name);
-    if (batch?.type === HISTORY) {
-      return { kind: 'history', target: batch.params[0] ?? '', messages: batch.messages, label: batch.label };
+    if (batch?.type === MULTILINE) {
+      const joined = joinMultiline(batch.opening, batch.messages);
+      return joined && this.accept(joined);
+    }
+    if (COLLECTED.has(batch?.type)) {
+      const { type, params, messages, opening, label } = batch;
+      return { kind: COLLECTED.get(type), target: params[0] ?? '', messages, tags: opening.tags, label };
     }
     return batch?.type === RESUME ? { kind: 'replayEnd' } : null;
   }

@@ -1,31 +1,36 @@
-// The chat client: handles the user's actions and the events of the connection. Owns the state, the
-// connection and the outbox; does not use the DOM.
+// The chat client: handles the user's actions and the events of the connection. Owns the state and the
+// connection, and lends them to the modules that send something; does not use the DOM.
 
 import { AccountChannels } from './account-channels.js';
+import { joinLines } from './channel-keys.js';
 import { Connection } from './connection.js';
 import { SERVER, keyOf } from './conversations.js';
 import { parseText } from './commands.js';
 import { erasedTarget } from './erasure.js';
-import { fold, isChannel, parseSource, splitText, textCapacity } from './irc.js';
-import { LabeledRequests, historyLine, joinParameters } from './labeled-requests.js';
+import { HistoryLoader } from './history-loader.js';
+import { fold, isChannel, parseSource } from './irc.js';
+import { LabeledRequests } from './labeled-requests.js';
 import { hasRank } from './members.js';
+import { MessageActions } from './message-actions.js';
 import { MissedConversations, TARGETS_REQUEST } from './missed-conversations.js';
-import { Outbox, ownMessageId, messageLine } from './outbox.js';
-import { lastMessageTime } from './read-markers.js';
+import { MULTILINE, readLimits } from './multiline.js';
+import { ownMessageId } from './outbox.js';
+import { PreferenceKeeper } from './preferences.js';
+import { ReadSync } from './read-sync.js';
+import { Redactions } from './redactions.js';
+import { remembered } from './remembered.js';
+import { MessageSearch } from './search.js';
+import { Sender } from './sender.js';
 import { hasPassword, isService } from './services.js';
 import { explainSignOut } from './signed-out.js';
 import { gapKeys, initialState, reduce } from './state.js';
-import { MAX_LOADED_ITEMS } from './timeline.js';
-import { NO_PASSWORDS, explainError, isRegisteredNick } from './error-texts.js';
+import { TypingSender, isTypingLabel } from './typing.js';
+import { NOT_ANSWERED, NO_PASSWORDS, explainError, isRegisteredNick } from './error-texts.js';
 
 /** Close codes: another tab has continued the session; the user's sign-in has ended. */
 const REPLACED = 4501;
 const SIGNED_OUT = 4502;
 const MAX_WHO_MEMBERS = 300;
-const MAX_INPUT_MESSAGES = 30;
-const OUTBOX_FULL = 'Too many messages are waiting to be sent. Wait for the connection, or discard some.';
-/** Read markers are stored by the room, so they are sent together, at most this often. */
-const MARK_READ_EVERY_MS = 3_000;
 
 /** The address of a member, or its nick if others here have the same address. */
 function banMask(members, nick) {
@@ -40,32 +45,49 @@ export class ChatClient {
   #environment;
   #store;
   #connection;
-  #outbox;
+  #sender;
+  #reads;
   #channels;
   #requests = new LabeledRequests();
   #missed = new MissedConversations();
   #reloaded = false;
   #conversationsWithGaps = new Set();
   #resumedNick = '';
-  #retryTimer = null;
   #savedConversations = '';
-  /** The time up to which conversations were read, by key, until the server is told. */
-  #readTimes = new Map();
-  #markReadTimer = null;
 
   /**
    * `environment` has what `Connection` needs except `emit`, and these callbacks: `stateChanged()`,
    * after every change of `state`; `showLogin({ field, text })`, with the form field and text of an
-   * error or empty strings; and `showChannels()`, to open the list of channels.
+   * error or empty strings; and `showChannels()`, `showSettings()` and `showSearch(query)`, to open
+   * these dialogs.
    */
   constructor(environment, store) {
     this.#environment = environment;
     this.#store = store;
     this.#channels = new AccountChannels(store);
-    this.#outbox = new Outbox(store.record);
-    if (this.#outbox.all().length < store.record.outbox.length) this.#saveOutbox();
     this.#connection = new Connection({ ...environment, emit: (event) => this.#handleEvent(event) }, store);
     this.state = initialState();
+    const session = {
+      state: () => this.state,
+      isOnline: () => this.#connection.online,
+      dispatch: (event) => this.#dispatch(event),
+      send: (message) => this.#connection.send(message),
+      request: (message, key, context) => this.#connection.request(context ? this.#withLabel(message, context) : message, key),
+      ask: (message, answer) => this.#ask(message, answer),
+      note: (kind, text) => this.#addNote(kind, text),
+      store,
+      now: environment.now,
+      setTimeout: environment.setTimeout,
+      clearTimeout: environment.clearTimeout,
+    };
+    const redactions = new Redactions(session);
+    this.#sender = new Sender(session, redactions);
+    this.#reads = new ReadSync(session);
+    this.history = new HistoryLoader(session, this.#reads);
+    this.messages = new MessageActions(session, this.#sender, redactions);
+    this.preferences = new PreferenceKeeper(session);
+    this.search = new MessageSearch(session);
+    this.typing = new TypingSender(session);
   }
 
   /**
@@ -90,9 +112,9 @@ export class ChatClient {
    */
   resumeSession(invitedTo = []) {
     const { record } = this.#store;
-    this.#outbox = new Outbox(record);
+    this.#sender.restore();
     this.#reloaded = true;
-    this.#dispatch({ type: 'restored', ...record, outbox: this.#outbox.all() });
+    this.#dispatch({ type: 'restored', ...record, outbox: this.#sender.entries });
     this.#channels.ask(invitedTo);
     this.#dispatch({ type: 'joinsPending', channels: invitedTo });
     this.#connection.start({ nick: record.nick, password: '', alternate: true });
@@ -100,7 +122,7 @@ export class ChatClient {
 
   /** Ends the session: other users see the user leave, and its data is deleted from this browser. */
   endSession(reason = 'Left the page') {
-    this.#markRead();
+    this.#reads.flush();
     this.#connection.quit(reason);
     this.#forgetUser();
   }
@@ -112,15 +134,14 @@ export class ChatClient {
 
   /** The server answers by closing all connections of the account. */
   signOutEverywhere() {
-    this.#markRead();
+    this.#reads.flush();
     return this.#sendCommand({ command: 'SIGNOUT', params: ['*'] }, this.state.active);
   }
 
   #forgetUser() {
     this.#store.clear();
-    this.#outbox = new Outbox();
+    this.#sender.restore();
     this.#requests.clear();
-    this.#environment.clearTimeout(this.#retryTimer);
     this.state = { ...initialState(), visible: this.state.visible };
     this.#savedConversations = '';
     this.#environment.stateChanged();
@@ -129,7 +150,7 @@ export class ChatClient {
   retryNow() {
     if (this.#store.reclaim()) {
       this.#reloaded = true;
-      this.#outbox = new Outbox(this.#store.record);
+      this.#sender.restore();
     }
     this.#connection.retryNow();
   }
@@ -142,54 +163,47 @@ export class ChatClient {
 
   setVisible(visible) {
     this.#dispatch({ type: 'visible', visible });
-    if (!visible) this.#markRead();
+    if (!visible) this.#reads.flush();
   }
 
   /**
    * Runs the input of the open conversation: text or a command. Returns false if that failed; then
-   * nothing of it was sent.
+   * nothing of it was sent. `about` is the msgid of the message that it replies to.
    */
-  submit(text) {
-    const actions = this.#parse(text);
-    if (actions.length === 0) return false;
-    if (!this.takesPasswords && actions.some(hasPassword)) return this.#showError(NO_PASSWORDS);
-    const count = actions.reduce((sum, action) => sum + this.#pieces(action).length, 0);
-    if (count > MAX_INPUT_MESSAGES) {
-      return this.#showError(
-        `This text is too long: ${count} messages, the limit is ${MAX_INPUT_MESSAGES}. Nothing was sent. Share it as a link instead.`,
-      );
-    }
-    if (count > this.#outbox.space) return this.#showError(OUTBOX_FULL);
-    return actions.every((action) => this.#runAction(action));
+  submit(text, about) {
+    const action = this.parse(text);
+    if (!action) return false;
+    if (!this.takesPasswords && hasPassword(action)) return this.#showError(NO_PASSWORDS);
+    return this.#runAction(action, about);
   }
 
   /** Whether this input of the open conversation has a password. */
   isSecret(text) {
-    return this.#parse(text).some(hasPassword);
+    const action = this.parse(text);
+    return action !== null && hasPassword(action);
   }
 
-  #parse(text) {
+  parse(text) {
     const { buffers, active, support } = this.state;
     const { kind, name } = buffers.get(active);
     return parseText(text, { target: kind === 'server' ? '' : name, kind }, support);
   }
 
-  /** The texts that an action adds to the outbox. */
-  #pieces({ do: what, target, kind, text }) {
-    if (what !== 'message' || isService(target)) return [];
-    const { nick, support } = this.state;
-    const overhead = kind === 'action' ? 9 : 0;
-    return splitText(text, textCapacity({ target, nick, support }) - overhead);
-  }
-
   select(key) {
     this.#dispatch({ type: 'selected', key });
-    this.#loadLatest(key);
+    this.history.loadOpened(key);
   }
 
   openDirect(nick) {
     this.#dispatch({ type: 'opened', name: nick });
-    this.#loadLatest(keyOf(nick));
+    this.history.loadOpened(keyOf(nick));
+  }
+
+  /** Opens a conversation at one of its messages. */
+  showMessage(name, msgid) {
+    this.#openTarget(name);
+    if (this.state.active === keyOf(name)) this.history.jumpTo(msgid);
+    else this.#showError(`You are no longer in ${name}. Join it to read this message.`);
   }
 
   /** Joins channels. If one of them is joined already, opens it. */
@@ -197,9 +211,8 @@ export class ChatClient {
     const joined = channels.find((name) => this.state.buffers.get(keyOf(name))?.joined);
     if (joined) this.select(keyOf(joined));
     const wanted = channels.filter((name) => !this.state.buffers.get(keyOf(name))?.joined);
-    if (wanted.length === 0) return true;
-    const params = keys.length > 0 ? [wanted.join(','), keys.join(',')] : [wanted.join(',')];
-    return this.#sendCommand({ command: 'JOIN', params }, this.state.active);
+    keys.slice(0, channels.length).forEach((secret, at) => this.#dispatch({ type: 'keyGiven', channel: channels[at], secret }));
+    return joinLines(this.state, wanted).every((line) => this.#sendCommand(line, this.state.active));
   }
 
   /** Closes a conversation, and leaves it if it is a channel. */
@@ -213,6 +226,20 @@ export class ChatClient {
     this.#connection.cancel(key);
     this.#dispatch({ type: 'closed', key });
     return true;
+  }
+
+  /** Invites somebody to the open channel. `answer` gets the refusal, or null. */
+  invite(nick, answer) {
+    this.#ask({ command: 'INVITE', params: [nick, this.state.buffers.get(this.state.active).name] }, answer);
+  }
+
+  /** The half-written messages, for a reload. */
+  get drafts() {
+    return this.#store.record.drafts;
+  }
+
+  set drafts(drafts) {
+    this.#store.updateSoon({ drafts });
   }
 
   setTopic(key, topic) {
@@ -254,42 +281,25 @@ export class ChatClient {
     }
   }
 
-  /** Loads messages that are older than the oldest one shown. */
-  loadOlder(key) {
-    const buffer = this.state.buffers.get(key);
-    if (!buffer || buffer.end !== '' || buffer.loading !== '' || buffer.items.length >= MAX_LOADED_ITEMS) return;
-    const oldest = buffer.items.find((item) => item.msgid);
-    if (oldest) this.#requestHistory(key, 'before', `msgid=${oldest.msgid}`);
-  }
-
-  /** Loads the messages before the first one after a gap; `gap` is the key of the gap's item. */
-  fillGap(key, gap) {
-    const { items } = this.state.buffers.get(key);
-    const next = items.slice(items.findIndex((item) => item.key === gap)).find((item) => item.msgid);
-    this.#requestHistory(key, 'before', next ? `msgid=${next.msgid}` : '*', gap);
-  }
-
-  /** Sends a failed message again, as a new message. */
   resend(id) {
-    const entry = this.discard(id);
-    if (entry) this.#sendMessage(entry.target, entry.kind, [entry.text]);
+    this.#sender.resend(id);
   }
 
   discard(id) {
-    const entry = this.#outbox.remove(id);
-    if (entry) {
-      this.#dispatch({ type: 'discarded', id, target: entry.target });
-      this.#saveOutbox();
-    }
-    return entry;
+    this.#sender.discard(id);
   }
 
-  #runAction(action) {
+  #runAction(action, about) {
     switch (action.do) {
-      case 'message':
-        if (action.open) this.#openTarget(action.target);
-        if (!isService(action.target)) return this.#sendMessage(action.target, action.kind, this.#pieces(action));
-        return this.#sendCommand({ command: 'PRIVMSG', params: [action.target, action.text] }, this.state.active);
+      case 'message': {
+        const { target, kind, text } = action;
+        const isReply = about && keyOf(target) === this.state.active;
+        if (action.open) this.#openTarget(target);
+        if (isService(target)) return this.#sendCommand({ command: 'PRIVMSG', params: [target, text] }, this.state.active);
+        this.history.leaveExcerpt();
+        this.typing.noteSent();
+        return this.#sender.send({ target, kind, text, ...(isReply && { about }) });
+      }
       case 'send':
         return this.#sendCommand(action.message, this.state.active);
       case 'open':
@@ -304,6 +314,16 @@ export class ChatClient {
         return this.#sendCommand({ command: 'NAMES', params: [action.target] }, this.state.active);
       case 'list':
         this.#environment.showChannels();
+        return true;
+      case 'search':
+        if (!this.search.isOffered) return this.#showError('This server cannot search in messages.');
+        this.#environment.showSearch(action.query);
+        return true;
+      case 'settings':
+        this.#environment.showSettings();
+        return true;
+      case 'preference':
+        this.preferences.run(action);
         return true;
       case 'close':
         return this.close(this.state.active);
@@ -333,35 +353,6 @@ export class ChatClient {
     );
   }
 
-  #sendMessage(target, kind, pieces) {
-    for (const piece of pieces) {
-      const entry = this.#outbox.add({ target, kind, text: piece, time: this.#environment.now() });
-      this.#dispatch({ type: 'outgoing', entry });
-      if (this.#connection.online && this.#retryTimer === null) this.#sendEntry(entry);
-    }
-    this.#saveOutbox();
-    return true;
-  }
-
-  #sendEntry(entry) {
-    const { caps } = this.#connection;
-    if (!this.#connection.send(messageLine(entry, caps))) return;
-    const tried = this.#outbox.markTried(entry.id);
-    const outcome = caps.has('echo-message') ? 'pending' : 'acknowledged';
-    if (outcome === 'acknowledged') this.#outbox.acknowledge(entry.id);
-    this.#dispatch({ type: 'outcome', id: tried.id, target: tried.target, outcome });
-  }
-
-  #flushOutbox() {
-    this.#environment.clearTimeout(this.#retryTimer);
-    this.#retryTimer = null;
-    // Messages that may have arrived are sent again only if the server recognizes repeated ids.
-    const canRepeat = this.#connection.caps.has('chatroom.dev/id');
-    const due = this.#outbox.unsent().filter((entry) => canRepeat || !entry.tried || entry.state === 'waiting');
-    due.forEach((entry) => this.#sendEntry(entry));
-    this.#saveOutbox();
-  }
-
   /** Sends a command that the user entered in the conversation `origin`, or shows an error. */
   #sendCommand(message, origin) {
     if (this.#connection.send(this.#withLabel(message, { origin }))) return true;
@@ -370,31 +361,13 @@ export class ChatClient {
     );
   }
 
+  #ask(message, answer) {
+    if (this.#connection.online) this.#connection.send(this.#withLabel(message, { answer }));
+    else answer(NOT_ANSWERED);
+  }
+
   #withLabel(message, context) {
     return this.#connection.caps.has('labeled-response') ? this.#requests.label(message, context) : message;
-  }
-
-  #requestHistory(key, mode, reference, gap = '') {
-    const buffer = this.state.buffers.get(key);
-    if (!buffer || buffer.kind === 'server' || buffer.loading !== '' || !this.#connection.online) return;
-    if (!this.#connection.caps.has('draft/chathistory')) {
-      this.#dispatch({ type: 'historyRejected', key, final: true });
-      return;
-    }
-    if (buffer.kind === 'direct' && mode === 'latest' && !buffer.reloading && this.#keepsReadMarkers()) {
-      this.#connection.request({ command: 'MARKREAD', params: [buffer.name] }, key);
-    }
-    const line = historyLine(buffer.name, reference, this.state.support);
-    this.#connection.request(this.#withLabel(line, { history: { key, mode, gap } }), key);
-    this.#dispatch({ type: 'historyRequested', key, mode });
-  }
-
-  /** Loads the latest messages of a direct conversation that has none yet. */
-  #loadLatest(key) {
-    const buffer = this.state.buffers.get(key);
-    if (buffer && buffer.kind === 'direct' && buffer.end === '' && !buffer.items.some((item) => item.msgid)) {
-      this.#requestHistory(key, 'latest', '*');
-    }
   }
 
   #handleEvent(event) {
@@ -404,6 +377,7 @@ export class ChatClient {
         this.#dispatch({ type: 'status', status });
         if (status.phase === 'waiting' || status.phase === 'connecting') this.#requests.clear();
         if (status.phase === 'connecting') this.#channels.clearList();
+        if (status.phase === 'connecting') this.#reads.forgetSent();
         if (status.code === REPLACED) this.#store.markReplaced();
         if (status.code === SIGNED_OUT) this.#handleSignOut(status.reason);
         return;
@@ -415,7 +389,7 @@ export class ChatClient {
         // This is the current nick. The replayed lines start with the previous one and contain the
         // change, so the previous one is kept until they are processed.
         this.#resumedNick = event.nick;
-        this.#dispatch({ type: 'identity', nick: this.state.nick || event.nick, caps: this.#connection.caps });
+        this.#dispatch({ type: 'identity', nick: this.state.nick || event.nick, offer: this.#offer() });
         return;
       case 'replayed':
         this.#dispatch({ type: 'identity', nick: this.#resumedNick });
@@ -433,12 +407,16 @@ export class ChatClient {
         gapKeys(this.state, event.target).forEach((key) => this.#conversationsWithGaps.add(key));
         this.#dispatch({ type: 'gap', target: event.target, oldest: event.oldest, now: this.#environment.now() });
         return;
-      case 'history':
-        this.#handleHistory(event);
+      case 'batch':
+        this.#handleBatch(event);
         return;
       default:
         this.#handleLine(event);
     }
+  }
+
+  #offer() {
+    return { caps: this.#connection.caps, multiline: readLimits(this.#connection.capValue(MULTILINE)) };
   }
 
   #handleSignOut(reason) {
@@ -452,16 +430,17 @@ export class ChatClient {
   /** Continues in a new session: joins the channels and sends the messages written meanwhile. */
   #handleRegistered(nick) {
     this.#store.update({ nick });
-    this.#dispatch({ type: 'identity', nick, caps: this.#connection.caps });
+    this.#dispatch({ type: 'identity', nick, offer: this.#offer() });
     this.#loseSession();
     this.#reloaded = false;
-    const unsent = this.#outbox.all().map(({ target }) => keyOf(target));
+    const unsent = this.#sender.entries.map(({ target }) => keyOf(target));
     this.#dispatch({ type: 'leftElsewhere', keys: this.#channels.finishList(this.state), unsent });
     this.#join(this.#store.record.channels);
     for (const [key, buffer] of this.state.buffers) {
-      if (buffer.kind === 'direct') this.#requestHistory(key, 'latest', '*');
+      if (buffer.kind === 'direct') this.history.loadLatest(key);
     }
-    this.#flushOutbox();
+    this.#sender.flush();
+    this.preferences.handOver('registered');
     this.#findMissedConversations();
   }
 
@@ -474,16 +453,17 @@ export class ChatClient {
   #handleErasure(key) {
     this.#requests.outdateHistory(key);
     this.#dispatch({ type: 'erased', key });
-    this.#requestHistory(key, 'latest', '*');
+    this.search.noteErasure();
+    this.history.loadLatest(key);
   }
 
   #join(channels) {
     this.#channels.noteSent(channels);
-    for (const names of joinParameters(channels)) this.#connection.send({ command: 'JOIN', params: [names] });
+    for (const line of joinLines(this.state, channels)) this.#connection.send(line);
   }
 
   #findMissedConversations() {
-    if (!this.#keepsReadMarkers() || !this.#connection.caps.has('labeled-response')) return;
+    if (!this.#reads.isKept || !this.#connection.caps.has('labeled-response')) return;
     this.#connection.request(this.#withLabel(TARGETS_REQUEST, { findsMissed: true }), SERVER);
   }
 
@@ -500,23 +480,23 @@ export class ChatClient {
         this.#connection.request({ command: 'NAMES', params: [buffer.name] }, key);
         this.#connection.request({ command: 'TOPIC', params: [buffer.name] }, key);
       }
-      if (this.#reloaded || this.#conversationsWithGaps.has(key) || buffer.reloading) {
-        this.#requestHistory(key, 'latest', '*');
+      // Another device may have read it meanwhile.
+      if (buffer.unread > 0 || (this.#reloaded && buffer.kind === 'channel')) this.#reads.refresh(buffer);
+      if (this.#reloaded || this.#conversationsWithGaps.has(key) || buffer.reloading || (buffer.catchingUp && buffer.joined)) {
+        this.history.loadLatest(key);
       }
     }
     const pending = [...this.state.buffers.values()].filter((buffer) => buffer.pendingJoin);
     this.#join(pending.map(({ name }) => name).filter((name) => this.#reloaded || this.#channels.isUnanswered(name)));
     this.#reloaded = false;
     this.#conversationsWithGaps.clear();
-    this.#flushOutbox();
+    this.#sender.flush();
+    this.preferences.handOver('resumed');
   }
 
   #loseSession() {
     this.#dispatch({ type: 'sessionLost' });
-    for (const { id, target, state: outcome, reason } of this.#outbox.markUnconfirmed()) {
-      this.#dispatch({ type: 'outcome', id, target, outcome, reason });
-    }
-    this.#saveOutbox();
+    this.#sender.loseSession();
   }
 
   #showLoginError({ type, code, nick, text }) {
@@ -531,17 +511,15 @@ export class ChatClient {
     this.#environment.showLogin({ field, text: error?.text ?? text });
   }
 
-  #handleHistory({ target, messages, label }) {
-    const request = this.#requests.take(label).history;
-    if (request?.outdated) return;
-    const key = request?.key ?? keyOf(target);
-    // Messages that have waited for the user.
-    if (!request && !isChannel(target, this.state.support)) this.#dispatch({ type: 'found', name: target });
-    const mode = request?.mode ?? (this.state.buffers.get(key)?.loading || 'latest');
-    this.#dispatch({ type: 'history', key, messages, mode, gap: request?.gap, now: this.#environment.now() });
+  #handleBatch(batch) {
+    if (batch.kind === 'preferences') return this.preferences.take(batch);
+    const { answer, history } = this.#requests.take(batch.label);
+    if (answer) answer(null, batch);
+    else if (batch.kind === 'history') this.history.takePage(batch, history);
   }
 
   #handleLine({ message, label, replay }) {
+    if (isTypingLabel(label)) return;
     // That yesterday's session has ended is no news to somebody who has just opened the page.
     if (this.#reloaded && message.command === 'FAIL' && message.params[0] === 'RESUME') return;
     if (message.command === 'CHANNELS') return this.#handleChannelList(message);
@@ -555,68 +533,29 @@ export class ChatClient {
       if (nick !== '') this.#connection.request({ command: 'MARKREAD', params: [nick] }, SERVER);
       return;
     }
-    if (this.#missed.isUnread(message)) {
-      this.#dispatch({ type: 'found', name: message.params[0] });
-      this.#requestHistory(keyOf(message.params[0]), 'latest', '*');
-    }
+    if (this.#missed.isUnread(message)) this.history.loadMissed(message.params[0]);
     const error = explainError(message);
+    if (request.answer) {
+      this.#requests.take(label).answer(error);
+      if (error) return;
+    }
     if (request.history && (error || message.command === 'ACK')) {
       this.#requests.take(label);
       if (request.history.outdated) return;
       this.#dispatch({ type: 'historyRejected', key: request.history.key, final: !error?.temporary });
       return;
     }
-    if (error && this.#failOwnMessage(message, ownId, error)) return;
+    if (error && this.#sender.takeError(message, ownId, error)) return;
     if (error && this.#channels.noteError(error)) this.#dispatch({ type: 'joinCancelled', key: keyOf(error.subject) });
     const before = this.state.buffers.get(keyOf(message.params[0] ?? ''));
     this.#dispatch({ type: 'line', message, now, ownId, origin: request.origin ?? '', replay });
-    this.#acknowledgeFrom(message, ownId);
+    this.#sender.noteLine(message, ownId);
+    this.#reads.noteLine(message);
     // Opens a channel that the user joined here. One that was joined again automatically, or on another
     // device, is opened only if no other conversation is open.
     const isWanted = !replay && !before?.pendingJoin && (request.origin !== undefined || !this.hasAccount);
     const opens = !before?.joined && (isWanted || this.state.active === SERVER);
     this.#followUp(message, opens);
-  }
-
-  /** Acknowledges an own message if the line is its echo or reports it as a duplicate. */
-  #acknowledgeFrom({ command, params, source }, ownId) {
-    if (command === 'NOTE' && params[1] === 'DUPLICATE') {
-      this.#acknowledge(Number(params[2]), params[3] ?? '');
-      return;
-    }
-    const isMessage = command === 'PRIVMSG' || command === 'NOTICE';
-    if (ownId > 0 && isMessage && fold(parseSource(source).nick) === fold(this.state.nick)) {
-      if (this.#outbox.acknowledge(ownId)) this.#saveOutbox();
-    }
-  }
-
-  /** If the error concerns an own message, shows it there and returns true. */
-  #failOwnMessage({ command, params }, ownId, error) {
-    const named = command === 'FAIL' ? Number(params.slice(2, -1).find((word) => /^\d+$/.test(word)) ?? 0) : 0;
-    const unlabelled = !this.#connection.caps.has('labeled-response') && error.subject !== '';
-    const id = ownId || named || (unlabelled ? (this.#outbox.oldestUnacknowledged(error.subject)?.id ?? 0) : 0);
-    if (!this.#outbox.get(id)) return false;
-    this.#handleRejection(id, error);
-    return true;
-  }
-
-  #acknowledge(id, msgid) {
-    const entry = this.#outbox.acknowledge(id);
-    if (!entry) return;
-    this.#dispatch({ type: 'outcome', id, target: entry.target, outcome: 'acknowledged', msgid });
-    this.#saveOutbox();
-  }
-
-  #handleRejection(id, error) {
-    const change = error.temporary ? this.#outbox.postpone(id, error.text) : this.#outbox.fail(id, error.text);
-    this.#dispatch({ type: 'outcome', id, target: change.target, outcome: change.state, reason: change.reason });
-    this.#saveOutbox();
-    if (error.temporary && this.#retryTimer === null) {
-      this.#retryTimer = this.#environment.setTimeout(() => {
-        this.#retryTimer = null;
-        if (this.#connection.online) this.#flushOutbox();
-      }, this.#outbox.nextRetryMs());
-    }
   }
 
   /** Follows up on a line: loads a joined channel, or saves changes of the own nick and of 005. */
@@ -626,47 +565,23 @@ export class ChatClient {
       const key = keyOf(params[0]);
       this.#channels.noteJoined(key);
       if (opens) this.#dispatch({ type: 'selected', key });
-      this.#requestHistory(key, 'latest', '*');
+      this.history.loadLatest(key);
     } else if (command === '366') {
       const buffer = this.state.buffers.get(keyOf(params[1] ?? ''));
       if (buffer?.joined && buffer.members.size <= MAX_WHO_MEMBERS)
         this.#connection.request({ command: 'WHO', params: [buffer.name] }, keyOf(buffer.name));
     } else if (command === 'NICK' && self) {
       this.#saveNick();
+    } else if (command === 'NICK' && this.state.buffers.has(keyOf(params[0]))) {
+      this.preferences.followRename(parseSource(source).nick, params[0]);
     } else if (command === '900' || command === '901') {
       const isDeleted = command === '901' && { signInToken: '', signedInAt: this.#environment.now() };
       this.#store.update({ signedIn: command === '900', ...isDeleted });
       this.#findMissedConversations();
+      for (const buffer of this.state.buffers.values()) if (buffer.joined) this.#reads.refresh(buffer);
     } else if (command === '005') {
       this.#store.update({ support: this.state.support });
     }
-  }
-
-  /** Without an account, nobody has a second device. */
-  #keepsReadMarkers() {
-    return this.#store.record.signedIn && this.#connection.online && this.#connection.caps.has('draft/read-marker');
-  }
-
-  /** Notes how far the open conversation was read, and tells the server a little later. */
-  #noteRead() {
-    const { active, visible, buffers } = this.state;
-    const buffer = buffers.get(active);
-    if (!visible || buffer.kind === 'server' || !this.#keepsReadMarkers()) return;
-    const time = lastMessageTime(buffer);
-    if (time <= (buffer.readUpTo ?? 0)) return;
-    this.#readTimes.set(active, time);
-    this.#markReadTimer ??= this.#environment.setTimeout(() => this.#markRead(), MARK_READ_EVERY_MS);
-  }
-
-  #markRead() {
-    this.#environment.clearTimeout(this.#markReadTimer);
-    this.#markReadTimer = null;
-    for (const [key, time] of this.#readTimes) {
-      const name = this.state.buffers.get(key)?.name;
-      const params = [name, `timestamp=${new Date(time).toISOString()}`];
-      if (name && this.#keepsReadMarkers()) this.#connection.send({ command: 'MARKREAD', params });
-    }
-    this.#readTimes.clear();
   }
 
   #addNote(kind, text, lines) {
@@ -678,17 +593,14 @@ export class ChatClient {
     return false;
   }
 
-  #saveOutbox() {
-    this.#store.update({ nextId: this.#outbox.nextId, outbox: this.#outbox.all() });
-  }
-
   #dispatch(event) {
     const next = reduce(this.state, event);
     if (next === this.state) return;
     this.state = next;
     this.#connection.prefer(next.active);
     this.#saveConversations();
-    this.#noteRead();
+    if (next.nick !== '') this.#store.updateSoon(remembered(next));
+    this.#reads.noteState();
     this.#environment.stateChanged();
   }
 

@@ -1,7 +1,8 @@
 // Parses the input of the message field: text, or a command that starts with “/”. No I/O.
 
 import { isChannel } from './irc.js';
-import { hasPassword } from './services.js';
+import { splitCode } from './message-text.js';
+import { hasPassword, isService } from './services.js';
 
 /** Syntax and description of all commands, in the order in which /help shows them. */
 export const COMMANDS = {
@@ -21,6 +22,13 @@ export const COMMANDS = {
   invite: { syntax: '/invite nick [#channel]', help: 'Invite somebody to a channel.' },
   kick: { syntax: '/kick nick [reason]', help: 'Remove somebody from this channel.' },
   mode: { syntax: '/mode [target] changes', help: 'Show or change modes, for example: /mode +o bob' },
+  search: { syntax: '/search [words]', help: 'Search in messages; also with from:nick and in:#channel.' },
+  mute: { syntax: '/mute [conversation]', help: 'Get no notifications from this conversation.' },
+  unmute: { syntax: '/unmute [conversation]', help: 'Get them again.' },
+  ignore: { syntax: '/ignore [nick]', help: 'Hide all that somebody writes; without a nick, show whom you ignore.' },
+  unignore: { syntax: '/unignore nick', help: 'Stop ignoring somebody.' },
+  accept: { syntax: '/accept [nick]', help: 'Let a guest write to you though guests may not; -nick undoes it.' },
+  settings: { syntax: '/settings', help: 'Choose notifications, and who may write to you.' },
   close: { syntax: '/close', help: 'Close this conversation.' },
   quote: { syntax: '/quote COMMAND …', help: 'Send a raw IRC command.' },
   quit: { syntax: '/quit [reason]', help: 'Leave the chat and end the session.' },
@@ -28,6 +36,9 @@ export const COMMANDS = {
 };
 /** Commands of other clients that take a password. */
 const SIGN_IN_ELSEWHERE = /^\s*\/(ns|nickserv|identify|login|oper|pass)\s/i;
+const WITH_RECIPIENT = new Set(['msg', 'query', 'notice']);
+export const PASSWORD_IN_TEXT =
+  'Nothing was sent: a line looks like a command with a password. Run it alone. To send it as text, put it between lines of ```.';
 const ALIASES = { j: 'join', leave: 'part', raw: 'quote', q: 'query', w: 'whois', n: 'names', exit: 'quit' };
 
 /**
@@ -37,6 +48,7 @@ const ALIASES = { j: 'join', leave: 'part', raw: 'quote', q: 'query', w: 'whois'
  * - `{ do: 'send', message }`: send an IRC command
  * - `{ do: 'open', target }`: open a direct conversation
  * - `{ do: 'join', channels, keys }`, `{ do: 'part', target, reason }`, `{ do: 'names', target }`
+ * - `{ do: 'preference', list, name, isOn }`, `{ do: 'search', query }`, `{ do: 'settings' }`
  * - `{ do: 'list' }`, `{ do: 'close' }`, `{ do: 'quit', reason }`
  * - `{ do: 'info', lines }`, `{ do: 'error', text }`: show a text
  */
@@ -46,7 +58,8 @@ export function parseInput(input, conversation, support) {
   const isCommand = (word && Object.hasOwn(PARSERS, commandName(word))) || SIGN_IN_ELSEWHERE.test(input);
   const line = isCommand ? input.trimStart() : input;
   if (!line.startsWith('/') || line.startsWith('//')) {
-    return messageAction(conversation.target, 'message', line.startsWith('//') ? line.slice(1) : line, conversation);
+    // “// note” is a comment of a program, not a way to send “/ note”.
+    return messageAction(conversation.target, 'message', /^\/\/[^\s/]/.test(line) ? line.slice(1) : line, conversation);
   }
   const [, typed, rest] = /^\/(\S*)\s*(.*)$/s.exec(line);
   const name = commandName(typed);
@@ -59,25 +72,34 @@ export function parseInput(input, conversation, support) {
 }
 
 /**
- * Returns the actions for the text of the message field. Further lines are messages to whom the
- * first one is for.
+ * Returns the action for the text of the message field, or null if it is blank. Several lines are a
+ * message as they stand, unless they begin by naming who is to get them.
  */
-export function parseText(text, conversation, support) {
-  const [line, ...further] = text
-    .split('\n')
-    .map((each) => each.trimEnd())
-    .filter((each) => each !== '');
-  if (line === undefined) return [];
-  const first = parseInput(line, conversation, support);
-  if (further.length === 0 || first.do === 'error') return [first];
-  const signsIn = (each) => SIGN_IN_ELSEWHERE.test(each) || hasPassword(parseInput(each, { target: '', kind: 'server' }, support));
-  if (first.do !== 'message' || further.some(signsIn)) {
-    return [
-      errorAction('A command must be a single line. Remove the line breaks, or start with “//” to send it as text.'),
-    ];
-  }
-  const kind = first.kind === 'notice' ? 'notice' : 'privmsg';
-  return [first, ...further.map((each) => ({ ...first, kind, text: each, open: false }))];
+export function parseText(input, conversation, support) {
+  const text = tidyText(input);
+  if (!text.includes('\n')) return text === '' ? null : parseInput(text, conversation, support);
+  if (hasPasswordLine(text, support)) return errorAction(PASSWORD_IN_TEXT);
+  const [, word = '', target, rest] = /^\s*\/(\S+) +(\S+) *\n?(.*)$/s.exec(text) ?? [];
+  const action = WITH_RECIPIENT.has(commandName(word))
+    ? { ...parseInput(`/${word} ${target} text`, conversation, support), text: rest }
+    : messageAction(conversation.target, 'message', text, conversation);
+  return isService(action.target ?? '') ? errorAction(`${action.target} takes one line at a time.`) : action;
+}
+
+/** Removes the blank lines around a text, and what a line of IRC cannot carry. */
+export function tidyText(input) {
+  const lines = input.replaceAll('\0', '').split(/\r\n?|\n/);
+  const isFilled = (line) => line.trim() !== '';
+  const kept = lines.slice(lines.findIndex(isFilled), lines.findLastIndex(isFilled) + 1);
+  return kept.length === 1 ? kept[0].trimEnd() : kept.join('\n');
+}
+
+/** Whether a line outside of blocks of code looks like a command with a password. */
+export function hasPasswordLine(text, support) {
+  const signsIn = (line) =>
+    SIGN_IN_ELSEWHERE.test(line) || hasPassword(parseInput(line, { target: '', kind: 'server' }, support));
+  const prose = splitCode(text).map((piece) => (piece.kind === 'block' ? '' : piece.text));
+  return prose.join('').split('\n').some(signsIn);
 }
 
 function commandName(typed) {
@@ -163,6 +185,14 @@ const PARSERS = {
     const target = named ? words.shift() : conversation.target;
     return target === '' ? usageError('mode') : sendAction('MODE', target, ...words);
   },
+  search: ({ rest }) => ({ do: 'search', query: rest }),
+  mute: ({ rest, conversation }) => preferenceAction('mute', 'muted', rest || conversation.target, true),
+  unmute: ({ rest, conversation }) => preferenceAction('unmute', 'muted', rest || conversation.target, false),
+  ignore: ({ rest }) => (rest === '' ? { do: 'settings' } : preferenceAction('ignore', 'silenced', rest, true)),
+  unignore: ({ rest }) => preferenceAction('unignore', 'silenced', rest, false),
+  accept: ({ rest }) =>
+    rest === '' ? { do: 'settings' } : preferenceAction('accept', 'accepted', rest.replace(/^-/, ''), rest[0] !== '-'),
+  settings: () => ({ do: 'settings' }),
   close: () => ({ do: 'close' }),
   quote({ rest }) {
     const [command, params] = splitFirstWord(rest);
@@ -184,7 +214,10 @@ export const KEYS = [
   'Ctrl+K – go to a conversation',
   'Alt+↑ and Alt+↓ – previous and next conversation; with Shift, only unread ones',
   'Tab – complete a nick, channel or command',
-  '↑ in an empty message field – what you sent before',
+  'Shift+Enter – a new line',
+  '↑ in an empty message field – correct your last message, or recall your last command',
+  'Shift+↑ in an empty message field – go to the messages; there ↑ and ↓ choose one, and Enter opens its menu',
+  'Ctrl+Shift+F – search in messages',
   'Esc – close the open dialog or list, or go back to the message field',
 ];
 
@@ -193,6 +226,10 @@ function messageAction(target, kind, text, conversation) {
     return errorAction('Only messages from the server appear here. To write to people, join a channel: /join #name');
   }
   return { do: 'message', target, kind: kind === 'message' ? 'privmsg' : kind, text, open: false };
+}
+
+function preferenceAction(command, list, name, isOn) {
+  return /^[^\s,]+$/.test(name) ? { do: 'preference', list, name, isOn } : usageError(command);
 }
 
 function sendAction(command, ...params) {

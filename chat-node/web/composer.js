@@ -1,11 +1,18 @@
-// The message field: Enter sends, Tab completes, ↑ recalls earlier input. Each conversation has its
-// own draft.
+// The message field: Enter sends, Tab completes, ↑ corrects the last message or recalls a command.
+// Each conversation has its own draft.
 
+import { hasPasswordLine } from './commands.js';
 import { completions } from './completion.js';
+import { ComposerNotes } from './composer-notes.js';
 import { setText } from './dom.js';
 import { Drafts } from './drafts.js';
-import { byteLength, splitText, textCapacity } from './irc.js';
+import { isComposing } from './elements.js';
+import { visibleItems } from './excerpt.js';
+import { MentionList } from './mention-list.js';
+import { isService } from './services.js';
+import { findMessage, redactedIds } from './shown-items.js';
 
+const MAX_STORED_DRAFT = 20_000;
 const MAX_INPUT_HISTORY = 50;
 const MAX_HEIGHT_PX = 180;
 
@@ -13,15 +20,30 @@ export class Composer {
   #chat;
   #form = document.getElementById('composer');
   #field = document.getElementById('say');
-  #drafts = new Drafts();
+  #actions;
+  #notes = new ComposerNotes();
+  #mentions = new MentionList(this.#field, (text, caret) => this.#replaceText(text, caret));
+  /** Null until the stored ones are read. */
+  #drafts = null;
+  /** The msgid that each draft replies to. */
+  #replies = null;
+  /** The message whose text is in the field instead of the draft. */
+  #corrected = null;
+  #recallsFirst = false;
   #activeKey = null;
   #inputHistory = [];
   #historyIndex = -1;
   #completion = null;
   #hadAccount = false;
 
-  constructor(chat) {
+  /** `actions`: `{ enterMessages(), confirmDeletion(item) }`. */
+  constructor(chat, actions) {
     this.#chat = chat;
+    this.#actions = actions;
+    document.getElementById('subject-cancel').addEventListener('click', () => {
+      this.#cancelSubject();
+      this.focus();
+    });
     this.#form.addEventListener('submit', (event) => {
       event.preventDefault();
       this.#submit();
@@ -30,26 +52,34 @@ export class Composer {
     this.#field.addEventListener('input', () => {
       this.#completion = null;
       this.#historyIndex = -1;
-      this.#updateLayout();
+      this.#noteChange();
+      this.#mentions.update(() => this.#candidates().nicks);
+      if (!this.#corrected) chat.typing.noteInput(this.#field.value);
     });
   }
 
   render(state) {
     const buffer = state.buffers.get(state.active);
-    this.#activeKey = this.#drafts.followRenames(state.buffers).get(this.#activeKey) ?? this.#activeKey;
+    this.#drafts ??= new Drafts(this.#chat.drafts?.texts);
+    this.#replies ??= new Drafts(this.#chat.drafts?.replies);
+    const renames = this.#drafts.followRenames(state.buffers);
+    this.#replies.followRenames(state.buffers);
+    this.#activeKey = renames.get(this.#activeKey) ?? this.#activeKey;
+    if (renames.size > 0) this.#saveDrafts();
     // With its account, the user may have erased all that ↑ would recall.
     if (this.#hadAccount && !this.#chat.hasAccount) this.#inputHistory = [];
     this.#hadAccount = this.#chat.hasAccount;
     if (state.active !== this.#activeKey) {
-      if (this.#activeKey !== null) this.#drafts.set(this.#activeKey, this.#field.value);
-      const draft = this.#drafts.get(state.active);
-      this.#field.value = draft;
-      this.#field.setSelectionRange(draft.length, draft.length);
       this.#activeKey = state.active;
+      this.#corrected = null;
       this.#completion = null;
       this.#historyIndex = -1;
-      this.#updateLayout();
+      this.#recallsFirst = false;
+      this.#mentions.close();
+      this.#replaceText(this.#drafts.get(state.active));
     }
+    this.#drawSubject();
+    this.#notes.drawTyping(buffer);
     const label = buffer.kind === 'server' ? 'Type a command, for example /help' : `Message ${buffer.name}`;
     setText(document.getElementById('say-label'), label);
     if (this.#field.placeholder !== label) this.#field.placeholder = label;
@@ -59,36 +89,99 @@ export class Composer {
     this.#field.focus();
   }
 
+  reply(item) {
+    if (this.#corrected) this.#cancelSubject();
+    this.#replies.set(this.#activeKey, item.msgid);
+    this.#saveDrafts();
+    this.#drawSubject();
+    this.focus();
+  }
+
+  correct(item) {
+    this.#corrected = item;
+    this.#replaceText(item.text);
+    this.#drawSubject();
+    this.focus();
+  }
+
   clear() {
-    this.#drafts.clear();
+    this.#drafts = null;
+    this.#replies = null;
+    this.#corrected = null;
     this.#inputHistory = [];
     this.#activeKey = null;
     this.#field.value = '';
+    this.#notes.drawSubject('');
+  }
+
+  /** Shows what is corrected or replied to, and ends that if the message was deleted. */
+  #drawSubject() {
+    const { state } = this.#chat;
+    const msgid = this.#corrected?.msgid ?? this.#replies.get(this.#activeKey);
+    const item = msgid ? findMessage(visibleItems(state), msgid) : undefined;
+    const isDeleted = msgid && !item && redactedIds(state.buffers.get(state.active).items).has(msgid);
+    if (isDeleted || (this.#corrected && !item && !state.buffers.get(state.active).items.some((each) => each.msgid === msgid))) {
+      this.#cancelSubject();
+    } else {
+      this.#corrected &&= item ?? this.#corrected;
+      this.#notes.drawSubject(this.#corrected ? 'correction' : msgid ? 'reply' : '', item);
+    }
+  }
+
+  #cancelSubject() {
+    if (!this.#corrected) this.#replies.delete(this.#activeKey);
+    this.#corrected = null;
+    this.#replaceText(this.#drafts.get(this.#activeKey));
+    this.#drawSubject();
   }
 
   #submit() {
     const text = this.#field.value;
     const key = this.#activeKey;
+    this.#mentions.close();
+    if (this.#corrected) return this.#submitCorrection(text);
     const isSecret = this.#chat.isSecret(text);
-    if (text.trim() === '' || !this.#chat.submit(text)) return;
-    if (!isSecret) {
+    const action = this.#chat.parse(text);
+    const isCommand = action?.do !== 'message' || isService(action.target);
+    if (!this.#chat.submit(text, this.#replies.get(key)) || !this.#drafts) return;
+    // A message that can be deleted must not stay here.
+    if (!isSecret && (isCommand || !this.#chat.state.caps.has('draft/message-redaction'))) {
       this.#inputHistory = [text, ...this.#inputHistory.filter((known) => known !== text)].slice(0, MAX_INPUT_HISTORY);
     }
-    this.#drafts.delete(key);
+    this.#recallsFirst = isCommand;
+    if (!isCommand) this.#replies.delete(key);
     this.#historyIndex = -1;
-    // If sending has opened another conversation, its draft must stay.
-    if (this.#chat.state.active === key) this.#replaceText('');
-    else this.#activeKey = null;
+    this.#replaceText('');
+    // Sending may have opened another conversation.
+    this.render(this.#chat.state);
+  }
+
+  #submitCorrection(text) {
+    const item = this.#corrected;
+    if (text.trim() !== '' && !this.#chat.messages.correct(item, text)) return;
+    this.#cancelSubject();
+    if (text.trim() === '') this.#actions.confirmDeletion(item);
   }
 
   #handleKey(event) {
-    if (event.isComposing || event.ctrlKey || event.metaKey || event.altKey) return;
-    if (event.key === 'Enter' && !event.shiftKey) {
+    if (isComposing(event) || event.ctrlKey || event.metaKey || event.altKey) return;
+    const isEmpty = this.#field.value === '';
+    if (this.#mentions.handleKey(event)) {
+      event.preventDefault();
+    } else if (event.key === 'Enter' && !event.shiftKey) {
       event.preventDefault();
       this.#submit();
+    } else if (event.key === 'Escape') {
+      this.#cancelSubject();
     } else if (event.key === 'Tab') {
       if (this.#complete(event.shiftKey ? -1 : 1)) event.preventDefault();
-    } else if (event.key === 'ArrowUp' && (this.#field.value === '' || this.#historyIndex >= 0)) {
+    } else if (event.key === 'ArrowUp' && event.shiftKey && isEmpty) {
+      event.preventDefault();
+      this.#actions.enterMessages();
+    } else if (event.key === 'ArrowUp' && isEmpty && !this.#recallsFirst && this.#chat.messages.lastOwn()) {
+      event.preventDefault();
+      this.correct(this.#chat.messages.lastOwn());
+    } else if (event.key === 'ArrowUp' && (isEmpty || this.#historyIndex >= 0)) {
       this.#recallInput(event, 1);
     } else if (event.key === 'ArrowDown' && this.#historyIndex >= 0) {
       this.#recallInput(event, -1);
@@ -142,25 +235,26 @@ export class Composer {
   #replaceText(text, caret = text.length) {
     this.#field.value = text;
     this.#field.setSelectionRange(caret, caret);
-    this.#updateLayout();
+    this.#noteChange();
   }
 
-  /** Fits the height to the text, and updates the hint that the text needs several messages. */
-  #updateLayout() {
+  /** Fits the height to the text, updates the hint, and keeps the draft. */
+  #noteChange() {
+    const { value } = this.#field;
     this.#field.style.height = 'auto';
     this.#field.style.height = `${Math.min(this.#field.scrollHeight + 2, MAX_HEIGHT_PX)}px`;
-    setText(document.getElementById('say-hint'), this.#hint());
+    const action = this.#chat.parse(value);
+    this.#notes.drawHint(action?.do === 'message' ? action : null, this.#chat.state);
+    if (this.#corrected || !this.#drafts) return;
+    this.#drafts.set(this.#activeKey, value);
+    this.#saveDrafts();
   }
 
-  #hint() {
-    const { buffers, active, nick, support } = this.#chat.state;
-    const text = this.#field.value;
-    const buffer = buffers.get(active);
-    if (!buffer || buffer.kind === 'server' || /^\/[^/]/.test(text) || (byteLength(text) < 300 && !text.includes('\n')))
-      return '';
-    const capacity = textCapacity({ target: buffer.name, nick, support });
-    const lines = text.split('\n').filter((line) => line.trim() !== '');
-    const count = lines.reduce((sum, line) => sum + splitText(line, capacity).length, 0);
-    return count > 1 ? `Will be sent as ${count} messages` : '';
+  /** A command may have a password, also a mistyped one, so none is stored. */
+  #saveDrafts() {
+    const { support } = this.#chat.state;
+    const isStorable = ([key, text]) =>
+      !isService(key) && text.length <= MAX_STORED_DRAFT && !/^\s*\/\w/.test(text) && !hasPasswordLine(text, support);
+    this.#chat.drafts = { texts: this.#drafts.entries().filter(isStorable), replies: this.#replies.entries() };
   }
 }

@@ -57,7 +57,7 @@ export class Connection {
    * clearTimeout, emit(event) }`.
    *
    * Events: `status`, `registered`, `resumed`, `replayed`, `tokenRejected`, `nickRejected`,
-   * `registrationRejected`, `line`, `history`, `gap`.
+   * `registrationRejected`, `line`, `batch`, `gap`.
    *
    * Phases of `status`: `connecting`, `registering`, `resuming`, `online`, `moving` (the server
    * asked to reconnect), `waiting` (until `retryAt`), `stopped` (with the server's close `code`).
@@ -69,6 +69,10 @@ export class Connection {
 
   get caps() {
     return this.#link?.handshake.caps ?? new Set();
+  }
+
+  capValue(name) {
+    return this.#link?.handshake.capValue(name);
   }
 
   get online() {
@@ -195,7 +199,7 @@ export class Connection {
     step.send.forEach((line) => this.#write(link, line));
     const completed = link.batches.accept(message);
     if (completed?.kind === 'line' && !HANDSHAKE_ERRORS.has(step.event?.type)) this.#dispatchLine(link, completed);
-    if (completed?.kind === 'history') this.#environment.emit({ type: 'history', ...completed });
+    if (completed?.messages) this.#environment.emit({ type: 'batch', ...completed });
     if (step.event) this.#handleHandshakeEvent(link, step.event);
     if (completed?.kind === 'replayEnd') this.#finishReplay(link);
   }
@@ -356,8 +360,9 @@ export class Connection {
 
   #flush(link) {
     while (link.queue.length > 0 && link.sendBudget > 0) {
-      link.sendBudget -= 1;
-      this.#write(link, link.queue.shift());
+      const message = link.queue.shift();
+      link.sendBudget -= message.cost ?? 1;
+      this.#write(link, message);
     }
     while (link.requests.length > 0 && link.sendBudget > RATE_RESERVE) {
       link.sendBudget -= 1;
@@ -375,7 +380,8 @@ export class Connection {
   }
 
   #write(link, message) {
-    if (link.socket.readyState === 1) link.socket.send(formatLine(message));
+    if (link.socket.readyState !== 1) return;
+    for (const line of [message, ...(message.batch ?? [])]) link.socket.send(formatLine(line));
   }
 
   #status(phase, more = {}) {

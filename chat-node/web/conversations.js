@@ -3,6 +3,7 @@
 
 import { fold, isChannel } from './irc.js';
 import { append, trim } from './timeline.js';
+import { markRead } from './unread.js';
 
 /** Key of the conversation with messages of the server itself. */
 export const SERVER = '*';
@@ -13,13 +14,18 @@ export const SERVER = '*';
  * - `id`: stays the same when the other person changes nick.
  * - `pendingJoin`: the channel will be joined as soon as there is a session.
  * - `incoming`: members received so far, while a NAMES response is incomplete.
+ * - `items`: in the server's order, with reactions and redactions. `shown-items.js` says what is seen of them.
  * - `loading`: the kind of history that was requested (`latest`, `before`), or empty.
- * - `reloading`: after an erasure, until the history is back: the msgids that were `unread`. Else null.
+ * - `reloading`: after an erasure, until the history is back.
  * - `end`: why no older history can be loaded: `reached` its beginning, or `none` available. Empty
  *   if there may be more.
  * - `readUpTo`: the time up to which the user has read it on any device, or null if unknown.
- * - `seen`: key of the last item that was on the screen.
- * - `marker`: key of the item before the “New” divider, or empty.
+ * - `toldUpTo`: the server's read marker, or 0.
+ * - `countsFrom`: stands in for an unknown `readUpTo`: the time before the user's join, or before the first message.
+ * - `catchingUp`: history may have unread messages that are still to be loaded.
+ * - `moreUnread`: it has more of them than the page loads.
+ * - `marker`: the time after which the “New” divider stands, or null.
+ * - `typing`: who is typing, and until when that is shown.
  */
 export function newBuffer(name, kind) {
   return {
@@ -35,18 +41,26 @@ export function newBuffer(name, kind) {
     away: '',
     items: [],
     loading: '',
-    reloading: null,
+    reloading: false,
     end: kind === 'server' ? 'none' : '',
     unread: 0,
     mentions: 0,
+    moreUnread: false,
     readUpTo: null,
-    seen: '',
-    marker: '',
+    toldUpTo: 0,
+    countsFrom: null,
+    catchingUp: kind !== 'server',
+    marker: null,
+    typing: [],
   };
 }
 
 export function keyOf(name) {
   return fold(name);
+}
+
+export function isInView(state, key) {
+  return key === state.active && state.visible;
 }
 
 /** Returns the state with one conversation changed; the same state if there is none of this key. */
@@ -77,14 +91,14 @@ export function addItem(state, key, item, { counts = false, mention = false } = 
   const items = append(buffer.items, keyed);
   if (items === buffer.items) return state;
   const [kept, dropped] = trim(items);
-  const seen = key === state.active && state.visible;
   const changed = {
     ...buffer,
     items: kept,
     end: dropped && buffer.end === 'reached' ? '' : buffer.end,
-    unread: counts && !seen ? buffer.unread + 1 : buffer.unread,
-    mentions: mention && !seen ? buffer.mentions + 1 : buffer.mentions,
-    seen: seen ? keyed.key : buffer.seen,
+    unread: counts ? buffer.unread + 1 : buffer.unread,
+    mentions: mention ? buffer.mentions + 1 : buffer.mentions,
+    countsFrom: buffer.countsFrom ?? (counts && item.source ? item.time - 1 : null),
   };
-  return { ...state, serial: state.serial + 1, buffers: new Map(state.buffers).set(key, changed) };
+  const buffers = new Map(state.buffers).set(key, isInView(state, key) ? markRead(changed) : changed);
+  return { ...state, serial: state.serial + 1, buffers };
 }

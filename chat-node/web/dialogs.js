@@ -3,7 +3,9 @@
 import { h, setText } from './dom.js';
 import { fold, isChannel } from './irc.js';
 import { conversationOrder } from './state.js';
-import { textNodes } from './rows-view.js';
+import { isComposing } from './elements.js';
+import { textNodes } from './message-parts.js';
+import { unreadLabel } from './unread.js';
 
 const MAX_OPTIONS = 12;
 const MAX_LISTED_CHANNELS = 200;
@@ -19,7 +21,7 @@ export class Dialogs {
   constructor(chat) {
     this.#chat = chat;
     for (const dialog of document.querySelectorAll('dialog')) {
-      dialog.querySelector('[data-close]')?.addEventListener('click', () => dialog.close());
+      for (const button of dialog.querySelectorAll('[data-close]')) button.addEventListener('click', () => dialog.close());
       dialog.addEventListener('click', (event) => {
         if (event.target === dialog) dialog.close();
       });
@@ -127,6 +129,7 @@ export class Dialogs {
       key,
       name: key === '*' ? 'Server' : state.buffers.get(key).name,
       unread: state.buffers.get(key).unread,
+      moreUnread: state.buffers.get(key).moreUnread,
     }));
     const people = [...(state.buffers.get(state.active)?.members.values() ?? [])]
       .filter(({ nick }) => nick !== state.nick && !state.buffers.has(fold(nick)))
@@ -154,7 +157,7 @@ export class Dialogs {
           onclick: () => this.#choose(choice),
         },
         h('span', { class: 'option-name' }, choice.name),
-        choice.unread > 0 ? h('span', { class: 'badge' }, String(choice.unread)) : null,
+        choice.unread > 0 ? h('span', { class: 'badge' }, unreadLabel(choice)) : null,
         choice.note ? h('span', { class: 'option-note' }, choice.note) : null,
       ),
     );
@@ -171,6 +174,7 @@ export class Dialogs {
   }
 
   #handleKey(event) {
+    if (isComposing(event)) return;
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     if (step && this.#choices.length > 0) {
       event.preventDefault();

@@ -2,11 +2,23 @@
 
 /** @import { State } from './types.js' */
 
+const MAX_STORED = 50;
+
 export class Drafts {
   /** @type {Map<string, string>} By the key of the conversation; a draft outlasts its closing. */
   #texts = new Map();
   /** @type {State['buffers']} */
   #buffers = new Map();
+
+  /** @param {[string, string][]} entries What `entries` has returned. */
+  constructor(entries = []) {
+    for (const [key, text] of entries) this.set(key, text);
+  }
+
+  /** The drafts that were changed last, with their keys. */
+  entries() {
+    return [...this.#texts].slice(-MAX_STORED);
+  }
 
   /** @param {string} key */
   get(key) {
@@ -18,7 +30,8 @@ export class Drafts {
    * @param {string} text
    */
   set(key, text) {
-    this.#texts.set(key, text);
+    this.#texts.delete(key);
+    if (text !== '') this.#texts.set(key, text);
   }
 
   /** @param {string} key */

@@ -1,9 +1,12 @@
 // Texts for the errors that a server sends (numerics and standard replies) and for changes of
 // modes. Each error text says what is wrong and what the user can do. No state, no I/O.
 
+const GET_ACCOUNT = 'Sign in, or register your nick with /register.';
+
 /**
  * Errors by numeric. `text` is called with the line's parameters after the nick; `subject` is the
- * index of the parameter that names the channel or person concerned. `null`: not an error.
+ * index of the parameter that names the channel or person concerned. `forMessage` is the text if
+ * the user's message was refused. `null`: not an error.
  */
 const NUMERICS = {
   401: { text: ([name]) => `${name} is not here. Check the spelling, or see who is in the channel.`, subject: 0 },
@@ -39,6 +42,9 @@ const NUMERICS = {
   442: { text: ([name]) => `You are not in ${name}. Join it first.`, subject: 0 },
   443: { text: ([who, where]) => `${who} is already in ${where}.`, subject: 1 },
   451: { text: () => 'You are not signed in yet. Wait a moment and try again.' },
+  456: { text: () => 'Your list of accepted guests is full. Remove one in the settings first.' },
+  457: { text: ([name]) => `You have already accepted ${name}.` },
+  458: { text: ([name]) => `${name} is not among the guests that you have accepted.` },
   461: { text: ([name]) => `${name} needs more parameters. See /help ${name.toLowerCase()}.` },
   462: { text: () => 'You are already signed in.' },
   463: { text: () => 'This server does not accept connections from your address.' },
@@ -51,14 +57,24 @@ const NUMERICS = {
   474: { text: ([name]) => `You are banned from ${name}.`, subject: 0 },
   475: { text: ([name]) => `${name} needs a key. Join it with: /join ${name} KEY`, subject: 0 },
   476: { text: ([name]) => `“${name}” is not a valid channel name.`, subject: 0 },
-  477: { text: ([name]) => `${name} is for registered users only.`, subject: 0 },
+  477: {
+    text: ([name]) => `${name} is for registered users only. ${GET_ACCOUNT}`,
+    forMessage: ([name]) => `Only people with an account may write in ${name}. ${GET_ACCOUNT}`,
+    subject: 0,
+  },
   478: { text: ([name]) => `The list of ${name} is full. Remove an entry first.`, subject: 0 },
   481: { text: () => 'Only server operators may do that.' },
   482: { text: ([name]) => `Only operators of ${name} may do that.`, subject: 0 },
+  486: {
+    text: ([name]) => `${name} takes messages and invitations only from people with an account. ${GET_ACCOUNT}`,
+    subject: 0,
+  },
   489: { text: ([name]) => `${name} accepts only secure connections.`, subject: 0 },
   501: { text: () => 'The server does not know this user mode.' },
   502: { text: () => 'You can change only your own modes.' },
+  511: { text: () => 'Your list of ignored people is full. Remove one in the settings first.' },
   525: { text: ([name]) => `This is not a valid key for ${name}.`, subject: 0 },
+  531: { text: ([name]) => `${name} does not take messages or invitations from you.`, subject: 0 },
   696: { text: (params) => `This value is not valid for the mode: ${params.at(-1)}` },
 };
 
@@ -78,6 +94,23 @@ const STANDARD_REPLIES = {
   ACCOUNT_UNKNOWN: 'You are not signed in: this nick is not registered. Check its spelling, or type /register.',
   NEED_MORE_PARAMS: 'The command needs more parameters. See /help.',
   UNKNOWN_COMMAND: 'The server does not know this command. Type /help for a list of commands.',
+  MULTILINE_MAX_BYTES: 'This text is too long for the server. Shorten it, or share it as a link.',
+  MULTILINE_MAX_LINES: 'This text has too many lines for the server. Shorten it, or share it as a link.',
+  REDACT_FORBIDDEN: 'The message was not deleted: only its author and the channel’s moderators may do that.',
+  REDACT_WINDOW_EXPIRED: 'The message was not deleted: it is too old for that.',
+  UNKNOWN_MSGID: 'The server does not have this message. It was deleted already, or is no longer stored.',
+  'REDACT INVALID_TARGET': 'The message was not deleted: you are no longer in its conversation.',
+  'MUTE LIST_FULL': 'Your list of muted conversations is full. Remove one in the settings first.',
+};
+/** The page repeats none of these by itself. */
+const SETTINGS = new Set(['ACCEPT', 'INVITE', 'MODE', 'MUTE', 'SILENCE']);
+
+/** Stands for the answer to a request that was not sent, or whose connection was lost. */
+export const NOT_ANSWERED = {
+  text: 'You are not connected. Try again later.',
+  subject: '',
+  code: 'NOT_ANSWERED',
+  temporary: true,
 };
 
 export const SIGN_IN_ENDED = 'Your sign-in has ended. Sign in again to continue where you were.';
@@ -107,7 +140,7 @@ export function explainError({ command, params }) {
   if (known === null) return null;
   const text = known ? known.text(rest) : (rest.at(-1) ?? command);
   const subject = known?.subject === undefined ? '' : (rest[known.subject] ?? '');
-  return { text, subject, code: command, temporary: false };
+  return { text, textForMessage: known?.forMessage?.(rest), subject, code: command, temporary: false };
 }
 
 function explainStandardReply(params) {
@@ -115,13 +148,18 @@ function explainStandardReply(params) {
   const description = context.length > 0 ? context.at(-1) : '';
   const subject = context.slice(0, -1).find((word) => /^[#&@+~%]/.test(word)) ?? '';
   const name = command === '*' ? '' : `${command}: `;
-  const text = STANDARD_REPLIES[code] ?? (description === '' ? `${name}${code}` : `${name}${description}`);
+  const known =
+    SETTINGS.has(command) && TEMPORARY.has(code)
+      ? 'The server cannot store changes at the moment. Try again later.'
+      : (STANDARD_REPLIES[`${command} ${code}`] ?? STANDARD_REPLIES[code]);
+  const text = known ?? (description === '' ? `${name}${code}` : `${name}${description}`);
   return { text, subject, code, temporary: TEMPORARY.has(code) };
 }
 
 /** Channel modes by letter: what it means when the mode is set, and when it is removed. */
 const CHANNEL_MODES = {
   C: ['blocks CTCP', 'allows CTCP'],
+  M: ['only people with an account or a rank may write', 'guests may write'],
   R: ['only registered users may join', 'everybody may join, registered or not'],
   i: ['invite-only', 'no longer invite-only'],
   m: ['moderated: only people with voice may write', 'no longer moderated'],

@@ -6,8 +6,8 @@ const RESET = '\x0f';
 const COLOUR = /^\x03(?:\d{1,2}(?:,\d{1,2})?)?/;
 const HEX_COLOUR = /^\x04(?:[0-9a-fA-F]{6}(?:,[0-9a-fA-F]{6})?)?/;
 const REVERSE = '\x16';
-// Other control characters are removed: they are invisible or break the line.
-const CONTROL = /[\x00-\x08\x0a-\x1f\x7f]/;
+// Other control characters are removed: they are invisible.
+const CONTROL = /[\x00-\x08\x0b-\x1f\x7f]/;
 const LINK = /\bhttps?:\/\/[^\s<>"'`\x00-\x1f]+/gi;
 
 /**

@@ -14,14 +14,20 @@ const CAPABILITIES = [
   'extended-join',
   'away-notify',
   'account-notify',
+  'account-tag',
   'chghost',
   'setname',
   'invite-notify',
   'cap-notify',
   'draft/chathistory',
+  'draft/event-playback',
+  'draft/message-redaction',
+  'draft/multiline',
   'draft/read-marker',
+  'soju.im/search',
   'chatroom.dev/channels',
   'chatroom.dev/id',
+  'chatroom.dev/preferences',
   'chatroom.dev/resume',
   'chatroom.dev/sign-in',
 ];
@@ -38,7 +44,7 @@ export class Handshake {
   #identity;
   #tokens;
   #positions;
-  #offered = new Set();
+  #offered = new Map();
   #pendingRequests = 0;
   #nick;
   #alternatesTried = 0;
@@ -67,6 +73,11 @@ export class Handshake {
 
   get done() {
     return this.#stage === 'done';
+  }
+
+  /** What the server has said about a capability that is enabled, such as its limits. */
+  capValue(name) {
+    return this.caps.has(name) ? this.#offered.get(name) : undefined;
   }
 
   begin() {
@@ -121,13 +132,11 @@ export class Handshake {
   }
 
   #handleCapability([, verb = '', ...rest]) {
-    const names = (rest.at(-1) ?? '')
-      .split(' ')
-      .filter((name) => name !== '')
-      .map((name) => name.split('=')[0]);
+    const words = (rest.at(-1) ?? '').split(' ').filter((word) => word !== '');
+    const names = words.map((word) => word.split('=')[0]);
     switch (verb.toUpperCase()) {
       case 'LS':
-        names.forEach((name) => this.#offered.add(name));
+        names.forEach((name, at) => this.#offered.set(name, words[at].slice(name.length + 1)));
         return rest[0] === '*' ? noStep() : { send: this.#requestCapabilities(), event: null };
       case 'ACK':
         names.forEach((name) => this.caps.add(name));

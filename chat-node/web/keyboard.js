@@ -1,5 +1,7 @@
 // Keyboard shortcuts of the whole page.
 
+import { isComposing } from './elements.js';
+import { isMuted } from './preferences.js';
 import { conversationOrder } from './state.js';
 
 export class Keyboard {
@@ -11,12 +13,16 @@ export class Keyboard {
   }
 
   #handleKey(event) {
-    const { dialogs, drawers, composer, log } = this.#parts;
-    if (document.getElementById('room').hidden) return;
+    const { dialogs, drawers, composer, log, search } = this.#parts;
+    if (document.getElementById('room').hidden || isComposing(event)) return;
     if ((event.ctrlKey || event.metaKey) && !event.altKey && event.key.toLowerCase() === 'k') {
       event.preventDefault();
       dialogs.closeAll();
       dialogs.openSwitcher();
+    } else if ((event.ctrlKey || event.metaKey) && event.shiftKey && event.key.toLowerCase() === 'f') {
+      event.preventDefault();
+      dialogs.closeAll();
+      search.open();
     } else if (dialogs.open) {
       return;
     } else if (event.altKey && (event.key === 'ArrowUp' || event.key === 'ArrowDown')) {
@@ -38,7 +44,7 @@ export class Keyboard {
     const from = order.indexOf(chat.state.active);
     for (let step = 1; step <= order.length; step += 1) {
       const key = order[(from + direction * step + order.length * 2) % order.length];
-      if (unreadOnly && chat.state.buffers.get(key).unread === 0) continue;
+      if (unreadOnly && (chat.state.buffers.get(key).unread === 0 || isMuted(chat.state, key))) continue;
       chat.select(key);
       return;
     }

@@ -1,15 +1,16 @@
 // Matches responses of the server to requests by their label (IRCv3 labeled-response), and builds
 // the lines of larger requests. No I/O.
 
+import { NOT_ANSWERED } from './error-texts.js';
 import { byteLength } from './irc.js';
 
-const MAX_PENDING = 200;
+const MAX_PENDING = 1_000;
 const HISTORY_LINES = 50;
 const JOIN_BYTES = 380;
 
 /**
  * Pending requests by label, each with its context: `{ origin }`, the conversation where a command
- * was entered, or `{ history: { key, mode, gap } }`.
+ * was entered, `{ history: { key, mode, gap } }`, or `{ answer }`, a function that takes the response.
  */
 export class LabeledRequests {
   #pending = new Map();
@@ -42,13 +43,15 @@ export class LabeledRequests {
   }
 
   clear() {
+    const lost = [...this.#pending.values()];
     this.#pending.clear();
+    for (const { answer } of lost) answer?.(NOT_ANSWERED);
   }
 }
 
 /** Requests the messages in `target` before `reference` (`msgid=…`), or the latest with `*`. */
-export function historyLine(target, reference, support) {
-  const limit = Math.min(HISTORY_LINES, Number(support.CHATHISTORY) || HISTORY_LINES);
+export function historyLine(target, reference, support, lines = HISTORY_LINES) {
+  const limit = Math.min(lines, Number(support.CHATHISTORY) || HISTORY_LINES);
   const params = [reference === '*' ? 'LATEST' : 'BEFORE', target, reference, String(limit)];
   return { command: 'CHATHISTORY', params };
 }

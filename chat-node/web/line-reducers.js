@@ -3,12 +3,14 @@
 
 import { fold, isChannel, parseSource, readModes, readSupport, statusTarget } from './irc.js';
 import { newMember, readName, statusPrefix, sortMembers, withRank, withoutMember } from './members.js';
-import { mentions, plainText } from './formatting.js';
-import { SERVER, addItem, ensureBuffer, keyOf, withBuffer } from './conversations.js';
-import { countUnread, readMarkerTime } from './read-markers.js';
+import { withChannelKey } from './channel-keys.js';
+import { plainText } from './formatting.js';
+import { SERVER, addItem, ensureBuffer, isInView, keyOf, withBuffer } from './conversations.js';
+import { reduceMessage, reduceRedaction } from './message-reducers.js';
+import { readMarkerTime } from './read-markers.js';
+import { withReadMarker } from './unread.js';
 import { explainMode, explainError } from './error-texts.js';
 
-const ACTION = /^\x01ACTION (.*?)\x01?$/s;
 const MAX_LISTED_CHANNELS = 2_000;
 /** Numerics of the welcome: shown in the server's conversation, unless the user requested them. */
 const GREETING = /^(00[1-4]|25\d|26[56]|372)$/;
@@ -20,7 +22,8 @@ const IGNORED = new Set([
   '376',
   '422',
   'ACK',
-  'TAGMSG',
+  'MUTE',
+  'SILENCE',
   'ACCOUNT',
   'CHGHOST',
   'SETNAME',
@@ -49,13 +52,6 @@ export function applyLine(state, event) {
   return addText(state, context);
 }
 
-/** Converts a line of a history batch to an item; returns null for lines that are not shown. */
-export function historyItem(state, message, now) {
-  if (message.command !== 'PRIVMSG' && message.command !== 'NOTICE') return null;
-  const item = messageItem(state, message, parseSource(message.source).nick, timeOf(message, now));
-  return item?.self ? { ...item, state: 'acknowledged' } : item;
-}
-
 function timeOf({ tags }, now) {
   const time = Date.parse(tags.time ?? '');
   return Number.isNaN(time) ? now : time;
@@ -66,27 +62,11 @@ function eventKey({ tags, command, params }) {
   return tags.msgid ? `${tags.msgid} ${command} ${params.join(' ')}` : undefined;
 }
 
-function messageItem(state, message, nick, time) {
-  const [target = '', raw = ''] = message.params;
-  const action = ACTION.exec(raw);
-  if (!action && raw.startsWith('\x01')) return null;
-  const self = fold(nick) === fold(state.nick);
-  return {
-    key: message.tags.msgid || undefined,
-    msgid: message.tags.msgid ?? '',
-    kind: action ? 'action' : message.command === 'NOTICE' ? 'notice' : 'message',
-    from: nick,
-    self,
-    to: statusTarget(target, state.support).prefix,
-    text: action ? action[1] : raw,
-    mention: !self && mentions(raw, state.nick),
-    time,
-  };
-}
-
 const REDUCERS = {
   PRIVMSG: reduceMessage,
   NOTICE: reduceMessage,
+  TAGMSG: reduceMessage,
+  REDACT: reduceRedaction,
 
   JOIN(state, context) {
     const {
@@ -102,6 +82,7 @@ const REDUCERS = {
       name,
       joined: buffer.joined || self,
       pendingJoin: buffer.pendingJoin && !self,
+      countsFrom: buffer.countsFrom ?? (self ? context.time - 1 : null),
       members: new Map(self ? [] : buffer.members).set(fold(from.nick), newMember(from.nick, '', from.host)),
     }));
     return addItem(next, key, { key: eventKey(message), kind: 'join', who: from.nick, time: context.time });
@@ -193,10 +174,13 @@ const REDUCERS = {
     } = context;
     const changes = readModes(rest, state.support);
     if (!isChannel(target, state.support)) {
-      return addItem(state, SERVER, { kind: 'event', text: `Your modes: ${rest.join(' ')}`, time });
+      const isOperator = changes.findLast(({ mode }) => mode === 'o')?.add ?? state.isOperator;
+      return addItem({ ...state, isOperator }, SERVER, { kind: 'event', text: `Your modes: ${rest.join(' ')}`, time });
     }
     const key = keyOf(target);
-    const next = withBuffer(state, key, (buffer) => ({
+    const secret = changes.findLast(({ mode }) => mode === 'k');
+    const keyed = secret ? withChannelKey(state, target, secret.add ? secret.param : '') : state;
+    const next = withBuffer(keyed, key, (buffer) => ({
       ...buffer,
       members: changes.reduce((members, change) => withRank(members, change), buffer.members),
     }));
@@ -205,15 +189,8 @@ const REDUCERS = {
   },
 
   MARKREAD(state, { params: [target, time] }) {
-    const readUpTo = readMarkerTime(time);
     const key = keyOf(target);
-    const isShown = key === state.active && state.visible;
-    return withBuffer(state, key, (buffer) => {
-      // All that somebody wrote to the user is new until it is read.
-      if (readUpTo === null && buffer.kind === 'direct') return { ...buffer, readUpTo: buffer.readUpTo ?? 0 };
-      if (readUpTo === null || readUpTo <= (buffer.readUpTo ?? 0)) return buffer;
-      return isShown ? { ...buffer, readUpTo } : countUnread({ ...buffer, readUpTo });
-    });
+    return withBuffer(state, key, (buffer) => withReadMarker(buffer, readMarkerTime(time), isInView(state, key)));
   },
 
   AWAY(state, { from, params: [reason = ''] }) {
@@ -221,21 +198,19 @@ const REDUCERS = {
   },
 
   NOTE: (state, context) =>
-    context.params[1] === 'DUPLICATE' ? state : addText(state, context, plainText(context.params.at(-1) ?? '')),
+    context.params[1] === 'DUPLICATE' || context.params[0] === 'ACCEPT'
+      ? state
+      : addText(state, context, plainText(context.params.at(-1) ?? '')),
 
-  INVITE(state, { params: [nick, channel], from, time }) {
-    const forMe = fold(nick) === fold(state.nick);
-    const text = forMe ? `${from.nick} invites you to ${channel}.` : `${from.nick} invited ${nick} to ${channel}`;
-    return addItem(state, forMe ? state.active : keyOf(channel), {
-      kind: 'invite',
-      channel: forMe ? channel : '',
-      text,
-      time,
-    });
+  INVITE(state, context) {
+    const [nick, channel] = context.params;
+    if (fold(nick) === fold(state.nick)) return reduceMessage(state, context);
+    const text = `${context.from.nick} invited ${nick} to ${channel}`;
+    return addItem(state, keyOf(channel), { kind: 'event', text, time: context.time });
   },
 
   '005': (state, { params }) => ({ ...state, support: readSupport(state.support, params.slice(1, -1)) }),
-  '001': (state, context) => addText({ ...state, nick: context.params[0] }, context),
+  '001': (state, context) => addText({ ...state, nick: context.params[0], isOperator: false }, context),
   305: (state, context) => addText({ ...state, away: false }, context, 'You are no longer marked as away.'),
   306: (state, context) =>
     addText({ ...state, away: true }, context, 'You are marked as away. To end it, type /away without a reason.'),
@@ -319,7 +294,9 @@ const REDUCERS = {
   319: (state, { params: [, nick, channels = ''] }) => addWhoisLine(state, nick, `In ${channels.trim()}`),
   330: (state, { params: [, nick, account] }) => addWhoisLine(state, nick, `Signed in as ${account}`),
   335: (state, { params: [, nick] }) => addWhoisLine(state, nick, 'Is a bot'),
-  900: (state, context) => addText(state, context, `You are signed in as ${context.params[2]}.`),
+  900: (state, context) =>
+    addText({ ...state, account: context.params[2] }, context, `You are signed in as ${context.params[2]}.`),
+  901: (state, context) => addText({ ...state, account: '' }, context),
   671: (state, { params: [, nick] }) => addWhoisLine(state, nick, 'Uses a secure connection'),
   318(state, context) {
     const [, nick] = context.params;
@@ -335,35 +312,6 @@ const REDUCERS = {
     });
   },
 };
-
-function reduceMessage(state, context) {
-  const { message, from, self, ownId, time } = context;
-  const item = messageItem(state, message, from.nick || message.source, time);
-  if (!item) return state;
-  const { target } = statusTarget(message.params[0] ?? '', state.support);
-  const direct = !isChannel(target, state.support);
-  const key = direct ? directKey(state, context, self ? target : from.nick) : keyOf(target);
-  let next = direct && key !== SERVER ? ensureBuffer(state, self ? target : from.nick) : state;
-  const outgoingKey = ownId > 0 ? `out:${ownId}` : '';
-  if (outgoingKey !== '') {
-    const pendingItem = next.buffers.get(key)?.items.find((known) => known.key === outgoingKey);
-    next = withBuffer(next, key, (buffer) => ({
-      ...buffer,
-      items: buffer.items.filter((known) => known.key !== outgoingKey),
-    }));
-    return addItem(next, key, { ...item, key: pendingItem ? outgoingKey : item.key, id: ownId, state: 'acknowledged' });
-  }
-  const forUser = !self && (item.mention || (direct && item.kind !== 'notice'));
-  return addItem(next, key, self ? { ...item, state: 'acknowledged' } : item, { counts: !self, mention: forUser });
-}
-
-/** The conversation for a direct message. Notices and messages of servers do not open a new one. */
-function directKey(state, { message, from }, other) {
-  const known = state.buffers.has(keyOf(other));
-  const server = from.user === '' && from.host === '' && message.source.includes('.');
-  const quiet = message.command === 'NOTICE' && !known;
-  return server || quiet || state.nick === '' ? SERVER : keyOf(other);
-}
 
 function removeMember(state, key, nick, { message, time }, item) {
   const leavingKey = fold(nick);
@@ -401,7 +349,9 @@ function setAway(state, nick, away, reason) {
 function addError(state, context, error) {
   const about = error.subject === '' ? '' : keyOf(statusTarget(error.subject, state.support).target);
   const key = state.buffers.has(about) ? about : originKey(state, context);
-  return addItem(state, key, { kind: 'error', text: error.text, time: context.time }, { counts: true });
+  const needsKey = error.code === '475' ? error.subject : '';
+  const next = needsKey ? withChannelKey(state, needsKey, '') : state;
+  return addItem(next, key, { kind: 'error', text: error.text, needsKey, time: context.time }, { counts: true });
 }
 
 /** Adds any other line as text: its parameters without the user's nick at the start. */

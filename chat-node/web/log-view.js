@@ -1,12 +1,16 @@
 // The message log: draws the open conversation, keeps its scroll position and loads older messages.
 
+import { copyAsWritten } from './copying.js';
 import { h, reconcile, setText } from './dom.js';
+import { visibleItems } from './excerpt.js';
 import { buildRow } from './rows-view.js';
+import { findMessage, shownItems } from './shown-items.js';
 import { rows } from './timeline.js';
 
 const NEAR_BOTTOM_PX = 60;
 const NEAR_TOP_PX = 300;
 const MAX_ANCHORS = 6;
+const DAY_CHECK_MS = 30_000;
 
 export class LogView {
   #chat;
@@ -21,12 +25,24 @@ export class LogView {
   #drawnBuffer = null;
   #atBottom = true;
   #newBelow = 0;
+  #drawnItems = null;
+  #drawnExcerpt = null;
+  #drawnDay = '';
+  #doneJump = null;
+  /** Until the user scrolls, the log keeps to the “New” divider while history arrives. */
+  #followsMarker = false;
 
   constructor(chat, actions) {
     this.#chat = chat;
     this.#actions = actions;
     this.#log.addEventListener('scroll', () => this.#handleScroll(), { passive: true });
     this.#toBottom.addEventListener('click', () => this.#goToBottom());
+    for (const type of ['wheel', 'pointerdown', 'keydown']) {
+      this.#log.addEventListener(type, () => (this.#followsMarker = false), { passive: true });
+    }
+    copyAsWritten(this.#rows);
+    // Not one timer for midnight: it would stand still while the computer sleeps.
+    setInterval(() => this.#drawnKey !== null && this.render(chat.state), DAY_CHECK_MS);
     new ResizeObserver(() => {
       if (this.#atBottom) this.#log.scrollTop = this.#log.scrollHeight;
     }).observe(this.#log);
@@ -35,25 +51,35 @@ export class LogView {
   /** Draws the changes since the last call. */
   render(state) {
     const buffer = state.buffers.get(state.active);
+    const items = visibleItems(state);
+    const excerpt = state.excerpt?.items.length > 0 ? state.excerpt : null;
+    const day = new Date().toDateString();
     const switched = state.active !== this.#drawnKey;
-    if (!switched && buffer === this.#drawnBuffer) return;
+    const isSame = buffer === this.#drawnBuffer && excerpt === this.#drawnExcerpt && day === this.#drawnDay;
+    if (!switched && isSame && state.jump === this.#doneJump) return;
     const addsOldRows = this.#drawnBuffer?.loading === 'before' || Boolean(this.#drawnBuffer?.reloading);
-    this.#log.setAttribute('aria-busy', String(switched || addsOldRows));
+    this.#log.setAttribute('aria-busy', String(switched || addsOldRows || excerpt !== this.#drawnExcerpt));
     if (switched) this.#leaveConversation(state);
     const anchors = switched || this.#atBottom ? [] : this.#visibleAnchors();
-    const count = this.#messageCount(this.#drawnBuffer);
-    const firstKey = this.#drawnBuffer?.items[0]?.key;
-    if (switched || buffer.items !== this.#drawnBuffer?.items || buffer.marker !== this.#drawnBuffer?.marker) {
-      reconcile(this.#rows, this.#drawnRows, rows(buffer.items, { marker: buffer.marker }), (row) => this.#build(row));
+    if (switched || items !== this.#drawnItems || buffer.marker !== this.#drawnBuffer?.marker || day !== this.#drawnDay) {
+      this.#drawRows(rows(items, { marker: excerpt ? null : buffer.marker, now: Date.now() }));
     }
-    this.#drawOlder(buffer, state);
-    const prepended = !switched && firstKey !== undefined && buffer.items[0]?.key !== firstKey;
-    if (switched) this.#restoreScroll(buffer);
-    else if (this.#atBottom || this.#hasNewOwnMessage(buffer)) this.#log.scrollTop = this.#log.scrollHeight;
+    this.#drawOlder(excerpt ? { ...buffer, loading: '', end: excerpt.hasOlder ? '' : 'reached' } : buffer, items, state);
+    const isBack = this.#drawnExcerpt && !excerpt && !state.jump;
+    const hasSent = !switched && this.#hasNewOwnMessage(items);
+    if (hasSent) this.#followsMarker = false;
+    if (switched || this.#followsMarker) this.#restoreScroll(buffer);
+    else if (this.#atBottom || hasSent || isBack) this.#log.scrollTop = this.#log.scrollHeight;
     else this.#restoreAnchor(anchors);
-    if (!switched && !this.#atBottom && !prepended) this.#newBelow += Math.max(0, this.#messageCount(buffer) - count);
+    if (!switched && !this.#atBottom) this.#newBelow += this.#countNew(buffer);
+    if (!buffer.catchingUp) this.#followsMarker = false;
     this.#drawnKey = state.active;
     this.#drawnBuffer = buffer;
+    this.#drawnItems = items;
+    this.#drawnExcerpt = excerpt;
+    this.#drawnDay = day;
+    if (isBack || hasSent) this.#updateAtBottom();
+    this.#jump(state.jump, items);
     this.#drawToBottom();
     this.#loadMore();
   }
@@ -65,11 +91,38 @@ export class LogView {
     this.#scrollPositions.clear();
     this.#drawnKey = null;
     this.#drawnBuffer = null;
+    this.#drawnExcerpt = null;
     this.#atBottom = true;
   }
 
   page(direction) {
+    this.#followsMarker = false;
     this.#log.scrollBy({ top: direction * this.#log.clientHeight * 0.85 });
+  }
+
+  /** A changed row keeps its element, and the focus stays in the log. */
+  #drawRows(wanted) {
+    const focused = this.#rows.contains(document.activeElement) ? document.activeElement : null;
+    const row = focused?.closest('.row');
+    reconcile(this.#rows, this.#drawnRows, wanted, (each) => this.#build(each), (element, each) => copyRow(this.#build(each), element));
+    if (!focused || focused === document.activeElement) return;
+    const reaction = [...row.querySelectorAll('.reaction')].find((each) => each.dataset.reaction === focused.dataset.reaction);
+    (row.isConnected ? (reaction ?? row) : this.#log).focus({ preventScroll: true });
+  }
+
+  /** Shows the message of a jump, as soon as it is loaded. */
+  #jump(jump, items) {
+    if (jump === this.#doneJump) return;
+    const element = jump && this.#drawnRows.get(findMessage(items, jump.msgid)?.key)?.element;
+    if (jump && !element) return;
+    this.#doneJump = jump;
+    this.#rows.querySelector('[data-found]')?.removeAttribute('data-found');
+    if (!element) return;
+    this.#followsMarker = false;
+    this.#log.scrollTop = element.offsetTop - this.#log.clientHeight / 3;
+    this.#updateAtBottom();
+    element.setAttribute('data-found', '');
+    element.focus({ preventScroll: true });
   }
 
   #build(row) {
@@ -78,14 +131,14 @@ export class LogView {
     return element;
   }
 
-  /** The first visible rows and their positions, without dividers: those move with older rows. */
+  /** The first visible rows and their positions, without dividers and corrections: those move with older rows. */
   #visibleAnchors() {
     const top = this.#log.scrollTop;
     const rows = [...this.#rows.children];
     const first = rows.findIndex((element) => element.offsetTop + element.offsetHeight > top);
     return rows
       .slice(Math.max(first, 0), first + MAX_ANCHORS)
-      .filter((element) => !element.classList.contains('divider'))
+      .filter((element) => !element.classList.contains('divider') && !element.querySelector('.edited'))
       .map((element) => ({ key: element.dataset.row, offset: element.offsetTop - top }));
   }
 
@@ -95,29 +148,34 @@ export class LogView {
   }
 
   #leaveConversation(state) {
-    if (this.#drawnKey !== null) this.#scrollPositions.set(this.#drawnKey, this.#atBottom ? null : this.#log.scrollTop);
+    const position = this.#atBottom || this.#drawnExcerpt ? null : this.#log.scrollTop;
+    if (this.#drawnKey !== null) this.#scrollPositions.set(this.#drawnKey, position);
     for (const key of this.#scrollPositions.keys()) if (!state.buffers.has(key)) this.#scrollPositions.delete(key);
     this.#rows.replaceChildren();
     this.#drawnRows.clear();
+    this.#drawnExcerpt = null;
     this.#newBelow = 0;
+    this.#followsMarker = true;
   }
 
   #restoreScroll(buffer) {
     const position = this.#scrollPositions.get(this.#chat.state.active);
-    const marker = buffer.marker === '' ? null : this.#rows.querySelector('.marker');
+    const marker = buffer.marker === null ? null : this.#rows.querySelector('.marker');
     if (marker) this.#log.scrollTop = marker.offsetTop - this.#log.clientHeight / 3;
     else this.#log.scrollTop = position ?? this.#log.scrollHeight;
     this.#updateAtBottom();
   }
 
   /** Whether the user has just sent a message. */
-  #hasNewOwnMessage(buffer) {
-    const last = buffer.items.at(-1);
-    return last?.self === true && last.state === 'pending' && last.key !== this.#drawnBuffer?.items.at(-1)?.key;
+  #hasNewOwnMessage(items) {
+    const last = items.at(-1);
+    return last?.state === 'pending' && !last.versions && last.key !== this.#drawnItems?.at(-1)?.key;
   }
 
-  #messageCount(buffer) {
-    return buffer?.items.filter((item) => item.from).length ?? 0;
+  /** The messages that have arrived since the last drawing. */
+  #countNew(buffer) {
+    const count = ({ items }) => shownItems(items).filter((item) => item.live && !item.versions && !item.self).length;
+    return Math.max(0, count(buffer) - count(this.#drawnBuffer));
   }
 
   #handleScroll() {
@@ -128,11 +186,13 @@ export class LogView {
 
   #updateAtBottom() {
     const { scrollTop, scrollHeight, clientHeight } = this.#log;
-    this.#atBottom = scrollHeight - scrollTop - clientHeight < NEAR_BOTTOM_PX;
+    this.#atBottom = !this.#drawnExcerpt && scrollHeight - scrollTop - clientHeight < NEAR_BOTTOM_PX;
     if (this.#atBottom) this.#newBelow = 0;
   }
 
   #goToBottom() {
+    this.#followsMarker = false;
+    this.#chat.history.leaveExcerpt();
     this.#log.scrollTop = this.#log.scrollHeight;
     this.#log.focus();
   }
@@ -141,20 +201,45 @@ export class LogView {
     this.#toBottom.hidden = this.#atBottom;
     const text =
       this.#newBelow === 0 ? 'Latest' : `${this.#newBelow} new ${this.#newBelow === 1 ? 'message' : 'messages'}`;
-    setText(document.getElementById('to-bottom-text'), text);
+    setText(document.getElementById('to-bottom-text'), this.#drawnExcerpt ? 'Back to the present' : text);
   }
 
   #loadMore() {
-    if (this.#log.scrollTop < NEAR_TOP_PX && this.#drawnKey !== null) this.#chat.loadOlder(this.#drawnKey);
+    const { history, state } = this.#chat;
+    if (this.#drawnKey !== state.active) return;
+    const { scrollTop, scrollHeight, clientHeight } = this.#log;
+    if (scrollTop < NEAR_TOP_PX && !state.excerpt) history.loadOlder(this.#drawnKey);
+    if (!this.#drawnExcerpt || this.#drawnExcerpt !== state.excerpt) return;
+    if (scrollTop < NEAR_TOP_PX) history.extendExcerpt('BEFORE');
+    if (scrollHeight - scrollTop - clientHeight < NEAR_TOP_PX) history.extendExcerpt('AFTER');
   }
 
-  #drawOlder(buffer, state) {
+  #drawOlder(buffer, items, state) {
     if (buffer.loading !== '') this.#older.replaceChildren(h('p', { class: 'loading' }, 'Loading earlier messages…'));
-    else if (buffer.items.length === 0) this.#older.replaceChildren(emptyText(buffer, state));
+    else if (items.length === 0) this.#older.replaceChildren(emptyText(buffer, state));
     else if (buffer.end === 'reached')
       this.#older.replaceChildren(h('p', { class: 'beginning' }, beginningText(buffer)));
     else this.#older.replaceChildren();
   }
+}
+
+/** Makes `row` look like `changed`. Parts that are the same stay, so that screen readers announce only the others. */
+function copyRow(changed, row) {
+  row.className = changed.className;
+  Object.assign(row.dataset, changed.dataset);
+  if (changed.title) row.title = changed.title;
+  copyChildren(changed, row);
+}
+
+function copyChildren(changed, element) {
+  const known = [...element.children];
+  [...changed.children].forEach((child, at) => {
+    if (!known[at]) element.append(child);
+    else if (child.matches('.said') && known[at].matches('.said')) copyChildren(child, known[at]);
+    else if (!child.matches('.words, .byline') || !child.isEqualNode(known[at])) known[at].replaceWith(child);
+    known[at] = null;
+  });
+  for (const rest of known) rest?.remove();
 }
 
 function beginningText({ kind, name }) {

@@ -5,11 +5,17 @@ import { ChatClient } from './chat-client.js';
 import { Composer } from './composer.js';
 import { Dialogs } from './dialogs.js';
 import { icon } from './dom.js';
+import { EntryDialogs } from './entry-dialogs.js';
 import { NO_PASSWORDS, PAGE_REFUSED } from './error-texts.js';
 import { fold, isChannel, defaultSupport } from './irc.js';
 import { Keyboard } from './keyboard.js';
 import { Drawers } from './drawers.js';
 import { LogView } from './log-view.js';
+import { MessageMenu } from './message-menu.js';
+import { MessageTools } from './message-tools.js';
+import { Notifications } from './notifications.js';
+import { SearchDialog } from './search-dialog.js';
+import { SettingsDialog } from './settings-dialog.js';
 import * as signIn from './sign-in.js';
 import { SessionStore } from './session-store.js';
 import { View } from './view.js';
@@ -71,6 +77,8 @@ const chat = new ChatClient(
     stateChanged: scheduleRender,
     showLogin,
     showChannels: () => dialogs.openChannelList(),
+    showSettings: () => settings.open(),
+    showSearch: (query) => search.open(query),
   },
   store,
 );
@@ -79,7 +87,24 @@ chat.takesPasswords = IS_ENCRYPTED;
 
 const drawers = new Drawers();
 const dialogs = new Dialogs(chat);
-const composer = new Composer(chat);
+const composer = new Composer(chat, {
+  enterMessages: () => tools.enter(),
+  confirmDeletion: (item) => menu.confirmDeletion(item),
+});
+const menu = new MessageMenu(chat, composer);
+const tools = new MessageTools({
+  canAnswer: (key) => chat.messages.allowed(menu.find(key) ?? {}).answer,
+  reply: (key) => menu.find(key) && composer.reply(menu.find(key)),
+  openMenu: (key, anchor, part) => menu.open(key, anchor, part),
+  leave: () => composer.focus(),
+});
+const notifications = new Notifications(findStorage('localStorage'), (key) => {
+  dialogs.closeAll();
+  actions.select(key);
+});
+const settings = new SettingsDialog(chat, notifications);
+const search = new SearchDialog(chat);
+const entry = new EntryDialogs(chat);
 const actions = {
   select: (key) => navigate(() => chat.select(key)),
   close: (key) => navigate(() => chat.close(key)),
@@ -87,8 +112,11 @@ const actions = {
   choosePerson: (nick) => (chat.moderates ? dialogs.openPerson(nick) : actions.openDirect(nick)),
   resend: (id) => chat.resend(id),
   discard: (id) => chat.discard(id),
-  fillGap: (gap) => chat.fillGap(chat.state.active, gap),
+  fillGap: (gap) => chat.history.fillGap(chat.state.active, gap),
   join: (channel) => navigate(() => chat.join([channel])),
+  askKey: (channel) => entry.openKey(channel),
+  jumpTo: (msgid) => chat.history.jumpTo(msgid),
+  toggleReaction: (key, text) => menu.find(key) && chat.messages.toggleReaction(menu.find(key), text),
 };
 const view = new View(chat, actions);
 const log = new LogView(chat, actions);
@@ -110,12 +138,10 @@ function scheduleRender() {
     if (!renderScheduled) return;
     clearTimeout(timer);
     renderScheduled = false;
+    notifications.render(chat.state);
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
-    view.render(state);
-    log.render(state);
-    composer.render(state);
-    dialogs.render(state);
+    for (const part of [view, composer, log, tools, menu, dialogs, settings, search]) part.render(state);
   };
   const timer = setTimeout(render, RENDER_FALLBACK_MS);
   requestAnimationFrame(render);
@@ -159,6 +185,7 @@ function showLogin({ field, text }) {
   if (chat.state.nick === '') {
     log.clear();
     composer.clear();
+    search.clear();
   }
   byId('room').hidden = true;
   byId('door').hidden = false;
@@ -295,7 +322,7 @@ byId('skip').addEventListener('click', (event) => {
   composer.focus();
 });
 for (const element of document.querySelectorAll('[data-icon]')) element.prepend(icon(element.dataset.icon));
-new Keyboard({ chat, dialogs, composer, drawers, log });
+new Keyboard({ chat, dialogs, composer, drawers, log, search });
 
 document.addEventListener('visibilitychange', () => {
   chat.setVisible(!document.hidden);

@@ -1,6 +1,7 @@
 // Messages that the server has not acknowledged. Each has an id that the server remembers, so that
 // it can be sent again without appearing twice. No I/O.
 
+import { clientTags, isReaction } from './message-items.js';
 import { isService } from './services.js';
 
 const MAX_ENTRIES = 100;
@@ -37,11 +38,11 @@ export class Outbox {
   }
 
   /**
-   * Adds a message in state `pending`; `kind` is `privmsg`, `notice` or `action`. `tried` says
-   * whether it was sent at least once.
+   * Adds a message in state `pending`; `types.d.ts` has its fields. `tried` says whether it was
+   * sent at least once.
    */
-  add({ target, kind, text, time }) {
-    const entry = { id: this.#nextId, target, kind, text, time, state: 'pending', tried: false };
+  add(message) {
+    const entry = { id: this.#nextId, ...message, state: 'pending', tried: false };
     this.#nextId += 1;
     this.#entries.set(entry.id, entry);
     return entry;
@@ -115,9 +116,10 @@ export class Outbox {
 
 /** The line that sends a message, with the tags that the negotiated capabilities allow. */
 export function messageLine(entry, caps) {
-  const tags = {};
+  const tags = clientTags(entry);
   if (caps.has('chatroom.dev/id')) tags['chatroom.dev/id'] = String(entry.id);
   if (caps.has('labeled-response')) tags.label = `m${entry.id}`;
+  if (isReaction(entry.kind)) return { tags, command: 'TAGMSG', params: [entry.target] };
   const text = entry.kind === 'action' ? `\x01ACTION ${entry.text}\x01` : entry.text;
   return { tags, command: entry.kind === 'notice' ? 'NOTICE' : 'PRIVMSG', params: [entry.target, text] };
 }

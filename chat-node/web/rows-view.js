@@ -1,13 +1,13 @@
 // Creates the elements of a row in the message log: message, event, day, divider or gap.
 
 import { h, screenReaderText, icon, tint } from './dom.js';
-import { readFormatting } from './formatting.js';
+import { bodyNodes, foldButton, quoteButton, reactionButtons, textNodes } from './message-parts.js';
+import { isLong } from './message-text.js';
 
 const clock = new Intl.DateTimeFormat(undefined, { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' });
 const clockExact = new Intl.DateTimeFormat(undefined, { dateStyle: 'full', timeStyle: 'medium' });
 const dayName = new Intl.DateTimeFormat(undefined, { weekday: 'long', day: 'numeric', month: 'long' });
 const dayNameWithYear = new Intl.DateTimeFormat(undefined, { dateStyle: 'full' });
-const STYLE_ELEMENTS = { bold: 'strong', italic: 'em', underline: 'u', strike: 's', mono: 'code' };
 const RECEIPTS = {
   pending: ['clock', 'Sending'],
   waiting: ['clock', 'Will be sent again'],
@@ -16,19 +16,9 @@ const RECEIPTS = {
   unsure: ['alert', 'May not have been sent'],
 };
 
-/** Returns the nodes for a user's text: elements for styles and links, text nodes for the rest. */
-export function textNodes(text) {
-  return readFormatting(text).map(({ text: shown, styles, href }) => {
-    const inner = href
-      ? h('a', { href, target: '_blank', rel: 'noopener noreferrer nofollow' }, shown)
-      : document.createTextNode(shown);
-    return styles.reduce((node, style) => h(STYLE_ELEMENTS[style], {}, node), inner);
-  });
-}
-
 /**
  * Creates the element of a row. `actions`: `{ openDirect(nick), resend(id), discard(id),
- * join(channel), fillGap(key) }`.
+ * join(channel), fillGap(key), askKey(channel) }`, and those of `message-parts.js`.
  */
 export function buildRow(row, actions) {
   const element = (BUILDERS[row.kind] ?? buildEvent)(row, actions);
@@ -62,7 +52,21 @@ const BUILDERS = {
   notice: buildMessage,
   action: buildAction,
   info: buildInfo,
-  error: ({ item, time }) => h('div', { class: 'row event error' }, timeOf(time), icon('alert'), h('p', {}, item.text)),
+  error: ({ item, time }, actions) =>
+    h(
+      'div',
+      { class: 'row event error' },
+      timeOf(time),
+      icon('alert'),
+      h(
+        'p',
+        {},
+        item.text,
+        item.needsKey
+          ? h('button', { type: 'button', class: 'small', onclick: () => actions.askKey(item.needsKey) }, 'Enter the key')
+          : null,
+      ),
+    ),
   invite: ({ item, time }, actions) =>
     h(
       'div',
@@ -90,7 +94,7 @@ function buildMessage({ item, head }, actions) {
   ];
   return h(
     'article',
-    { class: classes.filter(Boolean).join(' '), 'data-state': item.state },
+    { class: classes.filter(Boolean).join(' '), 'data-state': item.state, tabindex: -1 },
     head
       ? h('span', { class: `avatar ${tint(item.from)}`, 'aria-hidden': 'true' }, initial(item.from))
       : timeOf(item.time),
@@ -100,8 +104,7 @@ function buildMessage({ item, head }, actions) {
       head
         ? h('header', { class: 'byline' }, nickButton(item, actions), messageLabel(item), timeOf(item.time))
         : screenReaderText(`${item.from}: `),
-      h('p', { class: 'text', dir: 'auto' }, ...textNodes(item.text)),
-      deliveryError(item, actions),
+      ...content(item, actions),
     ),
     receipt(item),
   );
@@ -113,16 +116,24 @@ function buildAction({ item }, actions) {
     {
       class: `row message action${item.self ? ' self' : ''}${item.mention ? ' mention' : ''}`,
       'data-state': item.state,
+      tabindex: -1,
     },
     timeOf(item.time),
-    h(
-      'div',
-      { class: 'said' },
-      h('p', { class: 'text', dir: 'auto' }, nickButton(item, actions), ' ', ...textNodes(item.text)),
-      deliveryError(item, actions),
-    ),
+    h('div', { class: 'said' }, ...content(item, actions, nickButton(item, actions), ' ')),
     receipt(item),
   );
+}
+
+function content(item, actions, ...lead) {
+  const body = h('span', { class: 'body' }, ...bodyNodes(item.text, actions));
+  const text = h('p', { class: `text${isLong(item.text) ? ' long' : ''}`, dir: 'auto' }, ...lead, body);
+  return [
+    quoteButton(item, actions),
+    h('div', { class: 'words' }, text, item.versions ? h('span', { class: 'edited' }, '(edited)') : null),
+    foldButton(item),
+    reactionButtons(item, actions),
+    deliveryError(item, actions),
+  ];
 }
 
 function buildInfo({ item, time }) {
@@ -136,15 +147,17 @@ function buildInfo({ item, time }) {
 }
 
 function buildEvent({ item, time }) {
-  return h('div', { class: 'row event' }, timeOf(time), h('p', {}, ...textNodes(item.text ?? '')));
+  // What follows the colon is somebody's words, which have their own direction.
+  const [, lead, words] = /^(.*?: |)(.*)$/s.exec(item.text ?? '');
+  return h('div', { class: 'row event' }, timeOf(time), h('p', {}, lead, h('bdi', {}, ...textNodes(words))));
 }
 
 function nickButton(item, actions) {
-  if (item.self) return h('span', { class: `nick ${tint(item.from)}` }, item.from);
+  if (item.self) return h('span', { class: `nick ${tint(item.from)}`, dir: 'ltr' }, item.from);
   const title = `Write to ${item.from}`;
   return h(
     'button',
-    { type: 'button', class: `nick ${tint(item.from)}`, title, onclick: () => actions.openDirect(item.from) },
+    { type: 'button', class: `nick ${tint(item.from)}`, dir: 'ltr', title, onclick: () => actions.openDirect(item.from) },
     item.from,
   );
 }

@@ -30,6 +30,8 @@ function emptyRecord() {
     active: '',
     nextId: 1,
     outbox: [],
+    redactions: [],
+    drafts: null,
   };
 }
 
@@ -134,6 +136,12 @@ export class SessionStore {
   update(changes) {
     Object.assign(this.record, changes);
     this.save();
+  }
+
+  /** Like `update`, for what changes often: it is saved with the next `save`. */
+  updateSoon(changes) {
+    Object.assign(this.record, changes);
+    this.#changed = true;
   }
 
   /**

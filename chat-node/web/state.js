@@ -1,20 +1,29 @@
 // The state of the page, and how events change it. `reduce` is a pure function; parts of the state
 // that an event does not change keep their identity, so that the views can skip them.
 
-import { defaultSupport, isChannel, statusTarget } from './irc.js';
-import { SERVER, addItem, ensureBuffer, keyOf, newBuffer, withBuffer } from './conversations.js';
+import { defaultSupport, isChannel } from './irc.js';
+import { SERVER, addItem, ensureBuffer, isInView, keyOf, newBuffer, withBuffer } from './conversations.js';
 import { withListedChannels, withoutPendingJoin } from './account-channels.js';
-import { finishReload, withoutErased } from './erasure.js';
-import { applyLine, historyItem } from './line-reducers.js';
-import { countUnread, lastMessageTime } from './read-markers.js';
+import { withChannelKey } from './channel-keys.js';
+import { withoutErased } from './erasure.js';
+import { withExcerptPage, withExcerptRequest, withoutExcerpt } from './excerpt.js';
+import { applyLine } from './line-reducers.js';
+import { lineItem, outgoingItem } from './message-items.js';
+import { noPreferences, withPreferences } from './preferences.js';
+import { withRemembered } from './remembered.js';
+import { withoutRedacted } from './shown-items.js';
 import { gapItem, mergeHistory, replaceItem } from './timeline.js';
+import { afterHistory, markOpened } from './unread.js';
 
 export function initialState() {
   return {
     status: { phase: 'idle' },
     nick: '',
+    account: '',
+    isOperator: false,
     away: false,
     caps: new Set(),
+    multiline: null,
     support: defaultSupport(),
     buffers: new Map([[SERVER, newBuffer(SERVER, 'server')]]),
     active: SERVER,
@@ -22,6 +31,11 @@ export function initialState() {
     list: { loading: false, channels: [] },
     whois: new Map(),
     pendingRequests: new Set(),
+    channelKeys: new Map(),
+    preferences: noPreferences(),
+    excerpt: null,
+    jump: null,
+    search: null,
     serial: 0,
   };
 }
@@ -47,7 +61,7 @@ export function reduce(state, event) {
     case 'restored':
       return restore(state, event);
     case 'identity':
-      return { ...state, nick: event.nick, caps: event.caps ?? state.caps };
+      return { ...state, nick: event.nick, ...event.offer };
     case 'sessionLost':
       return withoutMemberships(state);
     case 'line':
@@ -55,15 +69,30 @@ export function reduce(state, event) {
     case 'historyRequested':
       return withBuffer(state, event.key, (buffer) => ({ ...buffer, loading: event.mode }));
     case 'history':
-      return finishReload(withHistory(state, event), event.key);
+      return withHistory(state, event);
     case 'erased':
       return withoutErased(state, event.key);
     case 'historyRejected':
-      return withBuffer(event.final ? finishReload(state, event.key) : state, event.key, (buffer) => ({
+      return withBuffer(state, event.key, (buffer) => ({
         ...buffer,
         loading: '',
         end: event.final ? 'none' : '',
+        ...(event.final && { reloading: false, catchingUp: false }),
       }));
+    case 'jumped':
+      return { ...state, jump: { msgid: event.msgid }, excerpt: state.excerpt && { ...state.excerpt, loading: false } };
+    case 'excerptRequested':
+      return withExcerptRequest(state);
+    case 'excerptLoaded':
+      return withExcerptPage(state, event);
+    case 'excerptLeft':
+      return withoutExcerpt(state);
+    case 'searched':
+      return { ...state, search: event.search };
+    case 'preferences':
+      return withPreferences(state, event.preferences);
+    case 'keyGiven':
+      return withChannelKey(state, event.channel, event.secret);
     case 'gap':
       return withGap(state, event);
     case 'outgoing':
@@ -129,10 +158,11 @@ function withoutChannels(state, { keys, unsent }) {
 }
 
 /** Restores the conversations and messages that were saved before a reload. */
-function restore(state, { nick, support, channels, directs, active, outbox }) {
+function restore(state, { nick, support, channels, directs, active, outbox, ...record }) {
   let next = { ...state, nick, support: support ?? state.support };
   for (const name of [...channels, ...directs]) next = ensureBuffer(next, name);
   for (const name of channels) next = withBuffer(next, keyOf(name), (buffer) => ({ ...buffer, joined: true }));
+  next = withRemembered(next, record);
   for (const entry of outbox) next = withOutgoing(next, entry);
   return next.buffers.has(active) ? select(next, active) : next;
 }
@@ -141,8 +171,9 @@ function restore(state, { nick, support, channels, directs, active, outbox }) {
 function withoutMemberships(state) {
   const buffers = new Map(
     [...state.buffers].map(([key, buffer]) => {
-      if (buffer.kind !== 'channel') return [key, buffer];
-      return [key, { ...buffer, joined: false, pendingJoin: buffer.joined || buffer.pendingJoin, members: new Map() }];
+      const behind = { ...buffer, catchingUp: buffer.kind !== 'server' };
+      if (buffer.kind !== 'channel') return [key, behind];
+      return [key, { ...behind, joined: false, pendingJoin: buffer.joined || buffer.pendingJoin, members: new Map() }];
     }),
   );
   return { ...state, away: false, buffers };
@@ -150,17 +181,12 @@ function withoutMemberships(state) {
 
 function withHistory(state, { key, messages, mode, gap = '', now }) {
   return withBuffer(state, key, (buffer) => {
-    const batch = messages.map((message) => historyItem(state, message, now)).filter(Boolean);
-    const items = mergeHistory(buffer.items, batch, { latest: mode === 'latest', gap });
-    const isFirst = lastMessageTime(buffer) === 0;
-    const isShown = key === state.active && state.visible;
-    const end = messages.length === 0 && gap === '' ? 'reached' : buffer.end;
-    const next = { ...buffer, items, loading: '', end };
-    // What arrived since the last visit is new; without a read marker, nobody knows when that was.
-    if (buffer.readUpTo !== null && (isFirst || !isShown)) {
-      return isShown ? markOpened(countUnread(next)) : countUnread(next);
-    }
-    return { ...next, seen: buffer.seen || (key === state.active ? (items.at(-1)?.key ?? '') : '') };
+    const batch = messages.map((message) => lineItem(state, message, now)).filter(({ msgid }) => msgid);
+    const items = withoutRedacted(mergeHistory(buffer.items, batch, { latest: mode === 'latest', gap }));
+    // A page of older lines that brings nothing new would be asked for again and again.
+    const isEnd = gap === '' && (mode === 'before' ? items === buffer.items : messages.length === 0);
+    const next = { ...buffer, items, loading: '', reloading: false, end: isEnd ? 'reached' : buffer.end };
+    return afterHistory(next, isInView(state, key));
   });
 }
 
@@ -184,18 +210,7 @@ function withGap(state, { target, oldest, now }) {
 
 function withOutgoing(state, entry) {
   const next = ensureBuffer(state, entry.target);
-  return addItem(next, keyOf(entry.target), {
-    key: `out:${entry.id}`,
-    kind: entry.kind === 'privmsg' ? 'message' : entry.kind,
-    from: state.nick,
-    self: true,
-    to: statusTarget(entry.target, state.support).prefix,
-    text: entry.text,
-    time: entry.time,
-    state: entry.state,
-    reason: entry.reason ?? '',
-    id: entry.id,
-  });
+  return addItem(next, keyOf(entry.target), outgoingItem(state, entry));
 }
 
 /** Updates the delivery state of an own message; removes it if its echo is there already. */
@@ -212,7 +227,7 @@ function select(state, key) {
   if (!state.buffers.has(key) || key === state.active) return state;
   const left = withBuffer(state, state.active, markSeen);
   const shown = withBuffer(left, key, state.visible ? markOpened : (buffer) => buffer);
-  return { ...shown, active: key };
+  return { ...withoutExcerpt(shown), active: key };
 }
 
 function setVisible(state, visible) {
@@ -221,17 +236,7 @@ function setVisible(state, visible) {
 }
 
 function markSeen(buffer) {
-  return { ...buffer, marker: '', seen: buffer.items.at(-1)?.key ?? '' };
-}
-
-function markOpened(buffer) {
-  return {
-    ...buffer,
-    marker: buffer.unread > 0 ? buffer.seen : '',
-    seen: buffer.items.at(-1)?.key ?? '',
-    unread: 0,
-    mentions: 0,
-  };
+  return { ...buffer, marker: null };
 }
 
 function close(state, key) {

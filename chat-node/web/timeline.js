@@ -1,6 +1,8 @@
 // The items of a conversation: appends items, merges history, marks gaps, and groups items into
 // rows. Pure functions.
 
+import { isCounted } from './unread.js';
+
 const MAX_LIVE_ITEMS = 3_000;
 const TRIM_TO_ITEMS = 2_500;
 /** With more items than this, scrolling back loads no older ones. */
@@ -43,8 +45,9 @@ export function mergeHistory(items, batch, { latest = false, gap = '' } = {}) {
   const fresh = batch.filter((item) => !known.has(item.msgid));
   if (gap !== '') return fillGap(merge(items, fresh), batch, fresh, gap);
   if (fresh.length === 0) return items;
-  const lastKnown = items.findLast((item) => item.kind === 'gap' || (item.msgid && MESSAGE_KINDS.has(item.kind)));
-  const hasGap = latest && lastKnown?.msgid && fresh.length === batch.length && !isBefore(fresh[0], lastKnown);
+  // Messages that came while the batch was under way are in it too, and do not show that it reaches back.
+  const lastKnown = items.findLast((item) => item.kind === 'gap' || (isStored(item) && !isBefore(batch[0], item)));
+  const hasGap = latest && lastKnown?.msgid && fresh[0] === batch[0];
   return merge(items, hasGap ? [gapItem(`gap:${fresh[0].key}`, lastKnown.time, ''), ...fresh] : fresh);
 }
 
@@ -75,14 +78,16 @@ export function gapItem(key, time, oldest) {
 }
 
 function isSameItem(known, item) {
-  return (
-    known.key === item.key ||
-    (item.msgid !== undefined &&
-      item.msgid !== '' &&
-      known.msgid === item.msgid &&
-      MESSAGE_KINDS.has(known.kind) &&
-      MESSAGE_KINDS.has(item.kind))
-  );
+  return known.key === item.key || (known.msgid === item.msgid && hasOwnMsgid(known) && hasOwnMsgid(item));
+}
+
+function hasOwnMsgid(item) {
+  return Boolean(item.msgid) && !PRESENCE_KINDS.has(item.kind);
+}
+
+/** Whether history would have this item. */
+function isStored(item) {
+  return hasOwnMsgid(item) && !item.to && item.kind !== 'deleted';
 }
 
 /** Whether this is an own message that waits for the server. Such messages stay at the end. */
@@ -105,29 +110,29 @@ function streamPosition(msgid) {
 
 /**
  * Returns the rows to draw, as `{ key, kind, stamp, … }`. A row needs to be drawn again only if its
- * `stamp` has changed. Each new day and the place where the user stopped reading (`marker`) get a
- * divider row; consecutive changes of presence (join, part, quit, nick) become a single row.
+ * `stamp` has changed. Each new day and the time at which the user stopped reading (`marker`) get a
+ * divider row; consecutive changes of presence (join, part, quit, nick) become a single row. What a
+ * day is called depends on `now`.
  */
-export function rows(items, { marker = '', dayOf = localDay } = {}) {
+export function rows(items, { marker = null, dayOf = localDay, now = 0 } = {}) {
   const shown = [];
   let day = '';
   let before = null;
-  let markNext = false;
+  let markNext = marker !== null;
   for (let at = 0; at < items.length; at += 1) {
     const item = items[at];
     const itemDay = dayOf(item.time);
     if (itemDay !== day) {
-      shown.push({ key: `day:${itemDay}`, kind: 'day', stamp: itemDay, time: item.time });
+      shown.push({ key: `day:${itemDay}`, kind: 'day', stamp: dayOf(now), time: item.time });
       [day, before] = [itemDay, null];
     }
-    if (markNext && MESSAGE_KINDS.has(item.kind)) {
+    if (markNext && item.time > marker && isCounted(item)) {
       shown.push({ key: 'marker', kind: 'marker', stamp: item.key, time: item.time });
       [markNext, before] = [false, null];
     }
     if (PRESENCE_KINDS.has(item.kind)) {
       let end = at;
-      while (end + 1 < items.length && joinsGroup(items[end + 1], itemDay, dayOf) && items[end].key !== marker)
-        end += 1;
+      while (end + 1 < items.length && joinsGroup(items[end + 1], itemDay, dayOf)) end += 1;
       const group = items.slice(at, end + 1);
       shown.push(presenceRow(group));
       before = null;
@@ -137,7 +142,6 @@ export function rows(items, { marker = '', dayOf = localDay } = {}) {
       shown.push({ key: item.key, kind: item.kind, item, head, stamp: stamp(item, head), time: item.time });
       before = MESSAGE_KINDS.has(item.kind) ? item : null;
     }
-    if (marker !== '' && items[at].key === marker) markNext = true;
   }
   return shown;
 }
@@ -156,6 +160,7 @@ function continuesGroup(before, item) {
   return (
     item.kind === 'message' &&
     before.kind === 'message' &&
+    !item.quote &&
     before.from === item.from &&
     before.to === item.to &&
     item.time - before.time < GROUP_MS
@@ -163,9 +168,9 @@ function continuesGroup(before, item) {
 }
 
 function stamp(item, head) {
-  return [item.kind, head, item.state ?? '', item.final ?? '', item.reason ?? '', item.text ?? '', item.time].join(
-    '\u0000',
-  );
+  const { kind, msgid, state, final, reason, text, time, versions, quote, reactions } = item;
+  const related = quote || reactions ? JSON.stringify([quote, reactions]) : '';
+  return [kind, head, msgid, state, final, reason, text, time, versions, related].join('\u0000');
 }
 
 /** Describes changes of presence in one sentence. `text` names a few people, `full` everybody. */

@@ -6,6 +6,8 @@ import { memberRanks } from './irc.js';
 import { rankOf, statusPrefix, sortMembers } from './members.js';
 import { conversationOrder, networkName } from './state.js';
 import { SERVER } from './conversations.js';
+import { isMuted } from './preferences.js';
+import { unreadLabel } from './unread.js';
 
 const MAX_PEOPLE_SHOWN = 1_000;
 const BANNER_AFTER_MS = 1_200;
@@ -35,13 +37,17 @@ export class View {
     this.#chat = chat;
     this.#actions = actions;
     byId('banner-action').addEventListener('click', () => this.#chat.retryNow());
+    byId('mute').addEventListener('click', () => {
+      const { state, preferences } = chat;
+      preferences.run({ list: 'muted', name: state.buffers.get(state.active).name, isOn: !isMuted(state, state.active) });
+    });
   }
 
   render(state) {
     const last = this.#drawnState;
     this.#drawnState = state;
     const buffer = state.buffers.get(state.active);
-    if (state.buffers !== last?.buffers || state.active !== last?.active) {
+    if (state.buffers !== last?.buffers || state.active !== last?.active || state.preferences !== last?.preferences) {
       this.#drawTabs(state);
       this.#drawTitle(state, buffer);
     }
@@ -68,21 +74,24 @@ export class View {
       }
       const current = key === state.active;
       const label = key === SERVER ? 'Server' : buffer.name;
-      const stamp = [label, current, buffer.unread, buffer.mentions, buffer.joined, buffer.away !== ''].join(' ');
-      wanted.push({ key, stamp, buffer, label, current });
+      const muted = isMuted(state, key);
+      const stamp = [label, current, muted, unreadLabel(buffer), buffer.mentions, buffer.joined, buffer.away !== ''].join(' ');
+      wanted.push({ key, stamp, buffer, label, current, muted });
     }
     const build = (entry) => (entry.title ? h('h2', {}, entry.title) : this.#buildTab(entry));
     reconcile(byId('conversations'), this.#tabs, wanted, build, (tab, entry) => copyTab(build(entry), tab));
   }
 
-  #buildTab({ key, buffer, label, current }) {
-    const { unread, mentions, kind, joined, away } = buffer;
+  #buildTab({ key, buffer, label, current, muted }) {
+    const { mentions, kind, joined, away } = buffer;
+    const unread = muted ? mentions : buffer.unread;
+    const count = muted ? unreadLabel({ unread }) : unreadLabel(buffer);
     const closeName = kind === 'channel' ? `Leave ${label}` : `Close the conversation with ${label}`;
     const classes = [
       'tab',
       current && 'current',
-      unread > 0 && 'unread',
-      mentions > 0 && 'meant',
+      muted ? 'muted' : unread > 0 && 'unread',
+      !muted && mentions > 0 && 'meant',
       !joined && 'outside',
       away && 'away',
     ];
@@ -100,8 +109,10 @@ export class View {
         },
         h('span', { class: 'tab-sign', 'aria-hidden': 'true' }, tabSymbol(kind)),
         h('span', { class: 'tab-label' }, kind === 'channel' ? label.replace(/^#/, '') : label),
-        unread > 0 ? h('span', { class: 'badge', 'aria-hidden': 'true' }, unread > 99 ? '99+' : String(unread)) : null,
-        unread > 0 ? screenReaderText(`, ${unread} unread${mentions > 0 ? `, ${mentions} for you` : ''}`) : null,
+        unread > 0 ? h('span', { class: 'badge', 'aria-hidden': 'true' }, count) : null,
+        muted ? icon('muted') : null,
+        muted ? screenReaderText(', muted') : null,
+        unread > 0 ? screenReaderText(`, ${count} unread${mentions > 0 ? `, ${mentions} for you` : ''}`) : null,
       ),
       kind === 'server'
         ? null
@@ -132,8 +143,13 @@ export class View {
     topic.classList.toggle('unset', text === '' && buffer.kind === 'channel');
     byId('log').setAttribute('aria-label', `Messages ${server ? 'from the server' : `in ${buffer.name}`}`);
     byId('room').dataset.talk = buffer.kind;
-    const mentions = [...state.buffers.values()].reduce((sum, known) => sum + known.mentions, 0);
-    const unread = [...state.buffers.values()].some((known) => known.unread > 0);
+    const mute = byId('mute');
+    mute.hidden = server;
+    mute.ariaPressed = String(isMuted(state, state.active));
+    mute.title = `${isMuted(state, state.active) ? 'Unmute' : 'Mute'} ${buffer.name}`;
+    const heard = [...state.buffers].filter(([key]) => !isMuted(state, key)).map(([, known]) => known);
+    const mentions = heard.reduce((sum, known) => sum + known.mentions, 0);
+    const unread = heard.some((known) => known.unread > 0);
     const mark = mentions > 0 ? `(${mentions}) ` : unread ? '• ' : '';
     document.title = `${mark}${server ? '' : `${buffer.name} – `}${networkName(state)}`;
   }

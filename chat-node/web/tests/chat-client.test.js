@@ -196,8 +196,8 @@ test('scrolling back loads older messages, one request at a time, until there ar
     '@batch=h;msgid=s0-9 :bob!b@h PRIVMSG #c :nine',
     ':s BATCH -h',
   );
-  chat.loadOlder('#c');
-  chat.loadOlder('#c');
+  chat.history.loadOlder('#c');
+  chat.history.loadOlder('#c');
   const asked = server.socket.takeWritten();
   assert.equal(asked.length, 1);
   assert.match(asked[0], /CHATHISTORY BEFORE #c msgid=s0-8 50$/);
@@ -208,10 +208,10 @@ test('scrolling back loads older messages, one request at a time, until there ar
       .map((item) => item.text),
     ['seven', 'eight', 'nine'],
   );
-  chat.loadOlder('#c');
+  chat.history.loadOlder('#c');
   server.socket.takeWritten();
   server.socket.deliver(':s BATCH +h chathistory #c', ':s BATCH -h');
-  chat.loadOlder('#c');
+  chat.history.loadOlder('#c');
   assert.deepEqual(server.socket.takeWritten(), []);
 });
 
@@ -338,7 +338,7 @@ test('open channels are stored, and responses appear where the command was enter
 test('who is signed in tells the server how far the open conversation was read', () => {
   const { server, chat } = joinedChannel();
   const line = (id, minute) => `@msgid=s1-${id};time=2024-05-01T09:0${minute}:00.000Z :bob!b@h PRIVMSG #c :hi`;
-  const marks = () => server.socket.takeWritten().filter((written) => written.startsWith('MARKREAD'));
+  const marks = () => server.socket.takeWritten().filter((written) => written.startsWith('MARKREAD #c timestamp'));
   server.socket.deliver(line(2, 1));
   server.advance(5_000);
   assert.deepEqual(marks(), [], 'without an account, there is no other device');
@@ -426,7 +426,7 @@ test('pasted lines are sent all or not at all, to whom the first one is for', ()
   const lines = (count) => Array.from({ length: count }, (_, n) => `line ${n}`).join('\n');
   assert.equal(chat.submit(lines(150)), false);
   assert.deepEqual(server.socket.takeWritten(), []);
-  assert.match(items().at(-1).text, /150 messages, the limit is 30/);
+  assert.match(items().at(-1).text, /150 messages, the limit is 100/);
   chat.submit('/msg bob private\nprivate too');
   assert.deepEqual(
     messages(server.socket.takeWritten()).map((line) => parseLine(line).params[0]),

@@ -36,8 +36,8 @@ for (const marker of ['*', 'timestamp=2024-05-01T09:00:01.000Z']) {
     assert.deepEqual(page.texts('#c'), []);
     answer(page, page.sent('CHATHISTORY')[0], READ, KEPT);
     assert.deepEqual(page.texts('#c'), ['read', 'kept, ann']);
-    const { unread, mentions, seen } = page.buffer('#c');
-    assert.deepEqual({ unread, mentions, seen }, { unread: 1, mentions: 1, seen: 's-1' });
+    const { unread, mentions } = page.buffer('#c');
+    assert.deepEqual({ unread, mentions }, { unread: 1, mentions: 1 });
     assert.equal(page.buffer('#open'), open);
   });
 }
@@ -51,7 +51,7 @@ test('unsent messages stay, and a conversation that the server no longer knows s
   const { label } = page.sent('CHATHISTORY')[0].tags;
   page.deliver(`@label=${label} :s FAIL CHATHISTORY INVALID_TARGET LATEST eve :Unknown`);
   assert.deepEqual(page.texts('eve'), ['unsent']);
-  assert.equal(page.buffer('eve').reloading, null);
+  assert.equal(page.buffer('eve').reloading, false);
 });
 
 test('an answer to a request from before the erasure is not used', () => {

@@ -136,7 +136,7 @@ test('unread messages and mentions are counted until the conversation is on the 
   assert.deepEqual([channel(away).unread, channel(away).mentions], [2, 1]);
   const back = after([{ type: 'selected', key: '#c' }], away);
   assert.deepEqual([channel(back).unread, channel(back).mentions], [0, 0]);
-  assert.notEqual(channel(back).marker, '');
+  assert.notEqual(channel(back).marker, null);
   const read = after(['@msgid=s-9 :bob!b@h PRIVMSG #c :on the screen'], back);
   assert.equal(channel(read).unread, 0);
   const hidden = after([{ type: 'visible', visible: false }, '@msgid=s-3 :bob!b@h PRIVMSG #c :again'], back);
@@ -156,7 +156,7 @@ test('what arrived since the last visit is unread, also on another device', () =
   assert.equal(after([`:s MARKREAD #c timestamp=${at(2)}`, ':s MARKREAD #c *'], read), read, 'it only goes forward');
 
   const open = after([...marked, { type: 'selected', key: '#c' }, history]);
-  assert.deepEqual([channel(open).unread, channel(open).marker], [0, 's-1'], 'the divider shows where to continue');
+  assert.deepEqual([channel(open).unread, channel(open).marker], [0, Date.parse(at(1))], 'the divider shows where to continue');
 });
 
 test('history adds no unread messages, mentions or members', () => {

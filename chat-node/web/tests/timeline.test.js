@@ -118,12 +118,12 @@ test('consecutive messages of one user are grouped, unless time or another row s
 });
 
 test('new days and the place where the user stopped reading get a divider', () => {
-  const list = rows([said('s-1', 0), said('s-2', 86_400_000), said('s-3', 86_400_001)], { marker: 's-2', dayOf });
+  const list = rows([said('s-1', 0), said('s-2', 86_400_000), said('s-3', 86_400_001)], { marker: 86_400_000, dayOf });
   assert.deepEqual(
     list.map((row) => row.kind),
     ['day', 'message', 'day', 'message', 'marker', 'message'],
   );
-  const caughtUp = rows([said('s-1', 0)], { marker: 's-1', dayOf });
+  const caughtUp = rows([said('s-1', 0)], { marker: 0, dayOf });
   assert.deepEqual(
     caughtUp.map((row) => row.kind),
     ['day', 'message'],
@@ -138,11 +138,11 @@ test('the divider is shown even if the user stopped reading within a group of jo
       { key: 'b', kind: 'join', who: 'y', time: 0 },
       said('s-2', 1),
     ],
-    { marker: 'a', dayOf },
+    { marker: 0, dayOf },
   );
   assert.deepEqual(
     list.map((row) => row.kind),
-    ['day', 'message', 'presence', 'presence', 'marker', 'message'],
+    ['day', 'message', 'presence', 'marker', 'message'],
   );
 });
 

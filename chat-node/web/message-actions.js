@@ -1,0 +1,96 @@
+// What the user can do with a message of the open conversation: react, correct, delete.
+
+import { hasPasswordLine, PASSWORD_IN_TEXT, tidyText } from './commands.js';
+import { fold } from './irc.js';
+import { hasRank } from './members.js';
+import { isMessage, shownItems } from './shown-items.js';
+
+/** @import { Redactions } from './redactions.js' */
+/** @import { Sender } from './sender.js' */
+/** @import { Buffer, Session, Shown } from './types.js' */
+
+export class MessageActions {
+  #session;
+  #sender;
+  #redactions;
+
+  /**
+   * @param {Session} session
+   * @param {Sender} sender
+   * @param {Redactions} redactions
+   */
+  constructor(session, sender, redactions) {
+    this.#session = session;
+    this.#sender = sender;
+    this.#redactions = redactions;
+  }
+
+  /**
+   * What the server and the user's rank allow. Messages to one rank are not stored, and an answer would go to all.
+   * @param {Shown} item
+   */
+  allowed(item) {
+    const { caps, nick, support, isOperator } = this.#session.state();
+    const { kind, joined, members } = this.#buffer;
+    const isStored = isMessage(item) && Boolean(item.msgid) && !item.to && joined && kind !== 'server';
+    const redacts = isStored && caps.has('draft/message-redaction');
+    const member = members.get(fold(nick));
+    const moderates = kind === 'channel' && (isOperator || (member && ['h', 'o'].some((mode) => hasRank(member, mode, support))));
+    return {
+      answer: isStored && caps.has('draft/event-playback'),
+      correct: redacts && Boolean(item.self),
+      delete: redacts && Boolean(item.self || moderates),
+    };
+  }
+
+  /** The user's last message in the open conversation, if it can be corrected. */
+  lastOwn() {
+    const last = shownItems(this.#buffer.items).findLast((item) => item.self && isMessage(item));
+    return last && this.allowed(last).correct ? last : undefined;
+  }
+
+  /**
+   * Adds the user's reaction, or takes it back.
+   * @param {Shown} item
+   * @param {string} text
+   */
+  toggleReaction(item, text) {
+    if (!this.allowed(item).answer) return;
+    const kind = item.reactions?.some((each) => each.text === text && each.isOwn) ? 'unreact' : 'react';
+    this.#sender.send({ target: this.#buffer.name, kind, text, about: item.msgid });
+  }
+
+  /**
+   * Returns false if the text was refused.
+   * @param {Shown} item
+   * @param {string} input
+   */
+  correct({ kind, text: before, msgid = '', versions = [], about, time }, input) {
+    const text = tidyText(input);
+    if (text === before) return true;
+    if (hasPasswordLine(text, this.#session.state().support)) {
+      this.#session.note('error', PASSWORD_IN_TEXT);
+      return false;
+    }
+    const target = this.#buffer.name;
+    const replaces = [...versions, msgid];
+    return this.#sender.send({ target, kind: kind === 'message' ? 'privmsg' : kind, text, about, replaces, written: time });
+  }
+
+  /**
+   * Deletes a message, and those of its earlier versions that its author has left.
+   * @param {Shown} item
+   * @param {string} reason
+   */
+  delete({ msgid = '', versions = [] }, reason = '') {
+    const { name, items } = this.#buffer;
+    const left = items.filter((item) => isMessage(item) && versions.includes(item.msgid ?? ''));
+    for (const id of [...left.map((item) => item.msgid ?? ''), msgid]) this.#redactions.add(name, id, reason);
+    if (!this.#session.isOnline()) this.#session.note('info', 'The message is deleted as soon as you are connected.');
+  }
+
+  get #buffer() {
+    const { buffers, active } = this.#session.state();
+    return /** @type {Buffer} */ (buffers.get(active));
+  }
+}

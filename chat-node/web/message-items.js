@@ -1,0 +1,128 @@
+// Converts between the lines that history stores (messages, reactions, redactions) and the items of a conversation.
+// Pure functions.
+
+import { masksOf } from './authors.js';
+import { mentions } from './formatting.js';
+import { byteLength, fold, isChannel, parseSource, statusTarget } from './irc.js';
+
+/** @import { Item, Line, OutboxEntry, Outgoing, State } from './types.js' */
+
+const REPLACES = '+chatroom.dev/replaces';
+/** The time of the first version, by which a correction finds its place among the lines of other streams. */
+const WRITTEN = '+chatroom.dev/written';
+const INVITE = '+chatroom.dev/invite';
+const MAX_VERSIONS = 20;
+/** A longer one is not stored, so it would be gone after a reload. */
+const MAX_REACTION_BYTES = 128;
+const CTCP = '\x01';
+const ACTION = `${CTCP}ACTION `;
+
+/**
+ * The item of a line. One that shows nothing has the kind `unshown`: history may still be paged from it.
+ * @param {State} state
+ * @param {Line} line
+ * @param {number} now
+ * @returns {Item}
+ */
+export function lineItem(state, line, now) {
+  const { tags, source } = line;
+  const from = parseSource(source).nick;
+  const account = tags.account ?? '';
+  const self = account && state.account ? fold(account) === fold(state.account) : fold(from) === fold(state.nick);
+  const time = Date.parse(tags.time ?? '');
+  const item = {
+    key: tags.msgid ?? '',
+    msgid: tags.msgid ?? '',
+    kind: 'unshown',
+    time: Number.isNaN(time) ? now : time,
+    from,
+    source,
+    account,
+    self,
+    ignored: !self && masksOf(state.preferences.silenced, { source, account }).length > 0,
+    ...(self && { state: 'acknowledged' }),
+  };
+  return { ...item, ...contentOf(state, line, item) };
+}
+
+/**
+ * The item of what waits in the outbox.
+ * @param {State} state
+ * @param {OutboxEntry} entry
+ */
+export function outgoingItem({ nick, support }, { target, kind, reason = '', ...entry }) {
+  return {
+    ...entry,
+    key: `out:${entry.id}`,
+    kind: { privmsg: 'message', react: 'reaction', unreact: 'reaction' }[kind] ?? kind,
+    removes: kind === 'unreact',
+    from: nick,
+    self: true,
+    to: statusTarget(target, support).prefix,
+    reason,
+  };
+}
+
+/**
+ * The tags that say what an own message or reaction refers to.
+ * @param {Outgoing} outgoing
+ * @returns {Record<string, string>}
+ */
+export function clientTags({ kind, text, about, replaces, written }) {
+  return {
+    ...(about && { '+reply': about, '+draft/reply': about }),
+    ...(isReaction(kind) && { [`+draft/${kind}`]: text }),
+    ...(replaces && { [REPLACES]: [replaces[0], ...replaces.slice(1).slice(1 - MAX_VERSIONS)].join(',') }),
+    ...(written && { [WRITTEN]: new Date(written).toISOString() }),
+  };
+}
+
+/** @param {string} kind Of an entry of the outbox. */
+export function isReaction(kind) {
+  return kind === 'react' || kind === 'unreact';
+}
+
+/**
+ * @param {State} state
+ * @param {Line} line
+ * @param {Item} item
+ * @returns {Partial<Item>}
+ */
+function contentOf(state, { tags, command, params: [target = '', text = ''] }, { self, from }) {
+  const about = tags['+reply'] ?? tags['+draft/reply'] ?? '';
+  if (command === 'REDACT') return { kind: 'redaction', about: text };
+  if (command === 'INVITE') return { kind: 'invite', channel: text, text: `${from} invites you to ${text}.`, key: '', msgid: '' };
+  if (command === 'TAGMSG') {
+    const reaction = tags['+draft/react'] ?? tags['+draft/unreact'] ?? '';
+    if (about === '' || reaction.trim() === '' || byteLength(reaction) > MAX_REACTION_BYTES) return {};
+    return { kind: 'reaction', about, text: reaction, removes: !('+draft/react' in tags) };
+  }
+  const isAction = text.startsWith(ACTION);
+  if ((command !== 'PRIVMSG' && command !== 'NOTICE') || (text.startsWith(CTCP) && !isAction)) return {};
+  const to = statusTarget(target, state.support);
+  const channel = tags[INVITE] ?? '';
+  // Anybody can send the tag, so it must name exactly one channel.
+  if (command === 'NOTICE' && !isChannel(to.target, state.support) && isOneChannel(channel, state)) {
+    if (self) return { kind: 'invite', text: `You invited ${target} to ${channel}.` };
+    return { kind: 'invite', channel, text: `${from} invites you to ${channel}.` };
+  }
+  return {
+    kind: isAction ? 'action' : command === 'NOTICE' ? 'notice' : 'message',
+    text: isAction ? text.slice(ACTION.length, text.endsWith(CTCP) ? -1 : undefined) : text,
+    to: to.prefix,
+    mention: !self && mentions(text, state.nick),
+    about,
+    ...(tags[REPLACES] && {
+      replaces: tags[REPLACES].split(',').slice(0, MAX_VERSIONS),
+      written: Date.parse(tags[WRITTEN] ?? '') || undefined,
+    }),
+  };
+}
+
+/**
+ * @param {string} name
+ * @param {State} state
+ */
+function isOneChannel(name, { support }) {
+  return isChannel(name, support) && /^[^\s,\p{Cc}]{2,200}$/u.test(name);
+}

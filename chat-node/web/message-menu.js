@@ -1,0 +1,147 @@
+// The menu of a message, with the picker of reactions, and the question before a message is deleted.
+
+import { copyText } from './copying.js';
+import { h, icon, setText } from './dom.js';
+import { byId, dialogById, fieldById, onSubmit } from './elements.js';
+import { visibleItems } from './excerpt.js';
+import { plainText } from './formatting.js';
+import { oneLine, whoReacted } from './message-parts.js';
+
+/** @import { MessageActions } from './message-actions.js' */
+/** @import { PreferenceKeeper } from './preferences.js' */
+/** @import { Shown, State } from './types.js' */
+/** @typedef {{ state: State, messages: MessageActions, preferences: PreferenceKeeper }} Chat */
+/** @typedef {{ reply(item: Shown): void, correct(item: Shown): void }} Composer */
+
+const REACTIONS = ['👍', '❤️', '😄', '🎉', '👀', '✅', '🙏', '🚀', '👎', '😮', '😢', '🤔', '🔥', '👏', '💯', '⚠️', '❌', '☕'];
+const PICKER_COLUMNS = 6;
+const MARGIN_PX = 8;
+
+export class MessageMenu {
+  #chat;
+  #composer;
+  #menu = dialogById('message-menu');
+  #question = dialogById('delete-dialog');
+  /** The key of the message that the menu or the question is about. */
+  #key = '';
+
+  /**
+   * @param {Chat} chat
+   * @param {Composer} composer
+   */
+  constructor(chat, composer) {
+    this.#chat = chat;
+    this.#composer = composer;
+    this.#menu.addEventListener('keydown', (event) => this.#handleKey(event));
+    this.#question.addEventListener('close', () => this.#question.open || setText(byId('delete-quote'), ''));
+    onSubmit('delete-form', () => {
+      const item = this.find(this.#key);
+      this.#question.close();
+      if (item) chat.messages.delete(item, fieldById('delete-reason').value.trim());
+    });
+  }
+
+  /** @param {string} key Of a row of the log. */
+  find(key) {
+    return visibleItems(this.#chat.state).find((item) => item.key === key);
+  }
+
+  render() {
+    if (!this.#menu.open && !this.#question.open) return;
+    const item = this.find(this.#key);
+    if (!item) for (const dialog of [this.#menu, this.#question]) dialog.close();
+    if (this.#question.open) setText(byId('delete-quote'), oneLine(item?.text ?? ''));
+  }
+
+  /**
+   * @param {string} key
+   * @param {DOMRect} anchor
+   * @param {'all' | 'reactions'} part
+   */
+  open(key, anchor, part) {
+    const item = this.find(key);
+    if (!item) return;
+    this.#key = key;
+    const picker = this.#chat.messages.allowed(item).answer ? REACTIONS : [];
+    byId('menu-reactions').replaceChildren(...picker.map((text) => this.#reactionButton(item, text)));
+    byId('menu-actions').replaceChildren(...(part === 'all' ? this.#actionButtons(item) : []));
+    byId('menu-reacted').replaceChildren(...(item.reactions ?? []).map((each) => h('li', {}, whoReacted(each))));
+    this.#menu.setAttribute('aria-label', `Message of ${item.from}`);
+    this.#menu.showModal();
+    /** @type {HTMLElement | null} */ (byId('menu-actions').firstElementChild)?.focus();
+    const { offsetWidth: width, offsetHeight: height } = this.#menu;
+    this.#menu.style.setProperty('--left', `${Math.max(MARGIN_PX, anchor.right - width)}px`);
+    this.#menu.style.setProperty('--top', `${Math.max(MARGIN_PX, Math.min(anchor.top, innerHeight - height - MARGIN_PX))}px`);
+  }
+
+  /**
+   * Asks whether to delete a message.
+   * @param {Shown} item
+   */
+  confirmDeletion(item) {
+    this.#key = item.key;
+    setText(byId('delete-title'), item.self ? 'Delete your message?' : `Delete this message of ${item.from}?`);
+    setText(byId('delete-quote'), oneLine(item.text ?? ''));
+    fieldById('delete-reason').value = '';
+    byId('delete-why').hidden = Boolean(item.self);
+    this.#question.showModal();
+    byId('delete-confirm').focus();
+  }
+
+  /**
+   * @param {Shown} item
+   * @param {string} text
+   */
+  #reactionButton({ reactions = [] }, text) {
+    const isOwn = reactions.some((each) => each.text === text && each.isOwn);
+    const onclick = () => this.#choose((item) => this.#chat.messages.toggleReaction(item, text));
+    return h('button', { type: 'button', 'data-reaction': text, 'aria-pressed': String(isOwn), onclick }, text);
+  }
+
+  /** @param {Shown} item */
+  #actionButtons(item) {
+    const allowed = this.#chat.messages.allowed(item);
+    const isPerson = !item.self && Boolean(item.msgid) && Boolean(item.source?.includes('!'));
+    /** @type {[boolean, string, string, (item: Shown) => void][]} */
+    const choices = [
+      [allowed.answer, 'reply', 'Reply', (chosen) => this.#composer.reply(chosen)],
+      [allowed.correct, 'edit', 'Edit', (chosen) => this.#composer.correct(chosen)],
+      [true, 'copy', 'Copy text', ({ text }) => copyText(plainText(text))],
+      [isPerson, 'ignore', `Ignore ${item.from}`, (chosen) => this.#ignore(chosen)],
+      [allowed.delete, 'delete', 'Delete…', (chosen) => this.confirmDeletion(chosen)],
+    ];
+    return choices
+      .filter(([isOffered]) => isOffered)
+      .map(([, name, label, run]) =>
+        h('button', { type: 'button', 'data-action': name, onclick: () => this.#choose(run) }, icon(name), label),
+      );
+  }
+
+  /**
+   * The nick of an old message may be somebody else's by now; its account is not.
+   * @param {Shown} item
+   */
+  #ignore({ account, from = '' }) {
+    this.#chat.preferences.run({ list: 'silenced', name: account ? `~a:${account}` : `${from}!*@*`, isOn: true });
+  }
+
+  /** @param {(item: Shown) => void} run Gets the message as it is now. */
+  #choose(run) {
+    const item = this.find(this.#key);
+    this.#menu.close();
+    if (item) run(item);
+  }
+
+  /** @param {KeyboardEvent} event */
+  #handleKey(event) {
+    const buttons = [...this.#menu.querySelectorAll('button')];
+    const at = buttons.findIndex((button) => button === document.activeElement);
+    const picked = byId('menu-reactions').childElementCount;
+    const up = at < picked ? at - PICKER_COLUMNS : at === picked ? Math.max(picked - PICKER_COLUMNS, -1) : at - 1;
+    const down = at < picked ? Math.min(at + PICKER_COLUMNS, picked) : at + 1;
+    const next = { ArrowLeft: at - 1, ArrowRight: at + 1, ArrowUp: up, ArrowDown: down }[event.key];
+    if (next === undefined) return;
+    event.preventDefault();
+    buttons.at(Math.max(next, -1) % buttons.length)?.focus();
+  }
+}

@@ -1,0 +1,114 @@
+// Applies messages, invitations, reactions, redactions and typing notifications to the state. Pure functions.
+
+import { isSameAuthor } from './authors.js';
+import { SERVER, addItem, ensureBuffer, isInView, keyOf, withBuffer } from './conversations.js';
+import { plainText } from './formatting.js';
+import { fold, isChannel, statusTarget } from './irc.js';
+import { lineItem } from './message-items.js';
+import { withoutHits } from './search.js';
+import { isMessage, withoutRedacted } from './shown-items.js';
+import { withTyping } from './typing.js';
+import { isCounted, isForUser, recount } from './unread.js';
+
+/** @import { Buffer, Item, Line, State } from './types.js' */
+/** @typedef {{ message: Line, now: number, ownId: number, replay?: boolean }} Context */
+
+/**
+ * A PRIVMSG, NOTICE or TAGMSG, or an INVITE for the user.
+ * @param {State} state
+ * @param {Context} context
+ * @returns {State}
+ */
+export function reduceMessage(state, { message, now, ownId, replay }) {
+  const item = { ...lineItem(state, message, now), live: true };
+  const name = conversationName(state, message, item);
+  const typing = message.command === 'TAGMSG' ? message.tags['+typing'] : 'done';
+  const isTyping = typing === 'active' && !replay && !item.self && !item.ignored;
+  let next = typing ? withTyping(state, keyOf(name), item.from ?? '', isTyping ? now : null) : state;
+  if (item.kind === 'unshown') return next;
+  if (opensConversation(state, name, item)) next = ensureBuffer(next, name);
+  const isStray = isMessage(item) && !isChannel(name, state.support) && !next.buffers.has(keyOf(name));
+  const key = isStray ? SERVER : keyOf(name);
+  const buffer = next.buffers.get(key);
+  if (!buffer) return next;
+  if (ownId > 0 && item.self) return withEcho(next, key, item, ownId);
+  // Another device may have read it before it has come here.
+  const counts = isCounted(item) && item.time > buffer.toldUpTo;
+  next = addItem(next, key, item, { counts, mention: counts && isForUser(buffer, item) });
+  return item.replaces ? recounted(next, key) : next;
+}
+
+/**
+ * @param {State} state
+ * @param {Context} context
+ * @returns {State}
+ */
+export function reduceRedaction(state, { message, now }) {
+  const redaction = lineItem(state, message, now);
+  const key = keyOf(conversationName(state, message, redaction));
+  const find = (/** @type {Item[]} */ items = []) => items.find(({ msgid }) => msgid && msgid === redaction.about);
+  let next = withoutHits(addItem(state, key, redaction), ({ msgid }) => msgid === redaction.about);
+  // The author of a direct message may have another nick by now, so it may be in any conversation.
+  for (const [at, { items }] of state.buffers) {
+    if (!find(items)) continue;
+    const drop = (/** @type {Buffer} */ buffer) => ({ ...buffer, items: withoutRedacted(buffer.items, [redaction]) });
+    next = recounted(withBuffer(addItem(next, at, redaction), at, drop), at);
+  }
+  if (next.excerpt) next = { ...next, excerpt: { ...next.excerpt, items: withoutRedacted(next.excerpt.items, [redaction]) } };
+  const deleted = find(state.buffers.get(key)?.items);
+  // It may confirm that a message was a correction.
+  if (!deleted) return recounted(next, key);
+  if (!isMessage(deleted) || deleted.ignored || isSameAuthor(deleted, redaction)) return next;
+  const reason = plainText(message.params[2] ?? '');
+  const text = `${redaction.from} deleted a message of ${deleted.from}${reason && `: ${reason}`}`;
+  return addItem(next, key, { kind: 'event', text, time: redaction.time });
+}
+
+/**
+ * The channel of a line, or the other person.
+ * @param {State} state
+ * @param {Line} line
+ * @param {Item} item
+ * @returns {string}
+ */
+function conversationName({ support, nick }, { params: [first = ''] }, { self, from = '' }) {
+  const { target } = statusTarget(first, support);
+  return isChannel(target, support) || (self && fold(target) !== fold(nick)) ? target : from;
+}
+
+/**
+ * Notices, reactions and messages of servers open none.
+ * @param {State} state
+ * @param {string} name
+ * @param {Item} item
+ */
+function opensConversation({ nick, support }, name, { kind, channel, ignored, source = '' }) {
+  const isServer = !/[!@]/.test(source) && source.includes('.');
+  if (nick === '' || name === '' || isServer || ignored || isChannel(name, support)) return false;
+  return kind === 'message' || kind === 'action' || Boolean(channel);
+}
+
+/**
+ * Replaces an own item that has waited for the server. It keeps its key, and thereby its element.
+ * @param {State} state
+ * @param {string} key
+ * @param {Item} item
+ * @param {number} id
+ */
+function withEcho(state, key, item, id) {
+  const outgoing = `out:${id}`;
+  const waited = state.buffers.get(key)?.items.some((known) => known.key === outgoing);
+  const next = withBuffer(state, key, (/** @type {Buffer} */ buffer) => ({
+    ...buffer,
+    items: buffer.items.filter((known) => known.key !== outgoing),
+  }));
+  return addItem(next, key, { ...item, key: waited ? outgoing : item.key, id });
+}
+
+/**
+ * @param {State} state
+ * @param {string} key
+ */
+function recounted(state, key) {
+  return withBuffer(state, key, (/** @type {Buffer} */ buffer) => recount(buffer, isInView(state, key)));
+}

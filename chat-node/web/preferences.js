@@ -1,0 +1,205 @@
+// Who may disturb the user: muted conversations, ignored people, and who may write directly. The server keeps these
+// (chatroom.dev/preferences) and sends all of them after each change. If it does not, this browser keeps the first two.
+
+import { masksOf, nameOfMask } from './authors.js';
+import { isInView, keyOf } from './conversations.js';
+import { fold } from './irc.js';
+import { withoutHits } from './search.js';
+import { recount } from './unread.js';
+
+/** @import { Batch, Item, Message, Preferences, Session, State } from './types.js' */
+/** @typedef {(problem: string) => void} Done Gets an empty string after a success. */
+
+const NOT_OFFERED = 'This server cannot keep guests from writing to you. Ask its administrator to upgrade it.';
+const MAX_LOCAL_ENTRIES = 200;
+
+/** @returns {Preferences} */
+export function noPreferences() {
+  return { registeredOnly: false, accepted: [], silenced: [], muted: [], isLocal: false };
+}
+
+/**
+ * @param {State} state
+ * @param {string} key
+ */
+export function isMuted({ preferences }, key) {
+  return preferences.muted.includes(key);
+}
+
+/**
+ * Hides what newly ignored people have written, and shows again what the others have.
+ * @param {State} state
+ * @param {Preferences} preferences
+ * @returns {State}
+ */
+export function withPreferences(state, preferences) {
+  if (preferences.silenced.join(' ') === state.preferences.silenced.join(' ')) return { ...state, preferences };
+  const isIgnored = (/** @type {Item} */ item) => !item.self && masksOf(preferences.silenced, item).length > 0;
+  const flag = (/** @type {Item[]} */ items) => items.map((item) => ({ ...item, ignored: isIgnored(item) }));
+  const buffers = new Map(
+    [...state.buffers].map(([key, buffer]) => [
+      key,
+      recount({ ...buffer, items: flag(buffer.items), typing: [] }, isInView(state, key)),
+    ]),
+  );
+  const excerpt = state.excerpt && { ...state.excerpt, items: flag(state.excerpt.items) };
+  return withoutHits({ ...state, preferences, buffers, excerpt }, isIgnored);
+}
+
+export class PreferenceKeeper {
+  #session;
+  /** @type {Preferences | null} What this browser had when the connection began. */
+  #earlier = null;
+
+  /** @param {Session} session */
+  constructor(session) {
+    this.#session = session;
+  }
+
+  get isKeptByServer() {
+    return this.#session.state().caps.has('chatroom.dev/preferences');
+  }
+
+  /** @param {Batch} batch */
+  take({ messages }) {
+    const { state, dispatch, isOnline } = this.#session;
+    /** @param {string} name */
+    const values = (name) => messages.filter(({ params }) => params[0] === name).map(({ params }) => params[1] ?? '');
+    if (!isOnline() || state().preferences.isLocal) this.#earlier ??= state().preferences;
+    const preferences = {
+      registeredOnly: values('MODE').includes('+R'),
+      accepted: values('ACCEPT'),
+      silenced: values('SILENCE'),
+      muted: values('MUTE').map(keyOf),
+      isLocal: false,
+    };
+    dispatch({ type: 'preferences', preferences });
+    if (isOnline()) this.handOver('resumed');
+  }
+
+  /**
+   * Gives the server what only this browser has: a guest's choices of the last visit, and those from before an upgrade.
+   * @param {'registered' | 'resumed'} how
+   */
+  handOver(how) {
+    const { state, store, request } = this.#session;
+    const earlier = this.#earlier;
+    this.#earlier = null;
+    if (!earlier || !(earlier.isLocal || (how === 'registered' && !store.record.signedIn))) return;
+    const lines = [
+      ...(earlier.registeredOnly ? [{ command: 'MODE', params: [state().nick, '+R'] }] : []),
+      ...earlier.silenced.map((mask) => change('SILENCE', mask, true)),
+      ...earlier.muted.map((key) => change('MUTE', key, true)),
+    ];
+    for (const line of lines) request(line, '', { answer() {} });
+  }
+
+  /**
+   * @param {string} name Of a conversation.
+   * @param {boolean} isOn
+   * @param {Done} done
+   */
+  mute(name, isOn, done) {
+    if (this.isKeptByServer) this.#ask(change('MUTE', name, isOn), done);
+    else this.#changeLocally('muted', keyOf(name), isOn, done);
+  }
+
+  /**
+   * A muted conversation stays so when the other person changes nick.
+   * @param {string} before
+   * @param {string} after
+   */
+  followRename(before, after) {
+    if (!isMuted(this.#session.state(), keyOf(before)) || keyOf(before) === keyOf(after)) return;
+    this.mute(after, true, (problem) => problem === '' && this.mute(before, false, () => {}));
+  }
+
+  /**
+   * @param {string} name A nick or a mask.
+   * @param {Done} done
+   */
+  ignore(name, done) {
+    if (fold(name) === fold(this.#session.state().nick)) done('You cannot ignore yourself.');
+    else if (this.isKeptByServer) this.#ask(change('SILENCE', name, true), done);
+    else this.#changeLocally('silenced', /[!@:]/.test(name) ? name : `${name}!*@*`, true, done);
+  }
+
+  /**
+   * @param {string} name A nick or a mask.
+   * @param {Done} done
+   */
+  unignore(name, done) {
+    const { silenced } = this.#session.state().preferences;
+    const mask = silenced.find((each) => [each, nameOfMask(each)].map(fold).includes(fold(name)));
+    if (this.isKeptByServer) this.#ask(change('SILENCE', mask ?? name, false), done);
+    else this.#changeLocally('silenced', mask ?? name, false, done);
+  }
+
+  /**
+   * @param {boolean} isOn
+   * @param {Done} done
+   */
+  setRegisteredOnly(isOn, done) {
+    this.#ask({ command: 'MODE', params: [this.#session.state().nick, isOn ? '+R' : '-R'] }, done);
+  }
+
+  /**
+   * @param {string} nick
+   * @param {boolean} isOn
+   * @param {Done} done
+   */
+  accept(nick, isOn, done) {
+    this.#ask({ command: 'ACCEPT', params: [isOn ? nick : `-${nick}`] }, done);
+  }
+
+  /**
+   * Runs /mute, /unmute, /ignore, /unignore or /accept, and tells the outcome.
+   * @param {{ list: 'muted' | 'silenced' | 'accepted', name: string, isOn: boolean }} action
+   */
+  run({ list, name, isOn }) {
+    const who = nameOfMask(name);
+    const outcomes = {
+      muted: isOn ? `${name} is muted.` : `${name} is no longer muted.`,
+      silenced: isOn ? `You ignore ${who}. To undo that, type /unignore ${who}` : `You no longer ignore ${who}.`,
+      accepted: isOn ? `${name} may write to you without an account.` : `${name} is no longer accepted.`,
+    };
+    /** @type {Done} */
+    const done = (problem) => this.#session.note(problem ? 'error' : 'info', problem || outcomes[list]);
+    if (list === 'muted') this.mute(name, isOn, done);
+    else if (list === 'accepted') this.accept(name, isOn, done);
+    else if (isOn) this.ignore(name, done);
+    else this.unignore(name, done);
+  }
+
+  /**
+   * @param {Message} line
+   * @param {Done} done
+   */
+  #ask(line, done) {
+    if (this.isKeptByServer) this.#session.ask(line, (refusal) => done(refusal?.text ?? ''));
+    else done(NOT_OFFERED);
+  }
+
+  /**
+   * @param {'muted' | 'silenced'} list
+   * @param {string} entry
+   * @param {boolean} isOn
+   * @param {Done} done
+   */
+  #changeLocally(list, entry, isOn, done) {
+    const { preferences } = this.#session.state();
+    const entries = [...preferences[list].filter((each) => fold(each) !== fold(entry)), ...(isOn ? [entry] : [])];
+    if (entries.length > MAX_LOCAL_ENTRIES) return done('The list is full. Remove an entry in the settings first.');
+    this.#session.dispatch({ type: 'preferences', preferences: { ...preferences, [list]: entries, isLocal: true } });
+    done('');
+  }
+}
+
+/**
+ * @param {string} command
+ * @param {string} entry
+ * @param {boolean} isOn
+ */
+function change(command, entry, isOn) {
+  return { command, params: [`${isOn ? '+' : '-'}${entry}`] };
+}

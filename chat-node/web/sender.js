@@ -1,0 +1,197 @@
+// Sends messages and reactions through the outbox, and follows each until the server has stored or refused it.
+
+import { fold, parseSource, textCapacity } from './irc.js';
+import { isReaction } from './message-items.js';
+import { MULTILINE, asMultiline, planMessages } from './multiline.js';
+import { Outbox, messageLine } from './outbox.js';
+
+/** @import { Redactions } from './redactions.js' */
+/** @import { Line, OutboxEntry, Outgoing, Refusal, Session } from './types.js' */
+
+const OUTBOX_FULL = 'Too many messages are waiting to be sent. Wait for the connection, or discard some.';
+const NO_MULTILINE = 'This server takes no long messages at present. Send it again, as separate lines.';
+
+export class Sender {
+  #session;
+  #redactions;
+  #outbox = new Outbox();
+  /** @type {unknown} */
+  #retryTimer = null;
+
+  /**
+   * @param {Session} session
+   * @param {Redactions} redactions
+   */
+  constructor(session, redactions) {
+    this.#session = session;
+    this.#redactions = redactions;
+    this.restore();
+    if (this.entries.length < session.store.record.outbox.length) this.#save();
+  }
+
+  /** @returns {OutboxEntry[]} */
+  get entries() {
+    return this.#outbox.all();
+  }
+
+  /** Begins again with the outbox that the store has. */
+  restore() {
+    this.#outbox = new Outbox(this.#session.store.record);
+    this.#stopRetrying();
+  }
+
+  /**
+   * Sends all of a text, or shows why not and returns false.
+   * @param {Outgoing} outgoing
+   */
+  send(outgoing) {
+    const { state, dispatch, now, isOnline, note } = this.#session;
+    const { pieces, problem } = planMessages(outgoing, state());
+    const refusal =
+      problem ||
+      (outgoing.replaces && pieces.length > 1 && 'A correction must fit into one message. Shorten it.') ||
+      (pieces.length > this.#outbox.space && OUTBOX_FULL);
+    if (refusal) {
+      note('error', `Nothing was sent. ${refusal}`);
+      return false;
+    }
+    for (const text of pieces) {
+      const entry = this.#outbox.add({ ...outgoing, text, time: now() });
+      dispatch({ type: 'outgoing', entry });
+      if (isOnline() && this.#retryTimer === null) this.#sendEntry(entry);
+    }
+    this.#save();
+    return true;
+  }
+
+  /**
+   * Sends a failed message again, as a new message.
+   * @param {number} id
+   */
+  resend(id) {
+    const entry = this.#outbox.get(id);
+    if (!entry) return;
+    const { target, kind, text, about, replaces, written } = entry;
+    const { problem } = planMessages(entry, this.#session.state());
+    // The entry is the only copy of the text.
+    if (problem === '') this.discard(id);
+    this.send({ target, kind, text, about, replaces, written });
+  }
+
+  /** @param {number} id */
+  discard(id) {
+    const entry = this.#outbox.remove(id);
+    if (!entry) return;
+    this.#session.dispatch({ type: 'discarded', id, target: entry.target });
+    this.#save();
+  }
+
+  /** Sends what waits, in a session that has just begun or was resumed. */
+  flush() {
+    this.#stopRetrying();
+    // Messages that may have arrived are sent again only if the server recognizes repeated ids.
+    const canRepeat = this.#session.state().caps.has('chatroom.dev/id');
+    for (const entry of this.#outbox.unsent()) {
+      if (canRepeat || !entry.tried || entry.state === 'waiting') this.#sendEntry(entry);
+    }
+    this.#save();
+    this.#redactions.flush();
+  }
+
+  /** The server no longer knows the ids of the session. */
+  loseSession() {
+    for (const entry of this.#outbox.markUnconfirmed()) {
+      // History will show whether a reaction has arrived.
+      if (isReaction(entry.kind)) this.discard(entry.id);
+      else this.#showOutcome(entry);
+    }
+    this.#save();
+  }
+
+  /**
+   * Acknowledges an own message if the line is its echo or reports it as a duplicate.
+   * @param {Line} line
+   * @param {number} ownId
+   */
+  noteLine({ command, params, source }, ownId) {
+    if (command === 'NOTE' && params[1] === 'DUPLICATE') {
+      const entry = this.#acknowledge(Number(params[2]));
+      if (entry) this.#showOutcome({ ...entry, state: 'acknowledged', reason: '' }, params[3]);
+    } else if (['PRIVMSG', 'NOTICE', 'TAGMSG'].includes(command)) {
+      if (fold(parseSource(source).nick) === fold(this.#session.state().nick)) this.#acknowledge(ownId);
+    }
+  }
+
+  /**
+   * If the error concerns an own message, shows it there and returns true.
+   * @param {Line} line
+   * @param {number} ownId
+   * @param {Refusal & { textForMessage?: string }} error
+   */
+  takeError({ command, params }, ownId, error) {
+    const named = command === 'FAIL' ? Number(params.slice(2, -1).find((word) => /^\d+$/.test(word)) ?? 0) : 0;
+    const unlabelled = !this.#session.state().caps.has('labeled-response') && error.subject !== '';
+    const id = ownId || named || (unlabelled ? (this.#outbox.oldestUnacknowledged(error.subject)?.id ?? 0) : 0);
+    const entry = this.#outbox.get(id);
+    if (!entry) return false;
+    const text = error.textForMessage ?? error.text;
+    if (error.temporary) {
+      this.#showOutcome(this.#outbox.postpone(id, text));
+      this.#retryTimer ??= this.#session.setTimeout(() => {
+        this.#retryTimer = null;
+        if (this.#session.isOnline()) this.flush();
+      }, this.#outbox.nextRetryMs());
+    } else if (isReaction(entry.kind)) {
+      this.discard(id);
+      this.#session.note('error', `Your reaction was not sent. ${text}`);
+    } else {
+      this.#showOutcome(this.#outbox.fail(id, text));
+    }
+    this.#save();
+    return true;
+  }
+
+  /** @param {OutboxEntry} entry */
+  #sendEntry(entry) {
+    const { caps, nick, support } = this.#session.state();
+    let line = messageLine(entry, caps);
+    if (line.command !== 'TAGMSG' && entry.kind !== 'action') {
+      line = asMultiline(line, `m${entry.id}`, textCapacity({ target: entry.target, nick, support }));
+    }
+    if (line.batch && !caps.has(MULTILINE)) {
+      this.#showOutcome(this.#outbox.fail(entry.id, NO_MULTILINE));
+    } else if (this.#session.send(line)) {
+      const tried = this.#outbox.markTried(entry.id);
+      this.#showOutcome(caps.has('echo-message') ? tried : { ...this.#acknowledge(entry.id), state: 'acknowledged' });
+    }
+  }
+
+  /**
+   * Only now is the version before a correction deleted: if the correction fails, that one stays.
+   * @param {number} id
+   */
+  #acknowledge(id) {
+    if (!this.#outbox.get(id)) return undefined;
+    const entry = this.#outbox.acknowledge(id);
+    if (entry.replaces) this.#redactions.add(entry.target, entry.replaces.at(-1));
+    this.#save();
+    return entry;
+  }
+
+  /**
+   * @param {OutboxEntry} entry
+   * @param {string} [msgid]
+   */
+  #showOutcome({ id, target, state: outcome, reason }, msgid) {
+    this.#session.dispatch({ type: 'outcome', id, target, outcome, reason, msgid });
+  }
+
+  #stopRetrying() {
+    this.#session.clearTimeout(this.#retryTimer);
+    this.#retryTimer = null;
+  }
+
+  #save() {
+    this.#session.store.update({ nextId: this.#outbox.nextId, outbox: this.#outbox.all() });
+  }
+}

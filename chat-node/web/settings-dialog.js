@@ -1,0 +1,129 @@
+// The settings: notifications, who may write to the user, ignored people and muted conversations.
+
+import { nameOfMask } from './authors.js';
+import { h, reconcile, setText } from './dom.js';
+import { byId, dialogById, fieldById, onSubmit } from './elements.js';
+
+/** @import { Notifications } from './notifications.js' */
+/** @import { Done, PreferenceKeeper } from './preferences.js' */
+/** @import { State } from './types.js' */
+
+const NOTIFICATION_HINTS = {
+  on: 'While this page is open, also in the background.',
+  off: 'Off. The title of the tab still counts them.',
+  unasked: 'Your browser will ask for your permission.',
+  denied: 'Your browser blocks notifications from this page. Allow them in its settings for this site.',
+  insecure: 'Browsers show notifications only from an address with https://.',
+  unsupported: 'This browser cannot show notifications from this page. The title of the tab counts them.',
+};
+
+export class SettingsDialog {
+  #chat;
+  #notifications;
+  #dialog = dialogById('settings');
+  /** @type {Map<string, Map<string, unknown>>} The elements of each list. */
+  #drawn = new Map();
+  /** The box keeps what the user has chosen until the server has answered. */
+  #isAsking = false;
+
+  /**
+   * @param {{ state: State, preferences: PreferenceKeeper }} chat
+   * @param {Notifications} notifications
+   */
+  constructor(chat, notifications) {
+    this.#chat = chat;
+    this.#notifications = notifications;
+    const { preferences } = chat;
+    byId('open-settings').addEventListener('click', () => this.open());
+    byId('notify').addEventListener('change', () => this.#turnNotifications(fieldById('notify').checked));
+    byId('notify-offer-on').addEventListener('click', async () => {
+      await this.#turnNotifications(true);
+      if (notifications.status === 'denied') this.open();
+    });
+    byId('notify-offer-off').addEventListener('click', () => this.#turnNotifications(false));
+    byId('registered-only').addEventListener('change', () => {
+      this.#isAsking = true;
+      preferences.setRegisteredOnly(fieldById('registered-only').checked, (problem) => {
+        this.#isAsking = false;
+        this.#tell(problem);
+        if (problem !== '') this.render();
+      });
+    });
+    this.#onAdd('accept', (nick, done) => preferences.accept(nick, true, done));
+    this.#onAdd('ignore', (nick, done) => preferences.ignore(nick, done));
+  }
+
+  open() {
+    this.#tell('');
+    this.#dialog.showModal();
+    this.render();
+  }
+
+  render() {
+    const { status } = this.#notifications;
+    byId('notify-offer').hidden = status !== 'unasked';
+    if (!this.#dialog.open) return;
+    const { preferences, state } = this.#chat;
+    const { registeredOnly, accepted, silenced, muted } = state.preferences;
+    fieldById('notify').checked = status === 'on';
+    fieldById('notify').disabled = !['on', 'off', 'unasked'].includes(status);
+    setText(byId('notify-hint'), NOTIFICATION_HINTS[status]);
+    byId('guests-section').hidden = !preferences.isKeptByServer;
+    byId('accept-section').hidden = !registeredOnly && accepted.length === 0;
+    if (!this.#isAsking) fieldById('registered-only').checked = registeredOnly;
+    /** @type {Done} */
+    const done = (problem) => this.#tell(problem);
+    this.#drawList('accept', accepted, 'Remove', (nick) => preferences.accept(nick, false, done));
+    this.#drawList('ignore', silenced, 'Stop ignoring', (mask) => preferences.unignore(mask, done));
+    this.#drawList('mute', muted, 'Unmute', (name) => preferences.mute(name, false, done));
+  }
+
+  /** @param {boolean} isOn */
+  async #turnNotifications(isOn) {
+    await this.#notifications.turn(isOn);
+    this.render();
+  }
+
+  /**
+   * @param {string} list
+   * @param {(nick: string, done: Done) => void} add
+   */
+  #onAdd(list, add) {
+    const field = fieldById(`${list}-nick`);
+    onSubmit(`${list}-form`, () => {
+      const nick = field.value.trim();
+      if (!/^[^\s,:-][^\s,]*$/.test(nick)) return this.#tell('Type one nick.');
+      add(nick, (problem) => {
+        if (problem === '') field.value = '';
+        this.#tell(problem);
+      });
+    });
+  }
+
+  /**
+   * @param {string} list
+   * @param {string[]} entries
+   * @param {string} verb
+   * @param {(entry: string) => void} remove
+   */
+  #drawList(list, entries, verb, remove) {
+    const element = byId(`${list}-list`);
+    const hadFocus = element.contains(document.activeElement);
+    const known = this.#drawn.get(list) ?? new Map();
+    this.#drawn.set(list, known);
+    /** @param {{ key: string }} entry */
+    const build = ({ key }) => {
+      const label = `${verb} ${nameOfMask(key)}`;
+      const button = h('button', { type: 'button', class: 'small', 'aria-label': label, onclick: () => remove(key) }, verb);
+      return h('li', {}, h('bdi', {}, nameOfMask(key)), button);
+    };
+    reconcile(element, known, entries.map((key) => ({ key, stamp: '' })), build);
+    if (hadFocus && !element.contains(document.activeElement)) this.#dialog.querySelector('button')?.focus();
+  }
+
+  /** @param {string} problem */
+  #tell(problem) {
+    setText(byId('settings-error'), problem);
+    byId('settings-error').hidden = problem === '';
+  }
+}

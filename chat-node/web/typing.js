@@ -1,0 +1,99 @@
+// “Is typing” (IRCv3 +typing): who does, and what the page sends while the user does.
+
+import { withBuffer } from './conversations.js';
+import { fold } from './irc.js';
+import { isService } from './services.js';
+
+/** @import { Buffer, Session, State } from './types.js' */
+
+const SEND_EVERY_MS = 3_000;
+const EXPIRES_AFTER_MS = 6_000;
+/** Each notification is a write to the room's log, and a line for every member. */
+const MAX_MEMBERS = 200;
+const MAX_NAMES = 3;
+
+/**
+ * Notes that somebody is typing at the time `since`, or with null that they have stopped.
+ * @param {State} state
+ * @param {string} key
+ * @param {string} nick
+ * @param {number | null} since
+ * @returns {State}
+ */
+export function withTyping(state, key, nick, since) {
+  return withBuffer(state, key, (/** @type {Buffer} */ buffer) => {
+    const others = buffer.typing.filter((each) => each.nick !== nick && each.until > (since ?? 0));
+    if (since !== null) return { ...buffer, typing: [...others, { nick, until: since + EXPIRES_AFTER_MS }] };
+    return others.length === buffer.typing.length ? buffer : { ...buffer, typing: others };
+  });
+}
+
+/**
+ * Who is typing, and the time at which that sentence ends.
+ * @param {Buffer} buffer
+ * @param {number} now
+ */
+export function typingText({ kind, typing, members }, now) {
+  const present = typing.filter(({ nick, until }) => until > now && (kind === 'direct' || members.has(fold(nick))));
+  const nicks = present.map(({ nick }) => nick).sort();
+  const until = Math.min(...present.map((each) => each.until));
+  if (nicks.length <= 1) return { text: nicks.length === 0 ? '' : `${nicks[0]} is typing…`, until };
+  const who = nicks.length > MAX_NAMES ? 'Several people' : `${nicks.slice(0, -1).join(', ')} and ${nicks.at(-1)}`;
+  return { text: `${who} are typing…`, until };
+}
+
+/**
+ * Whether this is the label of a typing notification. Whatever the server answers to one is of no interest.
+ * @param {string} label
+ */
+export function isTypingLabel(label) {
+  return /^t\d+$/.test(label);
+}
+
+export class TypingSender {
+  #session;
+  /** The conversation in which others see the user typing. */
+  #target = '';
+  #sentAt = -Infinity;
+  #serial = 0;
+  /** @type {unknown} */
+  #timer = null;
+
+  /** @param {Session} session */
+  constructor(session) {
+    this.#session = session;
+  }
+
+  /** @param {string} text What the message field has after the user has changed it. */
+  noteInput(text) {
+    const { state, now, setTimeout, clearTimeout } = this.#session;
+    const { buffers, active, caps } = state();
+    const buffer = buffers.get(active);
+    clearTimeout(this.#timer);
+    if (!buffer?.joined || buffer.kind === 'server' || isService(buffer.name)) return;
+    if (!caps.has('draft/event-playback') || buffer.members.size > MAX_MEMBERS) return;
+    const wait = this.#sentAt + SEND_EVERY_MS - now();
+    if (/^\s*[^\s/]/.test(text)) {
+      if (wait <= 0) this.#send(buffer.name, 'active');
+    } else if (this.#target === buffer.name) {
+      this.#timer = setTimeout(() => this.#send(buffer.name, 'done'), Math.max(wait, 0));
+    }
+  }
+
+  /** The message itself ends the typing. */
+  noteSent() {
+    this.#session.clearTimeout(this.#timer);
+    this.#target = '';
+  }
+
+  /**
+   * @param {string} target
+   * @param {'active' | 'done'} value
+   */
+  #send(target, value) {
+    this.#serial += 1;
+    this.#session.send({ tags: { label: `t${this.#serial}`, '+typing': value }, command: 'TAGMSG', params: [target] });
+    this.#target = value === 'active' ? target : '';
+    this.#sentAt = this.#session.now();
+  }
+}

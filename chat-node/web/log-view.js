@@ -226,6 +226,7 @@ export class LogView {
 /** Makes `row` look like `changed`. Parts that are the same stay, so that screen readers announce only the others. */
 function copyRow(changed, row) {
   row.className = changed.className;
+  delete row.dataset.msgid;
   Object.assign(row.dataset, changed.dataset);
   if (changed.title) row.title = changed.title;
   copyChildren(changed, row);

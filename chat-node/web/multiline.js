@@ -9,8 +9,9 @@ const CONCAT = 'draft/multiline-concat';
 /** For a server without multiline messages. */
 const MAX_SEPARATE_MESSAGES = 100;
 const ACTION_OVERHEAD_BYTES = 9;
-/** A large message takes as much of the rate limit as one command for each so many bytes. */
-const BYTES_PER_COMMAND = 512;
+/** How the server counts a large message against the rate limit. It closes a connection whose input piles up. */
+const BYTES_PER_COMMAND = 2_048;
+const LINE_BYTES = 64;
 
 /**
  * @param {string | undefined} value The value of the capability.
@@ -62,7 +63,7 @@ export function asMultiline(message, reference, capacity) {
     command: 'BATCH',
     params: [`+${reference}`, MULTILINE, target],
     batch: [...lines, { command: 'BATCH', params: [`-${reference}`] }],
-    cost: Math.ceil(byteLength(text) / BYTES_PER_COMMAND),
+    cost: 1 + Math.ceil((byteLength(text) + parts.length * LINE_BYTES) / BYTES_PER_COMMAND),
   };
 }
 
@@ -108,10 +109,11 @@ function tooLong(size, limit) {
  */
 function splitExactly(text, capacity) {
   return text.split('\n').flatMap((line) => {
+    if (byteLength(line) <= capacity) return [{ text: line, continues: false }];
     const pieces = [];
     let [piece, bytes] = ['', 0];
     for (const character of line) {
-      const size = byteLength(character);
+      const size = character < '\x80' ? 1 : byteLength(character);
       while (bytes + size > capacity) {
         const cut = piece.lastIndexOf(' ') + 1 || piece.length;
         pieces.push(piece.slice(0, cut));

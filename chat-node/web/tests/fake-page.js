@@ -7,6 +7,9 @@ import { FakeServer } from './fake-server.js';
 
 const CAPS =
   'message-tags batch echo-message labeled-response draft/chathistory draft/read-marker chatroom.dev/channels chatroom.dev/id chatroom.dev/resume chatroom.dev/sign-in';
+/** What a server of an earlier release lacks. */
+export const NEWER_CAPS =
+  'account-tag draft/multiline=max-bytes=16384,max-lines=200 draft/message-redaction draft/event-playback soju.im/search chatroom.dev/preferences';
 
 export function fakeStorage() {
   const stored = new Map();
@@ -21,6 +24,8 @@ export class FakePage {
   server = new FakeServer();
   /** The arguments of each `showLogin`. */
   logins = [];
+  /** Capabilities that the server offers besides `CAPS`. */
+  moreCaps = '';
 
   /** A new tab of the browser that has the storage `device`. */
   constructor(device = fakeStorage()) {
@@ -40,7 +45,10 @@ export class FakePage {
   welcome(...lists) {
     const { socket } = this.server;
     socket.accept();
-    socket.deliver(`:s CAP * LS :${CAPS}`, `:s CAP * ACK :${CAPS}`);
+    socket.deliver(`:s CAP * LS * :${CAPS}`, `:s CAP * LS :${this.moreCaps}`);
+    for (const line of socket.written.filter((each) => each.startsWith('CAP REQ'))) {
+      socket.deliver(`:s CAP * ACK :${parseLine(line).params[1]}`);
+    }
     if (this.store.resumable) socket.deliver(':s FAIL RESUME INVALID_TOKEN :gone');
     socket.deliver(':s 900 ann ann!a@h ann :Signed in');
     if (socket.written.includes('AUTHENTICATE CHATROOM-TOKEN')) socket.deliver(':s 903 ann :Done');

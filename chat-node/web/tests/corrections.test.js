@@ -1,0 +1,112 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { FakeChannel, corrected, line, reacted, redacted, said, timeOf } from './fake-channel.js';
+
+const reactionsOf = (item) => item.reactions?.map(({ text, nicks }) => `${text} ${nicks}`) ?? [];
+
+test('a correction keeps the place, the replies and the reactions, also in history', () => {
+  const rest = [said(2, 'eve', 'what?', '+draft/reply=0.0-1'), reacted(3, 'eve', 1)];
+  const [second, third] = [corrected(4, 'bob', 'typpo', 1), corrected(7, 'bob', 'typo', 1, 4)];
+  const events = [redacted(5, 'bob', 1), reacted(6, 'ann', 4)];
+  const live = new FakeChannel();
+  live.deliver(said(1, 'bob', 'tpyo'), ...rest, second, ...events, third, redacted(8, 'bob', 4));
+  const reloaded = new FakeChannel({ history: [...rest, ...events, third, redacted(8, 'bob', 4)] });
+  for (const page of [live, reloaded]) {
+    assert.deepEqual(page.shownTexts, ['typo (edited)', 'what?']);
+    assert.deepEqual([reactionsOf(page.shown[0]), page.shown[1].quote.text], [['👍 eve,ann'], 'typo']);
+    assert.doesNotMatch(page.memory, /tpyo|typpo/);
+  }
+});
+
+test('nobody alters or hides the message of another', () => {
+  const pairs = [['bob', 'eve'], ['bob', 'bob!u@h'], ['gus!u@h', 'eve!u@h'], ['gus!u@h', 'gus!u@elsewhere']];
+  for (const [author, other] of pairs) {
+    const page = new FakeChannel();
+    page.deliver(said(1, author, 'mine'), corrected(2, other, 'forged', 1));
+    assert.deepEqual(page.shownTexts, ['mine', 'forged'], `${other} against ${author}`);
+    page.deliver(redacted(3, other, 1));
+    assert.deepEqual(page.shownTexts, ['forged'], 'not even a moderator who deletes it');
+  }
+  const history = [said(2, 'bob', 'reply', '+reply=0.0-1'), redacted(3, 'bob', 1), corrected(4, 'eve', 'forged', 1)];
+  const page = new FakeChannel({ history });
+  assert.deepEqual([page.shownTexts, page.shown[0].quote.status], [['reply', 'forged'], 'deleted']);
+});
+
+test('the time that a correction claims places it among other streams, but not before its own', () => {
+  const order = (written) => {
+    const correction = said(9, 'bob', 'new', `+chatroom.dev/replaces=0.0-5;+chatroom.dev/written=${timeOf(written)}`);
+    const history = [said(2, 'bob', 'a'), said('1.0-4', 'ann', 'b'), said('1.0-6', 'ann', 'c'), correction, redacted(10, 'bob', 5)];
+    return new FakeChannel({ history }).shown.map(({ text }) => text).join();
+  };
+  assert.deepEqual([order(5), order(1)], ['a,b,new,c', 'a,new,b,c']);
+});
+
+test('the earlier version is deleted only after the echo, and again if the answer is lost', () => {
+  const page = new FakeChannel();
+  page.deliver(said(1, 'ann', 'tpyo', '+reply=0.0-0'), said(2, 'bob', 'later'));
+  page.chat.messages.correct(page.chat.messages.lastOwn(), 'typo');
+  assert.deepEqual(page.shownTexts, ['typo (edited)', 'later']);
+  const sent = page.written().filter(({ command }) => command !== 'MARKREAD');
+  assert.deepEqual(sent.map(({ command, tags }) => [command, tags['+chatroom.dev/replaces'], tags['+reply']]), [['PRIVMSG', '0.0-1', '0.0-0']]);
+  page.deliver(said(3, 'ann', 'typo', 'label=m1;+chatroom.dev/replaces=0.0-1'));
+  assert.deepEqual(page.sent('REDACT')[0].params, ['#c', '0.0-1']);
+  page.reconnect();
+  page.welcome();
+  const [again] = page.sent('REDACT');
+  const { errors } = page;
+  page.deliver(`@label=${again.tags.label} :s FAIL REDACT UNKNOWN_MSGID #c 0.0-1 :gone`);
+  assert.deepEqual(page.errors, errors);
+  assert.deepEqual(page.sent('REDACT'), []);
+});
+
+test('a refused correction leaves the message as it was', () => {
+  const page = new FakeChannel();
+  page.deliver(said(1, 'ann', 'first'));
+  page.chat.messages.correct(page.shown[0], 'second');
+  page.deliver('@label=m1 :s 477 ann #c :no');
+  assert.match(page.shown[0].reason, /Only people with an account may write in #c/);
+  page.chat.discard(1);
+  assert.deepEqual([page.shownTexts, page.sent('REDACT')], [['first'], []]);
+});
+
+test('after many corrections, the first version and the last 19 are named', () => {
+  const page = new FakeChannel();
+  const versions = Array.from({ length: 25 }, (_, n) => `0.0-${n}`);
+  page.chat.messages.correct({ kind: 'message', text: 'a', msgid: '0.0-25', versions, time: 1 }, 'b');
+  const named = page.sent('PRIVMSG')[0].tags['+chatroom.dev/replaces'].split(',');
+  assert.deepEqual(named, ['0.0-0', ...versions.slice(7), '0.0-25']);
+});
+
+test('deleted text does not come back with a page of history that was under way', () => {
+  const page = new FakeChannel({ history: null });
+  page.deliver(redacted(2, 'bob', 1));
+  page.serveHistory([said(1, 'bob', 'secret')]);
+  assert.doesNotMatch(page.memory, /secret/);
+});
+
+test('authors, moderators and server operators are offered to delete; an older server offers nothing', () => {
+  const mayDelete = (...lines) => {
+    const page = new FakeChannel();
+    page.deliver(':s 005 ann PREFIX=(ohv)@%+ :ok', said(1, 'ann', 'own'), said(2, 'eve', 'other'), ...lines);
+    return page.shown.map((item) => page.chat.messages.allowed(item).delete);
+  };
+  assert.deepEqual(mayDelete(':s MODE #c +v ann'), [true, false]);
+  assert.deepEqual(mayDelete(':s MODE #c +h ann'), [true, true]);
+  assert.deepEqual(mayDelete(':ann MODE ann +o'), [true, true]);
+  const old = new FakeChannel({ caps: '', history: [said(1, 'ann', 'own')] });
+  assert.deepEqual(old.chat.messages.allowed(old.shown[0]), { answer: false, correct: false, delete: false });
+});
+
+test('each person has a reaction once, and takes back only their own', () => {
+  const page = new FakeChannel();
+  page.deliver(said(1, 'bob', 'hi'), reacted(2, 'bob', 1), reacted(3, 'bob', 1), reacted(4, 'gus!u@h', 1), reacted(5, 'eve', 1, 'unreact=👍'));
+  assert.deepEqual(reactionsOf(page.shown[0]), ['👍 bob,gus']);
+  page.deliver(line(6, 'bob', 'TAGMSG #c', '+draft/reply=0.0-1;+draft/unreact=👍'), redacted(7, 'gus!u@h', 4));
+  assert.deepEqual(reactionsOf(page.shown[0]), []);
+  page.chat.messages.toggleReaction(page.shown[0], '🎉');
+  assert.deepEqual(reactionsOf(page.shown[0]), ['🎉 ann']);
+  page.deliver('@label=m1 :s 404 ann #c :no');
+  assert.deepEqual(reactionsOf(page.shown[0]), []);
+  assert.match(page.texts('#c').at(-1), /Your reaction was not sent/);
+});

@@ -1,0 +1,89 @@
+// The page of `ann` in the channel `#c`, and the lines that its tests deliver.
+
+import { visibleItems } from '../excerpt.js';
+import { parseLine } from '../irc.js';
+import { isMessage } from '../shown-items.js';
+import { FakePage, NEWER_CAPS } from './fake-page.js';
+
+/** The time of the line with this number. */
+export const timeOf = (number) => new Date(Date.parse('2024-05-01T09:00:00Z') + number * 1_000).toISOString();
+
+/** A stored line. A `who` without `!` is an account; a `number` may name its stream, as `1.0-7`. */
+export function line(number, who, rest, tags = '') {
+  const msgid = typeof number === 'number' ? `0.0-${number}` : number;
+  const [source, account] = who.includes('!') ? [who, ''] : [`${who}!u@h`, `;account=${who}`];
+  return `@msgid=${msgid};time=${timeOf(Number(msgid.split('-')[1]))}${account}${tags && `;${tags}`} :${source} ${rest}`;
+}
+
+export const said = (number, who, text, tags) => line(number, who, `PRIVMSG #c :${text}`, tags);
+export const redacted = (number, who, which) => line(number, who, `REDACT #c 0.0-${which}`);
+export const corrected = (number, who, text, ...earlier) =>
+  said(number, who, text, `+chatroom.dev/replaces=${earlier.map((each) => `0.0-${each}`).join(',')}`);
+export const reacted = (number, who, which, tag = 'react=👍') => line(number, who, 'TAGMSG #c', `+reply=0.0-${which};+draft/${tag}`);
+
+export class FakeChannel extends FakePage {
+  /** Joins at the time 0, with an empty history unless `history` is null. */
+  constructor({ caps = NEWER_CAPS, history = [], device } = {}) {
+    super(device);
+    this.moreCaps = caps;
+    this.signIn({ channels: ['#c'] });
+    this.deliver(':s 005 ann CHATHISTORY=500 :are supported');
+    this.deliver(`@time=${timeOf(0)} :ann!u@h JOIN #c`, ':s 353 ann = #c :@bob ann eve', ':s 366 ann #c :End');
+    if (history) this.serveHistory(history);
+  }
+
+  /** Answers a labelled request with a batch. */
+  answer({ tags }, opening, lines, moreTags = '') {
+    const inner = lines.map((each) => each.replace('@', '@batch=b;'));
+    this.deliver(`@label=${tags.label}${moreTags} :s BATCH +b ${opening}`, ...inner, ':s BATCH -b');
+  }
+
+  /** Answers the page's requests for the history of these lines until it has no more. Returns their number. */
+  serveHistory(lines) {
+    let count = 0;
+    for (let requests = this.sent('CHATHISTORY'); requests.length > 0; requests = this.sent('CHATHISTORY')) {
+      for (const request of requests.filter(({ params }) => params[0] !== 'TARGETS')) {
+        const [verb, target, reference, limit] = request.params;
+        const at = reference === '*' ? lines.length : lines.findIndex((each) => each.startsWith(`@${reference};`));
+        const from = { AFTER: at + 1, AROUND: at - limit / 2 }[verb] ?? at - limit;
+        const page = at < 0 ? [] : lines.slice(Math.max(from, 0), from + Number(limit));
+        this.answer(request, `chathistory ${target}`, page);
+        count += 1;
+      }
+    }
+    return count;
+  }
+
+  /** All lines that the page has written since the last call, parsed. */
+  written() {
+    this.server.advance(10_000);
+    return this.server.socket.takeWritten().map(parseLine);
+  }
+
+  /** The messages in the log. */
+  get shown() {
+    return visibleItems(this.chat.state).filter(isMessage);
+  }
+
+  get shownTexts() {
+    return this.shown.map(({ text, versions }) => (versions ? `${text} (edited)` : text));
+  }
+
+  get errors() {
+    return this.buffer('#c').items.flatMap(({ kind, text }) => (kind === 'error' ? text : []));
+  }
+
+  counts(key = '#c') {
+    return [this.buffer(key).unread, this.buffer(key).mentions];
+  }
+
+  /** Everything that the page holds, as text. */
+  get memory() {
+    return JSON.stringify([this.chat.state, this.store.record], (_, value) => (value instanceof Map ? [...value] : value));
+  }
+
+  prefer(...preferences) {
+    const lines = preferences.map((each) => `@batch=p :s PREFERENCE ${each}`);
+    this.deliver(':s BATCH +p chatroom.dev/preferences', ...lines, ':s BATCH -p');
+  }
+}

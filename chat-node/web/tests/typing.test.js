@@ -1,0 +1,40 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { typingText } from '../typing.js';
+import { FakeChannel, line, said } from './fake-channel.js';
+import { resume } from './fake-server.js';
+
+const typing = (number, who, value = 'active') => line(number, who, 'TAGMSG #c', `+typing=${value}`);
+const sent = (page) => page.sent('TAGMSG').map(({ tags }) => tags['+typing']);
+
+test('typing is told at most every three seconds, and a refusal shows nothing', () => {
+  const page = new FakeChannel();
+  for (const text of ['a', 'ab', 'abc', '']) page.chat.typing.noteInput(text);
+  assert.equal(page.server.socket.written.length, 1);
+  assert.deepEqual(sent(page), ['active', 'done']);
+  page.deliver('@label=t1 :s 404 ann #c :no', '@label=t2 :s FAIL TAGMSG READ_ONLY :no');
+  assert.deepEqual(page.errors, []);
+});
+
+test('it is not told for commands, in large channels, or to an older server', () => {
+  const [command, large, old] = [new FakeChannel(), new FakeChannel(), new FakeChannel({ caps: '' })];
+  large.deliver(...Array.from({ length: 198 }, (_, n) => `:n${n}!u@h JOIN #c`));
+  command.chat.typing.noteInput('/join');
+  for (const page of [large, old]) page.chat.typing.noteInput('hello');
+  assert.deepEqual([command, large, old].flatMap(sent), []);
+});
+
+test('who is typing is shown until their message, for six seconds, and not from a replay', () => {
+  const page = new FakeChannel();
+  const text = (later = 0) => typingText(page.buffer('#c'), page.server.time + later).text;
+  page.deliver(typing(1, 'eve'), typing(2, 'bob'), typing(3, 'ann'));
+  assert.deepEqual([text(5_999), text(6_000)], ['bob and eve are typing…', '']);
+  page.deliver(said(4, 'bob', 'hi'));
+  assert.equal(text(), 'eve is typing…');
+  page.deliver(typing(5, 'eve', 'done'));
+  assert.equal(text(), '');
+  page.reconnect();
+  resume(page.server.socket, 'ann', 'T2', [typing(6, 'bob')]);
+  assert.deepEqual([text(), page.store.resumePositions], ['', ['0.0-6']]);
+});

@@ -1,0 +1,110 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { Calls } from '../calls.js';
+import { unreadLabel } from '../unread.js';
+import { FakeChannel, corrected, line, reacted, redacted, said, timeOf } from './fake-channel.js';
+import { FakePage } from './fake-page.js';
+
+const many = (from, count, make = (number) => said(number, 'bob', 'text')) => Array.from({ length: count }, (_, n) => make(from + n));
+
+/** A page that has read up to line 1, and has not opened the channel. */
+function nextMorning(history) {
+  const page = new FakeChannel({ history: null });
+  page.chat.select('*');
+  page.deliver(`:s MARKREAD #c timestamp=${timeOf(1)}`);
+  page.requests = page.serveHistory(history);
+  return page;
+}
+
+/** The texts of the open notifications after each call. */
+function watchCalls(page) {
+  const open = new Set();
+  const calls = new Calls((key, buffer, { text }) => (open.add(text), () => open.delete(text)));
+  return (...lines) => {
+    page.deliver(...lines);
+    calls.update(page.chat.state);
+    return [...open];
+  };
+}
+
+test('history is paged back to the read marker, also through pages without a message, and no further', () => {
+  const reactions = many(303, 300, (number) => reacted(number, 'bob', 2));
+  const page = nextMorning([...many(1, 1), said(2, 'bob', 'ann: first'), ...many(3, 300), ...reactions]);
+  assert.deepEqual([page.counts(), page.requests], [[301, 1], 4]);
+  page.chat.select('#c');
+  assert.equal(page.buffer('#c').marker, Date.parse(timeOf(1)));
+});
+
+test('paging ends at a bound, and the count says that there is more', () => {
+  const flooded = nextMorning(many(2, 5_000));
+  assert.deepEqual([unreadLabel(flooded.buffer('#c')), flooded.requests], ['999+', 6]);
+  const applauded = nextMorning([...many(2, 3_000, (number) => reacted(number, 'bob', 1)), ...many(4_000, 3)]);
+  assert.equal(unreadLabel(applauded.buffer('#c')), '3+');
+});
+
+test('a page that slept finds what it missed, although a new message comes before the history', () => {
+  const page = new FakeChannel({ history: many(1, 1) });
+  page.chat.setVisible(false);
+  page.reconnect();
+  page.welcome();
+  page.deliver(':ann!u@h JOIN #c', ...many(200, 1));
+  page.serveHistory(many(1, 200));
+  assert.deepEqual(page.counts(), [199, 0]);
+});
+
+test('a correction is as read as its first version; reactions, typing and deletions are not unread', () => {
+  const page = nextMorning([...many(1, 1), corrected(3, 'bob', 'ann: corrected at night', 2), redacted(4, 'bob', 2)]);
+  assert.deepEqual(page.counts(), [1, 1]);
+  page.deliver(corrected(5, 'bob', 'ann: read before', 1), redacted(6, 'bob', 1), reacted(7, 'eve', 5), line(8, 'eve', 'TAGMSG #c', '+typing=active'));
+  assert.deepEqual(page.counts(), [1, 1]);
+  page.deliver(redacted(9, 'bob', 3));
+  assert.deepEqual(page.counts(), [0, 0]);
+});
+
+test('an empty channel gets a read marker once, and this browser remembers it too', () => {
+  const page = new FakeChannel();
+  page.deliver(':s MARKREAD #c *');
+  assert.deepEqual(page.sent('MARKREAD')[0].params, ['#c', 'timestamp=2024-05-01T08:59:59.999Z']);
+  page.deliver(':s MARKREAD #c *');
+  assert.deepEqual(page.sent('MARKREAD'), []);
+  page.store.saveIfChanged();
+  const tomorrow = new FakePage(page.device);
+  tomorrow.chat.setVisible(false);
+  tomorrow.chat.resumeSession();
+  tomorrow.welcome();
+  tomorrow.deliver(':ann!u@h JOIN #c', ':s BATCH +h chathistory #c', said(1, 'bob', 'ann?', 'batch=h'), ':s BATCH -h');
+  assert.equal(tomorrow.buffer('#c').mentions, 1);
+});
+
+test('a direct conversation whose only message was deleted is not left open', () => {
+  const page = new FakeChannel({ history: null });
+  const { label } = page.sent('CHATHISTORY').find(({ params }) => params[0] === 'TARGETS').tags;
+  page.deliver(`@label=${label} :s CHATHISTORY TARGETS eve ${timeOf(2)}`, ':s MARKREAD eve *');
+  assert.ok(page.buffer('eve'));
+  page.serveHistory([line(2, 'eve', 'REDACT ann 0.0-1')]);
+  assert.equal(page.buffer('eve'), undefined);
+});
+
+test('an invitation counts and names one channel, whoever has set its tag', () => {
+  const page = new FakeChannel();
+  const invitation = (number, who, channel) => line(number, who, 'NOTICE ann :I have invited you', `+chatroom.dev/invite=${channel}`);
+  page.deliver(invitation(1, 'bob', '#d'), invitation(2, 'eve', '#d,0'));
+  assert.deepEqual([page.counts('bob'), page.buffer('bob').items[0].channel], [[1, 1], '#d']);
+  assert.equal(page.buffer('eve'), undefined);
+});
+
+test('a call is for a new message to the user, and ends when that is corrected or read elsewhere', () => {
+  const page = nextMorning([said(2, 'bob', 'ann: history')]);
+  const after = watchCalls(page);
+  page.prefer('SILENCE ~a:eve', 'MUTE dan');
+  assert.deepEqual(after(said(3, 'bob', 'for all'), said(4, 'ann', 'ann: own'), said(5, 'eve', 'ann: ignored'), line(6, 'dan', 'PRIVMSG ann :muted')), []);
+  assert.deepEqual(after(said(7, 'bob', 'ann: one')), ['ann: one']);
+  assert.deepEqual(after(said(8, 'bob', 'ann: two')), ['ann: two']);
+  assert.deepEqual(after(corrected(9, 'bob', 'ann: 2', 8)), []);
+  assert.deepEqual(after(said(10, 'bob', 'ann: three')), ['ann: three']);
+  assert.deepEqual(after(`:s MARKREAD #c timestamp=${timeOf(11)}`), []);
+  assert.deepEqual(after(said(11, 'bob', 'ann: read before it came')), []);
+  page.prefer();
+  assert.deepEqual(after(), [], 'what was muted or ignored does not call later');
+});

@@ -5,8 +5,11 @@ import fs from 'node:fs';
 
 import { bounded, until } from './wait.mjs';
 
-const KEYS = { ArrowUp: 38, Enter: 13, Escape: 27, Tab: 9 };
+const KEYS = { ArrowUp: 38, ArrowDown: 40, ArrowRight: 39, Enter: 13, Escape: 27, Tab: 9 };
 const CONTROL = 2;
+const SHIFT = 8;
+/** Without a window system, the browser does not know these keys by itself. */
+const EDITING_COMMANDS = { a: 'selectAll', c: 'copy', v: 'paste' };
 const FAILED_WEBSOCKET = /^WebSocket connection to '[^']*' failed/;
 
 export class Page {
@@ -107,6 +110,24 @@ export class Page {
     await mouse('mouseReleased');
   }
 
+  /** Like `click`, with a finger. */
+  async tap(selector) {
+    const point = await this.until(`“${selector}” can be tapped`, placeToClick, selector);
+    await this.#call('Input.dispatchTouchEvent', { type: 'touchStart', touchPoints: [point] });
+    await this.#call('Input.dispatchTouchEvent', { type: 'touchEnd', touchPoints: [] });
+  }
+
+  /** Moves the mouse over an element. */
+  async hover(selector) {
+    const point = await this.until(`“${selector}” is under the mouse`, placeToClick, selector);
+    await this.#call('Input.dispatchMouseEvent', { type: 'mouseMoved', ...point });
+  }
+
+  /** Inserts text where the focus is. */
+  type(text) {
+    return this.#call('Input.insertText', { text });
+  }
+
   /** Turns the mouse wheel over an element; up is negative. */
   async wheel(selector, deltaY) {
     const { x, y } = await this.until(`“${selector}” is under the mouse`, placeToClick, selector);
@@ -126,16 +147,17 @@ export class Page {
   }
 
   /** Presses a key: `Enter`, `Escape`, `ArrowUp`, or a letter together with Ctrl. */
-  async press(key) {
+  async press(key, { shift = false } = {}) {
     const named = KEYS[key];
     const event = {
       key,
       code: named ? key : `Key${key.toUpperCase()}`,
       windowsVirtualKeyCode: named ?? key.toUpperCase().charCodeAt(0),
-      modifiers: named ? 0 : CONTROL,
+      modifiers: (named ? 0 : CONTROL) + (shift ? SHIFT : 0),
       text: key === 'Enter' ? '\r' : undefined,
     };
-    await this.#call('Input.dispatchKeyEvent', { type: event.text ? 'keyDown' : 'rawKeyDown', ...event });
+    const commands = key in EDITING_COMMANDS ? [EDITING_COMMANDS[key]] : [];
+    await this.#call('Input.dispatchKeyEvent', { type: event.text ? 'keyDown' : 'rawKeyDown', ...event, commands });
     await this.#call('Input.dispatchKeyEvent', { type: 'keyUp', ...event, text: undefined });
   }
 

@@ -4,15 +4,19 @@
 import * as accessibility from './accessibility.mjs';
 import * as accountChannels from './account-channels.mjs';
 import * as accounts from './accounts.mjs';
+import * as calls from './calls.mjs';
 import * as drafts from './drafts.mjs';
 import * as erasure from './erasure.mjs';
 import * as history from './history.mjs';
 import * as identityProvider from './identity-provider.mjs';
+import * as longMessages from './long-messages.mjs';
 import * as lostEcho from './lost-echo.mjs';
 import * as manyChannels from './many-channels.mjs';
 import * as moderation from './moderation.mjs';
 import * as newPassword from './new-password.mjs';
+import * as overnight from './overnight.mjs';
 import { services, withoutTls } from './passwords.mjs';
+import * as peace from './peace.mjs';
 import * as phone from './phone.mjs';
 import * as policy from './policy.mjs';
 import * as proxy from './proxy.mjs';
@@ -20,8 +24,11 @@ import * as receipts from './receipts.mjs';
 import * as refusals from './refusals.mjs';
 import * as reload from './reload.mjs';
 import { killed, stopped } from './restart.mjs';
+import * as search from './search.mjs';
 import * as talk from './talk.mjs';
 import * as tomorrow from './tomorrow.mjs';
+import * as workingDay from './working-day.mjs';
+import * as writing from './writing.mjs';
 
 export const scenarios = [
   talk,
@@ -46,6 +53,15 @@ export const scenarios = [
   proxy,
   identityProvider,
   moderation,
+  workingDay.desktop,
+  workingDay.phone,
+  workingDay.keyboard,
+  calls,
+  overnight,
+  longMessages,
+  search,
+  peace,
+  writing,
   phone,
   accessibility,
   policy,

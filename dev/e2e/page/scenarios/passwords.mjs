@@ -13,14 +13,14 @@ export const services = {
   title: 'a command to NickServ runs once, and the page keeps no password',
   async play(world) {
     const anna = await world.joined('anna', CHANNEL);
-    await anna.say('hello');
+    await anna.say('/names');
     await anna.say(' /register first secret');
     await anna.isTold('Your nick anna is registered');
     await anna.say('/msg NickServ PASSWD second-secret');
     await anna.isTold('Your password is changed.');
     await anna.page.click('#say');
     await anna.page.press('ArrowUp');
-    assert.equal(await anna.page.ask(() => document.getElementById('say').value), 'hello');
+    assert.equal(await anna.page.ask(() => document.getElementById('say').value), '/names');
     await anna.say('HELP');
     await anna.isTold('REGISTER <password>');
     await anna.isTold('as a server operator');

@@ -1,0 +1,101 @@
+// What scenarios do with single messages and with the page around them, with a mouse or a finger.
+
+import assert from 'node:assert/strict';
+import { isDeepStrictEqual } from 'node:util';
+
+import { until } from './wait.mjs';
+
+/** Waits until a function returns this value in the page. */
+export function becomes({ page, nick }, what, expected, read, ...args) {
+  const scene = async () => `found: ${JSON.stringify(await page.ask(read, ...args))}`;
+  const probe = async () => isDeepStrictEqual(await page.ask(read, ...args), expected);
+  return until(`${what} of ${nick} is ${JSON.stringify(expected)}`, probe, { scene });
+}
+
+/** Waits until the elements that match have exactly these texts. */
+export function reads(person, selector, ...texts) {
+  const read = (all) => [...document.querySelectorAll(all)].map((element) => element.textContent);
+  return becomes(person, selector, texts, read, selector);
+}
+
+export function hasMessages(person, ...texts) {
+  return reads(person, '.row.message .text', ...texts);
+}
+
+export function hasBadge(person, key, ...count) {
+  return reads(person, `.tab-name[data-key="${key}"] .badge`, ...count);
+}
+
+export function hasDraft(person, text) {
+  return becomes(person, 'the message field', text, () => document.getElementById('say').value);
+}
+
+export function hasFocus({ page }, selector) {
+  return page.until(`${selector} has the focus`, (wanted) => document.activeElement.matches(wanted), selector);
+}
+
+/** Waits until the middle of an element is on the screen, and not covered. */
+export function isInView({ page }, selector) {
+  const isHit = (wanted) => {
+    const element = document.querySelector(wanted);
+    const { left, top, width, height } = element?.getBoundingClientRect() ?? {};
+    return element?.contains(document.elementFromPoint(left + width / 2, top + height / 2));
+  };
+  return page.until(`${selector} is in view`, isHit, selector);
+}
+
+/** Neither the document, nor its fields, nor the storage have this text. */
+export async function hasNoTrace({ page, nick }, pattern) {
+  const everything = () =>
+    document.documentElement.outerHTML +
+    JSON.stringify([localStorage, sessionStorage, [...document.querySelectorAll('input, textarea')].map(({ value }) => value)]);
+  assert.doesNotMatch(await page.ask(everything), pattern, `the page of ${nick} has no trace of it`);
+}
+
+/** The selector of the stored message whose text begins like this. */
+export async function rowOf({ page }, beginning) {
+  const find = (text) =>
+    [...document.querySelectorAll('.row.message[data-msgid]')].find((row) =>
+      row.querySelector('.text').textContent.startsWith(text),
+    )?.dataset.msgid;
+  return `.row[data-msgid="${await page.until(`“${beginning}” is stored`, find, beginning)}"]`;
+}
+
+/** A click, or a tap on a phone. */
+export async function push({ page }, selector) {
+  return (await page.ask(() => navigator.maxTouchPoints > 0)) ? page.tap(selector) : page.click(selector);
+}
+
+/** Chooses a message, and pushes one of the buttons that then appear: `react`, `reply` or `more`. */
+export async function useTool(person, beginning, tool) {
+  const row = await rowOf(person, beginning);
+  await push(person, `${row} .text`);
+  await person.page.until('the message is chosen', (chosen) => document.querySelector(chosen), `${row}[data-chosen]`);
+  await push(person, `#tool-${tool}`);
+}
+
+export async function useMenu(person, beginning, action) {
+  await useTool(person, beginning, 'more');
+  await push(person, `#message-menu [data-action="${action}"]`);
+}
+
+/** Has an IRC client write many messages, and waits until they are stored. */
+export async function flood(client, target, texts) {
+  for (let at = 0; at < texts.length; at += 100) {
+    for (const text of texts.slice(at, at + 100)) client.send(`PRIVMSG ${target} :${text}`);
+    await settle(client);
+  }
+}
+
+/** Waits until the server has carried out what an IRC client has sent. */
+export async function settle(client) {
+  const token = `settled-${client.lines.length}`;
+  client.send(`PING ${token}`);
+  await client.hears(new RegExp(`PONG .*${token}$`));
+}
+
+/** Restarts the node without a rate limit that a test would have to wait for. */
+export async function withoutRateLimit(world, config = {}) {
+  await world.node.stop('SIGTERM');
+  await world.node.start({ limits: { commandBurst: 100_000, commandsPerSecond: 100_000 }, ...config });
+}

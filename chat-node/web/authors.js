@@ -50,7 +50,8 @@ function matchesGlob(glob, name) {
   let [inPattern, inText, star, retry] = [0, 0, -1, 0];
   while (inText < text.length) {
     if (pattern[inPattern] === '*') [star, retry, inPattern] = [inPattern, inText, inPattern + 1];
-    else if (pattern[inPattern] === '?' || pattern[inPattern] === text[inText]) [inPattern, inText] = [inPattern + 1, inText + 1];
+    else if (pattern[inPattern] === '?' || pattern[inPattern] === text[inText])
+      [inPattern, inText] = [inPattern + 1, inText + 1];
     else if (star >= 0) [inPattern, inText, retry] = [star + 1, retry + 1, retry + 1];
     else return false;
   }

@@ -72,7 +72,8 @@ export class ChatClient {
       isOnline: () => this.#connection.online,
       dispatch: (event) => this.#dispatch(event),
       send: (message) => this.#connection.send(message),
-      request: (message, key, context) => this.#connection.request(context ? this.#withLabel(message, context) : message, key),
+      request: (message, key, context) =>
+        this.#connection.request(context ? this.#withLabel(message, context) : message, key),
       ask: (message, answer) => this.#ask(message, answer),
       note: (kind, text) => this.#addNote(kind, text),
       store,
@@ -211,7 +212,9 @@ export class ChatClient {
     const joined = channels.find((name) => this.state.buffers.get(keyOf(name))?.joined);
     if (joined) this.select(keyOf(joined));
     const wanted = channels.filter((name) => !this.state.buffers.get(keyOf(name))?.joined);
-    keys.slice(0, channels.length).forEach((secret, at) => this.#dispatch({ type: 'keyGiven', channel: channels[at], secret }));
+    keys
+      .slice(0, channels.length)
+      .forEach((secret, at) => this.#dispatch({ type: 'keyGiven', channel: channels[at], secret }));
     return joinLines(this.state, wanted).every((line) => this.#sendCommand(line, this.state.active));
   }
 
@@ -295,7 +298,8 @@ export class ChatClient {
         const { target, kind, text } = action;
         const isReply = about && keyOf(target) === this.state.active;
         if (action.open) this.#openTarget(target);
-        if (isService(target)) return this.#sendCommand({ command: 'PRIVMSG', params: [target, text] }, this.state.active);
+        if (isService(target))
+          return this.#sendCommand({ command: 'PRIVMSG', params: [target, text] }, this.state.active);
         this.history.leaveExcerpt();
         this.typing.noteSent();
         return this.#sender.send({ target, kind, text, ...(isReply && { about }) });
@@ -482,7 +486,12 @@ export class ChatClient {
       }
       // Another device may have read it meanwhile.
       if (buffer.unread > 0 || (this.#reloaded && buffer.kind === 'channel')) this.#reads.refresh(buffer);
-      if (this.#reloaded || this.#conversationsWithGaps.has(key) || buffer.reloading || (buffer.catchingUp && buffer.joined)) {
+      if (
+        this.#reloaded ||
+        this.#conversationsWithGaps.has(key) ||
+        buffer.reloading ||
+        (buffer.catchingUp && buffer.joined)
+      ) {
         this.history.loadLatest(key);
       }
     }

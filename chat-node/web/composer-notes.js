@@ -17,7 +17,11 @@ export class ComposerNotes {
    * @param {Shown | undefined} item Missing if the message that is replied to is not loaded.
    */
   drawSubject(mode, item) {
-    const titles = { '': '', reply: `Replying to ${item?.from ?? 'an earlier message'}`, correction: 'Editing your message' };
+    const titles = {
+      '': '',
+      reply: `Replying to ${item?.from ?? 'an earlier message'}`,
+      correction: 'Editing your message',
+    };
     const text = mode === 'reply' ? (item?.text ?? '') : '';
     const stamp = `${titles[mode]} ${oneLine(text)}`;
     if (stamp === this.#drawnSubject) return;

@@ -119,11 +119,11 @@ export class Composer {
     const { state } = this.#chat;
     const msgid = this.#corrected?.msgid ?? this.#replies.get(this.#activeKey);
     const item = msgid ? findMessage(visibleItems(state), msgid) : undefined;
-    const isDeleted = msgid && !item && redactedIds(state.buffers.get(state.active).items).has(msgid);
-    if (isDeleted || (this.#corrected && !item && !state.buffers.get(state.active).items.some((each) => each.msgid === msgid))) {
+    // A reply may be to a message that is not loaded.
+    if (msgid && !item && (this.#corrected || redactedIds(state.buffers.get(state.active).items).has(msgid))) {
       this.#cancelSubject();
     } else {
-      this.#corrected &&= item ?? this.#corrected;
+      this.#corrected &&= item;
       this.#notes.drawSubject(this.#corrected ? 'correction' : msgid ? 'reply' : '', item);
     }
   }
@@ -171,7 +171,7 @@ export class Composer {
     } else if (event.key === 'Enter' && !event.shiftKey) {
       event.preventDefault();
       this.#submit();
-    } else if (event.key === 'Escape') {
+    } else if (event.key === 'Escape' && (this.#corrected || this.#replies?.get(this.#activeKey))) {
       this.#cancelSubject();
     } else if (event.key === 'Tab') {
       if (this.#complete(event.shiftKey ? -1 : 1)) event.preventDefault();
@@ -254,7 +254,10 @@ export class Composer {
   #saveDrafts() {
     const { support } = this.#chat.state;
     const isStorable = ([key, text]) =>
-      !isService(key) && text.length <= MAX_STORED_DRAFT && !/^\s*\/\w/.test(text) && !hasPasswordLine(text, support);
+      !isService(key) &&
+      text.length <= MAX_STORED_DRAFT &&
+      !/^\s*\/\w+(\s|$)/.test(text) &&
+      !hasPasswordLine(text, support);
     this.#chat.drafts = { texts: this.#drafts.entries().filter(isStorable), replies: this.#replies.entries() };
   }
 }

@@ -21,7 +21,8 @@ export class Dialogs {
   constructor(chat) {
     this.#chat = chat;
     for (const dialog of document.querySelectorAll('dialog')) {
-      for (const button of dialog.querySelectorAll('[data-close]')) button.addEventListener('click', () => dialog.close());
+      for (const button of dialog.querySelectorAll('[data-close]'))
+        button.addEventListener('click', () => dialog.close());
       dialog.addEventListener('click', (event) => {
         if (event.target === dialog) dialog.close();
       });

@@ -4,9 +4,9 @@
 import { SERVER, isInView, keyOf, withBuffer } from './conversations.js';
 import { withoutExcerpt } from './excerpt.js';
 import { withoutHits } from './search.js';
-import { recount } from './unread.js';
+import { newestRun, recount } from './unread.js';
 
-/** @import { Buffer, Message, State } from './types.js' */
+/** @import { Buffer, Item, Message, State } from './types.js' */
 
 /**
  * The channel or nick that this line names if it reports an erasure, else an empty string.
@@ -24,10 +24,13 @@ export function erasedTarget({ command, params }) {
  */
 export function withoutErased(state, key) {
   if (key === SERVER) return state;
-  const left = withoutHits(key === state.active ? withoutExcerpt(state) : state, (hit) => keyOf(hit.conversation) === key);
+  const left = withoutHits(
+    key === state.active ? withoutExcerpt(state) : state,
+    (hit) => keyOf(hit.conversation) === key,
+  );
   const next = withBuffer(left, key, (/** @type {Buffer} */ buffer) => ({
     ...buffer,
-    items: buffer.items.filter((item) => item.state !== undefined && item.state !== 'acknowledged'),
+    items: buffer.items.filter(isUnsent),
     reloading: true,
     loading: '',
     end: '',
@@ -40,4 +43,22 @@ export function withoutErased(state, key) {
     const items = buffer.items.filter((item) => keyOf(item.from ?? '') !== key);
     return items.length === buffer.items.length ? buffer : recount({ ...buffer, items }, isInView(state, SERVER));
   });
+}
+
+/**
+ * Drops what is before a gap that the page is not going to fill: it may have been deleted within the gap. Scrolling back
+ * loads it again. A gap that the server has reported, with the `oldest` line after it, stays for the user to see.
+ * @param {Buffer} buffer
+ * @returns {Buffer}
+ */
+export function withoutOutdated(buffer) {
+  const { gap } = newestRun(buffer);
+  if (buffer.catchingUp || !gap || gap.final || gap.oldest) return buffer;
+  const end = buffer.items.indexOf(gap);
+  return { ...buffer, items: buffer.items.filter((item, at) => at > end || isUnsent(item)), end: '' };
+}
+
+/** @param {Item} item */
+function isUnsent({ state }) {
+  return state !== undefined && state !== 'acknowledged';
 }

@@ -42,7 +42,8 @@ export class HistoryLoader {
   loadOpened(key) {
     this.#found.delete(key);
     const buffer = this.#session.state().buffers.get(key);
-    if (buffer?.kind === 'direct' && buffer.end === '' && !buffer.items.some((item) => item.msgid)) this.loadLatest(key);
+    if (buffer?.kind === 'direct' && buffer.end === '' && !buffer.items.some((item) => item.msgid))
+      this.loadLatest(key);
   }
 
   /**
@@ -122,7 +123,8 @@ export class HistoryLoader {
   extendExcerpt(direction) {
     const { excerpt } = this.#session.state();
     if (!excerpt || excerpt.loading || excerpt.items.length >= MAX_LOADED_ITEMS || !this.#session.isOnline()) return;
-    const edge = direction === 'BEFORE' ? excerpt.hasOlder && excerpt.items[0] : excerpt.hasNewer && excerpt.items.at(-1);
+    const edge =
+      direction === 'BEFORE' ? excerpt.hasOlder && excerpt.items[0] : excerpt.hasNewer && excerpt.items.at(-1);
     if (edge && edge.msgid) this.#requestExcerpt(direction, edge.msgid);
   }
 

@@ -61,10 +61,19 @@ export class LogView {
     this.#log.setAttribute('aria-busy', String(switched || addsOldRows || excerpt !== this.#drawnExcerpt));
     if (switched) this.#leaveConversation(state);
     const anchors = switched || this.#atBottom ? [] : this.#visibleAnchors();
-    if (switched || items !== this.#drawnItems || buffer.marker !== this.#drawnBuffer?.marker || day !== this.#drawnDay) {
+    if (
+      switched ||
+      items !== this.#drawnItems ||
+      buffer.marker !== this.#drawnBuffer?.marker ||
+      day !== this.#drawnDay
+    ) {
       this.#drawRows(rows(items, { marker: excerpt ? null : buffer.marker, now: Date.now() }));
     }
-    this.#drawOlder(excerpt ? { ...buffer, loading: '', end: excerpt.hasOlder ? '' : 'reached' } : buffer, items, state);
+    this.#drawOlder(
+      excerpt ? { ...buffer, loading: '', end: excerpt.hasOlder ? '' : 'reached' } : buffer,
+      items,
+      state,
+    );
     const isBack = this.#drawnExcerpt && !excerpt && !state.jump;
     const hasSent = !switched && this.#hasNewOwnMessage(items);
     if (hasSent) this.#followsMarker = false;
@@ -104,9 +113,17 @@ export class LogView {
   #drawRows(wanted) {
     const focused = this.#rows.contains(document.activeElement) ? document.activeElement : null;
     const row = focused?.closest('.row');
-    reconcile(this.#rows, this.#drawnRows, wanted, (each) => this.#build(each), (element, each) => copyRow(this.#build(each), element));
+    reconcile(
+      this.#rows,
+      this.#drawnRows,
+      wanted,
+      (each) => this.#build(each),
+      (element, each) => copyRow(this.#build(each), element),
+    );
     if (!focused || focused === document.activeElement) return;
-    const reaction = [...row.querySelectorAll('.reaction')].find((each) => each.dataset.reaction === focused.dataset.reaction);
+    const reaction = [...row.querySelectorAll('.reaction')].find(
+      (each) => each.dataset.reaction === focused.dataset.reaction,
+    );
     (row.isConnected ? (reaction ?? row) : this.#log).focus({ preventScroll: true });
   }
 

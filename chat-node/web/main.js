@@ -182,11 +182,7 @@ function showChat() {
 function showLogin({ field, text }) {
   drawers.close();
   dialogs.closeAll();
-  if (chat.state.nick === '') {
-    log.clear();
-    composer.clear();
-    search.clear();
-  }
+  clearIfForgotten();
   byId('room').hidden = true;
   byId('door').hidden = false;
   byId('enter-button').disabled = false;
@@ -203,6 +199,11 @@ function showLogin({ field, text }) {
   if (field === 'password') byId('more').open = true;
   for (const id of ['nick', 'password']) byId(id).toggleAttribute('aria-invalid', id === field);
   byId(field === '' ? 'nick' : field).focus();
+}
+
+/** The next person at this browser finds nothing of the last one. */
+function clearIfForgotten() {
+  if (chat.state.nick === '') for (const part of [log, composer, search]) part.clear();
 }
 
 /** Adapts the login form to the room. */
@@ -290,6 +291,7 @@ function startSession(identity) {
   byId('enter-button').textContent = 'Joining…';
   const channels = readChannels(byId('channels').value);
   chat.startSession({ ...identity, channels, suggested: areChannelsSuggested, stays: byId('stay').checked });
+  clearIfForgotten();
 }
 
 byId('provider-button').addEventListener('click', async () => {

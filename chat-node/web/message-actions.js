@@ -35,7 +35,8 @@ export class MessageActions {
     const isStored = isMessage(item) && Boolean(item.msgid) && !item.to && joined && kind !== 'server';
     const redacts = isStored && caps.has('draft/message-redaction');
     const member = members.get(fold(nick));
-    const moderates = kind === 'channel' && (isOperator || (member && ['h', 'o'].some((mode) => hasRank(member, mode, support))));
+    const moderates =
+      kind === 'channel' && (isOperator || (member && ['h', 'o'].some((mode) => hasRank(member, mode, support))));
     return {
       answer: isStored && caps.has('draft/event-playback'),
       correct: redacts && Boolean(item.self),
@@ -74,7 +75,14 @@ export class MessageActions {
     }
     const target = this.#buffer.name;
     const replaces = [...versions, msgid];
-    return this.#sender.send({ target, kind: kind === 'message' ? 'privmsg' : kind, text, about, replaces, written: time });
+    return this.#sender.send({
+      target,
+      kind: kind === 'message' ? 'privmsg' : kind,
+      text,
+      about,
+      replaces,
+      written: time,
+    });
   }
 
   /**

@@ -91,7 +91,8 @@ export function isReaction(kind) {
 function contentOf(state, { tags, command, params: [target = '', text = ''] }, { self, from }) {
   const about = tags['+reply'] ?? tags['+draft/reply'] ?? '';
   if (command === 'REDACT') return { kind: 'redaction', about: text };
-  if (command === 'INVITE') return { kind: 'invite', channel: text, text: `${from} invites you to ${text}.`, key: '', msgid: '' };
+  if (command === 'INVITE')
+    return { kind: 'invite', channel: text, text: `${from} invites you to ${text}.`, key: '', msgid: '' };
   if (command === 'TAGMSG') {
     const reaction = tags['+draft/react'] ?? tags['+draft/unreact'] ?? '';
     if (about === '' || reaction.trim() === '' || byteLength(reaction) > MAX_REACTION_BYTES) return {};

@@ -13,7 +13,26 @@ import { oneLine, whoReacted } from './message-parts.js';
 /** @typedef {{ state: State, messages: MessageActions, preferences: PreferenceKeeper }} Chat */
 /** @typedef {{ reply(item: Shown): void, correct(item: Shown): void }} Composer */
 
-const REACTIONS = ['👍', '❤️', '😄', '🎉', '👀', '✅', '🙏', '🚀', '👎', '😮', '😢', '🤔', '🔥', '👏', '💯', '⚠️', '❌', '☕'];
+const REACTIONS = [
+  '👍',
+  '❤️',
+  '😄',
+  '🎉',
+  '👀',
+  '✅',
+  '🙏',
+  '🚀',
+  '👎',
+  '😮',
+  '😢',
+  '🤔',
+  '🔥',
+  '👏',
+  '💯',
+  '⚠️',
+  '❌',
+  '☕',
+];
 const PICKER_COLUMNS = 6;
 const MARGIN_PX = 8;
 
@@ -71,7 +90,10 @@ export class MessageMenu {
     /** @type {HTMLElement | null} */ (byId('menu-actions').firstElementChild)?.focus();
     const { offsetWidth: width, offsetHeight: height } = this.#menu;
     this.#menu.style.setProperty('--left', `${Math.max(MARGIN_PX, anchor.right - width)}px`);
-    this.#menu.style.setProperty('--top', `${Math.max(MARGIN_PX, Math.min(anchor.top, innerHeight - height - MARGIN_PX))}px`);
+    this.#menu.style.setProperty(
+      '--top',
+      `${Math.max(MARGIN_PX, Math.min(anchor.top, innerHeight - height - MARGIN_PX))}px`,
+    );
   }
 
   /**

@@ -15,7 +15,11 @@ import { isLong, splitChannels, splitCode } from './message-text.js';
 /** @type {Record<string, string>} */
 const STYLE_ELEMENTS = { bold: 'strong', italic: 'em', underline: 'u', strike: 's', mono: 'code' };
 const QUOTE_CHARACTERS = 200;
-const MISSING_QUOTES = { deleted: 'Deleted message', ignored: 'Message of somebody you ignore', unknown: 'Earlier message' };
+const MISSING_QUOTES = {
+  deleted: 'Deleted message',
+  ignored: 'Message of somebody you ignore',
+  unknown: 'Earlier message',
+};
 
 /**
  * Returns the nodes for a user's text: elements for styles and links, text nodes for the rest.
@@ -80,7 +84,8 @@ export function quoteButton({ quote, about = '' }, actions) {
       ? [h('bdi', { class: `quote-nick ${tint(quote.from)}` }, quote.from), ' ', excerptOf(quote.text)]
       : [h('span', { class: 'quote-text missing' }, MISSING_QUOTES[quote.status])];
   const lead = [icon('reply'), h('span', { class: 'sr-only' }, 'In reply to: ')];
-  if (quote.status === 'deleted' || quote.status === 'ignored') return h('div', { class: 'quote' }, ...lead, ...content);
+  if (quote.status === 'deleted' || quote.status === 'ignored')
+    return h('div', { class: 'quote' }, ...lead, ...content);
   return h('button', { type: 'button', class: 'quote', onclick: () => actions.jumpTo(about) }, ...lead, ...content);
 }
 
@@ -94,7 +99,9 @@ export function excerptOf(text) {
 
 /** @param {string} text */
 export function oneLine(text) {
-  const words = splitCode(text).map((piece) => (piece.kind === 'mark' ? piece.text.replace(/`+[^\s`]*/g, '') : piece.text));
+  const words = splitCode(text).map((piece) =>
+    piece.kind === 'mark' ? piece.text.replace(/`+[^\s`]*/g, '') : piece.text,
+  );
   const characters = [...plainText(words.join('')).replace(/\s+/g, ' ').trim()];
   return characters.slice(0, QUOTE_CHARACTERS).join('') + (characters.length > QUOTE_CHARACTERS ? '…' : '');
 }

@@ -54,7 +54,8 @@ export function reduceRedaction(state, { message, now }) {
     const drop = (/** @type {Buffer} */ buffer) => ({ ...buffer, items: withoutRedacted(buffer.items, [redaction]) });
     next = recounted(withBuffer(addItem(next, at, redaction), at, drop), at);
   }
-  if (next.excerpt) next = { ...next, excerpt: { ...next.excerpt, items: withoutRedacted(next.excerpt.items, [redaction]) } };
+  if (next.excerpt)
+    next = { ...next, excerpt: { ...next.excerpt, items: withoutRedacted(next.excerpt.items, [redaction]) } };
   const deleted = find(state.buffers.get(key)?.items);
   // It may confirm that a message was a correction.
   if (!deleted) return recounted(next, key);

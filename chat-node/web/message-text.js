@@ -1,6 +1,7 @@
 // Finds code and names of channels in the text of a message. Joined, the pieces are the text again. Pure functions.
 
-const BLOCK = /(?<=^|\n)( {0,3}```[^\s`]* *\n)([^]*?)(\n? {0,3}``` *(?:\n|$))/g;
+/** One word after the opening backticks names a language; more is code already. */
+const BLOCK = /(?<=^|\n)( {0,3}```(?:[\w+#.-]{0,20} *\n|(?=[^`\n]+\n)))([^]*?)(\n? {0,3}``` *(?:\n|$))/g;
 const INLINE = /(?<!`)(`{1,3})([^`\n]+)(\1)(?!`)/g;
 /** With a letter in it: “#12” is the number of something. */
 const CHANNEL = /(?<=^|[\s(])#[\p{N}_-]*\p{L}(?:[\p{L}\p{M}\p{N}_.-]*[\p{L}\p{M}\p{N}])?/gu;
@@ -15,12 +16,14 @@ const FOLD_ABOVE_CHARACTERS = 2_000;
  */
 export function splitCode(text) {
   /** @param {'code' | 'block'} kind */
-  const marked = (kind) => (/** @type {string[]} */ [, open, code, close]) =>
-    /** @type {Piece[]} */ ([
-      { kind: 'mark', text: open },
-      { kind, text: code },
-      { kind: 'mark', text: close },
-    ]);
+  const marked =
+    (kind) =>
+    (/** @type {string[]} */ [, open, code, close]) =>
+      /** @type {Piece[]} */ ([
+        { kind: 'mark', text: open },
+        { kind, text: code },
+        { kind: 'mark', text: close },
+      ]);
   return split(text, BLOCK, marked('block')).flatMap((piece) =>
     piece.kind === 'text' ? split(piece.text, INLINE, marked('code')) : [piece],
   );

@@ -25,13 +25,17 @@ export class MessageTools {
     this.#actions = actions;
     this.#log.addEventListener('keydown', (event) => this.#handleKey(event));
     this.#log.addEventListener('focusin', ({ target }) => this.#show(rowOf(target)));
-    this.#log.addEventListener('pointermove', (event) => event.pointerType === 'mouse' && this.#show(rowOf(event.target)));
+    this.#log.addEventListener(
+      'pointermove',
+      (event) => event.pointerType === 'mouse' && this.#show(rowOf(event.target)),
+    );
     this.#log.addEventListener('scroll', () => this.render(), { passive: true });
     this.#log.parentElement?.addEventListener('pointerleave', ({ pointerType }) => {
-      if (pointerType === 'mouse') this.#show(rowOf(document.activeElement));
+      // An open menu covers the log, and is about the chosen message.
+      if (pointerType === 'mouse' && !document.querySelector('dialog[open]')) this.#show(rowOf(document.activeElement));
     });
     byId('say').addEventListener('focus', () => this.#show(null));
-    // The message keeps the focus, and so gets it back from the menu.
+    // A message that has the focus keeps it, and so gets it back from the menu.
     this.#bar.addEventListener('mousedown', (event) => event.preventDefault());
     byId('tool-react').addEventListener('click', () => this.#openMenu(this.#row, 'reactions'));
     byId('tool-reply').addEventListener('click', () => actions.reply(this.#row?.dataset.row ?? ''));

@@ -38,7 +38,10 @@ export function planMessages({ target, kind, text }, { nick, support, multiline 
     return { pieces, problem: tooLong(`${pieces.length} messages`, MAX_SEPARATE_MESSAGES) };
   }
   const cutsLink = (text.match(/https?:\/\/\S+/g) ?? []).some((link) => byteLength(link) > capacity);
-  return { pieces, problem: cutsLink ? `This link would be cut: a line has room for ${capacity} bytes. Shorten it.` : '' };
+  return {
+    pieces,
+    problem: cutsLink ? `This link would be cut: a line has room for ${capacity} bytes. Shorten it.` : '',
+  };
 }
 
 /**
@@ -75,7 +78,9 @@ export function asMultiline(message, reference, capacity) {
  */
 export function joinMultiline(opening, lines) {
   if (lines.length === 0) return null;
-  const text = lines.map(({ tags, params }, at) => (at === 0 || CONCAT in tags ? '' : '\n') + (params[1] ?? '')).join('');
+  const text = lines
+    .map(({ tags, params }, at) => (at === 0 || CONCAT in tags ? '' : '\n') + (params[1] ?? ''))
+    .join('');
   const [{ source, command, params }] = lines;
   return { tags: opening.tags, source, command, params: [params[0], text] };
 }

@@ -51,7 +51,8 @@ export class Redactions {
     const { setTimeout, clearTimeout, note } = this.#session;
     this.#asked.delete(msgid);
     if (refusal?.temporary) {
-      if (!tried && refusal.code === 'READ_ONLY') note('info', 'The message is deleted as soon as the server can store changes.');
+      if (!tried && refusal.code === 'READ_ONLY')
+        note('info', 'The message is deleted as soon as the server can store changes.');
       clearTimeout(this.#timer);
       this.#timer = setTimeout(() => this.flush(), RETRY_MS);
       return;

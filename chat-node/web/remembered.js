@@ -1,8 +1,11 @@
 // The parts of the state, other than the conversations, that a reload or the next visit begins with. Pure functions.
 
-import { readTime } from './unread.js';
+import { keyOf } from './conversations.js';
+import { readTime, recount } from './unread.js';
 
-/** @import { State } from './types.js' */
+/** @import { Buffer, Item, State } from './types.js' */
+
+const MAX_INVITATIONS_EACH = 10;
 
 /**
  * Returns fields of the stored record. Its lists are pairs, because `__proto__` is a valid nick.
@@ -10,12 +13,19 @@ import { readTime } from './unread.js';
  */
 export function remembered({ account, isOperator, multiline, preferences, buffers, channelKeys }) {
   const conversations = [...buffers].filter(([, buffer]) => buffer.kind !== 'server');
+  // History has only those for somebody who was absent.
+  const isOpenInvitation = (/** @type {Item} */ { channel, msgid }) =>
+    channel && !msgid && !buffers.get(keyOf(channel))?.joined;
+  const invitationsIn = (/** @type {Buffer} */ { items }) =>
+    items.filter(isOpenInvitation).slice(-MAX_INVITATIONS_EACH);
+  const directs = conversations.filter(([, buffer]) => buffer.kind === 'direct');
   return {
     account,
     isOperator,
     multiline,
     preferences,
     readTimes: conversations.map(([key, buffer]) => /** @type {const} */ ([key, readTime(buffer)])),
+    invitations: directs.map(([key, buffer]) => /** @type {const} */ ([key, invitationsIn(buffer)])),
     channelKeys: [...channelKeys].filter(([key]) => buffers.has(key)),
   };
 }
@@ -26,14 +36,18 @@ export function remembered({ account, isOperator, multiline, preferences, buffer
  * @returns {State}
  */
 export function withRemembered(state, { account = '', isOperator = false, multiline = null, ...record }) {
-  const times = new Map(record.readTimes);
+  const [times, invitations] = [new Map(record.readTimes), new Map(record.invitations)];
+  const buffers = [...state.buffers].map(([key, buffer]) => {
+    const items = (invitations.get(key) ?? []).map((item, at) => ({ ...item, key: `invitation:${at}`, live: false }));
+    return /** @type {const} */ ([key, recount({ ...buffer, items, readUpTo: times.get(key) ?? null }, false)]);
+  });
   return {
     ...state,
     account,
     isOperator,
     multiline,
     preferences: record.preferences ?? state.preferences,
-    buffers: new Map([...state.buffers].map(([key, buffer]) => [key, { ...buffer, readUpTo: times.get(key) ?? null }])),
+    buffers: new Map(buffers),
     channelKeys: new Map(record.channelKeys),
   };
 }

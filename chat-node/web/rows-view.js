@@ -63,7 +63,11 @@ const BUILDERS = {
         {},
         item.text,
         item.needsKey
-          ? h('button', { type: 'button', class: 'small', onclick: () => actions.askKey(item.needsKey) }, 'Enter the key')
+          ? h(
+              'button',
+              { type: 'button', class: 'small', onclick: () => actions.askKey(item.needsKey) },
+              'Enter the key',
+            )
           : null,
       ),
     ),
@@ -157,7 +161,13 @@ function nickButton(item, actions) {
   const title = `Write to ${item.from}`;
   return h(
     'button',
-    { type: 'button', class: `nick ${tint(item.from)}`, dir: 'ltr', title, onclick: () => actions.openDirect(item.from) },
+    {
+      type: 'button',
+      class: `nick ${tint(item.from)}`,
+      dir: 'ltr',
+      title,
+      onclick: () => actions.openDirect(item.from),
+    },
     item.from,
   );
 }

@@ -104,7 +104,12 @@ export class SearchDialog {
     if (!step || event.isComposing) return;
     event.preventDefault();
     const stops = [this.#query, ...this.#list.querySelectorAll('button'), byId('search-more')];
-    stops[Math.max(0, stops.findIndex((stop) => stop === document.activeElement)) + step]?.focus();
+    stops[
+      Math.max(
+        0,
+        stops.findIndex((stop) => stop === document.activeElement),
+      ) + step
+    ]?.focus();
   }
 }
 
@@ -113,6 +118,8 @@ function noteOf(search) {
   if (!search) return 'Also: from:nick, in:#channel, "a phrase"';
   const { hits, more, loading, error } = search;
   if (loading || error) return error || 'Searching…';
-  if (hits.length === 0) return more ? 'Nothing found so far. Older messages are still to be searched.' : 'Nothing found.';
-  return `${hits.length} ${hits.length === 1 ? 'message' : 'messages'}${more ? ' so far' : ''}, newest first`;
+  if (hits.length === 0)
+    return more ? 'Nothing found so far. Older messages are still to be searched.' : 'Nothing found.';
+  const soFar = more ? ' so far' : '';
+  return hits.length === 1 ? `1 message${soFar}` : `${hits.length} messages${soFar}, newest first`;
 }

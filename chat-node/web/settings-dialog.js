@@ -114,10 +114,19 @@ export class SettingsDialog {
     /** @param {{ key: string }} entry */
     const build = ({ key }) => {
       const label = `${verb} ${nameOfMask(key)}`;
-      const button = h('button', { type: 'button', class: 'small', 'aria-label': label, onclick: () => remove(key) }, verb);
+      const button = h(
+        'button',
+        { type: 'button', class: 'small', 'aria-label': label, onclick: () => remove(key) },
+        verb,
+      );
       return h('li', {}, h('bdi', {}, nameOfMask(key)), button);
     };
-    reconcile(element, known, entries.map((key) => ({ key, stamp: '' })), build);
+    reconcile(
+      element,
+      known,
+      entries.map((key) => ({ key, stamp: '' })),
+      build,
+    );
     if (hadFocus && !element.contains(document.activeElement)) this.#dialog.querySelector('button')?.focus();
   }
 

@@ -5,7 +5,7 @@ import { defaultSupport, isChannel } from './irc.js';
 import { SERVER, addItem, ensureBuffer, isInView, keyOf, newBuffer, withBuffer } from './conversations.js';
 import { withListedChannels, withoutPendingJoin } from './account-channels.js';
 import { withChannelKey } from './channel-keys.js';
-import { withoutErased } from './erasure.js';
+import { withoutErased, withoutOutdated } from './erasure.js';
 import { withExcerptPage, withExcerptRequest, withoutExcerpt } from './excerpt.js';
 import { applyLine } from './line-reducers.js';
 import { lineItem, outgoingItem } from './message-items.js';
@@ -63,7 +63,7 @@ export function reduce(state, event) {
     case 'identity':
       return { ...state, nick: event.nick, ...event.offer };
     case 'sessionLost':
-      return withoutMemberships(state);
+      return withoutMemberships({ ...withoutExcerpt(state), search: null });
     case 'line':
       return applyLine(state, event);
     case 'historyRequested':
@@ -182,11 +182,12 @@ function withoutMemberships(state) {
 function withHistory(state, { key, messages, mode, gap = '', now }) {
   return withBuffer(state, key, (buffer) => {
     const batch = messages.map((message) => lineItem(state, message, now)).filter(({ msgid }) => msgid);
-    const items = withoutRedacted(mergeHistory(buffer.items, batch, { latest: mode === 'latest', gap }));
+    const known = withoutRedacted(buffer.items, batch);
+    const items = withoutRedacted(mergeHistory(known, batch, { latest: mode === 'latest', gap }));
     // A page of older lines that brings nothing new would be asked for again and again.
     const isEnd = gap === '' && (mode === 'before' ? items === buffer.items : messages.length === 0);
     const next = { ...buffer, items, loading: '', reloading: false, end: isEnd ? 'reached' : buffer.end };
-    return afterHistory(next, isInView(state, key));
+    return withoutOutdated(afterHistory(next, isInView(state, key)));
   });
 }
 

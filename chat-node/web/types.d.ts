@@ -58,6 +58,9 @@ export interface Item {
   channel?: string;
   /** The kind that a deleted item had. */
   was?: string;
+  /** Of a gap: history cannot fill it; the first msgid after it, if the server has reported it. */
+  final?: boolean;
+  oldest?: string;
 }
 
 export interface Reaction {

@@ -119,7 +119,7 @@ export function afterHistory(buffer, isShown) {
  */
 export function newestRun({ items }) {
   const at = items.findLastIndex((item) => item.kind === 'gap');
-  /** @type {(Item & { final?: boolean }) | undefined} */
+  /** @type {Item | undefined} */
   const gap = items[at];
   return { gap, lines: items.slice(at + 1).filter((item) => item.msgid) };
 }

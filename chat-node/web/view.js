@@ -39,7 +39,11 @@ export class View {
     byId('banner-action').addEventListener('click', () => this.#chat.retryNow());
     byId('mute').addEventListener('click', () => {
       const { state, preferences } = chat;
-      preferences.run({ list: 'muted', name: state.buffers.get(state.active).name, isOn: !isMuted(state, state.active) });
+      preferences.run({
+        list: 'muted',
+        name: state.buffers.get(state.active).name,
+        isOn: !isMuted(state, state.active),
+      });
     });
   }
 
@@ -75,7 +79,15 @@ export class View {
       const current = key === state.active;
       const label = key === SERVER ? 'Server' : buffer.name;
       const muted = isMuted(state, key);
-      const stamp = [label, current, muted, unreadLabel(buffer), buffer.mentions, buffer.joined, buffer.away !== ''].join(' ');
+      const stamp = [
+        label,
+        current,
+        muted,
+        unreadLabel(buffer),
+        buffer.mentions,
+        buffer.joined,
+        buffer.away !== '',
+      ].join(' ');
       wanted.push({ key, stamp, buffer, label, current, muted });
     }
     const build = (entry) => (entry.title ? h('h2', {}, entry.title) : this.#buildTab(entry));

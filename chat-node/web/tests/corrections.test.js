@@ -20,7 +20,12 @@ test('a correction keeps the place, the replies and the reactions, also in histo
 });
 
 test('nobody alters or hides the message of another', () => {
-  const pairs = [['bob', 'eve'], ['bob', 'bob!u@h'], ['gus!u@h', 'eve!u@h'], ['gus!u@h', 'gus!u@elsewhere']];
+  const pairs = [
+    ['bob', 'eve'],
+    ['bob', 'bob!u@h'],
+    ['gus!u@h', 'eve!u@h'],
+    ['gus!u@h', 'gus!u@elsewhere'],
+  ];
   for (const [author, other] of pairs) {
     const page = new FakeChannel();
     page.deliver(said(1, author, 'mine'), corrected(2, other, 'forged', 1));
@@ -36,7 +41,13 @@ test('nobody alters or hides the message of another', () => {
 test('the time that a correction claims places it among other streams, but not before its own', () => {
   const order = (written) => {
     const correction = said(9, 'bob', 'new', `+chatroom.dev/replaces=0.0-5;+chatroom.dev/written=${timeOf(written)}`);
-    const history = [said(2, 'bob', 'a'), said('1.0-4', 'ann', 'b'), said('1.0-6', 'ann', 'c'), correction, redacted(10, 'bob', 5)];
+    const history = [
+      said(2, 'bob', 'a'),
+      said('1.0-4', 'ann', 'b'),
+      said('1.0-6', 'ann', 'c'),
+      correction,
+      redacted(10, 'bob', 5),
+    ];
     return new FakeChannel({ history }).shown.map(({ text }) => text).join();
   };
   assert.deepEqual([order(5), order(1)], ['a,b,new,c', 'a,new,b,c']);
@@ -48,7 +59,10 @@ test('the earlier version is deleted only after the echo, and again if the answe
   page.chat.messages.correct(page.chat.messages.lastOwn(), 'typo');
   assert.deepEqual(page.shownTexts, ['typo (edited)', 'later']);
   const sent = page.written().filter(({ command }) => command !== 'MARKREAD');
-  assert.deepEqual(sent.map(({ command, tags }) => [command, tags['+chatroom.dev/replaces'], tags['+reply']]), [['PRIVMSG', '0.0-1', '0.0-0']]);
+  assert.deepEqual(
+    sent.map(({ command, tags }) => [command, tags['+chatroom.dev/replaces'], tags['+reply']]),
+    [['PRIVMSG', '0.0-1', '0.0-0']],
+  );
   page.deliver(said(3, 'ann', 'typo', 'label=m1;+chatroom.dev/replaces=0.0-1'));
   assert.deepEqual(page.sent('REDACT')[0].params, ['#c', '0.0-1']);
   page.reconnect();
@@ -85,6 +99,19 @@ test('deleted text does not come back with a page of history that was under way'
   assert.doesNotMatch(page.memory, /secret/);
 });
 
+test('what was deleted while the page slept leaves it, although another device has read past the deletion', () => {
+  const page = new FakeChannel({ history: [said(1, 'bob', 'kept'), said(2, 'bob', 'secret')] });
+  page.reconnect();
+  page.welcome();
+  page.deliver(':ann!u@h JOIN #c', `:s MARKREAD #c timestamp=${timeOf(200)}`);
+  page.serveHistory([
+    said(1, 'bob', 'kept'),
+    redacted(3, 'bob', 2),
+    ...Array.from({ length: 100 }, (_, n) => said(n + 101, 'bob', 'later')),
+  ]);
+  assert.doesNotMatch(page.memory, /secret/);
+});
+
 test('authors, moderators and server operators are offered to delete; an older server offers nothing', () => {
   const mayDelete = (...lines) => {
     const page = new FakeChannel();
@@ -100,7 +127,13 @@ test('authors, moderators and server operators are offered to delete; an older s
 
 test('each person has a reaction once, and takes back only their own', () => {
   const page = new FakeChannel();
-  page.deliver(said(1, 'bob', 'hi'), reacted(2, 'bob', 1), reacted(3, 'bob', 1), reacted(4, 'gus!u@h', 1), reacted(5, 'eve', 1, 'unreact=👍'));
+  page.deliver(
+    said(1, 'bob', 'hi'),
+    reacted(2, 'bob', 1),
+    reacted(3, 'bob', 1),
+    reacted(4, 'gus!u@h', 1),
+    reacted(5, 'eve', 1, 'unreact=👍'),
+  );
   assert.deepEqual(reactionsOf(page.shown[0]), ['👍 bob,gus']);
   page.deliver(line(6, 'bob', 'TAGMSG #c', '+draft/reply=0.0-1;+draft/unreact=👍'), redacted(7, 'gus!u@h', 4));
   assert.deepEqual(reactionsOf(page.shown[0]), []);

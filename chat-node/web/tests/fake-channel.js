@@ -19,7 +19,8 @@ export const said = (number, who, text, tags) => line(number, who, `PRIVMSG #c :
 export const redacted = (number, who, which) => line(number, who, `REDACT #c 0.0-${which}`);
 export const corrected = (number, who, text, ...earlier) =>
   said(number, who, text, `+chatroom.dev/replaces=${earlier.map((each) => `0.0-${each}`).join(',')}`);
-export const reacted = (number, who, which, tag = 'react=👍') => line(number, who, 'TAGMSG #c', `+reply=0.0-${which};+draft/${tag}`);
+export const reacted = (number, who, which, tag = 'react=👍') =>
+  line(number, who, 'TAGMSG #c', `+reply=0.0-${which};+draft/${tag}`);
 
 export class FakeChannel extends FakePage {
   /** Joins at the time 0, with an empty history unless `history` is null. */
@@ -79,7 +80,9 @@ export class FakeChannel extends FakePage {
 
   /** Everything that the page holds, as text. */
   get memory() {
-    return JSON.stringify([this.chat.state, this.store.record], (_, value) => (value instanceof Map ? [...value] : value));
+    return JSON.stringify([this.chat.state, this.store.record], (_, value) =>
+      value instanceof Map ? [...value] : value,
+    );
   }
 
   prefer(...preferences) {

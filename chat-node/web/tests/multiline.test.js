@@ -23,7 +23,11 @@ for (const text of [PASTE, `/not a command\nline`, `${'long '.repeat(200)}line`]
 
 test('a message whose batch is cut off does not count as seen', () => {
   const page = new FakeChannel();
-  page.deliver(line(1, 'bob', 'PRIVMSG #c :whole'), line(2, 'bob', 'BATCH +m draft/multiline #c'), '@batch=m :bob!u@h PRIVMSG #c :half');
+  page.deliver(
+    line(1, 'bob', 'PRIVMSG #c :whole'),
+    line(2, 'bob', 'BATCH +m draft/multiline #c'),
+    '@batch=m :bob!u@h PRIVMSG #c :half',
+  );
   page.reconnect();
   assert.ok(resume(page.server.socket, 'ann', 'T2').includes('RESUME T1 0.0-1'));
   assert.deepEqual(page.shownTexts, ['whole']);
@@ -31,7 +35,10 @@ test('a message whose batch is cut off does not count as seen', () => {
 
 test('beyond the limits of the server nothing is sent, and the reason is shown', () => {
   const page = new FakeChannel({ caps: 'draft/multiline=max-lines=3,max-bytes=1000' });
-  for (const [text, reason] of [['a\nb\nc\nd', /4 lines, the limit is 3/], ['ü'.repeat(501), /1,002 bytes, the limit is 1,000/]]) {
+  for (const [text, reason] of [
+    ['a\nb\nc\nd', /4 lines, the limit is 3/],
+    ['ü'.repeat(501), /1,002 bytes, the limit is 1,000/],
+  ]) {
     assert.equal(page.chat.submit(text), false);
     assert.match(page.texts('#c').at(-1), reason);
   }
@@ -49,7 +56,10 @@ test('large messages wait for the rate limit of the server, each as a whole', ()
 test('a server without multiline gets every line, and no link that it would cut', () => {
   const page = new FakeChannel({ caps: '' });
   assert.ok(page.chat.submit('// note\n\n\tindented'));
-  assert.deepEqual(page.sent('PRIVMSG').map(({ params }) => params[1]), ['// note', ' ', '\tindented']);
+  assert.deepEqual(
+    page.sent('PRIVMSG').map(({ params }) => params[1]),
+    ['// note', ' ', '\tindented'],
+  );
   assert.equal(page.chat.submit(PASTE), false);
   assert.match(page.errors[0], /link would be cut/);
 });
@@ -66,7 +76,19 @@ test('a paste keeps a password back unless it is marked as code, and stays priva
 test('code and channels are found, and no character is lost', () => {
   const of = (kind, pieces) => pieces.filter((piece) => piece.kind === kind).map(({ text }) => text);
   const text = 'a `b` ```c``` ` d\n```js\nx `y`\n\n z\n```\n```\nw\n```\n```\nopen';
-  assert.deepEqual([of('code', splitCode(text)), of('block', splitCode(text))], [['b', 'c'], ['x `y`\n\n z', 'w']]);
-  assert.equal(splitCode(text).map((piece) => piece.text).join(''), text);
+  assert.deepEqual(
+    [of('code', splitCode(text)), of('block', splitCode(text))],
+    [
+      ['b', 'c'],
+      ['x `y`\n\n z', 'w'],
+    ],
+  );
+  assert.equal(
+    splitCode(text)
+      .map((piece) => piece.text)
+      .join(''),
+    text,
+  );
+  assert.deepEqual(of('block', splitCode('```ls -l\npwd```')), ['ls -l\npwd']);
   assert.deepEqual(of('channel', splitChannels('#a, (#b-c) issue #12 x#y #größe.')), ['#a', '#b-c', '#größe']);
 });

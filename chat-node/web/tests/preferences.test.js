@@ -10,8 +10,16 @@ const commands = (page) => page.written().map(({ command, params }) => [command,
 test('commands change the lists of the server, and a refusal is explained', () => {
   const page = new FakeChannel();
   page.prefer('SILENCE ~a:Eve');
-  for (const text of ['/mute', '/unmute bob', '/ignore gus', '/unignore eve', '/accept gus', '/accept -gus']) page.chat.submit(text);
-  assert.deepEqual(commands(page), ['MUTE +#c', 'MUTE -bob', 'SILENCE +gus', 'SILENCE -~a:Eve', 'ACCEPT gus', 'ACCEPT -gus']);
+  for (const text of ['/mute', '/unmute bob', '/ignore gus', '/unignore eve', '/accept gus', '/accept -gus'])
+    page.chat.submit(text);
+  assert.deepEqual(commands(page), [
+    'MUTE +#c',
+    'MUTE -bob',
+    'SILENCE +gus',
+    'SILENCE -~a:Eve',
+    'ACCEPT gus',
+    'ACCEPT -gus',
+  ]);
   page.chat.submit('/ignore more');
   page.deliver(`@label=${page.sent('SILENCE')[0].tags.label} :s 511 ann more :full`);
   assert.deepEqual(page.errors, ['Your list of ignored people is full. Remove one in the settings first.']);
@@ -22,9 +30,18 @@ test('messages, reactions, quotes and counts of an ignored person are hidden unt
   page.chat.setVisible(false);
   page.deliver(said(1, 'eve', 'ann: spam'), said(2, 'bob', 'stop', '+reply=0.0-1'), reacted(3, 'eve', 2));
   page.prefer('SILENCE ~a:eve');
-  assert.deepEqual([page.shownTexts, page.shown[0].quote, page.shown[0].reactions, page.counts()], [['stop'], { status: 'ignored' }, undefined, [1, 0]]);
+  assert.deepEqual(
+    [page.shownTexts, page.shown[0].quote, page.shown[0].reactions, page.counts()],
+    [['stop'], { status: 'ignored' }, undefined, [1, 0]],
+  );
   page.prefer();
-  assert.deepEqual([page.shownTexts, page.counts()], [['ann: spam', 'stop'], [2, 1]]);
+  assert.deepEqual(
+    [page.shownTexts, page.counts()],
+    [
+      ['ann: spam', 'stop'],
+      [2, 1],
+    ],
+  );
 });
 
 test('masks match like globs, and an account only itself', () => {

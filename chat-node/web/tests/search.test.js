@@ -26,7 +26,10 @@ test('filters and phrases are sent escaped, and further results add no duplicate
   const [second] = page.sent('SEARCH');
   assert.ok(second.params[0].endsWith(`;before=${timeOf(2)}`));
   page.answer(second, 'soju.im/search', [said(1, 'bob', 'one'), said(2, 'bob', 'two')]);
-  assert.deepEqual([hits(page), page.chat.state.search.more, page.shownTexts], [['new three', '#c two', '#c one'], '', []]);
+  assert.deepEqual(
+    [hits(page), page.chat.state.search.more, page.shownTexts],
+    [['new three', '#c two', '#c one'], '', []],
+  );
 });
 
 test('results have nothing deleted, erased or ignored, and none of an earlier search', () => {
@@ -37,7 +40,12 @@ test('results have nothing deleted, erased or ignored, and none of an earlier se
   const [early, late] = page.sent('SEARCH');
   page.answer(early, 'soju.im/search', [said(9, 'bob', 'early')]);
   page.deliver(redacted(5, 'bob', 1));
-  page.answer(late, 'soju.im/search', [said(1, 'bob', 'a'), said(2, 'eve', 'b'), said(3, 'bob', 'c'), said(4, 'bob', 'd')]);
+  page.answer(late, 'soju.im/search', [
+    said(1, 'bob', 'a'),
+    said(2, 'eve', 'b'),
+    said(3, 'bob', 'c'),
+    said(4, 'bob', 'd'),
+  ]);
   page.deliver(redacted(6, 'bob', 3));
   assert.deepEqual(hits(page), ['#c d']);
   page.deliver(':s NOTE CHATHISTORY ERASED #c :erased');
@@ -48,7 +56,10 @@ test('a search that is lost with the connection says so', () => {
   const page = new FakeChannel();
   page.chat.search.start('word', '');
   page.reconnect();
-  assert.deepEqual([page.chat.state.search.loading, page.chat.state.search.error], [false, 'You are not connected. Try again later.']);
+  assert.deepEqual(
+    [page.chat.state.search.loading, page.chat.state.search.error],
+    [false, 'You are not connected. Try again later.'],
+  );
 });
 
 test('matches are marked at the beginning of words, in any case and script, also far into a text', () => {

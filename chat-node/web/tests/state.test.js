@@ -156,7 +156,11 @@ test('what arrived since the last visit is unread, also on another device', () =
   assert.equal(after([`:s MARKREAD #c timestamp=${at(2)}`, ':s MARKREAD #c *'], read), read, 'it only goes forward');
 
   const open = after([...marked, { type: 'selected', key: '#c' }, history]);
-  assert.deepEqual([channel(open).unread, channel(open).marker], [0, Date.parse(at(1))], 'the divider shows where to continue');
+  assert.deepEqual(
+    [channel(open).unread, channel(open).marker],
+    [0, Date.parse(at(1))],
+    'the divider shows where to continue',
+  );
 });
 
 test('history adds no unread messages, mentions or members', () => {

@@ -6,7 +6,8 @@ import { unreadLabel } from '../unread.js';
 import { FakeChannel, corrected, line, reacted, redacted, said, timeOf } from './fake-channel.js';
 import { FakePage } from './fake-page.js';
 
-const many = (from, count, make = (number) => said(number, 'bob', 'text')) => Array.from({ length: count }, (_, n) => make(from + n));
+const many = (from, count, make = (number) => said(number, 'bob', 'text')) =>
+  Array.from({ length: count }, (_, n) => make(from + n));
 
 /** A page that has read up to line 1, and has not opened the channel. */
 function nextMorning(history) {
@@ -56,7 +57,12 @@ test('a page that slept finds what it missed, although a new message comes befor
 test('a correction is as read as its first version; reactions, typing and deletions are not unread', () => {
   const page = nextMorning([...many(1, 1), corrected(3, 'bob', 'ann: corrected at night', 2), redacted(4, 'bob', 2)]);
   assert.deepEqual(page.counts(), [1, 1]);
-  page.deliver(corrected(5, 'bob', 'ann: read before', 1), redacted(6, 'bob', 1), reacted(7, 'eve', 5), line(8, 'eve', 'TAGMSG #c', '+typing=active'));
+  page.deliver(
+    corrected(5, 'bob', 'ann: read before', 1),
+    redacted(6, 'bob', 1),
+    reacted(7, 'eve', 5),
+    line(8, 'eve', 'TAGMSG #c', '+typing=active'),
+  );
   assert.deepEqual(page.counts(), [1, 1]);
   page.deliver(redacted(9, 'bob', 3));
   assert.deepEqual(page.counts(), [0, 0]);
@@ -88,17 +94,35 @@ test('a direct conversation whose only message was deleted is not left open', ()
 
 test('an invitation counts and names one channel, whoever has set its tag', () => {
   const page = new FakeChannel();
-  const invitation = (number, who, channel) => line(number, who, 'NOTICE ann :I have invited you', `+chatroom.dev/invite=${channel}`);
+  const invitation = (number, who, channel) =>
+    line(number, who, 'NOTICE ann :I have invited you', `+chatroom.dev/invite=${channel}`);
   page.deliver(invitation(1, 'bob', '#d'), invitation(2, 'eve', '#d,0'));
   assert.deepEqual([page.counts('bob'), page.buffer('bob').items[0].channel], [[1, 1], '#d']);
   assert.equal(page.buffer('eve'), undefined);
+});
+
+test('an invitation that came while the page was open survives a reload, until its channel is joined', () => {
+  const page = new FakeChannel();
+  page.deliver(line(1, 'bob', 'INVITE ann #d'), line(2, 'bob', 'INVITE ann #e'), ':ann!u@h JOIN #d');
+  page.store.saveIfChanged();
+  const reloaded = new FakePage(page.device);
+  reloaded.chat.resumeSession();
+  assert.deepEqual([reloaded.texts('bob'), reloaded.buffer('bob').mentions], [['bob invites you to #e.'], 1]);
 });
 
 test('a call is for a new message to the user, and ends when that is corrected or read elsewhere', () => {
   const page = nextMorning([said(2, 'bob', 'ann: history')]);
   const after = watchCalls(page);
   page.prefer('SILENCE ~a:eve', 'MUTE dan');
-  assert.deepEqual(after(said(3, 'bob', 'for all'), said(4, 'ann', 'ann: own'), said(5, 'eve', 'ann: ignored'), line(6, 'dan', 'PRIVMSG ann :muted')), []);
+  assert.deepEqual(
+    after(
+      said(3, 'bob', 'for all'),
+      said(4, 'ann', 'ann: own'),
+      said(5, 'eve', 'ann: ignored'),
+      line(6, 'dan', 'PRIVMSG ann :muted'),
+    ),
+    [],
+  );
   assert.deepEqual(after(said(7, 'bob', 'ann: one')), ['ann: one']);
   assert.deepEqual(after(said(8, 'bob', 'ann: two')), ['ann: two']);
   assert.deepEqual(after(corrected(9, 'bob', 'ann: 2', 8)), []);

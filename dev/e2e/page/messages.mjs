@@ -48,7 +48,11 @@ export function isInView({ page }, selector) {
 export async function hasNoTrace({ page, nick }, pattern) {
   const everything = () =>
     document.documentElement.outerHTML +
-    JSON.stringify([localStorage, sessionStorage, [...document.querySelectorAll('input, textarea')].map(({ value }) => value)]);
+    JSON.stringify([
+      localStorage,
+      sessionStorage,
+      [...document.querySelectorAll('input, textarea')].map(({ value }) => value),
+    ]);
   assert.doesNotMatch(await page.ask(everything), pattern, `the page of ${nick} has no trace of it`);
 }
 
@@ -63,14 +67,21 @@ export async function rowOf({ page }, beginning) {
 
 /** A click, or a tap on a phone. */
 export async function push({ page }, selector) {
-  return (await page.ask(() => navigator.maxTouchPoints > 0)) ? page.tap(selector) : page.click(selector);
+  return (await isPhone(page)) ? page.tap(selector) : page.click(selector);
+}
+
+function isPhone(page) {
+  return page.ask(() => navigator.maxTouchPoints > 0);
 }
 
 /** Chooses a message, and pushes one of the buttons that then appear: `react`, `reply` or `more`. */
 export async function useTool(person, beginning, tool) {
   const row = await rowOf(person, beginning);
-  await push(person, `${row} .text`);
-  await person.page.until('the message is chosen', (chosen) => document.querySelector(chosen), `${row}[data-chosen]`);
+  const { page } = person;
+  await until(`“${beginning}” is chosen`, async () => {
+    await ((await isPhone(page)) ? page.tap(`${row} .text`) : page.hover(`${row} .text`));
+    return page.ask((chosen) => document.querySelector(chosen) !== null, `${row}[data-chosen]`);
+  });
   await push(person, `#tool-${tool}`);
 }
 

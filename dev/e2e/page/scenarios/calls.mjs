@@ -59,11 +59,17 @@ export async function play(world) {
 
   await ada.page.ask(() => void (Notification.permission = 'denied'));
   await ada.page.click('#open-settings');
-  await reads(ada, '#notify-hint', 'Your browser blocks notifications from this page. Allow them in its settings for this site.');
+  await reads(
+    ada,
+    '#notify-hint',
+    'Your browser blocks notifications from this page. Allow them in its settings for this site.',
+  );
 }
 
 function isCalled(person, ...texts) {
-  return becomes(person, 'the notifications', texts, () => Notification.all.filter((each) => each.isOpen).map(({ text }) => text));
+  return becomes(person, 'the notifications', texts, () =>
+    Notification.all.filter((each) => each.isOpen).map(({ text }) => text),
+  );
 }
 
 function setHidden({ page }, isHidden) {

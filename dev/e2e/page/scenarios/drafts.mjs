@@ -24,4 +24,9 @@ export async function play(world) {
   assert.equal(await draft(), 'half a thought');
   await nina.page.press('Enter');
   await otto.hears(/PRIVMSG otto_back :half a thought/);
+
+  otto.send('QUIT');
+  await nina.isTold('otto_back left');
+  await nina.page.reload();
+  await nina.shows(['hi', 'half a thought'], 'after otto has left');
 }

@@ -5,6 +5,7 @@ import * as accessibility from './accessibility.mjs';
 import * as accountChannels from './account-channels.mjs';
 import * as accounts from './accounts.mjs';
 import * as calls from './calls.mjs';
+import * as corrections from './corrections.mjs';
 import * as drafts from './drafts.mjs';
 import * as erasure from './erasure.mjs';
 import * as history from './history.mjs';
@@ -57,6 +58,7 @@ export const scenarios = [
   workingDay.phone,
   workingDay.keyboard,
   calls,
+  corrections,
   overnight,
   longMessages,
   search,

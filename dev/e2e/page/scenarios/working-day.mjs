@@ -5,12 +5,26 @@ import assert from 'node:assert/strict';
 
 import { inspect } from '../accessibility.mjs';
 import { overflow } from '../layout.mjs';
-import { becomes, hasDraft, hasFocus, hasMessages, hasNoTrace, isInView, push, reads, rowOf, useMenu, useTool } from '../messages.mjs';
+import {
+  becomes,
+  hasDraft,
+  hasFocus,
+  hasMessages,
+  hasNoTrace,
+  isInView,
+  push,
+  reads,
+  rowOf,
+  useMenu,
+  useTool,
+} from '../messages.mjs';
 import { until } from '../wait.mjs';
 
 const CHANNEL = '#team';
 const QUESTION = 'The deploy fails on <b>staging</b>, see #incidents. Any idea?';
-const TRACE = ['Run `make check`, it says:', '```', 'panic: index out of range', '', '\tmain.go:42 +0x1d', '```'].join('\n');
+const TRACE = ['Run `make check`, it says:', '```', 'panic: index out of range', '', '\tmain.go:42 +0x1d', '```'].join(
+  '\n',
+);
 
 export const desktop = {
   name: 'working-day',
@@ -79,7 +93,9 @@ async function workingDay(world, display) {
   day.push('Better delete that');
   for (const person of [anna, bert]) {
     await person.isTold('anna deleted a message of carl: a secret');
-    await until('the question is emptied', () => person.page.ask(() => !document.getElementById('delete-quote').textContent));
+    await until('the question is emptied', () =>
+      person.page.ask(() => !document.getElementById('delete-quote').textContent),
+    );
     await hasNoTrace(person, /hunter2/);
   }
 
@@ -107,7 +123,11 @@ async function workingDay(world, display) {
   await looksRight('search');
   await push(anna, '.hit');
   await isInView(anna, `${await rowOf(anna, QUESTION)}[data-found]`);
-  assert.equal(await anna.page.ask(() => document.querySelectorAll('.text b, .quote b, .hit b').length), 0, 'markup is text');
+  assert.equal(
+    await anna.page.ask(() => document.querySelectorAll('.text b, .quote b, .hit b').length),
+    0,
+    'markup is text',
+  );
 
   await push(anna, '.channel-link');
   await anna.isIn('#incidents');
@@ -223,5 +243,7 @@ export const keyboard = {
 };
 
 function hasReactions(person, ...labels) {
-  return becomes(person, 'the reactions', labels, () => [...document.querySelectorAll('.reaction')].map((each) => each.ariaLabel));
+  return becomes(person, 'the reactions', labels, () =>
+    [...document.querySelectorAll('.reaction')].map((each) => each.ariaLabel),
+  );
 }

@@ -48,9 +48,9 @@ test('the time that a correction claims places it among other streams, but not b
       correction,
       redacted(10, 'bob', 5),
     ];
-    return new FakeChannel({ history }).shown.map(({ text }) => text).join();
+    return new FakeChannel({ history }).shown.map(({ text, time }) => text + new Date(time).getUTCSeconds()).join();
   };
-  assert.deepEqual([order(5), order(1)], ['a,b,new,c', 'a,new,b,c']);
+  assert.deepEqual([order(5), order(1)], ['a2,b4,new5,c6', 'a2,new2,b4,c6']);
 });
 
 test('the earlier version is deleted only after the echo, and again if the answer is lost', () => {

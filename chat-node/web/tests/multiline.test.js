@@ -66,7 +66,7 @@ test('a server without multiline gets every line, and no link that it would cut'
 
 test('a paste keeps a password back unless it is marked as code, and stays private after /msg', () => {
   const page = new FakeChannel();
-  assert.equal(page.chat.submit('/msg NickServ IDENTIFY secret\nhello'), false);
+  assert.equal(page.chat.submit('/register secret\nhello'), false);
   assert.ok(page.chat.submit('```\n/login POST\n```'));
   assert.ok(page.chat.submit('/msg bob one\ntwo'));
   assert.deepEqual(page.shownTexts, ['one\ntwo']);

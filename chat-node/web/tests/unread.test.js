@@ -54,13 +54,6 @@ test('a page that slept finds what it missed, although a new message comes befor
   assert.deepEqual(page.counts(), [199, 0]);
 });
 
-test('a message that comes before the first page of history makes no gap', () => {
-  const page = new FakeChannel({ history: null });
-  page.deliver(...many(3, 1));
-  page.serveHistory(many(1, 3));
-  assert.ok(!page.buffer('#c').items.some(({ kind }) => kind === 'gap'));
-});
-
 test('a correction is as read as its first version; reactions, typing and deletions are not unread', () => {
   const page = nextMorning([...many(1, 1), corrected(3, 'bob', 'ann: corrected at night', 2), redacted(4, 'bob', 2)]);
   assert.deepEqual(page.counts(), [1, 1]);

@@ -777,14 +777,14 @@ spec:
                             rule: "!self.matches('[^!-~]|,') && !self.startsWith(':')"
                         modes:
                           description: |-
-                            Channel modes that are always on: C (no CTCP requests), R (only people with an account join), i (by
-                            invitation only), m (only operators and people with voice write), n (only members write), s (not
-                            listed), t (only operators set the topic).
+                            Channel modes that are always on: C (no CTCP requests), M (only people with an account or voice write;
+                            from feature level 5 on), R (only people with an account join), i (by invitation only), m (only operators and
+                            people with voice write), n (only members write), s (not listed), t (only operators set the topic).
                           maxLength: 10
                           type: string
                           x-kubernetes-validations:
-                          - message: "write the letters of modes without a parameter: C, R, i, m, n, s and t"
-                            rule: self.matches('^[CRimnst]*$')
+                          - message: "write the letters of modes without a parameter: C, M, R, i, m, n, s and t"
+                            rule: self.matches('^[CMRimnst]*$')
                         name:
                           default: ""
                           description: Name including the `#`, such as "#lounge"; YAML requires the quotes.

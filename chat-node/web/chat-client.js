@@ -525,6 +525,7 @@ export class ChatClient {
     const { answer, history } = this.#requests.take(batch.label);
     if (answer) answer(null, batch);
     else if (batch.kind === 'history') this.history.takePage(batch, history);
+    this.#sender.noteHistory();
   }
 
   #handleLine({ message, label, replay }) {

@@ -45,12 +45,8 @@ export class Sender {
    * @param {Outgoing} outgoing
    */
   send(outgoing) {
-    const { state, dispatch, now, isOnline, note } = this.#session;
-    const { pieces, problem } = planMessages(outgoing, state());
-    const refusal =
-      problem ||
-      (outgoing.replaces && pieces.length > 1 && 'A correction must fit into one message. Shorten it.') ||
-      (pieces.length > this.#outbox.space && OUTBOX_FULL);
+    const { dispatch, now, isOnline, note } = this.#session;
+    const { pieces, refusal } = this.#plan(outgoing, this.#outbox.space);
     if (refusal) {
       note('error', `Nothing was sent. ${refusal}`);
       return false;
@@ -72,9 +68,8 @@ export class Sender {
     const entry = this.#outbox.get(id);
     if (!entry) return;
     const { target, kind, text, about, replaces, written } = entry;
-    const { problem } = planMessages(entry, this.#session.state());
     // The entry is the only copy of the text.
-    if (problem === '') this.discard(id);
+    if (!this.#plan(entry, this.#outbox.space + 1).refusal) this.discard(id);
     this.send({ target, kind, text, about, replaces, written });
   }
 
@@ -106,6 +101,19 @@ export class Sender {
       else this.#showOutcome(entry);
     }
     this.#save();
+  }
+
+  /** Acknowledges the corrections in history whose echo was lost, so that their earlier versions are deleted. */
+  noteHistory() {
+    for (const entry of this.entries) {
+      const earlier = entry.state === 'unsure' && entry.replaces?.at(-1);
+      if (!earlier) continue;
+      const items = this.#session.state().buffers.get(fold(entry.target))?.items ?? [];
+      const stored = items.find(
+        ({ self, msgid, text, replaces }) => self && msgid && text === entry.text && replaces?.at(-1) === earlier,
+      );
+      if (stored) this.#showOutcome(this.#acknowledge(entry.id), stored.msgid);
+    }
   }
 
   /**
@@ -149,6 +157,19 @@ export class Sender {
     }
     this.#save();
     return true;
+  }
+
+  /**
+   * @param {Outgoing} outgoing
+   * @param {number} space In the outbox.
+   */
+  #plan(outgoing, space) {
+    const { pieces, problem } = planMessages(outgoing, this.#session.state());
+    const refusal =
+      problem ||
+      (outgoing.replaces && pieces.length > 1 && 'A correction must fit into one message. Shorten it.') ||
+      (pieces.length > space && OUTBOX_FULL);
+    return { pieces, refusal };
   }
 
   /** @param {OutboxEntry} entry */

@@ -2,13 +2,12 @@
 // newest page to the oldest: so corrections, quotes and reactions are worked out from all of them. Pure functions.
 
 import { isSameAuthor } from './authors.js';
-import { fold } from './irc.js';
+import { collectReactions } from './reactions.js';
 
-/** @import { Item, Quote, Reaction, Shown } from './types.js' */
+/** @import { Item, Quote, Shown } from './types.js' */
 
 const MESSAGE_KINDS = new Set(['message', 'notice', 'action']);
 const UNSHOWN_KINDS = new Set(['reaction', 'redaction', 'deleted', 'unshown']);
-const MAX_REACTIONS = 30;
 
 /** @type {WeakMap<Item[], Shown[]>} */
 const known = new WeakMap();
@@ -90,12 +89,14 @@ function workOut(items) {
 function placeCorrections(items, indexes) {
   const successors = findSuccessors(items, indexes);
   if (successors.size === 0) return items;
+  const positions = items.map(({ msgid }) => positionOf(msgid));
   const slots = items.flatMap((item, at) => {
     if (successors.has(item.msgid ?? '')) return [];
     const versions = item.replaces?.filter((msgid) => successors.get(msgid) === item) ?? [];
     if (versions.length === 0) return [{ at, item }];
     const first = indexes.get(versions[0]);
-    const place = first === undefined ? placeOfDeleted(items, versions[0], at) : { at: first, time: items[first].time };
+    const place =
+      first === undefined ? placeOfDeleted(items, positions, versions[0], at) : { at: first, time: items[first].time };
     const key = first === undefined ? item.key : items[first].key;
     return [{ at: place.at, item: { ...item, key, time: place.time, versions } }];
   });
@@ -127,18 +128,19 @@ function findSuccessors(items, indexes) {
  * Where a message was that history no longer has. Its msgid places it between two lines of its stream; the time that the
  * correction claims counts only between those.
  * @param {Item[]} items
+ * @param {{ shard: string, number: number }[]} positions Of the items.
  * @param {string} msgid
  * @param {number} correction The index of its correction.
  */
-function placeOfDeleted(items, msgid, correction) {
+function placeOfDeleted(items, positions, msgid, correction) {
   const wanted = positionOf(msgid);
-  /** @param {Item} item */
-  const distance = (item) => {
-    const { shard, number } = positionOf(item.msgid);
-    return shard === wanted.shard ? number - wanted.number : NaN;
-  };
-  const next = items.findIndex((item, at) => at === correction || distance(item) > 0);
-  const previous = items.findLastIndex((item, at) => at < next && distance(item) < 0);
+  let [previous, next] = [-1, correction];
+  // Backwards, because most corrections follow their message closely.
+  for (let at = correction - 1; at >= 0 && previous < 0; at -= 1) {
+    const { shard, number } = positions[at];
+    if (shard === wanted.shard && number > wanted.number) next = at;
+    if (shard === wanted.shard && number < wanted.number) previous = at;
+  }
   const earliest = previous < 0 ? undefined : items[previous].time + 1;
   const claimed = items[correction].written ?? earliest ?? items[next].time;
   const time = Math.min(Math.max(claimed, earliest ?? 0), items[next].time);
@@ -151,48 +153,6 @@ function placeOfDeleted(items, msgid, correction) {
 function positionOf(msgid = '') {
   const [, shard, number] = /^([^.]+)(?:\..*)?-(\d+)$/.exec(msgid) ?? [];
   return { shard, number: Number(number) };
-}
-
-/**
- * @param {Item[]} items
- * @param {Map<string | undefined, Item>} byId
- * @returns {Map<Item, Reaction[]>}
- */
-function collectReactions(items, byId) {
-  /** @type {Map<Item, Map<string, Item[]>>} */
-  const standing = new Map();
-  for (const reaction of items) {
-    const message = reaction.kind === 'reaction' && !reaction.ignored && byId.get(reaction.about);
-    if (!message) continue;
-    const text = reaction.text ?? '';
-    const byText = standing.get(message) ?? new Map();
-    /** @type {Item[]} */
-    const earlier = byText.get(text) ?? [];
-    const others = earlier.filter((each) => !isSamePerson(each, reaction));
-    standing.set(message, byText.set(text, reaction.removes ? others : [...others, reaction]));
-  }
-  return new Map([...standing].map(([message, byText]) => [message, summarize(byText)]));
-}
-
-/**
- * A guest who comes back tomorrow may have another address, and is still one person under one nick.
- * @param {Item} earlier
- * @param {Item} later
- */
-function isSamePerson(earlier, later) {
-  if (earlier.self && later.self) return true;
-  return earlier.account ? earlier.account === later.account : fold(earlier.from) === fold(later.from);
-}
-
-/**
- * @param {Map<string, Item[]>} byText
- * @returns {Reaction[]}
- */
-function summarize(byText) {
-  return [...byText]
-    .filter(([, all]) => all.length > 0)
-    .slice(0, MAX_REACTIONS)
-    .map(([text, all]) => ({ text, nicks: all.map(({ from }) => from ?? ''), isOwn: all.some(({ self }) => self) }));
 }
 
 /**

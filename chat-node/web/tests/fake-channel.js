@@ -50,6 +50,7 @@ export class FakeChannel extends FakePage {
         const page = at < 0 ? [] : lines.slice(Math.max(from, 0), from + Number(limit));
         this.answer(request, `chathistory ${target}`, page);
         count += 1;
+        if (count > 100) throw new Error('the page does not stop asking for history');
       }
     }
     return count;

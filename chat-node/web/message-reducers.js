@@ -23,8 +23,8 @@ export function reduceMessage(state, { message, now, ownId, replay }) {
   const item = { ...lineItem(state, message, now), live: true };
   const name = conversationName(state, message, item);
   const typing = message.command === 'TAGMSG' ? message.tags['+typing'] : 'done';
-  const isTyping = typing === 'active' && !replay && !item.self && !item.ignored;
-  let next = typing ? withTyping(state, keyOf(name), item.from ?? '', isTyping ? now : null) : state;
+  const value = replay || item.self || item.ignored ? 'done' : typing;
+  let next = typing ? withTyping(state, keyOf(name), { nick: item.from ?? '', value, now }) : state;
   if (item.kind === 'unshown') return next;
   if (opensConversation(state, name, item)) next = ensureBuffer(next, name);
   const isStray = isMessage(item) && !isChannel(name, state.support) && !next.buffers.has(keyOf(name));

@@ -98,7 +98,7 @@ export interface Buffer {
   countsFrom: number | null;
   catchingUp: boolean;
   marker: number | null;
-  typing: { nick: string; until: number }[];
+  typing: { nick: string; until: number; isPaused: boolean }[];
 }
 
 export interface Preferences {

@@ -7,39 +7,44 @@ import { isService } from './services.js';
 /** @import { Buffer, Session, State } from './types.js' */
 
 const SEND_EVERY_MS = 3_000;
-const EXPIRES_AFTER_MS = 6_000;
+const EXPIRES_AFTER_MS = { active: 6_000, paused: 30_000 };
 /** Each notification is a write to the room's log, and a line for every member. */
 const MAX_MEMBERS = 200;
 const MAX_NAMES = 3;
 
 /**
- * Notes that somebody is typing at the time `since`, or with null that they have stopped.
+ * Notes that somebody is typing or has paused. Any other value ends both.
  * @param {State} state
  * @param {string} key
- * @param {string} nick
- * @param {number | null} since
+ * @param {{ nick: string, value: string, now: number }} notification
  * @returns {State}
  */
-export function withTyping(state, key, nick, since) {
+export function withTyping(state, key, { nick, value, now }) {
   return withBuffer(state, key, (/** @type {Buffer} */ buffer) => {
-    const others = buffer.typing.filter((each) => each.nick !== nick && each.until > (since ?? 0));
-    if (since !== null) return { ...buffer, typing: [...others, { nick, until: since + EXPIRES_AFTER_MS }] };
+    const others = buffer.typing.filter((each) => each.nick !== nick && each.until > now);
+    if (value === 'active' || value === 'paused') {
+      const entry = { nick, until: now + EXPIRES_AFTER_MS[value], isPaused: value === 'paused' };
+      return { ...buffer, typing: [...others, entry] };
+    }
     return others.length === buffer.typing.length ? buffer : { ...buffer, typing: others };
   });
 }
 
 /**
- * Who is typing, and the time at which that sentence ends.
+ * Who is typing, or else who has paused, and the time at which that sentence ends.
  * @param {Buffer} buffer
  * @param {number} now
  */
 export function typingText({ kind, typing, members }, now) {
   const present = typing.filter(({ nick, until }) => until > now && (kind === 'direct' || members.has(fold(nick))));
-  const nicks = present.map(({ nick }) => nick).sort();
-  const until = Math.min(...present.map((each) => each.until));
-  if (nicks.length <= 1) return { text: nicks.length === 0 ? '' : `${nicks[0]} is typing…`, until };
+  const active = present.filter(({ isPaused }) => !isPaused);
+  const named = active.length > 0 ? active : present;
+  const [one, many] = active.length > 0 ? ['is typing…', 'are typing…'] : ['has paused typing', 'have paused typing'];
+  const nicks = named.map(({ nick }) => nick).sort();
+  const until = Math.min(...named.map((each) => each.until));
+  if (nicks.length <= 1) return { text: nicks.length === 0 ? '' : `${nicks[0]} ${one}`, until };
   const who = nicks.length > MAX_NAMES ? 'Several people' : `${nicks.slice(0, -1).join(', ')} and ${nicks.at(-1)}`;
-  return { text: `${who} are typing…`, until };
+  return { text: `${who} ${many}`, until };
 }
 
 /**
@@ -54,6 +59,7 @@ export class TypingSender {
   #session;
   /** The conversation in which others see the user typing. */
   #target = '';
+  #isPaused = false;
   #sentAt = -Infinity;
   #serial = 0;
   /** @type {unknown} */
@@ -75,6 +81,9 @@ export class TypingSender {
     const wait = this.#sentAt + SEND_EVERY_MS - now();
     if (/^\s*[^\s/]/.test(text)) {
       if (wait <= 0) this.#send(buffer.name, 'active');
+      // This delay keeps to the rate, and ends before the last `active` expires.
+      if (this.#target === buffer.name && !this.#isPaused)
+        this.#timer = setTimeout(() => this.#send(buffer.name, 'paused'), SEND_EVERY_MS);
     } else if (this.#target === buffer.name) {
       this.#timer = setTimeout(() => this.#send(buffer.name, 'done'), Math.max(wait, 0));
     }
@@ -88,12 +97,13 @@ export class TypingSender {
 
   /**
    * @param {string} target
-   * @param {'active' | 'done'} value
+   * @param {'active' | 'paused' | 'done'} value
    */
   #send(target, value) {
     this.#serial += 1;
     this.#session.send({ tags: { label: `t${this.#serial}`, '+typing': value }, command: 'TAGMSG', params: [target] });
-    this.#target = value === 'active' ? target : '';
+    this.#target = value === 'done' ? '' : target;
+    this.#isPaused = value === 'paused';
     this.#sentAt = this.#session.now();
   }
 }

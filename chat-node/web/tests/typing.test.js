@@ -38,3 +38,27 @@ test('who is typing is shown until their message, for six seconds, and not from 
   resume(page.server.socket, 'ann', 'T2', [typing(6, 'bob')]);
   assert.deepEqual([text(), page.store.resumePositions], ['', ['0.0-6']]);
 });
+
+test('a pause is told once, and not after the message', () => {
+  const page = new FakeChannel();
+  page.chat.typing.noteInput('a');
+  page.server.advance(3_000);
+  page.chat.typing.noteInput('ab');
+  assert.deepEqual(sent(page), ['active', 'paused']);
+  page.chat.typing.noteInput('');
+  assert.deepEqual(sent(page), ['done']);
+  page.chat.typing.noteInput('b');
+  page.chat.submit('b');
+  assert.deepEqual(sent(page), ['active']);
+});
+
+test('a pause is shown for thirty seconds, unless somebody else is typing', () => {
+  const page = new FakeChannel();
+  const text = (later = 0) => typingText(page.buffer('#c'), page.server.time + later).text;
+  page.deliver(typing(1, 'eve', 'paused'), typing(2, 'bob'));
+  assert.deepEqual([text(), text(29_999), text(30_000)], ['bob is typing…', 'eve has paused typing', '']);
+  page.deliver(typing(3, 'bob', 'paused'));
+  assert.equal(text(), 'bob and eve have paused typing');
+  page.deliver(typing(4, 'bob', 'done'), said(5, 'eve', 'hi'));
+  assert.equal(text(), '');
+});

@@ -1,8 +1,9 @@
 // What the user can do with a message of the open conversation: react, correct, delete.
 
 import { hasPasswordLine, PASSWORD_IN_TEXT, tidyText } from './commands.js';
-import { fold } from './irc.js';
+import { byteLength, fold } from './irc.js';
 import { hasRank } from './members.js';
+import { MAX_REACTION_BYTES } from './message-items.js';
 import { isMessage, shownItems } from './shown-items.js';
 
 /** @import { Redactions } from './redactions.js' */
@@ -57,8 +58,22 @@ export class MessageActions {
    */
   toggleReaction(item, text) {
     if (!this.allowed(item).answer) return;
-    const kind = item.reactions?.some((each) => each.text === text && each.isOwn) ? 'unreact' : 'react';
+    const kind = hasReacted(item, text) ? 'unreact' : 'react';
     this.#sender.send({ target: this.#buffer.name, kind, text, about: item.msgid });
+  }
+
+  /**
+   * Adds a reaction that the user has typed.
+   * @param {Shown} item
+   * @param {string} input
+   */
+  react(item, input) {
+    const text = input.replace(/[\s\p{Cc}]+/gu, ' ').trim();
+    if (byteLength(text) > MAX_REACTION_BYTES) {
+      this.#session.note('error', `This reaction is too long: the limit is ${MAX_REACTION_BYTES} bytes. Shorten it.`);
+    } else if (text !== '' && !hasReacted(item, text)) {
+      this.toggleReaction(item, text);
+    }
   }
 
   /**
@@ -101,4 +116,12 @@ export class MessageActions {
     const { buffers, active } = this.#session.state();
     return /** @type {Buffer} */ (buffers.get(active));
   }
+}
+
+/**
+ * @param {Shown} item
+ * @param {string} text
+ */
+function hasReacted({ reactions = [] }, text) {
+  return reactions.some((each) => each.text === text && each.isOwn);
 }

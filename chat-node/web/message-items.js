@@ -13,7 +13,7 @@ const WRITTEN = '+chatroom.dev/written';
 const INVITE = '+chatroom.dev/invite';
 const MAX_VERSIONS = 20;
 /** A longer one is not stored, so it would be gone after a reload. */
-const MAX_REACTION_BYTES = 128;
+export const MAX_REACTION_BYTES = 128;
 const CTCP = '\x01';
 const ACTION = `${CTCP}ACTION `;
 

@@ -2,7 +2,7 @@
 
 import { copyText } from './copying.js';
 import { h, icon, setText } from './dom.js';
-import { byId, dialogById, fieldById, onSubmit } from './elements.js';
+import { byId, dialogById, fieldById, isComposing, onSubmit } from './elements.js';
 import { visibleItems } from './excerpt.js';
 import { plainText } from './formatting.js';
 import { oneLine, whoReacted } from './message-parts.js';
@@ -53,6 +53,9 @@ export class MessageMenu {
     this.#composer = composer;
     this.#menu.addEventListener('keydown', (event) => this.#handleKey(event));
     this.#question.addEventListener('close', () => this.#question.open || setText(byId('delete-quote'), ''));
+    onSubmit('reaction-form', () => {
+      this.#choose((item) => chat.messages.react(item, fieldById('reaction-text').value));
+    });
     onSubmit('delete-form', () => {
       const item = this.find(this.#key);
       this.#question.close();
@@ -83,6 +86,8 @@ export class MessageMenu {
     this.#key = key;
     const picker = this.#chat.messages.allowed(item).answer ? REACTIONS : [];
     byId('menu-reactions').replaceChildren(...picker.map((text) => this.#reactionButton(item, text)));
+    byId('reaction-form').hidden = picker.length === 0;
+    fieldById('reaction-text').value = '';
     byId('menu-actions').replaceChildren(...(part === 'all' ? this.#actionButtons(item) : []));
     byId('menu-reacted').replaceChildren(...(item.reactions ?? []).map((each) => h('li', {}, whoReacted(each))));
     this.#menu.setAttribute('aria-label', `Message of ${item.from}`);
@@ -156,14 +161,16 @@ export class MessageMenu {
 
   /** @param {KeyboardEvent} event */
   #handleKey(event) {
-    const buttons = [...this.#menu.querySelectorAll('button')];
-    const at = buttons.findIndex((button) => button === document.activeElement);
+    const movesCaret = event.target === byId('reaction-text') && ['ArrowLeft', 'ArrowRight'].includes(event.key);
+    if (movesCaret || isComposing(event)) return;
+    const stops = /** @type {HTMLElement[]} */ ([...this.#menu.querySelectorAll('button, form:not([hidden]) input')]);
+    const at = stops.findIndex((stop) => stop === document.activeElement);
     const picked = byId('menu-reactions').childElementCount;
     const up = at < picked ? at - PICKER_COLUMNS : at === picked ? Math.max(picked - PICKER_COLUMNS, -1) : at - 1;
     const down = at < picked ? Math.min(at + PICKER_COLUMNS, picked) : at + 1;
     const next = { ArrowLeft: at - 1, ArrowRight: at + 1, ArrowUp: up, ArrowDown: down }[event.key];
     if (next === undefined) return;
     event.preventDefault();
-    buttons.at(Math.max(next, -1) % buttons.length)?.focus();
+    stops.at(Math.max(next, -1) % stops.length)?.focus();
   }
 }

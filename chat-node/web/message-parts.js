@@ -124,7 +124,7 @@ export function reactionButtons({ key, reactions = [] }, actions) {
         title: whoReacted(reaction),
         onclick: () => actions.toggleReaction(key, reaction.text),
       },
-      h('bdi', { class: 'reaction-sign' }, reaction.text),
+      h('bdi', { class: `reaction-sign${/[ -~]/.test(reaction.text) ? ' worded' : ''}` }, reaction.text),
       h('span', {}, String(reaction.nicks.length)),
     ),
   );

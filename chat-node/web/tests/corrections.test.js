@@ -143,3 +143,14 @@ test('each person has a reaction once, and takes back only their own', () => {
   assert.deepEqual(reactionsOf(page.shown[0]), []);
   assert.match(page.texts('#c').at(-1), /Your reaction was not sent/);
 });
+
+test('a typed reaction is tidied, is never taken back by typing it again, and must fit into history', () => {
+  const page = new FakeChannel({ history: [said(1, 'bob', 'hi')] });
+  const typed = [' ship\t it; \x02', 'ship it;', ' ', '語'.repeat(43)];
+  for (const text of typed) page.chat.messages.react(page.shown[0], text);
+  assert.deepEqual(
+    page.sent('TAGMSG').map(({ tags }) => tags['+draft/react']),
+    ['ship it;'],
+  );
+  assert.match(page.errors.join(), /reaction is too long/);
+});

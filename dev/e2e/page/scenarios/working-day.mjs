@@ -198,10 +198,17 @@ export const keyboard = {
     await hasFocus(anna, answer);
     await press('ArrowUp', 'Enter');
     await hasFocus(anna, '[data-action=reply]');
+    await press('ArrowUp', 'ArrowRight');
+    await hasFocus(anna, '#reaction-text');
     await press('ArrowUp', 'ArrowUp', 'ArrowUp', 'ArrowRight');
     await world.picture(anna, 'menu');
     await press('Enter');
     await hasReactions(anna, '❤️ anna');
+    await hasFocus(anna, question);
+    await press('Enter', 'ArrowUp');
+    await page.type('<b>+1</b> me');
+    await press('Enter');
+    await hasReactions(anna, '❤️ anna', '<b>+1</b> me anna');
     await hasFocus(anna, question);
     await press('Enter', 'Enter');
     await reads(anna, '#subject-title', 'Replying to bert');

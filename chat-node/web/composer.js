@@ -7,6 +7,7 @@ import { ComposerNotes } from './composer-notes.js';
 import { setText } from './dom.js';
 import { Drafts } from './drafts.js';
 import { isComposing } from './elements.js';
+import { EnterKey } from './enter-key.js';
 import { visibleItems } from './excerpt.js';
 import { MentionList } from './mention-list.js';
 import { isService } from './services.js';
@@ -22,6 +23,7 @@ export class Composer {
   #field = document.getElementById('say');
   #actions;
   #notes = new ComposerNotes();
+  #enter = new EnterKey(matchMedia('(pointer: coarse)'));
   #mentions = new MentionList(this.#field, (text, caret) => this.#replaceText(text, caret));
   /** Null until the stored ones are read. */
   #drafts = null;
@@ -29,6 +31,9 @@ export class Composer {
   #replies = null;
   /** The message whose text is in the field instead of the draft. */
   #corrected = null;
+  /** The msgid and the half-written correction that the user has left in other conversations, by their ids. */
+  #leftCorrections = new Map();
+  #activeId = null;
   #recallsFirst = false;
   #activeKey = null;
   #inputHistory = [];
@@ -48,6 +53,9 @@ export class Composer {
       event.preventDefault();
       this.#submit();
     });
+    // The field keeps the focus, and a phone its keyboard.
+    document.getElementById('send').addEventListener('mousedown', (event) => event.preventDefault());
+    document.addEventListener('keydown', (event) => this.#enter.note(event));
     this.#field.addEventListener('keydown', (event) => this.#handleKey(event));
     this.#field.addEventListener('input', () => {
       this.#completion = null;
@@ -70,16 +78,22 @@ export class Composer {
     if (this.#hadAccount && !this.#chat.hasAccount) this.#inputHistory = [];
     this.#hadAccount = this.#chat.hasAccount;
     if (state.active !== this.#activeKey) {
+      if (this.#corrected) this.#leftCorrections.set(this.#activeId, [this.#corrected.msgid, this.#field.value]);
+      const [msgid, correction] = this.#leftCorrections.get(buffer.id) ?? [];
+      this.#leftCorrections.delete(buffer.id);
       this.#activeKey = state.active;
-      this.#corrected = null;
+      this.#activeId = buffer.id;
+      this.#corrected = (msgid && findMessage(visibleItems(state), msgid)) ?? null;
       this.#completion = null;
       this.#historyIndex = -1;
       this.#recallsFirst = false;
       this.#mentions.close();
-      this.#replaceText(this.#drafts.get(state.active));
+      this.#replaceText(this.#corrected ? correction : this.#drafts.get(state.active));
     }
     this.#drawSubject();
     this.#notes.drawTyping(buffer);
+    const hint = this.#enter.sendsAlone ? 'send' : 'enter';
+    if (this.#field.enterKeyHint !== hint) this.#field.enterKeyHint = hint;
     const label = buffer.kind === 'server' ? 'Type a command, for example /help' : `Message ${buffer.name}`;
     setText(document.getElementById('say-label'), label);
     if (this.#field.placeholder !== label) this.#field.placeholder = label;
@@ -108,6 +122,7 @@ export class Composer {
     this.#drafts = null;
     this.#replies = null;
     this.#corrected = null;
+    this.#leftCorrections.clear();
     this.#inputHistory = [];
     this.#activeKey = null;
     this.#field.value = '';
@@ -164,11 +179,12 @@ export class Composer {
   }
 
   #handleKey(event) {
-    if (isComposing(event) || event.ctrlKey || event.metaKey || event.altKey) return;
+    const sends = this.#enter.sends(event);
+    if (isComposing(event) || (!sends && (event.ctrlKey || event.metaKey || event.altKey))) return;
     const isEmpty = this.#field.value === '';
     if (this.#mentions.handleKey(event)) {
       event.preventDefault();
-    } else if (event.key === 'Enter' && !event.shiftKey) {
+    } else if (sends) {
       event.preventDefault();
       this.#submit();
     } else if (event.key === 'Escape' && (this.#corrected || this.#replies?.get(this.#activeKey))) {

@@ -78,7 +78,8 @@ export class Person {
   /** Like `say`, for a line that the page may reject and leave in the input field. */
   async enter(text) {
     await this.page.write('#say', text);
-    await this.page.press('Enter');
+    const isPhone = await this.page.ask(() => navigator.maxTouchPoints > 0);
+    await (isPhone ? this.page.tap('#send') : this.page.press('Enter'));
   }
 
   /** The open conversation's messages, oldest first: `{ text, state }`, with `state` for own ones. */

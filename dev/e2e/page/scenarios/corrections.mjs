@@ -28,6 +28,11 @@ export async function play(world) {
   await rowOf(anna, 'regretted');
   await anna.page.press('ArrowUp');
   await hasDraft(anna, 'regretted\nat once');
+  await anna.page.type('!');
+  await anna.openConversation(CHANNEL);
+  await hasDraft(anna, '');
+  await anna.openConversation('bert');
+  await hasDraft(anna, 'regretted\nat once!');
   await anna.enter(' ');
   await anna.page.click('#delete-confirm');
   await hasMessages(anna, 'lunch at tvelwe?', 'yes');

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 
 import { overflow } from '../layout.mjs';
+import { hasDraft, hasFocus } from '../messages.mjs';
 
 export const name = 'phone';
 export const title = 'on phones every view fits the width and can be reached';
@@ -32,6 +33,13 @@ export async function play(world) {
     );
     await person.say(LONG);
     await person.sees(LONG);
+    await person.page.write('#say', nick);
+    await person.page.press('Enter');
+    await person.page.type('second line');
+    await hasDraft(person, `${nick}\nsecond line`);
+    await person.page.tap('#send');
+    await person.sees(`${nick}\nsecond line`);
+    await hasFocus(person, '#say');
     await person.allAcknowledged();
     await person.say(`/topic ${'A long topic that has to be cut somewhere. '.repeat(4)}`);
     await person.page.until('the topic is shown', () =>

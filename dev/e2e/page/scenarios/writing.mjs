@@ -12,6 +12,9 @@ const CHANNEL = '#writing';
 export async function play(world) {
   const anna = await world.joined('anna', CHANNEL);
   const { page } = anna;
+  // It is about noon there, and no clock changes: no real midnight adds a day to the simulated one.
+  const hoursWest = new Date().getUTCHours() - 12;
+  await page.call('Emulation.setTimezoneOverride', { timezoneId: `Etc/GMT${hoursWest < 0 ? '' : '+'}${hoursWest}` });
   await page.write('#say', '日本');
   // As Safari reports the Enter that confirms a word.
   await page.call('Input.dispatchKeyEvent', { type: 'rawKeyDown', key: 'Enter', windowsVirtualKeyCode: 229 });

@@ -65,7 +65,7 @@ impl LogBackend {
     fn unreadable(&self, error: &HistoryError) -> Stop {
         match self {
             Self::Disk(host) if host.faulty_disk.excuses_failure() => Stop::Fault,
-            Self::Store(store) if store.has_lost() => Stop::Ended(error.to_string()),
+            Self::Store(store) if store.has_lost_history() => Stop::Ended(error.to_string()),
             Self::Nodes(_) if matches!(error, HistoryError::Unavailable(_)) => Stop::Ended(error.to_string()),
             _ => Stop::Broken(Violation::new(Checker::Reading, error.to_string())),
         }

@@ -9,7 +9,8 @@ const SEEDS: &str = "SIMULATION_SEEDS";
 /// Seeds that every run has. In 213, snapshots replace the last entry that a node had read before it was cut off.
 /// In 1137, a late NICK of a client's former connection ends its present one.
 /// In 294, a member with an old copy of its disk meets the leader that it had replaced.
-const RARE: [u64; 3] = [213, 294, 1137];
+/// In 191, a store loses a snapshot but no entry.
+const RARE: [u64; 4] = [191, 213, 294, 1137];
 
 fn seeds() -> u64 {
     match std::env::var(SEEDS) {

@@ -53,6 +53,7 @@ pub(crate) struct Store {
     /// restarts.
     lossy: bool,
     losses: u64,
+    has_lost_snapshot: bool,
     chunks: Arc<StoredChunks>,
     pub(crate) hints: Hints,
 }
@@ -112,6 +113,7 @@ impl Store {
             clock_ms: 0,
             lossy,
             losses: 0,
+            has_lost_snapshot: false,
             chunks: Arc::default(),
             hints: Hints::default(),
         }
@@ -136,6 +138,11 @@ impl Store {
     /// Whether the store has ever lost entries.
     pub(crate) fn has_lost(&self) -> bool {
         self.losses > 0
+    }
+
+    /// A restart may also lose nothing but the newest snapshot, with the segment that it added.
+    pub(crate) fn has_lost_history(&self) -> bool {
+        self.has_lost() || self.has_lost_snapshot
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -444,6 +451,8 @@ impl Store {
     ) -> Result<Option<usize>, Violation> {
         let kept = env.rng.index(self.unflushed.len() + 1);
         let lost = self.unflushed.len() - kept;
+        self.has_lost_snapshot |=
+            self.lossy && self.unflushed[kept..].iter().any(|effect| matches!(effect, Effect::Save { .. }));
         for effect in self.unflushed.drain(..).take(kept) {
             self.on_disk.apply(&effect);
             if !self.lossy {

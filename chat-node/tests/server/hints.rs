@@ -152,6 +152,12 @@ fn the_backup_of_a_sleeping_node_has_the_last_message<S: Store>() {
     }
 }
 
+/// Bob comes first: a node that has registered Ann has read the directory up to her, and so knows him.
+fn ann_and_bob(of_ann: &Node, of_bob: &Node) -> (Talker, Client) {
+    let bob = Client::registered(of_bob, "bob");
+    (Talker::on(of_ann, "ann"), bob)
+}
+
 fn streams(room: &Room) -> Vec<String> {
     room.server.execute("KEYS", &["*:hints:*"])
 }
@@ -160,7 +166,7 @@ fn streams(room: &Room) -> Vec<String> {
 fn a_message_whose_hint_is_lost_arrives_and_is_counted() {
     let mut room = Room::new();
     let (one, mut two) = (room.node(), room.node());
-    let (mut ann, mut bob) = (Talker::on(&one, "ann"), Client::registered(&two, "bob"));
+    let (mut ann, mut bob) = ann_and_bob(&one, &two);
     until("both nodes can get hints", || streams(&room).len() == 3);
     // A stream takes nothing after the highest id.
     let all = streams(&room).into_iter().find(|key| key.ends_with("all")).expect("a stream for all");
@@ -181,7 +187,7 @@ fn a_message_whose_hint_is_lost_arrives_and_is_counted() {
 fn no_node_waits_for_hints_that_an_older_one_would_not_send() {
     let mut room = Room::new();
     let (one, two) = (room.node_with("featureLevel: 4\n"), room.node());
-    let (mut ann, mut bob) = (Talker::on(&one, "ann"), Client::registered(&two, "bob"));
+    let (mut ann, mut bob) = ann_and_bob(&one, &two);
     let heartbeats = || -> u64 {
         let values: Vec<u64> = room.server.execute("HVALS", &["chatroom:{lounge/0}:nodes"]);
         values.iter().sum()

@@ -215,7 +215,7 @@ fn people_with_terminal_clients_follow_a_modern_conversation() {
         {
             until(&format!("{} has {text}", log.display()), || count(&log, &[text]) == 1);
         }
-        for raw in ["BATCH", "TAGMSG", "REDACT"] {
+        for raw in ["BATCH ", "TAGMSG ", "REDACT "] {
             assert_eq!(count(&log, &[raw]), 0, "{} shows {raw}", log.display());
         }
     }

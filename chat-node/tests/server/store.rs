@@ -141,7 +141,8 @@ fn a_burst_of_the_largest_messages_is_stored_and_found<S: Store>() {
     };
     ann.send(&format!("{}PING stored", (0..MESSAGES).map(message).collect::<String>()));
     ann.wait(":stored");
-    let mut bob = Client::tcp(&room.node()).register("bob", "");
+    let other = room.node();
+    let mut bob = Client::tcp(&other).register("bob", "");
     bob.join("#lounge");
     for n in [0, MESSAGES / 2, MESSAGES - 1] {
         bob.send(&format!("SEARCH text=trace{n:02}\r\nPING found"));

@@ -15,7 +15,9 @@ impl Addresses {
         if let Some((_, address)) = self.0.iter().find(|(known, _)| known == host) {
             return *address;
         }
-        let address = similar(host.len(), self.0.len());
+        let is_free = |address: &Ipv4Addr| self.0.iter().all(|(_, taken)| taken != address);
+        let address = (0..9).map(|number| similar(host.len(), number)).find(is_free);
+        let address = address.expect("at most nine hosts have the same length");
         self.0.push((host.to_owned(), address));
         address
     }
@@ -32,7 +34,7 @@ impl Addresses {
 }
 
 /// An address whose text has this length, as far as there is one.
-fn similar(length: usize, number: usize) -> Ipv4Addr {
+fn similar(length: usize, number: u8) -> Ipv4Addr {
     // Each part has from one to three digits, and there are three dots.
     let digits = length.saturating_sub(3).clamp(5, 12);
     let (first, mut left) = if digits > 11 { (100, 9) } else { (10, digits - 2) };
@@ -43,7 +45,6 @@ fn similar(length: usize, number: usize) -> Ipv4Addr {
         *part = [1, 10, 100][own.clamp(1, 3) - 1];
     }
     let [second, third, fourth] = parts;
-    let number = u8::try_from(number).expect("few hosts") % 9;
     Ipv4Addr::new(first, second, third, fourth + number)
 }
 

@@ -52,7 +52,7 @@ impl SegmentStore {
         self.retrying(|| {
             let scopes = search.scopes(self)?;
             let mut run = Run::new(self, search, &scopes);
-            scopes.iter().for_each(|scope| run.search_tail(scope));
+            scopes.iter().for_each(|scope| run.search_tail(scope, || is_late(false)));
             self.shards().try_for_each(|shard| run.add_chunks(shard))?;
             while run.certain().count() < search.request.limit
                 && !is_late(run.certain().next().is_some())
@@ -137,6 +137,8 @@ struct Run<'a> {
     /// By the first message that they may find, then by their number.
     steps: BTreeMap<(Rank, usize), Step>,
     added: usize,
+    /// The first message in memory for which there was no time.
+    unseen_in_tails: Option<Rank>,
     /// The first matches so far: one more than the limit.
     found: BTreeMap<(Rank, ShardId, u64), (PartId, Record)>,
 }
@@ -154,6 +156,7 @@ impl<'a> Run<'a> {
             prefixes,
             steps: BTreeMap::new(),
             added: 0,
+            unseen_in_tails: None,
             found: BTreeMap::new(),
         }
     }
@@ -176,12 +179,17 @@ impl<'a> Run<'a> {
         is_match
     }
 
-    fn search_tail(&mut self, scope: &Scope<'_>) {
+    fn search_tail(&mut self, scope: &Scope<'_>, is_late: impl Fn() -> bool) {
         let (mut tail, mut wanted) = (scope.tail(), self.search.request.limit + 1);
         let is_forward = self.search.direction() == Direction::Forward;
         while wanted > 0
             && let Some(record) = if is_forward { tail.next() } else { tail.next_back() }
         {
+            if is_late() {
+                let rank = self.rank(record.event.time_ms);
+                self.unseen_in_tails = Some(self.unseen_in_tails.map_or(rank, |other| other.min(rank)));
+                return;
+            }
             wanted -= usize::from(self.compare(scope.id(), record));
         }
     }
@@ -258,7 +266,7 @@ impl<'a> Run<'a> {
 
     /// The rank from which on there may be matches that were not found yet.
     fn unseen(&self) -> Option<Rank> {
-        self.steps.first_key_value().map(|((rank, _), _)| *rank)
+        self.steps.first_key_value().map(|((rank, _), _)| *rank).into_iter().chain(self.unseen_in_tails).min()
     }
 
     /// The matches before which no other can come.

@@ -168,7 +168,8 @@ fn has_phrase(text: &str, phrase: &str) -> bool {
         if !is_letter(first) || !text[..at].chars().next_back().is_some_and(is_letter) {
             return true;
         }
-        from = at + first.len_utf8();
+        // No match begins in the rest of this word.
+        from = text[at..].find(|char| !is_letter(char)).map_or(text.len(), |end| at + end);
     }
     false
 }

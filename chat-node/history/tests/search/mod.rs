@@ -109,6 +109,14 @@ fn every_search_finds_what_the_plain_list_has() {
 }
 
 #[test]
+fn a_search_without_time_ends_in_memory_too_and_says_where() {
+    let (mut team, node) = (Team::new(), Node::new());
+    team.talk(50);
+    let found = node.store.search(&team.query("text=says"), |_| true, |_| {}).expect("nothing is read");
+    assert_eq!((found.records.len(), found.next_ms), (0, Some(team.said[49].2)));
+}
+
+#[test]
 fn a_rare_word_costs_reads_for_each_chunk_and_not_for_each_block() {
     let (mut team, mut node, reads) = (Team::new(), indexing_node(), Arc::new(AtomicUsize::new(0)));
     team.talk(3_000);

@@ -23,13 +23,14 @@ use crate::{
     },
 };
 
-/// A search counts against the rate limit as so many commands.
+/// A search counts against the rate limit as so many commands, and as many again for each full second that it takes.
 const COMMANDS: usize = 5;
 
 /// The search of a connection. Its later commands wait, except for messages.
 #[derive(Debug)]
 pub(crate) struct RunningSearch {
     number: u64,
+    began_ms: u64,
     label: Option<String>,
     target: Option<String>,
     direction: Direction,
@@ -59,9 +60,9 @@ impl Request<'_> {
         let (number, label, direction) =
             (self.worker.outbox.last_history_job, self.label, search.direction());
         self.worker.outbox.search_jobs.push(SearchJob { connection: self.id, number, search });
-        let connection = self.connection_mut();
+        let (began_ms, connection) = (self.worker.now.monotonic_ms, self.connection_mut());
         let label = label.and_then(|label| connection.labels.postpone(label));
-        connection.search = Some(Box::new(RunningSearch { number, label, target, direction }));
+        connection.search = Some(Box::new(RunningSearch { number, began_ms, label, target, direction }));
         connection.bucket.charge(COMMANDS - 1);
     }
 
@@ -102,6 +103,8 @@ impl Worker {
         let Some(connection) = self.connections.find_mut(id) else { return };
         let search = connection.search.take_if(|search| search.number == number);
         let Some((search, identity)) = search.zip(connection.identity()) else { return };
+        let seconds = now.monotonic_ms.saturating_sub(search.began_ms) / 1_000;
+        connection.bucket.charge(COMMANDS * usize::try_from(seconds).unwrap_or(0));
         let (label, pending) =
             (search.label.as_ref().map(|label| connection.labels.begin(label)), connection.pending.len());
         let mut request = self.answer(Asker { id, label });

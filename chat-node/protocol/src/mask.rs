@@ -109,7 +109,7 @@ pub fn account_in(mask: &str) -> Option<&str> {
 }
 
 /// Whether the text is an address, or a network such as `192.0.2.0/24`.
-fn is_address(text: &str) -> bool {
+pub fn is_address(text: &str) -> bool {
     let (address, length) = text.split_once('/').unwrap_or((text, "0"));
     address.parse::<IpAddr>().is_ok() && length.parse::<u8>().is_ok()
 }

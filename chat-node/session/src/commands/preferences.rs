@@ -3,7 +3,7 @@
 
 use chat_protocol::{
     Capability, Line, LineWriter, Mask, Numeric, Source, casemap,
-    mask::{ACCOUNT, names},
+    mask::{ACCOUNT, QUIET, is_address, names},
     name, numeric,
 };
 use chat_state::{
@@ -18,6 +18,7 @@ use crate::{
     limits::MAX_TARGETS,
     replicas::Replicas,
     request::Request,
+    types::Identity,
     worker::Worker,
 };
 
@@ -65,6 +66,12 @@ impl Request<'_> {
             Ok(mask) => casemap::fold(mask.as_str()).into_owned(),
             Err(error) => return self.fail("SILENCE", "INVALID_PARAMS", &[typed], &error.to_string()),
         };
+        let is_address = mask.rsplit_once('@').is_some_and(|(_, host)| is_address(host));
+        if is_set && (mask.starts_with(QUIET) || (is_address && self.worker.config.hide_addresses)) {
+            let text =
+                "This would match nobody: name a nick, an account as ~a:name, or the host that WHOIS shows";
+            return self.fail("SILENCE", "INVALID_PARAMS", &[typed], text);
+        }
         // An account is silenced under any nick. A mask that is on the list is removed as it stands.
         let (replicas, directory) = (&self.worker.replicas, self.worker.replicas.directory());
         let is_listed =
@@ -139,10 +146,12 @@ impl<Who> Request<'_, Who> {
 
     /// For a client that has registered or signed in. Any client learns of the mode that its account has.
     pub(crate) fn greet_with_preferences(&mut self) {
-        let user = self.connection().attached().map(|identity| identity.user);
-        if user.is_some_and(|user| self.worker.replicas.directory().prefers(user, &Preference::AccountsOnly))
-        {
-            self.worker.send_user_modes(Asker { id: self.id, label: self.label }, "+R");
+        let Some(Identity { user, .. }) = self.connection().attached() else { return };
+        let (directory, asker) = (self.worker.replicas.directory(), Asker { id: self.id, label: self.label });
+        if directory.prefers(user, &Preference::AccountsOnly) {
+            self.worker.send_user_modes(asker, "+R");
+        } else if directory.preferred_as_guest(user, &Preference::AccountsOnly) {
+            self.worker.send_user_modes(asker, "-R");
         }
         self.send_preferences();
     }

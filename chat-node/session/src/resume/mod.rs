@@ -225,6 +225,10 @@ impl Worker {
             begins_at.unwrap_or_else(|| self.replicas.directory().position()),
         );
         for replayed in &missed.events {
+            // Too much output has closed the connection. The client resumes behind what it got.
+            if self.connections.get(id).is_closed() {
+                break;
+            }
             self.replay_event(id, identity, replayed, &nick_history);
         }
         self.batch(id, false);

@@ -29,16 +29,18 @@ impl ChannelShard {
             return Err(Refusal::Malformed);
         }
         let (key, stamp) = **original;
-        let (name, may_give_reason) = match (target, key) {
+        let (name, may_write, limited_in) = match (target, key) {
             (Target::Channel { channel, at_least: None }, ConversationKey::Channel(of)) if *channel == of => {
                 let channel = self.known_channel(of)?;
                 if !is_own {
                     channel.as_rank(user, MemberPrefix::HalfOperator, authority)?;
                 }
                 let may_speak = channel.can_speak(user, &self.sender_of(user, message)).is_ok();
-                (Arc::clone(&channel.name), may_speak || authority == Authority::ServerOperator)
+                let is_operator = authority == Authority::ServerOperator;
+                let is_limited = !is_operator && channel.rank(user).is_none();
+                (Arc::clone(&channel.name), may_speak || is_operator, is_limited.then_some(of))
             }
-            (Target::User { .. }, ConversationKey::Between(..)) if *is_own => (Arc::from(""), true),
+            (Target::User { .. }, ConversationKey::Between(..)) if *is_own => (Arc::from(""), true, None),
             _ => return Err(Refusal::Malformed),
         };
         let is_erased = message.author().is_some_and(|author| self.is_erased(author.number));
@@ -48,7 +50,13 @@ impl ChannelShard {
             _ => return Err(Refusal::NoSuchMessage),
         }
         self.replay_buffer.erase_at(stamp.at);
-        let message = if may_give_reason {
+        // A reason is a message to the others, and the deletion must not depend on it.
+        let now_ms = self.state.common.age_ms();
+        let keeps_reason = may_write
+            && !message.text.is_empty()
+            && limited_in
+                .is_none_or(|channel| self.flood_limits.count(channel, user, message, now_ms).is_ok());
+        let message = if keeps_reason {
             Arc::clone(message)
         } else {
             Arc::new(Message { text: String::new(), ..Message::clone(message) })

@@ -35,6 +35,11 @@ impl Directory {
         self.preferences(user).is_some_and(|all| all.contains(preference))
     }
 
+    /// Whether the user had it before it signed in.
+    pub fn preferred_as_guest(&self, user: UserId, preference: &Preference) -> bool {
+        self.preferences.get(&PersonId::Guest(user)).is_some_and(|all| all.contains(preference))
+    }
+
     pub(super) fn set_preference(
         &mut self,
         user: UserId,
@@ -56,7 +61,12 @@ impl Directory {
             return Err(Refusal::ListFull);
         }
         self.preferences.remove(&PersonId::Guest(user));
-        self.preferences.insert(self.person_of(user), all.into());
+        let person = self.person_of(user);
+        if all.is_empty() {
+            self.preferences.remove(&person);
+        } else {
+            self.preferences.insert(person, all.into());
+        }
         Ok((Some(user), EventKind::PreferencesChanged))
     }
 

@@ -30,6 +30,10 @@ impl Model {
         if after != before {
             self.preferences.remove(&guest);
             self.preferences.insert(person, after);
+            self.preferences.retain(|kept_for, kept| {
+                kept.accepted.retain(|accepted| self.visits.contains_key(accepted) || *kept_for != person);
+                *kept != Preferences::default()
+            });
         }
         Some(())
     }

@@ -55,8 +55,15 @@ pub(crate) fn connect(lan: i32, machine: &str, pid: i32, number: u8, family: IpF
     ip_in(lan, &format!("link set {machine} master br0 up\n"))?;
     let mut routes = default_routes(family);
     // With routes to nodes that do not exist yet, adding a node does not change the others.
-    for node in (0..MAX_NODES).filter(|&node| node_number(node) != number) {
-        routes.extend(IpFamily::routes(&family.pod_networks_of(node), node_number(node)));
+    for node in 0..MAX_NODES {
+        let networks = family.pod_networks_of(node);
+        if node_number(node) == number {
+            // With the default route, the node would redirect the callers of an unused address to the host. For five
+            // minutes, they would not reach the next pod with that address.
+            routes.extend(networks.iter().map(|network| format!("blackhole {network}")));
+        } else {
+            routes.extend(IpFamily::routes(&networks, node_number(node)));
+        }
     }
     let routes = routes.iter().map(|route| format!("route add {route}\n")).collect::<String>();
     ip_in(pid, &format!("link set lo up\n{}{routes}", link_up("eth0", number, family)))

@@ -13,9 +13,10 @@ use tracing::info;
 
 use crate::cluster::{Cluster, Options, Timings, leftovers};
 use crate::ip_family::IpFamily;
-use crate::layout::{node_name, state};
-use crate::machine::{MachineFiles, memory};
+use crate::layout::{CONTROL_PLANE, node_name, state};
+use crate::machine::{self, MachineFiles, in_network, memory};
 use crate::pki;
+use crate::process::{self, SHORT};
 use crate::programs::Release;
 use crate::supplies::Supplies;
 use crate::wait::Wait;
@@ -54,6 +55,7 @@ pub(crate) fn run(nodes: usize, supplies: Supplies) -> Result<()> {
     test.workloads()?;
     test.idempotence(options)?;
     test.policies()?;
+    test.unused_address()?;
     test.network_cut()?;
     test.frozen()?;
     test.power()?;
@@ -158,6 +160,19 @@ impl SelfTest {
         for pod in self.pods("app in (friend, stranger)")? {
             self.until("the end of the policies", || self.exec(&pod, ask).map(drop))?;
         }
+        Ok(())
+    }
+
+    /// A call to an address that no pod has must not keep the caller from a pod that gets it later.
+    fn unused_address(&self) -> Result<()> {
+        let unused = "10.244.0.250";
+        let pid = machine::running(&self.cluster.cgroups, CONTROL_PLANE).context("no control plane")?;
+        let route = || process::run(in_network(pid, "ip").args(["route", "get", unused]), SHORT);
+        let before = route()?;
+        let call = ["2", "bash", "-c", &format!(": > /dev/tcp/{unused}/80")];
+        ensure!(process::run(in_network(pid, "timeout").args(call), SHORT).is_err(), "{unused} answers");
+        let after = route()?;
+        ensure!(after == before, "a call has changed the route from {before:?} to {after:?}");
         Ok(())
     }
 

@@ -6,7 +6,7 @@
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A request to the API server failed. It is retried with exponential backoff.
-    #[error("{doing}: {source}")]
+    #[error("{doing}: {}", with_causes(.source))]
     Transient { doing: String, source: kube::Error },
     /// A bug in the operator.
     #[error("this is a bug in chatroom-operator: {0}")]
@@ -49,6 +49,15 @@ pub fn rejection(error: &kube::Error) -> Option<String> {
         kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => Some(status.message.clone()),
         _ => None,
     }
+}
+
+/// Returns the text of an error and of those causes that it does not name itself.
+pub fn with_causes(error: impl std::error::Error) -> String {
+    let causes = std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string);
+    causes.fold(
+        error.to_string(),
+        |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") },
+    )
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@ use std::{collections::BTreeSet, fmt};
 
 use kube::{Api, Client, Resource, core::NamespaceResourceScope};
 
+use crate::error::with_causes;
+
 /// The rooms that one Lease covers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WatchScope {
@@ -42,7 +44,7 @@ impl WatchScope {
                     status.message
                 )
             }
-            _ => format!("{what}: {error}"),
+            _ => format!("{what}: {}", with_causes(error)),
         }
     }
 }
@@ -68,6 +70,16 @@ mod tests {
         assert_eq!(WatchScope::of(&[]), [WatchScope::AllNamespaces].into());
         let twice = ["b".to_owned(), "a".into(), "b".into()];
         assert_eq!(WatchScope::of(&twice), [namespace("a"), namespace("b")].into());
+    }
+
+    #[tokio::test]
+    async fn the_cause_of_a_failed_connection_is_named_once() {
+        let closed = std::net::TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr());
+        let url = format!("http://{}", closed.expect("a port")).parse().expect("a URL");
+        let client = crate::lease::lease_client(&kube::Config::new(url)).expect("a client");
+        let error = client.apiserver_version().await.expect_err("nobody listens");
+        let text = WatchScope::AllNamespaces.describe_failure("ChatRooms cannot be listed", &error);
+        assert_eq!(["(Connect)", "refused"].map(|part| text.matches(part).count()), [1, 1], "{text}");
     }
 
     #[test]

@@ -15,7 +15,10 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::node_tls::{self, Authority};
+use crate::{
+    error::with_causes,
+    node_tls::{self, Authority},
+};
 
 /// Address of a node's `/v1/*` routes, and how to authenticate there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,15 +48,15 @@ impl NodeEndpoint {
             .header(hyper::header::HOST, self.address.to_string())
             .header(hyper::header::CONTENT_TYPE, "application/json")
             .body(Full::new(body))
-            .map_err(text)?;
-        let stream = TcpStream::connect(self.address).await.map_err(text)?;
+            .map_err(with_causes)?;
+        let stream = TcpStream::connect(self.address).await.map_err(with_causes)?;
         let Some(authority) = &self.authority else { return send(stream, request).await };
         // Created for each connection: connections are long-lived, and the certificates change over
         // time.
         let connector = node_tls::connector(authority, Timestamp::now());
         let name = ServerName::try_from(node_tls::NODE_NAME).expect("the name is a valid DNS name");
         let stream = connector.connect(name, stream).await.map_err(|error| {
-            format!("{} (a renewed certificate reaches a node within two minutes)", text(error))
+            format!("{} (a renewed certificate reaches a node within two minutes)", with_causes(error))
         })?;
         send(stream, request).await
     }
@@ -64,19 +67,8 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(with_causes)?;
     // The task ends when the response is dropped.
     tokio::spawn(connection);
-    sender.send_request(request).await.map_err(text)
-}
-
-/// Returns the text of an error and of all its causes.
-pub(super) fn text(error: impl std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    text
+    sender.send_request(request).await.map_err(with_causes)
 }

@@ -10,11 +10,8 @@ use hyper::{
 };
 use tokio::time::timeout;
 
-use super::{
-    NodeMonitor, NodeView,
-    endpoint::{NodeEndpoint, text},
-};
-use crate::backoff::Backoff;
+use super::{NodeMonitor, NodeView, endpoint::NodeEndpoint};
+use crate::{backoff::Backoff, error::with_causes};
 
 /// Timeout to connect and receive the head of a response. Longer in tests, which may run on a slow
 /// host.
@@ -77,7 +74,7 @@ async fn read(
             Ok(frame) => frame,
             // A process that ends does not close its TLS connections in order.
             Err(_) if received => return Ok(Ended::Stream),
-            Err(error) => return Err(text(error)),
+            Err(error) => return Err(with_causes(error)),
         };
         let Ok(data) = frame.into_data() else { continue };
         for piece in data.split_inclusive(|&byte| byte == b'\n') {
@@ -86,7 +83,7 @@ async fn read(
                 return Err(format!("a line is longer than {MAX_LINE_BYTES} bytes"));
             }
             if line.ends_with(b"\n") {
-                let status: NodeStatus = serde_json::from_slice(&line).map_err(text)?;
+                let status: NodeStatus = serde_json::from_slice(&line).map_err(with_causes)?;
                 node_monitor.update(uid, NodeView::Reported(status.into()));
                 *failures = 0;
                 received = true;

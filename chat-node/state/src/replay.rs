@@ -8,7 +8,7 @@ use std::{
 use crate::{
     channels::{ChannelShard, Forgotten, Member, Ranks},
     command::{MemberPrefix, ModeChange, Target},
-    directory::Directory,
+    directory::{Directory, is_mailbox},
     event::{Event, EventKind},
     ids::{ChannelId, Position, ShardId, UserId},
     replay_buffer::{Concern, Found},
@@ -477,6 +477,8 @@ impl<'a> View<'a> {
     fn shows_directory(&mut self, event: &Event) -> bool {
         match &event.kind {
             EventKind::UserModesChanged { user, .. } => *user == self.user,
+            // It had no channel.
+            EventKind::NickReleased { prefix, .. } if is_mailbox(prefix) => false,
             EventKind::NickReleased { user, forgotten, .. } => {
                 self.pending_quits.remove(user)
                     || forgotten.iter().any(|(shard, at)| self.shared_before_replay(*user, *shard, *at))

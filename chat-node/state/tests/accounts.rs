@@ -6,8 +6,9 @@ use chat_state::{
     command::{Credentials, DirectoryCommand, IdentityHash, OpenSession, PasswordKeys, Proof, SignedIn},
     directory::Directory,
     event::EventKind,
-    ids::{Incarnation, Position, UserId},
+    ids::{Incarnation, Position, ShardId, UserId},
     outcome::{Outcome, Refusal},
+    replay::replay,
 };
 use room::{ClientSession, Room, expect_event, refused};
 
@@ -71,6 +72,30 @@ fn a_nick_belongs_to_its_account() {
     expect_event(anna);
     let again = room.directory_request(ann, DirectoryCommand::RegisterAccount { password: password(2) });
     assert_eq!(refused(again), Refusal::AccountExists);
+}
+
+/// A replay shows a QUIT if it is not known any more who shared a channel with its user.
+#[test]
+fn the_end_of_a_mailbox_is_replayed_to_nobody() {
+    let (mut room, node, ann) = room_with_account();
+    expect_event(room.close(ann));
+    room.sweep(node);
+    let bob = room.open(node, "bob");
+    let seen = [(ShardId::DIRECTORY, room.directory.position())].into();
+    let open = DirectoryCommand::OpenMailbox { account: "ann".into(), shards: room.shard_count() };
+    let EventKind::MailboxOpened { user } = expect_event(room.directory_request(bob, open)).kind else {
+        panic!("no mailbox")
+    };
+    let at = set_at(&room, "ann");
+    expect_event(open_signed_in(&mut room, node, "ann_phone", "ann", at));
+    expect_event(room.propose_to_directory(node, DirectoryCommand::EndAbsence { user }));
+    room.forget(node, ShardId(1), user);
+    room.now_ms += 400_000;
+    room.join(bob, "#lounge");
+    room.sweep_after_forgetting(node, user);
+    let replayed = replay(bob.user, &room.directory, &room.shards, &seen).events;
+    let kinds: Vec<_> = replayed.iter().map(|replayed| &replayed.event.kind).collect();
+    assert!(matches!(kinds[..], [EventKind::Joined { .. }]), "{kinds:?}");
 }
 
 #[test]

@@ -19,6 +19,8 @@ pub(super) struct Message {
     pub(super) from: Side,
     pub(super) to: Option<Side>,
     pub(super) delivered_to: BTreeSet<VisitNumber>,
+    /// The visit to whose nick a direct message was written.
+    pub(super) addressed: Option<VisitNumber>,
     pub(super) form: Form,
     /// With its account.
     pub(super) is_erased: bool,
@@ -37,8 +39,16 @@ pub(super) struct Side {
 
 impl Message {
     pub(super) fn generated(from: Side, to: Option<Side>) -> Self {
-        let (form, delivered_to) = (Form::Generated, BTreeSet::new());
-        Self { from, to, form, delivered_to, is_erased: false, is_redacted: false, predates_upgrade: false }
+        Self {
+            from,
+            to,
+            form: Form::Generated,
+            delivered_to: BTreeSet::new(),
+            addressed: None,
+            is_erased: false,
+            is_redacted: false,
+            predates_upgrade: false,
+        }
     }
 
     pub(super) fn sides(&mut self) -> impl Iterator<Item = &mut Side> {
@@ -174,15 +184,8 @@ impl Model {
             5 if !self.awaits_upgrade => Form::Reaction,
             _ => Form::Line,
         };
-        let mut message = Message {
-            from,
-            to: None,
-            form,
-            delivered_to: BTreeSet::new(),
-            is_erased: false,
-            is_redacted: false,
-            predates_upgrade: self.awaits_upgrade,
-        };
+        let mut message =
+            Message { form, predates_upgrade: self.awaits_upgrade, ..Message::generated(from, None) };
         let mut conversation = None;
         if is_channel(target) {
             let channel = self.channels.get_mut(target)?;
@@ -206,7 +209,7 @@ impl Model {
                 }
             };
             if self.may_write_to(visit, to.person, holder)? {
-                message.to = Some(to);
+                (message.to, message.addressed) = (Some(to), holder);
                 message.delivered_to.extend(holder.into_iter().chain([visit]));
                 conversation = Some(Conversation::between(from.person, to.person));
             }

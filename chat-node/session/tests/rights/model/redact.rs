@@ -25,13 +25,15 @@ impl Model {
                 if nicks.contains(&target) { target } else { nicks.first().copied().unwrap_or(target) };
             Side { person, nick, original: person }
         });
+        // The clients of a deleted account stay as guests, and still show the message.
+        let former = original.addressed.filter(|_| to.is_some_and(|to| self.nicks_of(to.person).is_empty()));
         let told = self.devices(|session| {
             let person = self.visits[&session.visit].person;
             let is_reader = match members {
                 Some(members) => members.contains_key(&session.visit),
                 None => to.into_iter().chain([from]).any(|side| side.person == person),
             };
-            session.is_connected && is_reader
+            session.is_connected && (is_reader || former == Some(session.visit))
         });
         self.messages[number].is_redacted = true;
         if is_channel(target) {

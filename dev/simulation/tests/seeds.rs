@@ -10,7 +10,8 @@ const SEEDS: &str = "SIMULATION_SEEDS";
 /// In 1137, a late NICK of a client's former connection ends its present one.
 /// In 294, a member with an old copy of its disk meets the leader that it had replaced.
 /// In 191, a store loses a snapshot but no entry.
-const RARE: [u64; 4] = [191, 213, 294, 1137];
+/// In 1446, a compressed block has an erased text as the beginning of another one.
+const RARE: [u64; 5] = [191, 213, 294, 1137, 1446];
 
 fn seeds() -> u64 {
     match std::env::var(SEEDS) {

@@ -24,9 +24,14 @@ const WORK_MS: u64 = 4_000;
 
 /// The texts of clients that a file has, also in compressed blocks. They have the form `m1.2.3`.
 fn texts_in(file: &[u8]) -> BTreeSet<Vec<u8>> {
-    let mut bytes = file.to_vec();
-    // The index at the end of a chunk is no frame, and ends the decoding with an error.
-    drop(zstd::stream::copy_decode(file, &mut bytes));
+    let (mut bytes, mut rest) = (Vec::new(), file);
+    // Not the compressed bytes: they may have `m1.2.3` as the beginning of `m1.2.34`.
+    while let Ok(length) = zstd::zstd_safe::find_frame_compressed_size(rest)
+        && zstd::stream::copy_decode(&rest[..length], &mut bytes).is_ok()
+    {
+        rest = &rest[length..];
+    }
+    bytes.extend_from_slice(rest);
     let number = |rest: &[u8]| {
         rest.iter().copied().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').collect()
     };

@@ -1,5 +1,6 @@
 //! Writes a segment from messages in their order. It holds one chunk in memory.
 
+use chat_catalog::segment::{Block, Chunk, Extent, Segment, Slice};
 use chat_log::snapshot::{ChunkRef, NewChunk};
 use chat_state::{
     channels::{self, history::Retention},
@@ -11,7 +12,7 @@ use crate::{
     block::{self, Row},
     plan::Options,
     search::index::IndexBuilder,
-    segment::{Block, Chunk, Extent, Segment, Slice},
+    segment::extent_of,
 };
 
 const MAX_SAMPLES: usize = 32;
@@ -106,7 +107,7 @@ impl SegmentBuilder {
     }
 
     fn end_block(&mut self) {
-        let Some(extent) = self.rows.iter().map(Extent::of).reduce(Extent::followed_by) else { return };
+        let Some(extent) = self.rows.iter().map(extent_of).reduce(Extent::followed_by) else { return };
         let block = block::encode(&self.rows, &mut self.compressor);
         self.blocks.push(Block { slice: Slice::append(&mut self.bytes, &block), extent });
         self.words.add_block(&self.rows);

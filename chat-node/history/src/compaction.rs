@@ -3,6 +3,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
+use chat_catalog::segment::{Block, Segment};
 use chat_log::{chunks::Chunks, snapshot::ChunkRef};
 use chat_state::{
     channels::history::{ConversationKey, Retention},
@@ -13,7 +14,7 @@ use crate::{
     block::Row,
     builder::SegmentBuilder,
     plan::Options,
-    segment::{Block, Segment, part_of},
+    segment::{decode_block, is_block_removed, part_of},
     store::HistoryError,
 };
 
@@ -122,7 +123,7 @@ impl Input {
                 let index = source.read(shard, &chunk.file, chunk.index.range());
                 let index = index.and_then(|bytes| chunk.index.decode_index(&bytes));
                 self.blocks = index.map_err(HistoryError::of(shard, chunk.file))?;
-                self.blocks.retain(|block| !self.segment.has_lost_all_of(block, retention));
+                self.blocks.retain(|block| !is_block_removed(&self.segment, block, retention));
                 (self.next_chunk, self.read) = (self.next_chunk + 1, (0, Vec::new()));
                 continue;
             };
@@ -133,7 +134,7 @@ impl Input {
                 self.read = (range.start, source.read(shard, &file, range.start..end).map_err(&failed)?);
             }
             self.rows =
-                slice.decode_block(shard, part_of(&self.read.1, self.read.0, range)).map_err(failed)?.into();
+                decode_block(slice, shard, part_of(&self.read.1, self.read.0, range)).map_err(failed)?.into();
         }
         Ok(())
     }

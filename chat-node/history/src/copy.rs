@@ -3,13 +3,12 @@
 
 use std::sync::Arc;
 
+use chat_catalog::{Catalog, segment::Segment};
 use chat_log::snapshot::{ChunkRef, NewChunk};
 use chat_state::ids::ShardId;
 
 use crate::{
-    catalog::Catalog,
     remote::Source,
-    segment::Segment,
     store::{HistoryError, SegmentStore},
 };
 

@@ -2,6 +2,7 @@
 
 use std::{io, sync::Arc};
 
+use chat_catalog::Catalog;
 use chat_log::snapshot::NewChunk;
 use chat_state::{
     channels::{self, history::Retention},
@@ -10,8 +11,8 @@ use chat_state::{
 
 use crate::{
     builder::write_tail,
-    catalog::Catalog,
     plan::Options,
+    segment::check_catalog_reaches,
     store::{SegmentStore, TRIES},
 };
 
@@ -28,7 +29,7 @@ pub fn export(
     let (mut done, mut tries) = (Position(0), 0);
     'segments: while done < stored {
         let catalog = store.catalog(shard);
-        catalog.check_reaches(shard, stored).map_err(io::Error::other)?;
+        check_catalog_reaches(&catalog, shard, stored).map_err(io::Error::other)?;
         let cutoff = catalog.cutoff.position.min(stored);
         let source = (done < cutoff).then(|| store.source(shard, (Position(done.0 + 1), cutoff)));
         let source = source.transpose().map_err(io::Error::other)?;

@@ -4,12 +4,13 @@
 //! these of compressed *blocks*. Each snapshot adds a segment with the messages since the last one, and lists all in a
 //! *catalog*. *Compaction* merges segments, and leaves out what the state no longer has.
 //!
-//! - Formats: `block.rs`, `segment.rs`, `catalog.rs`.
+//! - Formats: `block.rs`; catalogs and segments are defined in `chat-catalog`, and `segment.rs` relates them to messages.
+//! - Startup: `recovery_point.rs` restores a node's state from its snapshots.
 //! - Reading: `store.rs` with its `cache.rs` and `reader.rs`; `verifier.rs` looks for damage. Searching: `search/mod.rs`.
 //! - Writing: `snapshots.rs` makes snapshots of `pending.rs` states, and runs each `compaction.rs` that `plan.rs` finds
 //!   due; `builder.rs` writes a segment, small ones into `staged.rs`, and `early.rs` the chunks below feature level 5.
 //!   `export.rs` copies segments for a backup.
-//! - Split history: `replicas.rs` is what a node knows of the others. `remote.rs` reads their segments, `copy.rs` copies
+//! - Split history: `remote.rs` reads the segments of other nodes, `copy.rs` copies
 //!   them, and `snapshots/split.rs` decides when a node copies or drops some.
 //!
 //! Nothing here has a thread or a clock: the node and the simulation decide when each step runs.
@@ -17,7 +18,6 @@
 mod block;
 mod builder;
 mod cache;
-mod catalog;
 mod compaction;
 mod copy;
 mod early;
@@ -25,8 +25,8 @@ mod export;
 mod pending;
 mod plan;
 mod reader;
+mod recovery_point;
 mod remote;
-mod replicas;
 mod search;
 mod segment;
 mod snapshots;
@@ -34,12 +34,13 @@ mod staged;
 mod store;
 mod verifier;
 
-pub use catalog::{Catalog, Cutoff};
+pub use chat_catalog::{Catalog, Cutoff, Duty, NoReplicas, Replicas};
 pub use export::export;
 pub use pending::PendingSnapshot;
 pub use plan::Options;
-pub use replicas::{Duty, NoReplicas, Replicas};
+pub use recovery_point::{RecoverError, RecoveryPoint, RestoredState};
 pub use search::SideBySide;
+pub use segment::check_catalog_reaches;
 pub use snapshots::SnapshotWriter;
 pub use store::{HistoryError, MemoryLimits, SegmentStore};
 pub use verifier::Verifier;

@@ -1,5 +1,6 @@
 //! What a worker hands to the writer of snapshots.
 
+use chat_catalog::Catalog;
 use chat_log::snapshot::{NewSnapshot, SnapshotMeta};
 use chat_state::{
     channels::{self, ChannelShard},
@@ -7,7 +8,7 @@ use chat_state::{
     ids::{Index, Position, ShardId},
 };
 
-use crate::{catalog::Catalog, early};
+use crate::early;
 
 /// The state of a shard at one position, waiting to be written. Taking it is cheap.
 pub struct PendingSnapshot {

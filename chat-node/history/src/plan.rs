@@ -2,9 +2,10 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use chat_catalog::segment::Segment;
 use chat_state::channels::history::Retention;
 
-use crate::segment::Segment;
+use crate::segment::has_lost_one_in;
 
 /// Segments that are merged at once.
 const FAN_IN: usize = 8;
@@ -59,7 +60,7 @@ pub(crate) fn due(
         found.map(|at| Due { segments: at..at + 1, is_urgent }).collect::<Vec<_>>()
     };
     let mut due = alone(true, &|segment| {
-        segment.filtered_at < retention.freed_at && segment.has_lost_one_in(8, retention)
+        segment.filtered_at < retention.freed_at && has_lost_one_in(segment, 8, retention)
     });
     due.extend(alone(false, &|segment| needs_purge(segment, retention, options)));
     let sizes: Vec<u64> = segments.iter().map(|segment| segment.bytes()).collect();
@@ -68,7 +69,7 @@ pub(crate) fn due(
         merges(&sizes, largest, options.small_bytes, recent_bytes / 2)
             .map(|segments| Due { segments, is_urgent: false }),
     );
-    due.extend(alone(false, &|segment| segment.has_lost_one_in(2, retention)));
+    due.extend(alone(false, &|segment| has_lost_one_in(segment, 2, retention)));
     due
 }
 

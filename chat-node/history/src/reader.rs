@@ -2,6 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
+use chat_catalog::segment::Slice;
 use chat_log::{
     chunks::{ChunkError, Chunks},
     snapshot::ChunkRef,
@@ -10,7 +11,7 @@ use chat_state::ids::ShardId;
 
 use crate::{
     block::Row,
-    segment::{Slice, part_of},
+    segment::{decode_block, part_of},
 };
 
 #[derive(Clone)]
@@ -31,6 +32,6 @@ impl ChunkReader {
     }
 
     pub(crate) fn block(&self, slice: Slice) -> Result<Vec<Row>, ChunkError> {
-        slice.decode_block(self.shard, &self.read(slice.range())?)
+        decode_block(slice, self.shard, &self.read(slice.range())?)
     }
 }

@@ -5,10 +5,11 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use chat_catalog::{Catalog, Replicas};
 use chat_log::chunks::Chunks;
 use chat_state::ids::{Position, ShardId};
 
-use crate::{catalog::Catalog, replicas::Replicas, store::HistoryError};
+use crate::store::HistoryError;
 
 /// A node's segments of one shard.
 #[derive(Clone)]

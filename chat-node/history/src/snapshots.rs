@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use chat_catalog::{Catalog, segment::Segment};
 use chat_log::{
     chunks::{ChunkError, Chunks},
     snapshot::{ChunkRef, NewSnapshot, Snapshot, SnapshotError},
@@ -19,12 +20,11 @@ use chat_state::{
 
 use crate::{
     builder::write_tail,
-    catalog::Catalog,
     compaction::Compaction,
     early,
     pending::{PendingSnapshot, PendingState},
     plan::{self, Due, Options},
-    segment::Segment,
+    segment::check_catalog_reaches,
     staged::Staged,
     store::{HistoryError, SegmentStore},
 };
@@ -92,7 +92,7 @@ impl SnapshotWriter {
         if base.index >= meta.index {
             return Ok(None);
         }
-        base.check_reaches(shard, channels.stored_through())?;
+        check_catalog_reaches(&base, shard, channels.stored_through())?;
         let mut draft = self.take_draft(shard, base, retention);
         self.follow_duty(shard, &mut draft);
         let written = self.extend(shard, &mut draft, channels);

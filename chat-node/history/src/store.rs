@@ -6,9 +6,12 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use chat_catalog::{
+    Catalog, NoReplicas, Replicas,
+    segment::{Block, Chunk, Segment, Slice, verify_chunk},
+};
 use chat_log::{
     chunks::{ChunkError, Chunks},
-    recovery_point::RecoveryPoint,
     snapshot::ChunkRef,
 };
 use chat_state::{
@@ -19,12 +22,11 @@ use chat_state::{
 use crate::{
     block::{self, Row},
     cache::Cache,
-    catalog::Catalog,
     reader::ChunkReader,
+    recovery_point::RecoveryPoint,
     remote::{Remote, Source},
-    replicas::{NoReplicas, Replicas},
     search::index::Head,
-    segment::{Block, Chunk, Segment, Slice, verify_chunk},
+    segment::{check_catalog_reaches, may_match},
 };
 
 /// Attempts to read while compactions replace the chunks.
@@ -316,7 +318,7 @@ impl SegmentStore {
     ) -> Result<ControlFlow<()>, ChunkError> {
         let reader = self.reader(from, scan.shard, chunk.file);
         let index = self.index(&reader, chunk.index)?;
-        for block in in_order(&index, scan.direction).filter(|block| block.extent.may_have(scan)) {
+        for block in in_order(&index, scan.direction).filter(|block| may_match(&block.extent, scan)) {
             let rows = self.block(&reader, block.slice)?;
             let own = in_order(&rows, scan.direction).filter(|(key, _)| *key == scan.key);
             if own.map(|(_, record)| record).try_for_each(&mut visit).is_break() {
@@ -338,7 +340,8 @@ impl SegmentStore {
             {
                 continue;
             }
-            for chunk in in_order(&segment.chunks, scan.direction).filter(|chunk| chunk.extent.may_have(scan))
+            for chunk in
+                in_order(&segment.chunks, scan.direction).filter(|chunk| may_match(&chunk.extent, scan))
             {
                 let own = |record: &Record| {
                     if segment.has(record.at) && record.at <= last {
@@ -394,7 +397,11 @@ impl Segments for SegmentStore {
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<(), HistoryError> {
         let own = Source { chunks: Arc::clone(&self.chunks), catalog: self.catalog(scan.shard) };
-        own.catalog.check_reaches(scan.shard, scan.spans.last().map_or(Position(0), |span| *span.end()))?;
+        check_catalog_reaches(
+            &own.catalog,
+            scan.shard,
+            scan.spans.last().map_or(Position(0), |span| *span.end()),
+        )?;
         let (older, newer) = ((scan, own.catalog.cutoff.position), (scan, Position(u64::MAX)));
         match scan.direction {
             Direction::Forward if self.scan_remote(older, visit)?.is_continue() => {

@@ -1,6 +1,6 @@
 //! Real states, snapshots and segments on a disk in memory. Pages are compared with a plain list of the messages.
 
-#[path = "../../state/tests/room/mod.rs"]
+#[path = "../../state/tests/state/room/mod.rs"]
 mod room;
 mod search;
 mod split;

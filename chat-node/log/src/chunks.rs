@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-use chat_state::ids::ShardId;
+use chat_entry::ids::ShardId;
 use tokio::runtime::Handle;
 
 use crate::{

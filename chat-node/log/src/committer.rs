@@ -4,8 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use chat_state::{
-    command::{ChannelCommand, Command, CommonCommand, DirectoryCommand},
+use chat_entry::{
     entry::Proposal,
     ids::{Incarnation, ShardId},
 };
@@ -16,7 +15,6 @@ use crate::{
     producer_sequence::{NO_STAMP, NotRegistered, Producer},
     subscriber::SubscriberId,
     wal::{Space, WalError},
-    weight::weight,
 };
 
 /// Largest request: far larger than a client's line needs, far smaller than a segment.
@@ -111,7 +109,7 @@ impl Committer {
         for pending in requests {
             if pending.shard.0 > shards {
                 result.refused.push((pending, Reason::NoSuchShard));
-            } else if weight(&pending.request) > MAX_REQUEST_BYTES {
+            } else if pending.request.weight() > MAX_REQUEST_BYTES {
                 result.refused.push((pending, Reason::TooLarge));
             } else {
                 good.push(pending);
@@ -128,7 +126,7 @@ impl Committer {
         mut result: CommitResult,
     ) -> Result<CommitResult, WalError> {
         let (essential, others): (Vec<_>, Vec<_>) =
-            requests.into_iter().partition(|pending| is_essential(&pending.request.command));
+            requests.into_iter().partition(|pending| pending.request.command.is_essential());
         result.refused.extend(others.into_iter().map(|pending| (pending, Reason::DiskFull)));
         if let Some(back) = self.try_commit(essential, Space::Reserved, now_ms, &mut result)? {
             result.refused.extend(back.into_iter().map(|pending| (pending, Reason::DiskFull)));
@@ -199,32 +197,4 @@ impl Committer {
 pub(crate) fn request_of(proposal: Proposal) -> Request {
     let Proposal { origin, directory_position, command, .. } = proposal;
     Request { origin, directory_position, command }
-}
-
-/// Whether a command must be committed even on a full disk: those that end something or make space, and those
-/// without which the node cannot start. Their number is limited by what there is to end.
-pub(crate) fn is_essential(command: &Command) -> bool {
-    match command {
-        _ if command.makes_space() => true,
-        Command::Common(CommonCommand::DropNode(_)) => true,
-        Command::Directory(command) => matches!(
-            command,
-            DirectoryCommand::RegisterNode { .. }
-                | DirectoryCommand::Detach { .. }
-                | DirectoryCommand::SendAway { .. }
-                | DirectoryCommand::ConfirmToken { .. }
-                | DirectoryCommand::Close { .. }
-                | DirectoryCommand::Expire { .. }
-                | DirectoryCommand::ReleaseNick { .. }
-        ),
-        Command::Channel(command) => {
-            matches!(
-                command,
-                ChannelCommand::Forget { .. }
-                    | ChannelCommand::ForgetSignedIn { .. }
-                    | ChannelCommand::ForgetAs { .. }
-            )
-        }
-        Command::Common(_) => false,
-    }
 }

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use chat_state::{
+use chat_entry::{
     command::{ChannelCommand, Command, DirectoryCommand, Message, MessageKind, Target},
     entry::{Entry, Origin},
     ids::{

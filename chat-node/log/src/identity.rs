@@ -2,7 +2,7 @@
 
 use std::{fmt, io};
 
-use chat_state::ids::{Lineage, MemberId};
+use chat_entry::ids::{Lineage, MemberId};
 
 use crate::{disk::Disk, wal::REMEDY};
 

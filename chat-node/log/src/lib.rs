@@ -5,7 +5,7 @@
 //! of a single node ([`local`]), the [`committer`] that stamps and sorts requests, and the
 //! [`log_thread`] that runs it on a thread. [`shared`] is the log that many nodes share. The rest
 //! of a node sees only the trait. [`restore`] begins a log of any kind with a backup, and
-//! [`recovery_point`] makes a node's state from its snapshots. [`chunks`] reads and writes the history next to them.
+//! [`chunks`] reads and writes the history next to the snapshots.
 
 pub mod backoff;
 pub mod chunks;
@@ -21,11 +21,8 @@ pub mod local;
 pub mod log;
 pub mod log_thread;
 pub mod producer_sequence;
-pub mod recovery_point;
 pub mod restore;
 pub mod shared;
 pub mod snapshot;
 pub mod subscriber;
 pub mod wal;
-
-mod weight;

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
-use chat_state::{
+use chat_entry::{
     entry::{DecodeError, Entry, MAX_LINEAGE_BYTES, Proposal, lineage_begun},
     ids::{Index, Lineage, ShardId},
 };
@@ -248,7 +248,7 @@ impl LocalLog {
         now_ms: u64,
     ) -> Result<Vec<(ShardId, Arc<Entry>)>, CommitError> {
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::AckAtAccept) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::AckAtAccept) {
             self.wal.append(&mut self.batch, space)?;
         }
         self.batch.clear();
@@ -263,7 +263,7 @@ impl LocalLog {
             entries.push((shard, Arc::new(entry)));
         }
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::AckAtAccept) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::AckAtAccept) {
             return Ok(entries);
         }
         let result = self.wal.append(&mut self.batch, space);

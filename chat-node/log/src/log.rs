@@ -7,12 +7,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_state::{
+use chat_entry::{
     entry::Entry,
     hint::Hint,
     ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
-pub use chat_state::{entry::Request, leadership::Leadership};
+pub use chat_entry::{entry::Request, leadership::Leadership};
 pub use contract::status::Durability;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;

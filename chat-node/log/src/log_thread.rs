@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::ids::{Incarnation, Index, ShardId};
+use chat_entry::ids::{Incarnation, Index, ShardId};
 use tokio::sync::oneshot;
 
 use crate::{
@@ -29,7 +29,6 @@ use crate::{
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError, SnapshotStore},
     subscriber::{Subscriber, SubscriberId},
-    weight::weight,
 };
 
 mod queue;
@@ -165,7 +164,7 @@ impl Log for LocalLogHandle {
     }
 
     fn append(&self, from: SubscriberId, shard: ShardId, requests: Vec<Request>) -> Result<(), AppendError> {
-        let bytes = requests.iter().map(weight).sum();
+        let bytes = requests.iter().map(Request::weight).sum();
         self.shared.queue.enqueue(from, shard, requests, bytes)
     }
 

@@ -4,8 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use chat_state::{
-    command::{Command, DirectoryCommand},
+use chat_entry::{
     entry::{Proposal, Stamp},
     ids::{Incarnation, ShardId},
 };
@@ -82,7 +81,7 @@ impl Producer {
         request: Request,
     ) -> Result<Proposal, NotRegistered> {
         let Request { origin, directory_position, command } = request;
-        if is_registration(&command) {
+        if command.registers_node() {
             return Ok(Proposal { producer: NO_STAMP, origin, directory_position, command });
         }
         let Some(incarnation) = self.incarnation else {
@@ -135,14 +134,10 @@ impl Producer {
     }
 }
 
-fn is_registration(command: &Command) -> bool {
-    matches!(command, Command::Directory(DirectoryCommand::RegisterNode { .. }))
-}
-
 #[cfg(test)]
 mod tests {
-    use chat_state::{
-        command::CommonCommand,
+    use chat_entry::{
+        command::{Command, CommonCommand, DirectoryCommand},
         ids::{FeatureLevel, MemberId, Position},
     };
 

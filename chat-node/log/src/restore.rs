@@ -5,7 +5,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use chat_state::{
+use chat_entry::{
     entry::{Entry, Proposal, lineage_begun},
     ids::{Index, Lineage, ShardId},
 };

@@ -12,7 +12,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError},
 };
 
-use chat_state::ids::{Index, Lineage, Position, ShardId};
+use chat_entry::ids::{Index, Lineage, Position, ShardId};
 
 use crate::{
     disk::{Disk, is_full},
@@ -188,7 +188,7 @@ impl SnapshotStore {
 
     fn expected(&self, shard: ShardId) -> Arc<Mutex<Expected>> {
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::SnapshotsOverlap) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::SnapshotsOverlap) {
             return Arc::default();
         }
         let mut shards = self.shards.lock().unwrap_or_else(PoisonError::into_inner);
@@ -227,7 +227,7 @@ impl SnapshotStore {
         let start = format::encode_start(&new.meta, &chunks, &new.place, &new.state);
         self.write(shard, &format::snapshot_name(shard, new.meta.index), &[&start, &new.state])?;
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::SnapshotsOverlap) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::SnapshotsOverlap) {
             // Also the chunks that have arrived meanwhile.
             let arrived = self.files()?.into_iter().filter(|(name, _)| format::is_chunk_of(name, shard));
             self.remove_unneeded(

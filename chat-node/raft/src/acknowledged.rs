@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::ids::{MemberId, ShardId};
+use chat_entry::ids::{MemberId, ShardId};
 use futures::future::{join, join_all};
 use openraft::{async_runtime::WatchReceiver, raft::VoteRequest};
 use tokio::{sync::watch, time};
@@ -160,7 +160,7 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
     let Answers { certain, possible: before, terms } = node.ask_for_acknowledged().await;
     #[cfg(feature = "mutations")]
     let (before, terms) = {
-        use chat_state::known_bugs::{Mutation, is_active};
+        use chat_entry::known_bugs::{Mutation, is_active};
         let before = if is_active(Mutation::OldDiskVotes) { Vec::new() } else { before };
         (before, if is_active(Mutation::OldDiskForgetsTerm) { Vec::new() } else { terms })
     };

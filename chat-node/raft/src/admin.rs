@@ -1,6 +1,6 @@
 //! The types of the admin API: the request to bootstrap a room, outcomes and errors.
 
-use chat_state::ids::MemberId;
+use chat_entry::ids::MemberId;
 use tokio::sync::oneshot;
 
 /// A request to bootstrap the room on this node.

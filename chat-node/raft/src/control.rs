@@ -7,8 +7,8 @@ use std::{
     time::Duration,
 };
 
+use chat_entry::ids::{Index, MemberId};
 use chat_log::identity::ClusterId;
-use chat_state::ids::{Index, MemberId};
 use contract::status::{self, Cluster, Membership};
 use tokio::sync::{mpsc, oneshot, watch};
 

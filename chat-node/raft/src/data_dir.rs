@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use chat_entry::ids::ShardId;
 use chat_log::{
     data_files::is_data,
     disk::{DirectoryLock, Disk},
@@ -13,7 +14,6 @@ use chat_log::{
     snapshot::{ChunkRef, Snapshot, SnapshotError, SnapshotStore},
     wal::{AppendError, Batch, Expect, Kind, RecoveryReport, Space, Wal, WalError, WalOptions},
 };
-use chat_state::ids::ShardId;
 use openraft::EntryPayload;
 
 use crate::{

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::ids::{MemberId, ShardId};
+use chat_entry::ids::{MemberId, ShardId};
 use openraft::{RaftMetrics, async_runtime::WatchReceiver, raft::TransferLeaderRequest};
 use tokio::{sync::broadcast::error::RecvError, time};
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::ids::MemberId;
+use chat_entry::ids::MemberId;
 use openraft::{
     Config, ConfigError, LogIdOptionExt, Raft, SnapshotPolicy,
     async_runtime::{Instant, WatchReceiver},

@@ -230,11 +230,11 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.log().vote = Some(*vote);
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::VoteForgotten) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::VoteForgotten) {
             return Ok(());
         }
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::VoteBehindEntries) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::VoteBehindEntries) {
             return Ok(());
         }
         self.write(Record::Vote(*vote)).await
@@ -271,7 +271,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         let records = records.chain(
             log.vote
                 .filter(|_| {
-                    chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::VoteBehindEntries)
+                    chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::VoteBehindEntries)
                 })
                 .map(Record::Vote),
         );

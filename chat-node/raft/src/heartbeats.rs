@@ -86,7 +86,7 @@ impl Heartbeats {
 
     pub(crate) fn is_silent(&self) -> bool {
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::LeaderBlocksElection) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::LeaderBlocksElection) {
             return false;
         }
         let beyond = self.unconfirmed.checked_sub(UNCONFIRMED_LIMIT);

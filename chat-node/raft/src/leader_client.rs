@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chat_state::ids::{MemberId, ShardId};
+use chat_entry::ids::{MemberId, ShardId};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{self, Instant};
 

@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
+use chat_entry::ids::Incarnation;
 use chat_log::shared::failure_detector::{FAILURE_TIMEOUT, FailureDetector};
-use chat_state::ids::Incarnation;
 
 use crate::messages;
 

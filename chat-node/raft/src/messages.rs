@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use chat_history::Cutoff;
+use chat_catalog::Cutoff;
+use chat_entry::ids::{Incarnation, Index};
 use chat_log::{
     identity::ClusterId,
     snapshot::{ChunkRef, SnapshotMeta as ShardMeta},
 };
-use chat_state::ids::{Incarnation, Index};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{

@@ -3,8 +3,8 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use chat_entry::ids::{MemberId, ShardId};
 use chat_log::snapshot::SnapshotStore;
-use chat_state::ids::{MemberId, ShardId};
 use futures::{Stream, StreamExt, stream};
 use openraft::{
     AnyError, OptionalSend,

@@ -9,12 +9,12 @@ use std::{
     time::Duration,
 };
 
+use chat_entry::ids::{MemberId, ShardId};
 use chat_log::{
     clock::Clock,
     identity::ClusterId,
     snapshot::{Snapshot, SnapshotStore},
 };
-use chat_state::ids::{MemberId, ShardId};
 use openraft::async_runtime::WatchReceiver;
 use tokio::{
     sync::{Notify, watch},

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use chat_entry::ids::{Lineage, MemberId};
 use chat_log::{
     clock::Clock,
     disk::Disk,
@@ -19,7 +20,6 @@ use chat_log::{
     },
     wal::WalOptions,
 };
-use chat_state::ids::{Lineage, MemberId};
 use futures::future::BoxFuture;
 use tokio::{runtime::Runtime, sync::mpsc, task::JoinSet, time};
 

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::ids::ShardId;
+use chat_entry::ids::ShardId;
 use openraft::{LogIdOptionExt, async_runtime::WatchReceiver};
 
 use crate::{group::Group, messages::LogEnd, node::Node, types::LogId};

@@ -5,8 +5,8 @@
 //! from 1, Raft from 0.
 
 use bytes::Bytes;
+use chat_entry::entry::{DecodeError, Entry as StandaloneEntry};
 use chat_log::wal::{Batch as WalBatch, Kind, OwnedRecord};
-use chat_state::entry::{DecodeError, Entry as StandaloneEntry};
 use openraft::{EntryPayload, entry::RaftEntry};
 
 use crate::types::{Batch, CommittedLeaderId, Entry, LogId, Membership, Payload, Vote};

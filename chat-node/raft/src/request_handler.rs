@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use chat_history::Cutoff;
-use chat_state::ids::{Index, MemberId, ShardId};
+use chat_catalog::Cutoff;
+use chat_entry::ids::{Index, MemberId, ShardId};
 use openraft::{
     ChangeMembers, Instant as _, ReadPolicy,
     errors::{ClientWriteError, RaftError},

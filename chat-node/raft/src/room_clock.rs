@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use chat_state::ids::MemberId;
+use chat_entry::ids::MemberId;
 use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{sync::watch, time};
 

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use chat_history::{Catalog, Cutoff};
+use chat_catalog::{Catalog, Cutoff};
+use chat_entry::ids::{Index, MAX_COUNTER, MemberId, ShardId};
 use chat_log::snapshot::{ChunkRef, Snapshot, SnapshotError, SnapshotStore};
-use chat_state::ids::{Index, MAX_COUNTER, MemberId, ShardId};
 
 use crate::{
     messages::{Answer, Request, SnapshotOffer, SnapshotPiece},

@@ -13,11 +13,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use chat_entry::ids::{Index, ShardId};
 use chat_log::{
     shared::store::{Extent, StoredEntry},
     snapshot::Snapshot,
 };
-use chat_state::ids::{Index, ShardId};
 use futures::{Stream, StreamExt};
 use openraft::{
     EntryPayload, OptionalSend,
@@ -270,7 +270,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let Some(last) = meta.last_log_id else { return Ok(()) };
         let StoredSnapshot(index) = snapshot;
         #[cfg(feature = "mutations")]
-        let index = if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::SnapshotMiscounted)
+        let index = if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::SnapshotMiscounted)
         {
             Index(index.0 + 1)
         } else {

@@ -9,15 +9,15 @@ use std::{
 };
 
 use bytes::Bytes;
+use chat_entry::{
+    entry::Entry,
+    hint::Hint,
+    ids::{FeatureLevel, Incarnation, Index, ShardId},
+};
 use chat_log::{
     log::{Durability, Reason},
     shared::store::{Extent, Heartbeat, Reader, Store, StoreError, StoredEntry},
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
-};
-use chat_state::{
-    entry::Entry,
-    hint::Hint,
-    ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
 use openraft::async_runtime::WatchReceiver;
 use tokio::time;

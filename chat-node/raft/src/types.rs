@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use chat_state::ids::Index;
+use chat_entry::ids::Index;
 use openraft::{
     RaftTypeConfig,
     impls::{BoxedErrorSource, InlineBatch, ProgressResponder, leader_id_std},
@@ -56,7 +56,7 @@ impl RaftTypeConfig for TypeConfig {
 pub struct Batch {
     /// Time by the clock of the leader that ordered the batch.
     pub time_ms: u64,
-    /// Encoded by [`chat_state::entry::Entry::encode_proposals`].
+    /// Encoded by [`chat_entry::entry::Entry::encode_proposals`].
     pub payload: Bytes,
 }
 

@@ -14,8 +14,8 @@ use std::{
     time::Duration,
 };
 
+use chat_entry::ids::{MemberId, ShardId};
 use chat_log::identity::ClusterId;
-use chat_state::ids::{MemberId, ShardId};
 use contract::status::{QuorumLoss, ShardLoss};
 use futures::future::join_all;
 use openraft::{EntryPayload, RaftMetrics};

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::ids::ShardId;
+use chat_entry::ids::ShardId;
 use futures::future;
 use openraft::ChangeMembers;
 use tokio::time;

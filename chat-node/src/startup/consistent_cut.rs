@@ -1,9 +1,7 @@
 //! The consistent cut of a room's logs after a loss.
 
-use chat_log::{
-    recovery_point::{RecoveryPoint, RestoredState},
-    shared::store::{Snapshots, StoredEntry},
-};
+use chat_history::{RecoveryPoint, RestoredState};
+use chat_log::shared::store::{Snapshots, StoredEntry};
 use chat_session::find_consistent_cut;
 use chat_state::{
     entry::Entry,

@@ -3,14 +3,13 @@
 
 use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
 
-use chat_history::{SegmentStore, SnapshotWriter};
+use chat_history::{RecoverError, RecoveryPoint, RestoredState, SegmentStore, SnapshotWriter};
 use chat_log::{
     clock::{Clock, SystemClock},
     identity::IdentityError,
     local::OpenError,
     log::{Log, SubscribeError},
     log_thread::OnFatal,
-    recovery_point::{RecoverError, RecoveryPoint, RestoredState},
 };
 use chat_raft::control::Control;
 use chat_session::{BackgroundJobs, Random, StrictTransport, Worker};

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use chat_history::{NoReplicas, Replicas};
+use chat_history::{NoReplicas, RecoveryPoint, Replicas};
 use chat_jetstream::JetStreamStore;
 use chat_log::{
     chunks::{ChunkStore, Chunks, OnRuntime},
@@ -15,7 +15,6 @@ use chat_log::{
     local::{LocalLog, LocalOptions},
     log::Log,
     log_thread::{LocalLogHandle, OnFatal},
-    recovery_point::RecoveryPoint,
     restore::{Content, content_of_store, may_be_part_of_backup},
     shared::{
         log_thread::{SharedLogHandle, SharedOptions},

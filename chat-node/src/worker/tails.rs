@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_history::{HistoryError, SegmentStore};
+use chat_history::{HistoryError, SegmentStore, check_catalog_reaches};
 use chat_session::Worker;
 use chat_state::{
     channels::ChannelShard,
@@ -35,7 +35,7 @@ impl Tails {
     pub(crate) fn trim(&self, worker: &mut Worker) -> Result<(), HistoryError> {
         for (at, shard) in self.store.shards().enumerate() {
             let catalog = self.store.catalog(shard);
-            catalog.check_reaches(shard, worker.channels()[at].stored_through())?;
+            check_catalog_reaches(&catalog, shard, worker.channels()[at].stored_through())?;
             worker.history_stored(shard, catalog.lineage, catalog.through);
         }
         Ok(())

@@ -4,21 +4,10 @@
 //! `directory/managed_accounts.rs`, channels in `channels/declared.rs`. Nothing is deleted by time alone: a background
 //! job proposes [`CommonCommand::Delete`](crate::command::CommonCommand::Delete).
 
+pub use chat_entry::deletions::{Deletion, GracePeriod, INITIAL_GRACE_PERIOD_MS, SINCE, Subject};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    common::CommonState,
-    event::EventKind,
-    ids::{ChannelId, FeatureLevel},
-    outcome::Refusal,
-    settings::Settings,
-};
-
-/// The lowest feature level at which deletions wait.
-pub const SINCE: FeatureLevel = FeatureLevel(5);
-
-/// The period of a shard before its first `SetGracePeriod`. Nodes of all versions must agree on it.
-pub const INITIAL_GRACE_PERIOD_MS: u64 = 7 * 86_400_000;
+use crate::{common::CommonState, event::EventKind, outcome::Refusal, settings::Settings};
 
 /// Start and end of a grace period, in the log's time. It ends when the shard has aged that far, so neither a jump of a
 /// clock nor the day after a long pause shortens it.
@@ -37,40 +26,6 @@ impl Deadline {
     /// A shorter period may be a typo, so it does not apply to deletions that wait already.
     pub(crate) fn extend(&mut self, period_ms: u64) {
         self.due_ms = self.due_ms.max(self.since_ms.saturating_add(period_ms));
-    }
-}
-
-/// The object of a deletion.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Subject {
-    /// An account that is locked or replaced, by its folded name.
-    Account(String),
-    /// A channel that is no longer declared.
-    Channel(ChannelId),
-    /// The messages beyond history limits that were lowered.
-    History,
-}
-
-/// An order to delete something that waits.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Deletion {
-    pub subject: Subject,
-    /// As in its [`Deadline`].
-    pub since_ms: u64,
-    /// Whether an administrator has asked for it. If not, it is refused before its deadline.
-    pub is_confirmed: bool,
-}
-
-/// The grace period of a shard. Only a higher revision replaces it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GracePeriod {
-    pub revision: u64,
-    pub period_ms: u64,
-}
-
-impl Default for GracePeriod {
-    fn default() -> Self {
-        Self { revision: 0, period_ms: INITIAL_GRACE_PERIOD_MS }
     }
 }
 

@@ -10,32 +10,28 @@
 //! States contain ordered maps only: the order of a hash map, and with it the bytes, could differ
 //! between nodes.
 //!
-//! - Input: `entry.rs`, `command.rs`, `settings.rs`. Output: `event.rs`, `outcome.rs`. Beside the log: `hint.rs`.
+//! - Input: the modules that are re-exported from `chat-entry`. Output: `event.rs`, `outcome.rs`.
 //! - The machines: `directory/mod.rs`, `channels/mod.rs`, and what they share: `common.rs`, `producers.rs`,
-//!   `clock.rs`, `deletions.rs`, `names.rs`, `ids.rs`.
+//!   `clock.rs`, `deletions.rs`, `names.rs`.
 //! - Resume: `replay.rs`, `replay_buffer.rs`, `nick_history.rs`.
-//! - To save memory: `shared_text.rs`, `small_map.rs`.
+//! - To save memory: `small_map.rs`.
 
 pub mod channels;
 mod clock;
-pub mod command;
 mod common;
 pub mod deletions;
 pub mod directory;
-pub mod entry;
 pub mod event;
-pub mod hint;
-pub mod ids;
-#[cfg(feature = "mutations")]
-pub mod known_bugs;
-pub mod leadership;
 mod names;
 pub mod nick_history;
 pub mod outcome;
 pub mod producers;
 pub mod replay;
 pub mod replay_buffer;
-pub mod settings;
-mod shared_text;
 mod small_map;
 pub mod snapshot;
+
+#[cfg(feature = "mutations")]
+pub use chat_entry::known_bugs;
+use chat_entry::shared_text;
+pub use chat_entry::{command, entry, hint, ids, leadership, settings};

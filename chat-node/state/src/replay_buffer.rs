@@ -8,13 +8,13 @@ use std::{
     sync::Arc,
 };
 
-use serde::{Deserialize, Serialize};
+pub use chat_entry::replay_budget::ReplayBudget;
 
 use crate::{
     command::Target,
     common::CommonState,
     event::{Event, EventKind},
-    ids::{ChannelId, FeatureLevel, Position, ShardId, UserId},
+    ids::{ChannelId, Position, ShardId, UserId},
     snapshot::RestoreError,
 };
 
@@ -23,27 +23,10 @@ pub const MAX_REPLAY_EVENTS: usize = 65_536;
 /// A buffer with larger events has fewer.
 const BYTES_PER_EVENT: usize = 512;
 
-/// The number of events that the channel shards of a room share, from feature level [`Self::SINCE`] on. The leader
-/// lowers it if its memory is small. All nodes have the same, since evictions are part of the state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplayBudget(pub u32);
-
-impl ReplayBudget {
-    pub const SINCE: FeatureLevel = FeatureLevel(5);
-    /// That of a new room. Nodes of all versions must agree on it.
-    pub const FULL: Self = Self(131_072);
-
-    /// The most events that a shard keeps, in a room with so many channel shards.
-    fn share(self, shard: ShardId, shards: u16) -> usize {
-        let parts = if shard == ShardId::DIRECTORY { 2 } else { shards.clamp(1, 16) };
-        (self.0 as usize / usize::from(parts)).min(MAX_REPLAY_EVENTS)
-    }
-}
-
-impl Default for ReplayBudget {
-    fn default() -> Self {
-        Self::FULL
-    }
+/// Returns the maximum number of events that a shard keeps, in a room with this many channel shards.
+fn share_of_budget(budget: ReplayBudget, shard: ShardId, shards: u16) -> usize {
+    let parts = if shard == ShardId::DIRECTORY { 2 } else { shards.clamp(1, 16) };
+    (budget.0 as usize / usize::from(parts)).min(MAX_REPLAY_EVENTS)
 }
 
 /// The events that a buffer keeps.
@@ -60,7 +43,7 @@ impl ReplayLimits {
     /// `shards` is the number of the room's channel shards; it does not matter for the directory.
     pub(crate) fn of(common: &CommonState, shards: u16) -> Self {
         let (now_ms, window_ms) = (common.time_ms, common.settings.resume_window_ms);
-        let share = common.replay_budget.share(common.shard, shards);
+        let share = share_of_budget(common.replay_budget, common.shard, shards);
         let events = if common.level >= ReplayBudget::SINCE { share } else { MAX_REPLAY_EVENTS };
         Self { now_ms, window_ms, lead_ms: 0, events }
     }

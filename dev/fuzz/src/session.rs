@@ -10,9 +10,9 @@ use contract::config::ConnectionLimits;
 use self::room::Room;
 use crate::{irc, samples, state};
 
-#[path = "../../../chat-node/session/tests/harness/random.rs"]
+#[path = "../../../chat-node/session/tests/session/harness/random.rs"]
 mod random;
-#[path = "../../../chat-node/session/tests/harness/room.rs"]
+#[path = "../../../chat-node/session/tests/session/harness/room.rs"]
 #[allow(dead_code, reason = "the transcripts need more of it")]
 mod room;
 

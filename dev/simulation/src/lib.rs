@@ -19,9 +19,9 @@
 //!
 //! - A log that ends in a later term than a received snapshot, but at an earlier index. That takes
 //!   three leaders in a certain order, a snapshot before the third has written, and a crash just after
-//!   its arrival. `raft/tests/data_dir_recovery.rs` builds such a disk.
+//!   its arrival. `raft/tests/raft/data_dir_recovery.rs` builds such a disk.
 //! - A snapshot that is too large for its timeouts: states have kilobytes here, and the time of a disk
-//!   operation does not depend on its size. `raft/tests/snapshot_transfer.rs` has one of 100 MB.
+//!   operation does not depend on its size. `raft/tests/raft/snapshot_transfer.rs` has one of 100 MB.
 //! - A room that is merely slow, or changes its leaders often: only ten seconds without a write count.
 //! - Wrong dates of messages. History must survive any clock, but nothing says which one is right.
 //! - Erased text that stays on the disk of a single node, and a slow read of history: reads take no time here.

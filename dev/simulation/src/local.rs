@@ -5,12 +5,12 @@ use std::{
     sync::Arc,
 };
 
+use chat_history::RecoveryPoint;
 use chat_log::{
     committer::{CommitResult, Committer, PendingRequest},
     identity::Identity,
     local::{CommitError, LocalLog, LocalOptions, OpenError},
     log::{Reason, Request},
-    recovery_point::RecoveryPoint,
     subscriber::SubscriberId,
     wal::WalError,
 };

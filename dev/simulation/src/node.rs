@@ -2,11 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_history::HistoryError;
-use chat_log::{
-    log::Request,
-    recovery_point::{RecoveryPoint, RestoredState},
-};
+use chat_history::{HistoryError, RecoveryPoint, RestoredState};
+use chat_log::log::Request;
 use chat_session::{BackgroundJobs, DeletionRules, Now, Random, SessionConfig, SettingsRevision, Worker};
 use chat_state::{
     command::{Command, DirectoryCommand},

@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_log::{committer::PendingRequest, local::LocalLog, recovery_point::RecoveryPoint};
+use chat_history::RecoveryPoint;
+use chat_log::{committer::PendingRequest, local::LocalLog};
 use chat_state::{
     command::{Command, CommonCommand},
     entry::Entry,

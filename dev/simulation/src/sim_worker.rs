@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use chat_history::{HistoryError, SegmentStore};
+use chat_history::{HistoryError, SegmentStore, check_catalog_reaches};
 use chat_log::{
     log::{Delivery, Reason, Request},
     subscriber::Subscriber,
@@ -88,7 +88,7 @@ impl SimWorker {
         self.collect();
         for (at, shard) in self.segments.shards().enumerate() {
             let catalog = self.segments.catalog(shard);
-            catalog.check_reaches(shard, self.worker.channels()[at].stored_through())?;
+            check_catalog_reaches(&catalog, shard, self.worker.channels()[at].stored_through())?;
             self.worker.history_stored(shard, catalog.lineage, catalog.through);
         }
         Ok(())

@@ -5,6 +5,7 @@
 
 use std::{collections::HashMap, fmt, io, ops::Range, sync::Arc};
 
+use chat_catalog::segment::Slice;
 use chat_log::chunks::ChunkError;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -18,7 +19,7 @@ use tantivy_sstable::{
 };
 
 use super::words::{fold, sender_term, senders, terms};
-use crate::{block::Row, reader::ChunkReader, segment::Slice};
+use crate::{block::Row, reader::ChunkReader};
 
 /// Messages of a block that share a number. Single ones would take more space; with whole blocks, nearly each would have
 /// all words of a search somewhere.

@@ -11,6 +11,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use chat_catalog::segment::{Block, Chunk, Extent, Segment, Slice};
 use chat_log::chunks::ChunkError;
 use chat_state::{
     channels::history::{ConversationKey, Direction, Matches, Record, Scan, Scope, Search},
@@ -22,7 +23,7 @@ use crate::{
     block::Row,
     reader::ChunkReader,
     remote::Source,
-    segment::{Block, Chunk, Extent, Segment, Slice},
+    segment::{check_catalog_reaches, may_match},
     store::{HistoryError, SegmentStore},
 };
 
@@ -202,7 +203,7 @@ impl<'a> Run<'a> {
         let last = scans.filter_map(|scan| Some(*scan.spans.last()?.end())).max();
         let Some((first, last)) = first.zip(last) else { return Ok(()) };
         let own = Source { chunks: Arc::clone(&self.store.chunks), catalog: self.store.catalog(shard) };
-        own.catalog.check_reaches(shard, last)?;
+        check_catalog_reaches(&own.catalog, shard, last)?;
         let cutoff = own.catalog.cutoff.position;
         let remote = (first <= cutoff).then(|| self.store.source(shard, (first, cutoff))).transpose()?;
         for (source, last) in [(own, None)].into_iter().chain(remote.map(|source| (source, Some(cutoff)))) {
@@ -224,7 +225,7 @@ impl<'a> Run<'a> {
     fn add(&mut self, step: Step, extent: &Extent) {
         let (shard, (first, last)) = (step.chunk.reader.shard, extent.keys().into_inner());
         let scopes = self.scopes.range((shard, first)..).take_while(|(part, _)| **part <= (shard, last));
-        if scopes.filter_map(|(_, scope)| scope.scan.as_ref()).any(|scan| extent.may_have(scan)) {
+        if scopes.filter_map(|(_, scope)| scope.scan.as_ref()).any(|scan| may_match(extent, scan)) {
             self.added += 1;
             self.steps
                 .insert((self.rank(extent.oldest_ms).min(self.rank(extent.newest_ms)), self.added), step);

@@ -1,11 +1,12 @@
 //! Carries out a node's duty for each shard: drops, imports or copies older segments. Each change takes effect with a
 //! snapshot.
 
+use chat_catalog::{Catalog, Duty};
 use chat_log::snapshot::ChunkRef;
 use chat_state::ids::{Position, ShardId};
 
 use super::{Draft, SnapshotWriter};
-use crate::{catalog::Catalog, copy::SegmentCopy, replicas::Duty, store::HistoryError};
+use crate::{copy::SegmentCopy, store::HistoryError};
 
 /// A copy asks for a snapshot after so many chunks, so that a restart loses little of it.
 const SAVE_AFTER_CHUNKS: u64 = 64;

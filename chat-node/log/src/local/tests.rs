@@ -1,6 +1,6 @@
 //! The log of a single node on the simulated disk.
 
-use chat_state::{
+use chat_entry::{
     command::{ChannelCommand, Command, Message, MessageKind, Target},
     entry::Stamp,
     ids::{Incarnation, Lineage, MemberId, Position, UserId},

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::ids::{Incarnation, Index, ShardId};
+use chat_entry::ids::{Incarnation, Index, ShardId};
 use tokio::sync::oneshot;
 
 use crate::{

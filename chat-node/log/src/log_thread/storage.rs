@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use chat_state::ids::{Index, ShardId};
+use chat_entry::ids::{Index, ShardId};
 
 use super::{
     HandleOptions, OnFatal, Shared,
@@ -14,7 +14,6 @@ use crate::{
     log::{CommittedBatch, Delivery, Reason, SubscribeError},
     subscriber::{self, CATCH_UP_BYTES, Sender, Subscriber, SubscriberId},
     wal::Cursor,
-    weight::weight,
 };
 
 pub(super) struct Storage {
@@ -211,7 +210,7 @@ impl Storage {
             for entry in entries.by_ref() {
                 let (shard, entry) = entry?;
                 bytes +=
-                    size_of_val(&*entry) + entry.proposals.len() * size_of::<chat_state::entry::Proposal>();
+                    size_of_val(&*entry) + entry.proposals.len() * size_of::<chat_entry::entry::Proposal>();
                 batch.push((shard, entry));
                 if bytes >= CATCH_UP_BYTES {
                     ended = false;
@@ -283,7 +282,7 @@ impl Storage {
     fn refuse(&self, pending: PendingRequest, reason: Reason) {
         let PendingRequest { from, shard, request } = pending;
         if let Some(subscription) = self.subscribers.get(&from) {
-            let weight = weight(&request);
+            let weight = request.weight();
             // If the subscriber was dropped, its sessions ended with it.
             let _ = subscription.sender.send(Delivery::Refused { shard, request, reason }, weight);
         }

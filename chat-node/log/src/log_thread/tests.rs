@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use chat_state::{
+use chat_entry::{
     command::{Command, DirectoryCommand},
     ids::{Generation, Lineage, MemberId, Position, SessionId},
 };

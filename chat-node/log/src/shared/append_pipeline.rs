@@ -8,7 +8,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use chat_state::{
+use chat_entry::{
     command::Command,
     entry::{DecodeError, Entry, Proposal, Stamp},
     hint::Hint,
@@ -16,10 +16,9 @@ use chat_state::{
 };
 
 use crate::{
-    committer::{MAX_REQUEST_BYTES, PendingRequest, is_essential, request_of},
+    committer::{MAX_REQUEST_BYTES, PendingRequest, request_of},
     log::Reason,
     producer_sequence::{NO_STAMP, NotRegistered, Producer},
-    weight::weight,
 };
 
 /// Bytes after which an append wakes all nodes. A store keeps entries for two snapshots only, and in a flood those can
@@ -186,7 +185,7 @@ impl AppendPipeline {
         let Some(pipeline) = self.pipelines.get_mut(usize::from(pending.shard.0)) else {
             return Some((pending, Reason::NoSuchShard));
         };
-        if weight(&pending.request) > MAX_REQUEST_BYTES {
+        if pending.request.weight() > MAX_REQUEST_BYTES {
             return Some((pending, Reason::TooLarge));
         }
         if let Some(reason) = self.read_only_reason.or(pipeline.read_only_reason)
@@ -228,7 +227,7 @@ impl AppendPipeline {
         let mut registrations = Vec::new();
         let mut bytes = 0;
         while let Some(pending) = pipeline.waiting.front() {
-            let weight = weight(&pending.request);
+            let weight = pending.request.weight();
             if bytes > 0 && bytes + weight > self.append_bytes {
                 break;
             }
@@ -302,7 +301,7 @@ impl AppendPipeline {
                     }));
                 }
                 let (essential, others): (Vec<_>, Vec<_>) =
-                    back.into_iter().partition(|pending| is_essential(&pending.request.command));
+                    back.into_iter().partition(|pending| pending.request.command.is_essential());
                 for pending in essential.into_iter().rev() {
                     pipeline.waiting.push_front(pending);
                     pipeline.hint = Some(Hint::All);
@@ -317,7 +316,7 @@ impl AppendPipeline {
                 in_flight.sent = false;
                 in_flight.in_doubt_since.get_or_insert(at);
                 #[cfg(feature = "mutations")]
-                if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::RetryOvertakes)
+                if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::RetryOvertakes)
                     && !pipeline.waiting.is_empty()
                     && pipeline.overtaken.is_none()
                 {
@@ -352,7 +351,7 @@ impl AppendPipeline {
         {
             pipeline.committed.pop_front();
             #[cfg(feature = "mutations")]
-            if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::LossUnnoticed) {
+            if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::LossUnnoticed) {
                 continue;
             }
             if committed == index && entry.proposals.iter().all(|proposal| proposal.producer != stamp) {
@@ -413,7 +412,7 @@ impl ShardPipeline {
 
     fn takes_while_read_only(&self, command: &Command, reason: Reason) -> bool {
         if !command.makes_space() {
-            return is_essential(command);
+            return command.is_essential();
         }
         // Background jobs repeat it until it is committed, which may take days.
         reason.is_lack_of_space() && !self.waiting.iter().any(|waiting| waiting.request.command.makes_space())
@@ -428,7 +427,7 @@ impl ShardPipeline {
     fn refuse_waiting(&mut self, reason: Reason) -> Vec<(PendingRequest, Reason)> {
         let waiting = std::mem::take(&mut self.waiting).into_iter();
         let (essential, others): (VecDeque<_>, VecDeque<_>) =
-            waiting.partition(|pending| is_essential(&pending.request.command));
+            waiting.partition(|pending| pending.request.command.is_essential());
         self.waiting = essential;
         others.into_iter().map(|pending| (pending, reason)).collect()
     }

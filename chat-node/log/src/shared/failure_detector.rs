@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::ids::Incarnation;
+use chat_entry::ids::Incarnation;
 
 /// A node whose counter does not change for this long is considered dead.
 pub const FAILURE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use chat_state::{
+use chat_entry::{
     hint::Hint,
     ids::{Incarnation, Index, ShardId},
 };
@@ -15,7 +15,6 @@ use crate::{
     log::{AppendError, Request, SubscribeError},
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
     subscriber::{Subscriber, SubscriberId},
-    weight::weight,
 };
 
 pub(super) enum Item {
@@ -77,7 +76,7 @@ impl Inbox {
         if self.load.closed.load(Ordering::Acquire) {
             return Err(AppendError::Stopped(requests));
         }
-        let bytes: usize = requests.iter().map(weight).sum();
+        let bytes: usize = requests.iter().map(Request::weight).sum();
         let waiting = self.load.requests.load(Ordering::Relaxed);
         let fits = waiting + requests.len() <= max_requests
             && self.load.bytes.load(Ordering::Relaxed) + bytes <= max_bytes;

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use chat_state::ids::Incarnation;
+use chat_entry::ids::Incarnation;
 
 use super::{failure_detector::FailureDetector, store::Heartbeat};
 

@@ -9,9 +9,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::{
-    command::{ChannelCommand, Command, CommonCommand},
-    deletions::{Deletion, Subject},
+use chat_entry::{
     entry::Entry,
     hint::Hint,
     ids::{Incarnation, Index, ShardId},
@@ -32,7 +30,6 @@ use crate::{
     log::{CommittedBatch, Delivery, Leadership, LogStatus, Reason, Request, ShardLogStatus, SubscribeError},
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
     subscriber::{Subscriber, SubscriberId},
-    weight::weight,
 };
 
 pub struct SharedLog {
@@ -350,7 +347,7 @@ impl SharedLog {
                 let since_snapshot = &mut self.bytes_since_snapshot[usize::from(stored.shard.0)];
                 *since_snapshot += stored.payload.len() as u64;
                 // Removed messages take their space until the next snapshot.
-                if entry.proposals.iter().any(|proposal| removes_history(&proposal.command)) {
+                if entry.proposals.iter().any(|proposal| proposal.command.removes_history()) {
                     *since_snapshot = self.options.snapshot_bytes.max(*since_snapshot);
                 }
                 if entry.has_sweep() {
@@ -457,7 +454,7 @@ impl SharedLog {
         let refused = self.append_pipeline.set_shard_read_only(shard, reason);
         self.send_refusals(refused);
         for PendingRequest { from, shard, request } in self.append_pipeline.take_newly_in_doubt(shard) {
-            let weight = weight(&request);
+            let weight = request.weight();
             self.subscribers.send_to(from, Delivery::InDoubt { shard, request }, weight);
         }
         self.publish_read_only();
@@ -508,7 +505,7 @@ impl SharedLog {
 
     fn send_refusals(&self, refused: Vec<(PendingRequest, Reason)>) {
         for (PendingRequest { from, shard, request }, reason) in refused {
-            let weight = weight(&request);
+            let weight = request.weight();
             self.subscribers.send_to(from, Delivery::Refused { shard, request, reason }, weight);
         }
     }
@@ -537,14 +534,6 @@ impl Retry {
 
 pub(super) fn locked(status: &Mutex<LogStatus>) -> MutexGuard<'_, LogStatus> {
     status.lock().expect("no thread panics while it holds the status")
-}
-
-fn removes_history(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Channel(ChannelCommand::ShedHistory { .. })
-            | Command::Common(CommonCommand::Delete(Deletion { subject: Subject::History, .. }))
-    )
 }
 
 fn shard_status(extents: &[Extent]) -> BTreeMap<ShardId, ShardLogStatus> {

@@ -1,13 +1,13 @@
 //! The task that reads from the store, and what it waits for: any entry, or a hint.
 //!
 //! Waking costs a node far more than applying an entry. In a busy room a node therefore waits for a
-//! [`Hint`](chat_state::hint::Hint), and reads what its clients do not need in batches. A timer bounds the delay
+//! [`Hint`](chat_entry::hint::Hint), and reads what its clients do not need in batches. A timer bounds the delay
 //! that a lost hint causes. Where hints save nothing, the node waits for any entry: in a quiet room, which the timer
 //! would keep awake, and while nearly every entry has a hint for it.
 
 use std::time::Duration;
 
-use chat_state::ids::Incarnation;
+use chat_entry::ids::Incarnation;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep},
@@ -58,7 +58,7 @@ pub(super) async fn read_on<R: Reader>(
 
 fn hint_timeout() -> Duration {
     #[cfg(feature = "mutations")]
-    if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::NoHintTimer) {
+    if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::NoHintTimer) {
         return Duration::from_secs(1 << 20);
     }
     HINT_TIMEOUT
@@ -110,7 +110,7 @@ impl Waiting {
 
 #[cfg(test)]
 mod tests {
-    use chat_state::ids::{Index, ShardId};
+    use chat_entry::ids::{Index, ShardId};
 
     use super::*;
     use crate::shared::{log_thread::SharedOptions, store::StoredEntry};

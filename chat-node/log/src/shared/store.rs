@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use chat_state::{
+use chat_entry::{
     hint::Hint,
     ids::{FeatureLevel, Incarnation, Index, ShardId},
 };

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_state::{
+use chat_entry::{
     entry::Entry,
     ids::{Index, ShardId},
 };
@@ -112,8 +112,8 @@ impl Subscribers {
             if let Progress::Live = subscription.progress {
                 if subscription.sender.backlog() > most_bytes {
                     #[cfg(feature = "mutations")]
-                    if chat_state::known_bugs::is_active(
-                        chat_state::known_bugs::Mutation::LaggingMissesEntries,
+                    if chat_entry::known_bugs::is_active(
+                        chat_entry::known_bugs::Mutation::LaggingMissesEntries,
                     ) {
                         return !subscription.sender.is_closed();
                     }

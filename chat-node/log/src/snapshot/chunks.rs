@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, io, ops::Range, sync::PoisonError};
 
-use chat_state::ids::ShardId;
+use chat_entry::ids::ShardId;
 
 use super::{ChunkRef, NewChunk, SnapshotError, SnapshotStore, format, indexes};
 use crate::chunks::{ChunkError, Chunks};

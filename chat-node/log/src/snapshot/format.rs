@@ -1,6 +1,6 @@
 //! File names and encoding of snapshots and chunks.
 
-use chat_state::ids::{Index, MAX_COUNTER, ShardId};
+use chat_entry::ids::{Index, MAX_COUNTER, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::{ChunkRef, MAX_STATE_BYTES, Snapshot, SnapshotMeta};

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, io};
 
-use chat_state::ids::ShardId;
+use chat_entry::ids::ShardId;
 
 use super::{ChunkRef, SnapshotError, SnapshotMeta, SnapshotStore, format, io_error};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chat_state::ids::MAX_COUNTER;
+use chat_entry::ids::MAX_COUNTER;
 
 use super::{Kind, Record};
 

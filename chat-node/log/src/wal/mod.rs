@@ -279,7 +279,7 @@ impl Wal {
 
     fn sync(&mut self) -> io::Result<()> {
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::AckBeforeFsync) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::AckBeforeFsync) {
             return Ok(());
         }
         self.file.sync_data()

@@ -224,7 +224,7 @@ impl Recovered {
         let damaged = records_after(segment_crc, bytes, end).any(|found| found.batch_start > end);
         #[cfg(feature = "mutations")]
         let damaged = damaged
-            && !chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::TailCutOnAnyError);
+            && !chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::TailCutOnAnyError);
         if damaged {
             let what = "a record is invalid, but later ones are valid";
             return Err(WalError::Damaged { file: file.to_owned(), offset: end as u64, what });

@@ -4,11 +4,11 @@
 //! events like the lost ones, and clients that had seen those would be told that they missed
 //! nothing.
 
-use chat_log::wal::{Batch as WalBatch, Space};
-use chat_state::{
+use chat_entry::{
     entry::{Entry as ShardEntry, MAX_LINEAGE_BYTES, Proposal, lineage_begun},
     ids::{Index, Lineage},
 };
+use chat_log::wal::{Batch as WalBatch, Space};
 use openraft::EntryPayload;
 
 use super::{DataDir, DataDirError};

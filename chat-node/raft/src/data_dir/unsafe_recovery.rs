@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chat_entry::{
+    entry::{Entry as ShardEntry, Proposal},
+    ids::{Index, ShardId},
+};
 use chat_log::{
     shared::store::{Snapshots, StoredEntry},
     snapshot::{SnapshotError, SnapshotStore},
     wal::{Batch as WalBatch, Space},
-};
-use chat_state::{
-    entry::{Entry as ShardEntry, Proposal},
-    ids::{Index, ShardId},
 };
 use openraft::EntryPayload;
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use chat_state::ids::MemberId;
+use chat_entry::ids::MemberId;
 use futures::{StreamExt, future::join_all, stream};
 use tokio::time;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, net::SocketAddr};
 
-use chat_state::ids::MemberId;
+use chat_entry::ids::MemberId;
 
 /// Maximum number of configured addresses per member.
 const CONFIGURED_LIMIT: usize = 16;

@@ -227,7 +227,7 @@ fn describe(error: &io::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chat_state::ids::MemberId;
+    use chat_entry::ids::MemberId;
     use tokio::sync::watch;
 
     use super::*;

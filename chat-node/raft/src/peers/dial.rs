@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::BytesMut;
-use chat_state::ids::MemberId;
+use chat_entry::ids::MemberId;
 use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{sync::watch, time};
 

@@ -3,8 +3,8 @@
 
 use std::fmt;
 
+use chat_entry::ids::MemberId;
 use chat_log::identity::ClusterId;
-use chat_state::ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 use super::PeerIdentity;

@@ -28,8 +28,8 @@ use std::{
 };
 
 use bytes::Bytes;
+use chat_entry::ids::MemberId;
 use chat_log::backoff::Backoff;
-use chat_state::ids::MemberId;
 use tokio::{
     sync::{broadcast, watch},
     time::Instant,

@@ -6,9 +6,9 @@ use std::{
     time::Duration,
 };
 
-use chat_history::{Catalog, Cutoff, Duty};
+use chat_catalog::{Catalog, Cutoff, Duty};
+use chat_entry::ids::{Index, MemberId, ShardId};
 use chat_log::snapshot::{NewSnapshot, SnapshotError, SnapshotStore};
-use chat_state::ids::{Index, MemberId, ShardId};
 use tokio::time;
 
 use super::{

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use chat_state::ids::{MemberId, ShardId};
+use chat_entry::ids::{MemberId, ShardId};
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use chat_history::{Catalog, Duty};
+use chat_catalog::{Catalog, Duty};
+use chat_entry::ids::ShardId;
 use chat_log::{
     chunks::Chunks,
     snapshot::{ChunkRef, SnapshotError, SnapshotMeta, SnapshotStore},
 };
-use chat_state::ids::ShardId;
 use contract::backup::size_text;
 
 use crate::{admin::AdminError, node::Node};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chat_history::Cutoff;
-use chat_state::ids::ShardId;
+use chat_catalog::Cutoff;
+use chat_entry::ids::ShardId;
 use contract::even_placement::{self, Candidate};
 use openraft::async_runtime::WatchReceiver;
 
@@ -79,7 +79,7 @@ impl Node {
     /// Whether the learners among these voters have as much history as the best voter, and know that they must keep it.
     pub(crate) fn have_history(&self, shard: ShardId, voters: &BTreeSet<u64>) -> bool {
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::PromotionBeforeCopy) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::PromotionBeforeCopy) {
             return true;
         }
         let state = self.history();

@@ -2,12 +2,12 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use chat_history::{Catalog, Duty, Replicas};
+use chat_catalog::{Catalog, Duty, Replicas};
+use chat_entry::ids::{MemberId, Position, ShardId};
 use chat_log::{
     chunks::{ChunkError, ChunkStore, Chunks, OnRuntime},
     snapshot::{ChunkRef, NewChunk, SnapshotStore},
 };
-use chat_state::ids::{MemberId, Position, ShardId};
 use tokio::runtime::Handle;
 
 use crate::{

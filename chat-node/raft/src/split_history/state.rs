@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use chat_history::{Catalog, Cutoff, Duty};
-use chat_state::ids::{Index, MemberId, Position, ShardId};
+use chat_catalog::{Catalog, Cutoff, Duty};
+use chat_entry::ids::{Index, MemberId, Position, ShardId};
 
 use super::leader::Decision;
 use crate::{
@@ -152,8 +152,8 @@ impl Node {
             _ if !state.is_split => Duty::Keep(Position(0)),
             #[cfg(feature = "mutations")]
             Some((_, Directive { mark, .. }))
-                if chat_state::known_bugs::is_active(
-                    chat_state::known_bugs::Mutation::ReleaseBeforePromotion,
+                if chat_entry::known_bugs::is_active(
+                    chat_entry::known_bugs::Mutation::ReleaseBeforePromotion,
                 ) =>
             {
                 Duty::Release(mark)

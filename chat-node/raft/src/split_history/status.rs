@@ -1,7 +1,7 @@
 //! Split history as administrators see it: what a node stores, what is missing, and why a member cannot leave.
 
-use chat_history::Duty;
-use chat_state::ids::ShardId;
+use chat_catalog::Duty;
+use chat_entry::ids::ShardId;
 use contract::{
     history_size,
     split_history::{HistoryExtent, StoredHistory, StoredShard},

@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
+use chat_entry::ids::ShardId;
 use chat_log::{
     chunks::{ChunkError, ChunkStore},
     snapshot::{ChunkRef, NewChunk, SnapshotError},
 };
-use chat_state::ids::ShardId;
 
 use crate::{connections::Verified, snapshots::Shard, store::JetStreamStore};
 

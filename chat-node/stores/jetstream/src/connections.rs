@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use chat_entry::ids::{Index, Lineage, ShardId};
 use chat_log::{
     log::Durability,
     shared::{
@@ -14,7 +15,6 @@ use chat_log::{
         store::StoreError,
     },
 };
-use chat_state::ids::{Index, Lineage, ShardId};
 use tokio::sync::watch;
 
 use crate::{

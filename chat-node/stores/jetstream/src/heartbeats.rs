@@ -10,11 +10,11 @@ use std::{
 };
 
 use async_nats::Subscriber;
+use chat_entry::ids::Incarnation;
 use chat_log::shared::{
     leader_election::LeaderElection,
     store::{Heartbeat, StoreError},
 };
-use chat_state::ids::Incarnation;
 use futures::{FutureExt, StreamExt};
 
 use crate::{

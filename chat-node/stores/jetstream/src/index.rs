@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use chat_state::ids::{Index, Lineage};
+use chat_entry::ids::{Index, Lineage};
 
 /// An entry's place in the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,13 +4,13 @@
 //! began. The first node that finds another term begins the next one. The other nodes find it done.
 
 use async_nats::jetstream::message::StreamMessage;
+use chat_entry::{
+    entry::{Entry, Proposal},
+    ids::{Lineage, ShardId},
+};
 use chat_log::{
     clock::{Clock, SystemClock},
     shared::{opening::OpenError, store::StoreError},
-};
-use chat_state::{
-    entry::{Entry, Proposal},
-    ids::{Lineage, ShardId},
 };
 use serde::{Deserialize, Serialize};
 

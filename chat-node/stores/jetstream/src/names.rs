@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use chat_state::ids::{Lineage, ShardId};
+use chat_entry::ids::{Lineage, ShardId};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Names {

@@ -6,11 +6,11 @@ use std::{
 };
 
 use async_nats::jetstream::message::StreamMessage;
+use chat_entry::ids::{Index, Lineage, ShardId};
 use chat_log::shared::{
     opening::OpenError,
     store::{Reader, StoreError, StoredEntry},
 };
-use chat_state::ids::{Index, Lineage, ShardId};
 
 use crate::{
     connection::Connection,

@@ -11,13 +11,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use chat_entry::ids::{Index, ShardId};
 use chat_log::{
     shared::store::StoreError,
     snapshot::{
         ChunkRef, NewSnapshot, Snapshot, SnapshotError, chunks_for_start, decode_snapshot, encode_snapshot,
     },
 };
-use chat_state::ids::{Index, ShardId};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chat_entry::{
+    hint::Hint,
+    ids::{Incarnation, Index, ShardId},
+};
 use chat_log::{
     log::{Durability, Reason},
     shared::{
@@ -10,10 +14,6 @@ use chat_log::{
         store::{Extent, Heartbeat, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
-};
-use chat_state::{
-    hint::Hint,
-    ids::{Incarnation, Index, ShardId},
 };
 use futures::{StreamExt, stream};
 use serde_json::json;

@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
+use chat_entry::ids::ShardId;
 use chat_log::{
     chunks::{ChunkError, ChunkStore},
     shared::store::StoreError,
     snapshot::{ChunkRef, NewChunk, SNAPSHOT_START_BYTES, catalog_of},
 };
-use chat_state::ids::ShardId;
 use tokio_postgres::{Row, types::Type};
 
 use crate::{

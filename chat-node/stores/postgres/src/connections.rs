@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use chat_entry::ids::ShardId;
 use chat_log::{
     log::{Durability, Reason},
     shared::{
@@ -13,7 +14,6 @@ use chat_log::{
         store::StoreError,
     },
 };
-use chat_state::ids::ShardId;
 use tokio::sync::Notify;
 
 use crate::{

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use chat_state::ids::FeatureLevel;
+use chat_entry::ids::FeatureLevel;
 
 use crate::{connection::Connection, connections::Connections};
 

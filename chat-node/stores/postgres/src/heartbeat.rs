@@ -7,12 +7,12 @@ use std::{
     time::Duration,
 };
 
+use chat_entry::{hint::Hint, ids::Incarnation};
 use chat_log::shared::{
     failure_detector::FAILURE_TIMEOUT,
     leader_election::LeaderElection,
     store::{Heartbeat, StoreError},
 };
-use chat_state::{hint::Hint, ids::Incarnation};
 use tokio_postgres::types::Type;
 
 use crate::{

@@ -1,10 +1,10 @@
 //! Lineages: what tells a history that lost its end from the one before.
 
-use chat_log::shared::store::StoreError;
-use chat_state::{
+use chat_entry::{
     entry::{Entry, Proposal},
     ids::Lineage,
 };
+use chat_log::shared::store::StoreError;
 use tokio_postgres::types::Type;
 
 use crate::{connection::Connection, connections::Connections};

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-use chat_state::{hint::Hint, ids::Incarnation};
+use chat_entry::{hint::Hint, ids::Incarnation};
 use tokio_postgres::types::Type;
 
 use crate::{connections::Connections, schema::Schema};

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use chat_entry::ids::{Incarnation, Index, ShardId};
 use chat_log::shared::store::{Batch, Reader, StoreError, StoredEntry};
-use chat_state::ids::{Incarnation, Index, ShardId};
 use tokio::time::timeout;
 use tokio_postgres::types::Type;
 

@@ -1,12 +1,12 @@
 //! Snapshots of shards, and the parts of the history that they refer to.
 
+use chat_entry::ids::{Index, ShardId};
 use chat_log::{
     shared::store::StoreError,
     snapshot::{
         ChunkRef, NewSnapshot, Snapshot, SnapshotError, chunks_for_start, decode_snapshot, encode_snapshot,
     },
 };
-use chat_state::ids::{Index, ShardId};
 use tokio_postgres::types::Type;
 
 use crate::{connection::Connection, connections::Connections, error::Failure};

@@ -8,6 +8,10 @@ use std::{
     time::Instant,
 };
 
+use chat_entry::{
+    hint::Hint,
+    ids::{FeatureLevel, Incarnation, Index, ShardId},
+};
 use chat_log::{
     log::{Durability, Reason},
     shared::{
@@ -16,10 +20,6 @@ use chat_log::{
         store::{Extent, Heartbeat, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
-};
-use chat_state::{
-    hint::Hint,
-    ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
 use tokio_postgres::{Row, types::Type};
 

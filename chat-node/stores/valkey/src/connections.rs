@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use chat_entry::ids::ShardId;
 use chat_log::{
     log::Durability,
     shared::{
@@ -12,7 +13,6 @@ use chat_log::{
         store::StoreError,
     },
 };
-use chat_state::ids::ShardId;
 use redis::RedisError;
 
 use crate::{

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use chat_entry::{hint::Hint, ids::Incarnation};
 use chat_log::shared::store::StoreError;
-use chat_state::{hint::Hint, ids::Incarnation};
 use redis::{Cmd, Value};
 
 use crate::{keys::Keys, reader::unexpected};

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use chat_state::ids::ShardId;
+use chat_entry::ids::ShardId;
 use redis::RedisError;
 
 use crate::{keys::Keys, scripts::Script, transport::Connection};

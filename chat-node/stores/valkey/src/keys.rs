@@ -4,8 +4,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use chat_entry::ids::{Incarnation, Index, ShardId};
 use chat_log::snapshot::ChunkRef;
-use chat_state::ids::{Incarnation, Index, ShardId};
 
 const IN_PIECES: &str = ":pieces";
 

@@ -3,8 +3,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use chat_entry::ids::ShardId;
 use chat_log::shared::opening::OpenError;
-use chat_state::ids::ShardId;
 use redis::{Client, RedisError, Value};
 use tokio::task::JoinSet;
 

@@ -2,16 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
+use chat_entry::{
+    entry::{Entry, Proposal},
+    ids::{Incarnation, Index, Lineage, ShardId},
+};
 use chat_log::{
     log::Reason,
     shared::{
         opening::OpenError,
         store::{Batch, Reader, StoreError, StoredEntry},
     },
-};
-use chat_state::{
-    entry::{Entry, Proposal},
-    ids::{Incarnation, Index, Lineage, ShardId},
 };
 use redis::{Cmd, Value};
 

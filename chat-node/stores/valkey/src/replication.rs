@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
+use chat_entry::ids::{Index, ShardId};
 use chat_log::shared::store::StoreError;
-use chat_state::ids::{Index, ShardId};
 use redis::{RedisError, Value};
 use tokio::sync::watch;
 

@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
+use chat_entry::ids::{FeatureLevel, Index, ShardId};
 use chat_log::{
     shared::store::StoreError,
     snapshot::{NewSnapshot, Snapshot, SnapshotError, chunks_for_start, decode_snapshot, encode_snapshot},
 };
-use chat_state::ids::{FeatureLevel, Index, ShardId};
 use redis::RedisError;
 
 use crate::{

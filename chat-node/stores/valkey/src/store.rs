@@ -9,6 +9,11 @@ use std::{
     time::Instant,
 };
 
+use chat_entry::{
+    entry::Entry,
+    hint::Hint,
+    ids::{FeatureLevel, Incarnation, Index, ShardId},
+};
 use chat_log::{
     log::{Durability, Reason},
     shared::{
@@ -17,11 +22,6 @@ use chat_log::{
         store::{Extent, Heartbeat, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
-};
-use chat_state::{
-    entry::Entry,
-    hint::Hint,
-    ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
 use redis::Value;
 

@@ -15,7 +15,7 @@ pub(crate) mod window;
 
 use std::{io::Write, time::Duration};
 
-use chat_state::ids::{ShardId, channel_shard};
+use chat_entry::ids::{ShardId, channel_shard};
 
 /// Bytes of a message's text.
 pub(crate) const TEXT_BYTES: usize = 128;

@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_log::{recovery_point::RecoveryPoint, subscriber::Subscriber};
+use chat_history::RecoveryPoint;
+use chat_log::subscriber::Subscriber;
 use chat_raft::{control::Control, open::RaftLog};
 use chat_state::ids::{Index, Lineage, MemberId, ShardId};
 

@@ -13,9 +13,10 @@ mod tick;
 use std::{sync::Arc, time::Duration};
 
 use chat_history::{
-    HistoryError, MemoryLimits, Options, PendingSnapshot, Replicas, SegmentStore, SnapshotWriter,
+    HistoryError, MemoryLimits, Options, PendingSnapshot, RecoveryPoint, Replicas, SegmentStore,
+    SnapshotWriter,
 };
-use chat_log::{chunks::Chunks, recovery_point::RecoveryPoint, snapshot::NewSnapshot};
+use chat_log::{chunks::Chunks, snapshot::NewSnapshot};
 use chat_session::Worker;
 use chat_state::{channels, ids::ShardId};
 

@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
+use chat_history::RecoveryPoint;
 use chat_log::{
-    recovery_point::RecoveryPoint,
     shared::{
         log_thread::{SharedLogHandle, SharedOptions},
         store::{StoreError, StoredEntry},

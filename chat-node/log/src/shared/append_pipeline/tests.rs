@@ -1,6 +1,6 @@
 //! The pipeline with a store that answers, refuses, or does not answer.
 
-use chat_state::{
+use chat_entry::{
     command::{Command, CommonCommand, DirectoryCommand},
     ids::{FeatureLevel, Generation, MemberId, Position, SessionId},
 };

@@ -1,6 +1,6 @@
 //! Tests of the requests that a node sends to its store, and of their timing.
 
-use chat_state::{
+use chat_entry::{
     command::{Command, CommonCommand, DirectoryCommand},
     entry::{Entry, Proposal, Stamp},
     ids::{FeatureLevel, MemberId, Position},

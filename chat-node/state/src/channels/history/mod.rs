@@ -1,16 +1,16 @@
 //! The history of a shard's conversations. The state says which messages exist, and holds none of them: the newest are
 //! in the `tail.rs`, the others in segments on a disk or in a store.
 //!
-//! - The state: `summary.rs` of one `conversation.rs`, `summaries.rs` with the limits, `erasure.rs`, and `shedding.rs` when
+//! - The state: `summary.rs` of one conversation, `summaries.rs` with the limits, `erasure.rs`, and `shedding.rs` when
 //!   the disk or store is full. `retention.rs` tells whether a stored message still exists.
 //! - Reading: a `query.rs` over each `part.rs` of a conversation, or a `search.rs` in many.
 //! - `early.rs`: the rules below feature level 5.
 
-mod conversation;
 mod early;
 mod erasure;
 mod part;
 mod query;
+mod record;
 mod retention;
 mod search;
 mod shedding;
@@ -20,18 +20,20 @@ mod tail;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-pub use self::{
-    conversation::{ConversationKey, Record, Stamp},
-    part::{DirectPart, Direction, Events, Newest, Part, Scan, Segments, Window},
-    query::{Anchor, Page, Query},
-    retention::Retention,
-    search::{Matches, Scope, Search},
-    shedding::SheddingStep,
-};
+pub use chat_entry::conversation::{ConversationKey, Stamp};
+
 pub(super) use self::{
     early::{Conversation, EarlyHistory, EarlyLimits},
     summaries::Summaries,
     tail::Tail,
+};
+pub use self::{
+    part::{DirectPart, Direction, Events, Newest, Part, Scan, Segments, Window},
+    query::{Anchor, Page, Query},
+    record::Record,
+    retention::Retention,
+    search::{Matches, Scope, Search},
+    shedding::SheddingStep,
 };
 use crate::{
     channels::{ChannelShard, Derived},

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use chat_jetstream::test_server::TestServer;
-use chat_log::log::{Delivery, Log};
-use chat_state::{
+use chat_entry::{
     command::{Command, CommonCommand},
     ids::Lineage,
 };
+use chat_jetstream::test_server::TestServer;
+use chat_log::log::{Delivery, Log};
 use fixtures::{
     PATIENCE, StoreServer,
     store_tests::{Node, SHARD},

@@ -5,15 +5,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use chat_entry::{
+    command::{ChannelCommand, Command},
+    ids::{Lineage, Position},
+};
 use chat_jetstream::test_server::TestServer;
 use chat_log::{
     conformance_tests::{read_until, save},
     log::{Delivery, Log, Reason},
     snapshot::{NewChunk, NewSnapshot, SnapshotMeta},
-};
-use chat_state::{
-    command::{ChannelCommand, Command},
-    ids::{Lineage, Position},
 };
 use fixtures::{
     PATIENCE,

@@ -1,6 +1,7 @@
 //! Tests a room beside a transaction that stays open, so that the server keeps every old version of a row, and the
 //! format of the tables that is made for this.
 
+use chat_entry::ids::{FeatureLevel, Incarnation, Index, Lineage, Position};
 use chat_log::{
     log::Log,
     shared::{
@@ -10,7 +11,6 @@ use chat_log::{
     snapshot::{NewSnapshot, SnapshotMeta},
 };
 use chat_postgres::{PostgresStore, test_server::TestServer};
-use chat_state::ids::{FeatureLevel, Incarnation, Index, Lineage, Position};
 use fixtures::{
     StoreServer, StoreSetup,
     store_tests::{self, SHARD},

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use chat_entry::ids::{Incarnation, Lineage, Position};
 use chat_log::{
     shared::store::Store,
     snapshot::{NewChunk, NewSnapshot, SnapshotMeta},
 };
 use chat_postgres::{Options, PostgresStore, test_server::TestServer};
-use chat_state::ids::{Incarnation, Lineage, Position};
 use fixtures::{store_tests::SHARD, until};
 use tokio::runtime::Runtime;
 

@@ -5,12 +5,12 @@ use std::{
     fs, net::SocketAddr, os::unix::process::CommandExt, path::PathBuf, process::Command, sync::OnceLock,
 };
 
+use chat_entry::{hint::Hint, ids::Incarnation};
 use chat_log::{
     log::{Delivery, Log},
     shared::store::{Reader, Store},
 };
 use chat_postgres::{PostgresStore, test_server::TestServer};
-use chat_state::{hint::Hint, ids::Incarnation};
 use fixtures::{
     StoreServer, TIMEOUT, in_time,
     store_tests::{Node, SHARD},
@@ -80,7 +80,7 @@ fn nodes_work_through_a_pooler() {
     one.store_one();
     two.store_one();
     let ends = [&one, &two].map(|node| node.log.status().shards[&SHARD].last);
-    assert!(ends[0] > chat_state::ids::Index(11), "{ends:?}");
+    assert!(ends[0] > chat_entry::ids::Index(11), "{ends:?}");
 }
 
 #[test]

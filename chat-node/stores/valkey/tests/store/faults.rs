@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use chat_entry::ids::{Incarnation, Index, ShardId};
 use chat_log::{
     log::{Durability, Log},
     shared::{
@@ -13,7 +14,6 @@ use chat_log::{
         store::{Reader as _, Store as _},
     },
 };
-use chat_state::ids::{Incarnation, Index, ShardId};
 use chat_valkey::{Options, test_server::TestServer};
 use fixtures::{StoreServer, store_tests::Node, until};
 

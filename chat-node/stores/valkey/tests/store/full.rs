@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
+use chat_entry::ids::{Lineage, Position, ShardId};
 use chat_log::{
     log::{Delivery, Log, Reason},
     snapshot::{ChunkRef, NewChunk, NewSnapshot, SnapshotMeta},
 };
-use chat_state::ids::{Lineage, Position, ShardId};
 use chat_valkey::{ValkeyStore, test_server::TestServer};
 use fixtures::{PATIENCE, StoreSetup, store_tests::Node};
 

@@ -1,7 +1,7 @@
 //! Tests states that are too large for one value.
 
+use chat_entry::ids::FeatureLevel;
 use chat_log::log::Log;
-use chat_state::ids::FeatureLevel;
 use chat_valkey::test_server::TestServer;
 use fixtures::{StoreServer, store_tests::SHARD};
 use redis::Commands;

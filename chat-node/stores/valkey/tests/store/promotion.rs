@@ -5,8 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use chat_entry::command::{Command, CommonCommand};
 use chat_log::log::Delivery;
-use chat_state::command::{Command, CommonCommand};
 use chat_valkey::{
     ValkeyStore,
     test_server::{

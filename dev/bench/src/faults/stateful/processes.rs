@@ -3,7 +3,7 @@
 use std::{thread, time::Instant};
 
 use anyhow::{Result, ensure};
-use chat_state::ids::FeatureLevel;
+use chat_entry::ids::FeatureLevel;
 use harness::{process::Signal, wait_until};
 
 use super::{super::STOPS, FaultEnv, Proof};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use chat_state::ids::channel_shard;
+use chat_entry::ids::channel_shard;
 use clients::{history, irc::Connection, random::Random};
 use futures::future::try_join_all;
 use tokio::time::timeout;

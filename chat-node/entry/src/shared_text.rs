@@ -1,0 +1,72 @@
+//! Names that many messages and people repeat, without a copy for each.
+
+use std::{cell::RefCell, fmt, sync::Arc};
+
+use serde::{Deserialize, Deserializer, Serialize, de::Visitor};
+
+const SLOT_BITS: u32 = 10;
+const MAX_BYTES: usize = 160;
+
+thread_local! {
+    /// The last text of each hash.
+    static RECENT: RefCell<Vec<Option<Arc<str>>>> = RefCell::new(vec![None; 1 << SLOT_BITS]);
+}
+
+/// Encoded like any text.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(transparent)]
+pub struct SharedText(pub Arc<str>);
+
+impl SharedText {
+    pub fn new(text: &str) -> Self {
+        if text.len() > MAX_BYTES {
+            return Self(text.into());
+        }
+        let hash = text.bytes().fold(0, |hash: u32, byte| hash.rotate_left(5) ^ u32::from(byte));
+        let slot = (hash.wrapping_mul(0x9e37_79b9) >> (u32::BITS - SLOT_BITS)) as usize;
+        Self(RECENT.with_borrow_mut(|recent| match &mut recent[slot] {
+            Some(known) if **known == *text => Arc::clone(known),
+            other => Arc::clone(other.insert(text.into())),
+        }))
+    }
+}
+
+/// For `#[serde(deserialize_with)]`.
+pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
+    SharedText::deserialize(deserializer).map(|text| text.0)
+}
+
+impl<'de> Deserialize<'de> for SharedText {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_str(Sharing)
+    }
+}
+
+struct Sharing;
+
+impl Visitor<'_> for Sharing {
+    type Value = SharedText;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a string")
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<SharedText, E> {
+        Ok(SharedText::new(text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_texts_share_their_memory_and_others_stay_themselves() {
+        let decode =
+            |text: &str| postcard::from_bytes::<SharedText>(&postcard::to_allocvec(text).unwrap()).unwrap().0;
+        assert!(Arc::ptr_eq(&decode("ann!a@host"), &decode("ann!a@host")));
+        for text in (0..5_000).map(|n| format!("nick{n}")).chain([String::new(), "é".repeat(200)]) {
+            assert_eq!(*decode(&text), text);
+        }
+    }
+}

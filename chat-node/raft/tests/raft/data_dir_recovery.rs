@@ -1,0 +1,250 @@
+//! Tests of the data directory at startup: unsafe recovery, with a power failure at any point, and
+//! new lineages.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use chat_entry::{
+    entry::Proposal,
+    ids::{Index, Lineage, MemberId, Position, ShardId},
+};
+use chat_log::{
+    clock::SystemClock,
+    disk::{
+        Disk,
+        memory::{Loss, MemoryDisk},
+    },
+    identity::{ClusterId, Identity},
+    shared::store::{Snapshots, StoredEntry},
+    snapshot::{NewSnapshot, SnapshotMeta, SnapshotStore},
+    wal::WalOptions,
+};
+use chat_raft::{
+    data_dir::DataDir,
+    journal::{Journal, JournalWriter, WriteRequest},
+    record::{Record, log_id},
+    state_machine::LastIncluded,
+    threads::SystemThreads,
+    types::{Batch, Entry, Membership, Payload, PeerNode, StoredMembership},
+};
+use openraft::EntryPayload;
+
+const FIRST: ClusterId = ClusterId(0xc0ffee);
+
+fn identity() -> Identity {
+    let (member, room) = (MemberId(7), "lounge".to_owned());
+    Identity { member, room, shards: 1, lineage: Lineage(0), cluster: None, successor: None }
+}
+
+fn options() -> WalOptions {
+    WalOptions { segment_bytes: 1 << 20, ..WalOptions::new(0) }
+}
+
+fn me() -> PeerNode {
+    PeerNode { name: "lounge-0".to_owned(), address: "127.0.0.1:7000".to_owned(), ..PeerNode::default() }
+}
+
+fn open(disk: &MemoryDisk) -> Result<DataDir, String> {
+    DataDir::open(Arc::new(disk.clone()), &identity(), &options()).map_err(|error| error.to_string())
+}
+
+/// Drops each shard's entries from the first "torn" one on, as if they referred to lost entries.
+fn consistent_cut(_: Snapshots, entries: &[StoredEntry]) -> Result<Vec<Index>, String> {
+    let end = |shard| {
+        let of_shard = entries.iter().filter(|entry| entry.shard == ShardId(shard));
+        Index(of_shard.take_while(|entry| entry.payload != b"torn").count() as u64)
+    };
+    Ok(vec![end(0), end(1)])
+}
+
+/// A data directory in which this member has bootstrapped a cluster, with these entries behind.
+fn bootstrapped(groups: [Vec<Payload>; 2]) -> MemoryDisk {
+    let disk = MemoryDisk::new();
+    let mut data_dir = open(&disk).expect("an empty directory");
+    data_dir.bootstrap(&me(), FIRST).expect("bootstrapped");
+    let (opened, _) = data_dir.into_parts();
+    let fatal = Box::new(|reason: &str| panic!("{reason}"));
+    let journal =
+        JournalWriter::start(opened, &SystemThreads, Arc::new(SystemClock::new()), fatal).expect("a thread");
+    for (group, payloads) in (0..).zip(groups) {
+        let entry = |(payload, index)| Record::Entry(Entry { log_id: log_id(3, index), payload });
+        let records = payloads.into_iter().zip(1..).map(entry).collect();
+        journal.submit(WriteRequest { group, records, done: None });
+    }
+    disk
+}
+
+fn text(text: &str) -> Payload {
+    EntryPayload::Normal(Batch { time_ms: 5, payload: text.as_bytes().to_vec().into() })
+}
+
+/// A data directory with a persisted unsafe recovery, and the id of the new cluster.
+fn requested_recovery() -> (MemoryDisk, ClusterId) {
+    let disk = bootstrapped([vec![text("a"), text("b")], vec![text("c"), text("torn"), text("d")]]);
+    let successor = FIRST.after_unsafe_recovery(MemberId(7), 1_800_000_000_000);
+    let identity = Identity { cluster: Some(FIRST), successor: Some(successor), ..identity() };
+    identity.write(&disk).expect("written");
+    (disk, successor)
+}
+
+/// The entries of a group's log as short texts.
+fn log(data_dir: &DataDir, group: usize) -> Vec<String> {
+    let new_lineage =
+        |lineage| chat_entry::entry::Entry::encode_proposals(&[Proposal::begins_lineage(lineage)]);
+    let entries = data_dir.logs[group].entries.iter().zip(0..);
+    let describe = |(entry, index): (&Entry, u64)| {
+        assert_eq!(entry.log_id.index, index);
+        match &entry.payload {
+            EntryPayload::Blank => "blank".to_owned(),
+            EntryPayload::Normal(batch) if batch.payload == new_lineage(Lineage(1_800_000_000)) => {
+                "lineage".to_owned()
+            }
+            EntryPayload::Normal(batch) => String::from_utf8(batch.payload.to_vec()).expect("text"),
+            EntryPayload::Membership(membership) => voters(membership),
+        }
+    };
+    entries.map(describe).collect()
+}
+
+fn voters(membership: &Membership) -> String {
+    format!("{:?}", membership.voter_ids().collect::<Vec<_>>())
+}
+
+fn apply_unsafe_recovery(disk: &MemoryDisk) -> Result<DataDir, String> {
+    let mut data_dir = open(disk)?;
+    data_dir.apply_unsafe_recovery(&me(), &consistent_cut).map_err(|error| error.to_string())?;
+    Ok(data_dir)
+}
+
+#[test]
+fn unsafe_recovery_survives_power_loss_at_any_point() {
+    let (before, successor) = requested_recovery();
+    let mut cuts = 0;
+    for operations in 0.. {
+        for loss in [Loss::All, Loss::Nothing, Loss::TornAt(200), Loss::Random(operations)] {
+            let disk = before.copy();
+            disk.cut_power_after(operations);
+            let done = apply_unsafe_recovery(&disk).is_ok();
+            disk.crash(loss);
+            let data_dir = apply_unsafe_recovery(&disk).expect("the second attempt succeeds");
+            assert_eq!(data_dir.identity.cluster, Some(successor));
+            assert_eq!(data_dir.identity.successor, None);
+            assert_eq!(log(&data_dir, 0), ["[7]", "a", "b", "lineage", "[7]"], "cut after {operations}");
+            assert_eq!(log(&data_dir, 1), ["[7]", "c", "lineage", "[7]"], "cut after {operations}");
+            let committed = data_dir.logs.iter().map(|log| (log.committed, log.last()));
+            assert!(committed.clone().all(|(committed, last)| committed == last), "{committed:?}");
+            if done {
+                assert!(cuts > 10, "the power failed {cuts} times");
+                return;
+            }
+            cuts += 1;
+        }
+    }
+}
+
+#[test]
+fn unsafe_recovery_without_a_consistent_cut_changes_nothing() {
+    let (disk, _) = requested_recovery();
+    let mut data_dir = open(&disk).expect("it opens");
+    data_dir
+        .apply_unsafe_recovery(&me(), &|_, _| Err("no consistent cut".to_owned()))
+        .expect("the data directory is intact");
+    drop(data_dir);
+    let data_dir = open(&disk).expect("it opens");
+    assert_eq!((data_dir.identity.cluster, data_dir.identity.successor), (Some(FIRST), None));
+    assert_eq!(log(&data_dir, 1), ["[7]", "c", "torn", "d"]);
+}
+
+#[test]
+fn a_lineage_begins_only_where_the_member_votes_alone() {
+    let nodes = BTreeMap::from([(7, me()), (8, PeerNode::default())]);
+    let both = Membership::new(vec![BTreeSet::from([7, 8])], nodes).expect("both are nodes");
+    let disk = bootstrapped([vec![text("a")], vec![EntryPayload::Membership(both)]]);
+    let mut data_dir = open(&disk).expect("it opens");
+    data_dir.begin_lineages(1_800_000_000_000).expect("there is space");
+    drop(data_dir);
+
+    let data_dir = open(&disk).expect("it opens");
+    assert_eq!(log(&data_dir, 0), ["[7]", "a", "lineage"]);
+    assert_eq!(log(&data_dir, 1), ["[7]", "[7, 8]"], "the other voter may have been elected");
+    let [alone, with_others] = [0, 1].map(|group: usize| &data_dir.logs[group]);
+    assert_eq!(alone.last(), Some(log_id(4, 2)), "learners may have other entries of the last term");
+    assert_eq!(alone.vote.map(|vote| vote.leader_id.term), Some(4));
+    assert_eq!(with_others.vote, None);
+}
+
+#[test]
+fn a_clock_that_is_behind_does_not_repeat_a_lineage() {
+    let disk = bootstrapped([vec![text("a")], vec![text("b")]]);
+    let start = |now_ms| {
+        let mut data_dir = open(&disk).expect("it opens");
+        data_dir.begin_lineages(now_ms).expect("there is space");
+        let EntryPayload::Normal(batch) = &data_dir.logs[1].entries.back().expect("an entry").payload else {
+            panic!("not a lineage");
+        };
+        let entry = chat_entry::entry::Entry::decode_proposals(Index(1), 0, &batch.payload).expect("valid");
+        chat_entry::entry::lineage_begun(&entry.proposals)
+    };
+    assert_eq!(start(1_800_000_000_000), Some(Lineage(1_800_000_000)));
+    assert_eq!(start(1_700_000_000_000), Some(Lineage(1_800_000_001)));
+}
+
+/// Power fails after a received snapshot was saved, and before the log was changed.
+#[test]
+fn a_log_that_differs_from_the_snapshot_is_dropped() {
+    for (case, last, kept) in [
+        ("the log ends before the snapshot, in a later term", log_id(2, 9), false),
+        ("another entry is in its place", log_id(2, 2), false),
+        ("the log has its last entry", log_id(3, 2), true),
+    ] {
+        let disk = bootstrapped([vec![], vec![text("a"), text("b"), text("c")]]);
+        let place = LastIncluded { last, membership: StoredMembership::default() };
+        let (index, position) = (Index(last.index), Position(0));
+        let meta = SnapshotMeta { shard: ShardId(1), lineage: Lineage(0), index, position };
+        let snapshot = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };
+        SnapshotStore::new(Arc::new(disk.clone())).save(&snapshot).expect("saved");
+        // Twice: what the first start changed must be readable.
+        for _ in 0..2 {
+            let log = &open(&disk).expect(case).logs[1];
+            let (purged, entries) = if kept { (None, 4) } else { (Some(last), 0) };
+            assert_eq!((log.purged, log.entries.len()), (purged, entries), "{case}");
+        }
+    }
+}
+
+#[test]
+fn files_of_people_in_a_data_dir_are_never_deleted() {
+    let (disk, _) = requested_recovery();
+    let files = ["node.yaml", "notes.tmp", "snapshot-monday.tar", "20261225T030000Z.tar.gz"];
+    for file in files {
+        disk.create(file).expect("created");
+    }
+    open(&disk).expect("it opens").clear().expect("cleared");
+    assert_eq!(log(&open(&disk).expect("it opens"), 1).len(), 0);
+    for file in files {
+        disk.read(file).expect(file);
+    }
+}
+
+#[test]
+fn clearing_a_data_dir_survives_power_loss_at_any_point() {
+    let (before, _) = requested_recovery();
+    for operations in 0.. {
+        for loss in [Loss::All, Loss::Nothing, Loss::Random(operations)] {
+            let disk = before.copy();
+            disk.cut_power_after(operations);
+            let cleared =
+                open(&disk).and_then(|data_dir| data_dir.clear().map_err(|error| error.to_string()));
+            disk.crash(loss);
+            let data_dir = open(&disk).expect("it opens");
+            let entries = log(&data_dir, 1).len();
+            assert!(matches!(entries, 0 | 4), "{entries} of 4 entries are left, cut after {operations}");
+            if cleared.is_ok() {
+                assert_eq!(entries, 0);
+                return;
+            }
+        }
+    }
+}

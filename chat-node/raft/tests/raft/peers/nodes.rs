@@ -1,0 +1,107 @@
+//! Test nodes: peers with a listener, each in its own runtime, so that one can end like a process.
+
+use std::{
+    future::Future,
+    net::{Ipv4Addr, SocketAddr},
+    sync::mpsc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use chat_entry::ids::MemberId;
+use chat_raft::peers::{PeerIdentity, PeerOptions, Peers, Tls, serve};
+use tokio::{net::TcpListener, sync::oneshot};
+
+/// Timeout that expires only if something is broken.
+pub(crate) const PATIENCE: Duration = fixtures::TIMEOUT;
+
+pub(crate) fn me(member: u64) -> PeerIdentity {
+    PeerIdentity {
+        room: "chat/main".into(),
+        member: MemberId(member),
+        name: format!("node-{member}"),
+        advertise: format!("node-{member}.invalid:1"),
+    }
+}
+
+/// The production defaults, with long timeouts so that no test fails on a slow host.
+pub(crate) fn options() -> PeerOptions {
+    PeerOptions { dial_deadline: PATIENCE, silence_timeout: PATIENCE, ..PeerOptions::default() }
+}
+
+pub(crate) fn peers(me: PeerIdentity) -> Peers {
+    Peers::new(me, None, options())
+}
+
+/// Listens at a port that is free again when the listener is dropped. For a port that must stay
+/// reserved or come back, see [`harness::reserve`].
+pub(crate) async fn listen() -> (TcpListener, SocketAddr) {
+    listen_at((Ipv4Addr::LOCALHOST, 0).into()).await
+}
+
+pub(crate) async fn listen_at(address: SocketAddr) -> (TcpListener, SocketAddr) {
+    let listener = TcpListener::bind(address).await.expect("bound");
+    let address = listener.local_addr().expect("an address");
+    (listener, address)
+}
+
+/// Answers each request with its own body.
+pub(crate) async fn echo(_: MemberId, body: Bytes) -> Bytes {
+    body
+}
+
+/// A node that runs until it is dropped. It ends without a goodbye, like a killed process.
+pub(crate) struct Node {
+    pub(crate) address: SocketAddr,
+    pub(crate) member: MemberId,
+    stop: Option<oneshot::Sender<()>>,
+    thread: Option<std::thread::JoinHandle<()>>,
+}
+
+/// Starts a node with this request handler.
+pub(crate) fn start<A, F>(me: PeerIdentity, tls: Option<Tls>, options: PeerOptions, answer: A) -> Node
+where
+    A: Fn(MemberId, Bytes) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = Bytes> + Send + 'static,
+{
+    let member = me.member;
+    start_with(Peers::new(me, tls, options), member, answer, async {})
+}
+
+/// Starts a node with this request handler and a background task.
+pub(crate) fn start_with<A, F>(
+    peers: Peers,
+    member: MemberId,
+    answer: A,
+    background: impl Future<Output = ()> + Send + 'static,
+) -> Node
+where
+    A: Fn(MemberId, Bytes) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = Bytes> + Send + 'static,
+{
+    let (stop, stopped) = oneshot::channel();
+    let (tell, told) = mpsc::channel();
+    let thread = std::thread::spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        runtime.block_on(async {
+            // Reserved, so that no other node listens there after this one has ended.
+            let (listener, address) = listen_at(harness::reserve()).await;
+            tell.send(address).expect("the receiver exists");
+            tokio::spawn(serve(listener, peers, answer));
+            tokio::spawn(background);
+            let _ = stopped.await;
+        });
+    });
+    let address = told.recv_timeout(PATIENCE).expect("it listens");
+    Node { address, member, stop: Some(stop), thread: Some(thread) }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        drop(self.stop.take());
+        let ended = self.thread.take().expect("taken once").join();
+        if !std::thread::panicking() {
+            ended.expect("the node did not panic");
+        }
+    }
+}

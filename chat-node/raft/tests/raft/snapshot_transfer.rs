@@ -1,0 +1,201 @@
+//! Tests transfers of snapshots between nodes that are interrupted, or meet a snapshot of the receiver.
+
+use std::{
+    sync::{Arc, Mutex, OnceLock, mpsc},
+    thread,
+    time::Duration,
+};
+
+use chat_entry::ids::{Index, Lineage, MemberId, Position, ShardId};
+use chat_log::{
+    disk::memory::MemoryDisk,
+    snapshot::{NewChunk, NewSnapshot, SnapshotMeta, SnapshotStore},
+};
+use chat_raft::{
+    messages::{Answer, Request},
+    record::log_id,
+    snapshot_transfer::{self, SnapshotReceiver},
+    state_machine::LastIncluded,
+    threads::SystemThreads,
+    types::{StoredMembership, Vote},
+};
+
+use crate::stalling;
+
+const SHARD: ShardId = ShardId(1);
+const LEADER: MemberId = MemberId(1);
+
+fn store() -> SnapshotStore {
+    SnapshotStore::new(Arc::new(MemoryDisk::new()))
+}
+
+/// Saves a snapshot that covers the entries up to `index`.
+fn save(store: &SnapshotStore, index: u64) {
+    let place = LastIncluded { last: log_id(3, index + 1), membership: StoredMembership::default() };
+    let chunk = NewChunk { first: Position(index), last: Position(index), bytes: vec![7; 600_000] };
+    let new = NewSnapshot {
+        meta: SnapshotMeta {
+            shard: SHARD,
+            lineage: Lineage::default(),
+            index: Index(index),
+            position: Position(index),
+        },
+        state: format!("up to {index}").into_bytes(),
+        kept_chunks: Vec::new(),
+        new_chunks: vec![chunk],
+        place: place.encode(),
+    };
+    store.save(&new).expect("saved");
+}
+
+/// Sends a snapshot and returns the index of the installed one. If `lost` is set, the answer to the
+/// install request is lost.
+async fn send(
+    from: &SnapshotStore,
+    receiver: &Mutex<SnapshotReceiver>,
+    index: u64,
+    lost: bool,
+) -> Result<u64, String> {
+    let installed = Mutex::new(0);
+    let call = |request: &Request, _| {
+        let mut receiver = receiver.lock().expect("whole");
+        let answer: Result<Answer, String> = match request {
+            Request::SnapshotOffer(_, offer) => {
+                receiver.receive_offer(LEADER, offer.clone(), Default::default()).map(Answer::MissingChunks)
+            }
+            Request::SnapshotPiece(_, piece) => {
+                receiver.receive_piece(LEADER, piece.clone()).map(|()| Answer::Done)
+            }
+            Request::InstallSnapshot(_, vote) => receiver.complete(LEADER).and_then(|(index, _)| {
+                *installed.lock().expect("whole") = index.0;
+                if lost {
+                    Err("the connection was lost".to_owned())
+                } else {
+                    Ok(Answer::SnapshotInstalled(*vote))
+                }
+            }),
+            other => Err(format!("unexpected request: {other:?}")),
+        };
+        async move { answer }
+    };
+    snapshot_transfer::send(&SystemThreads, from, SHARD, Index(index), Vote::new(3, 1), call).await?;
+    Ok(*installed.lock().expect("whole"))
+}
+
+#[tokio::test]
+async fn an_interrupted_snapshot_transfer_is_retried() {
+    let (leader, follower) = (store(), store());
+    let receiver = Mutex::new(SnapshotReceiver::new(follower.clone(), SHARD));
+    save(&leader, 10);
+    assert!(send(&leader, &receiver, 10, true).await.is_err());
+    assert_eq!(send(&leader, &receiver, 10, false).await, Ok(10));
+}
+
+#[tokio::test]
+async fn an_older_snapshot_does_not_replace_a_newer_one() {
+    let (leader, next, follower) = (store(), store(), store());
+    let receiver = Mutex::new(SnapshotReceiver::new(follower.clone(), SHARD));
+    save(&leader, 10);
+    save(&next, 8);
+    assert!(send(&leader, &receiver, 10, true).await.is_err());
+    assert_eq!(send(&next, &receiver, 8, false).await, Ok(10));
+    save(&next, 12);
+    assert_eq!(send(&next, &receiver, 12, false).await, Ok(12));
+}
+
+/// A receiver whose disk writes 5 MB a second gets a state of 100 MB.
+#[tokio::test]
+async fn a_slow_disk_receives_a_large_state() {
+    let leader = store();
+    let place = LastIncluded { last: log_id(3, 11), membership: StoredMembership::default() };
+    let meta =
+        SnapshotMeta { shard: SHARD, lineage: Lineage::default(), index: Index(10), position: Position(10) };
+    let new = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, vec![0; 100_000_000]) };
+    leader.save(&new).expect("saved");
+    let call = |request: &Request, timeout: Duration| {
+        let (answer, bytes) = match request {
+            Request::SnapshotOffer(..) => (Answer::MissingChunks(Vec::new()), 0),
+            Request::InstallSnapshot(_, vote) => (Answer::SnapshotInstalled(*vote), 100_000_000),
+            _ => (Answer::Done, 0),
+        };
+        let in_time = Duration::from_secs(bytes / 5_000_000) < timeout;
+        async move { in_time.then_some(answer).ok_or_else(|| "timed out".to_owned()) }
+    };
+    let sent = snapshot_transfer::send(&SystemThreads, &leader, SHARD, Index(10), Vote::new(3, 1), call);
+    sent.await.expect("there was time");
+}
+
+#[test]
+fn chunks_stay_until_their_snapshot_has_arrived() {
+    let (leader, follower) = (store(), store());
+    save(&leader, 20);
+    let sent = leader.load(SHARD).expect("readable").expect("saved").snapshot;
+    follower.expect(SHARD, sent.meta.index, sent.chunks.iter().copied());
+    let bytes = leader.read_chunk(SHARD, &sent.chunks[0]).expect("readable");
+    follower.receive_chunk(SHARD, &sent.chunks[0], bytes).expect("written");
+    save(&follower, 5);
+    follower.receive(sent).expect("its chunk is still there");
+}
+
+/// Saves on another thread and waits for it. That times out if saving waits for what is being received, as it should.
+fn save_meanwhile(save: impl FnOnce() + Send + 'static) {
+    let (saved, wait) = mpsc::channel();
+    thread::spawn(move || {
+        save();
+        let _ = saved.send(());
+    });
+    let _ = wait.recv_timeout(Duration::from_millis(300));
+}
+
+/// The receiver has checked the chunks, and is about to name the snapshot, when one of its workers saves an older one.
+#[tokio::test]
+async fn a_received_snapshot_stays_whole_while_the_node_saves_its_own() {
+    static FOLLOWER: OnceLock<SnapshotStore> = OnceLock::new();
+    let save_own = |name: &str| {
+        if !name.starts_with("snapshot") || name.ends_with("15") {
+            return;
+        }
+        save_meanwhile(move || {
+            let place = LastIncluded { last: log_id(3, 16), membership: StoredMembership::default() };
+            let (index, position) = (Index(15), Position(15));
+            let meta = SnapshotMeta { shard: SHARD, lineage: Lineage::default(), index, position };
+            let new = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };
+            // It may come too late, and then is not needed.
+            let _ = FOLLOWER.get().expect("it receives").save(&new);
+        });
+    };
+    let disk = stalling::StallingDisk {
+        disk: Arc::new(MemoryDisk::new()),
+        stalled: Arc::default(),
+        before_rename: save_own,
+    };
+    let follower = FOLLOWER.get_or_init(|| SnapshotStore::new(Arc::new(disk)));
+    let (leader, receiver) = (store(), Mutex::new(SnapshotReceiver::new(follower.clone(), SHARD)));
+    save(&leader, 20);
+    assert_eq!(send(&leader, &receiver, 20, false).await, Ok(20));
+    let loaded = follower.load(SHARD).expect("readable").expect("received");
+    assert_eq!(loaded.snapshot.meta.index, Index(20), "skipped: {:?}", loaded.skipped_snapshots);
+}
+
+/// Nodes that take snapshots at the same entries have the same chunks, and write them under the same temporary name.
+#[test]
+fn a_chunk_is_received_while_the_node_saves_the_same_one() {
+    static TO_SAVE: Mutex<Option<SnapshotStore>> = Mutex::new(None);
+    let save_own = |_: &str| {
+        let Some(follower) = TO_SAVE.lock().expect("whole").take() else { return };
+        save_meanwhile(move || {
+            save(&follower, 20);
+        });
+    };
+    let disk = stalling::StallingDisk {
+        disk: Arc::new(MemoryDisk::new()),
+        stalled: Arc::default(),
+        before_rename: save_own,
+    };
+    let (leader, follower) = (store(), SnapshotStore::new(Arc::new(disk)));
+    *TO_SAVE.lock().expect("whole") = Some(follower.clone());
+    save(&leader, 20);
+    let chunk = leader.load(SHARD).expect("readable").expect("saved").snapshot.chunks[0];
+    let bytes = leader.read_chunk(SHARD, &chunk).expect("readable");
+    follower.receive_chunk(SHARD, &chunk, bytes).expect("nobody took its temporary file");
+}

@@ -1,0 +1,436 @@
+//! A room of one node with one worker: the session layer over logs that are queues in memory.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use chat_session::{
+    BackgroundJobs, ClientInfo, CloseReason, ConnectionId, Framing, Now, Person, SessionConfig,
+    SettingsRevision, Worker, password_keys,
+};
+use chat_state::{
+    channels::ChannelShard,
+    command::{Command, Credentials, DirectoryCommand, IdentityHash, NameSource},
+    directory::Directory,
+    entry::{Entry, Proposal, Request, Stamp},
+    ids::{FeatureLevel, Incarnation, Index, Lineage, MemberId, ShardId},
+    leadership::Leadership,
+    settings::Settings,
+};
+use contract::config::ConnectionLimits;
+
+use self::disk::Disk;
+use super::random::Seeded;
+
+// Other crates include this file by its path.
+#[path = "disk.rs"]
+mod disk;
+
+/// Start time of every room: 2026-01-01, noon.
+const START_MS: u64 = 1_767_268_800_000;
+
+const SNAPSHOT_EVERY_LINES: u64 = 11;
+
+pub(crate) struct Room {
+    pub(crate) worker: Worker,
+    background_jobs: BackgroundJobs,
+    config: SessionConfig,
+    settings: Settings,
+    /// The maximum feature level to which the node raises the room.
+    pub(crate) level: FeatureLevel,
+    member: MemberId,
+    nonce: u64,
+    disk: Disk,
+    lines: u64,
+    /// The state that the node started from, and the entries since then.
+    started_from: (Directory, Vec<ChannelShard>),
+    entries: Vec<(ShardId, Arc<Entry>)>,
+    pub(crate) now: Now,
+    /// How far the clock that dates the directory's entries is ahead of the others.
+    pub(crate) directory_ahead_ms: u64,
+    /// Whether every entry is committed twice, as after an append whose result was unknown.
+    pub(crate) repeats_entries: bool,
+    logs: BTreeMap<ShardId, Log>,
+    /// Shards whose logs are paused.
+    paused_logs: BTreeSet<ShardId>,
+    pauses_searches: bool,
+    /// Whether the room saves no snapshots by itself, like a node with a slow disk.
+    pub(crate) pauses_snapshots: bool,
+    /// Connections that the worker closed and that the script has not checked yet.
+    pub(crate) closed: BTreeMap<ConnectionId, CloseReason>,
+    /// Connections whose clients have left, and lines behind.
+    left: BTreeSet<ConnectionId>,
+}
+
+#[derive(Default)]
+struct Log {
+    last: Index,
+    /// The last sequence number of each incarnation.
+    sequences: BTreeMap<Incarnation, u64>,
+    waiting: VecDeque<Request>,
+}
+
+impl Room {
+    pub(crate) fn new(
+        shards: u16,
+        settings: Settings,
+        limits: ConnectionLimits,
+        level: FeatureLevel,
+        change: impl FnOnce(&mut SessionConfig),
+    ) -> Self {
+        let mut config = SessionConfig {
+            worker: 0,
+            server_name: "irc.test".into(),
+            network: "TestNet".into(),
+            version: "chat-node-0.0.0".into(),
+            created: "at noon".into(),
+            shards,
+            limits,
+            contact: Some("chat@example.org".into()),
+            hide_addresses: false,
+            stay_signed_in_ms: 0,
+            offline_messages: true,
+            reconnect_to: "*".into(),
+            password_iterations: 1,
+            identity_provider: None,
+            sign_in_rules: Default::default(),
+            account_registration: true,
+            account_required: false,
+            guest_account: None,
+            server_operators: Vec::new(),
+            channel_operators: BTreeMap::new(),
+            channel_modes: BTreeMap::new(),
+        };
+        change(&mut config);
+        let channels =
+            (1..=shards).map(|shard| ChannelShard::new(ShardId(shard), shards, Lineage(0))).collect();
+        let directory = Directory::new(Lineage(0));
+        let now = Now { monotonic_ms: 0, unix_ms: START_MS };
+        let worker = Worker::new(config.clone(), 1, Box::new(Seeded(1)), directory, channels);
+        let mut room = Self {
+            disk: Disk::new(shards),
+            lines: 0,
+            started_from: (worker.directory().clone(), worker.channels().to_vec()),
+            entries: Vec::new(),
+            worker,
+            background_jobs: BackgroundJobs::new(
+                MemberId(1),
+                1,
+                settings.clone(),
+                SettingsRevision::Automatic,
+            )
+            .with_max_level(level),
+            config,
+            settings,
+            level,
+            member: MemberId(1),
+            nonce: 1,
+            now,
+            directory_ahead_ms: 0,
+            repeats_entries: false,
+            logs: (0..=shards).map(|shard| (ShardId(shard), Log::default())).collect(),
+            paused_logs: BTreeSet::new(),
+            pauses_searches: false,
+            pauses_snapshots: false,
+            closed: BTreeMap::new(),
+            left: BTreeSet::new(),
+        };
+        room.start();
+        room
+    }
+
+    /// Runs until the node has registered and is ready.
+    pub(crate) fn start(&mut self) {
+        self.run_until_idle();
+        self.advance_until("the node is ready", |room| {
+            room.background_jobs.is_initialized(&room.worker) && room.worker.level() >= room.level
+        });
+    }
+
+    fn advance_until(&mut self, what: &str, is_reached: impl Fn(&Self) -> bool) {
+        let deadline_ms = self.now.monotonic_ms + 600_000;
+        while !is_reached(self) {
+            assert!(self.now.monotonic_ms < deadline_ms, "{what} within ten simulated minutes");
+            self.advance_time(1000);
+        }
+    }
+
+    /// Restarts the node from snapshots of its present state.
+    pub(crate) fn restart(&mut self) {
+        for shard in self.logs.keys() {
+            self.disk.save(&mut self.worker, *shard);
+        }
+        self.started_from = self.disk.states();
+        self.entries.clear();
+        self.replace_node();
+    }
+
+    /// The node dies. Another member, which has applied the same entries, takes over and declares it dead.
+    pub(crate) fn fail_over(&mut self) {
+        self.member = MemberId(self.member.0 + 1);
+        self.replace_node();
+        let alive = Some(Arc::new(self.worker.incarnation().into_iter().collect()));
+        self.background_jobs.set_leadership(Leadership { leads: true, alive });
+        self.advance_until("the dead node is dropped", |room| room.worker.directory().nodes().count() == 1);
+    }
+
+    fn replace_node(&mut self) {
+        self.replay_log();
+        self.start();
+    }
+
+    /// Replaces the worker with that of a new process, which has replayed the log but is not registered yet.
+    pub(crate) fn replay_log(&mut self) {
+        self.nonce += 1;
+        let (directory, channels) = self.started_from.clone();
+        let random = Box::new(Seeded(self.nonce));
+        self.worker = Worker::new(self.config.clone(), self.nonce, random, directory, channels);
+        for (shard, entry) in &self.entries {
+            self.worker.committed(*shard, entry, self.now);
+        }
+        let settings = self.settings.clone();
+        self.background_jobs =
+            BackgroundJobs::new(self.member, self.nonce, settings, SettingsRevision::Automatic)
+                .with_max_level(self.level);
+        self.closed.clear();
+        self.left.clear();
+        for log in self.logs.values_mut() {
+            log.waiting.clear();
+        }
+    }
+
+    pub(crate) fn connect(&mut self, host: &str, framing: Framing, secure: bool) -> ConnectionId {
+        self.connect_as(ClientInfo {
+            host: host.into(),
+            secure,
+            framing,
+            certificate: None,
+            is_gateway: false,
+            must_resume: false,
+        })
+    }
+
+    pub(crate) fn connect_as(&mut self, client_info: ClientInfo) -> ConnectionId {
+        let id = self.worker.connect(client_info, self.now);
+        self.run_until_idle();
+        id
+    }
+
+    pub(crate) fn send(&mut self, id: ConnectionId, line: &[u8]) {
+        // So that most messages are read from segments, and some from memory.
+        self.lines += 1;
+        if self.lines.is_multiple_of(SNAPSHOT_EVERY_LINES) && !self.pauses_snapshots {
+            for shard in self.logs.keys().skip(1) {
+                self.disk.save(&mut self.worker, *shard);
+            }
+        }
+        self.worker.receive(id, line, self.now);
+        self.run_until_idle();
+    }
+
+    pub(crate) fn save_snapshot(&mut self, shard: ShardId) {
+        self.disk.save(&mut self.worker, shard);
+    }
+
+    pub(crate) fn send_too_long(&mut self, id: ConnectionId) {
+        self.worker.receive_too_long(id, self.now);
+        self.run_until_idle();
+    }
+
+    pub(crate) fn disconnect(&mut self, id: ConnectionId) {
+        if self.worker.disconnect(id, "Connection reset", self.now) {
+            self.worker.forget(id);
+        } else {
+            self.left.insert(id);
+        }
+        self.run_until_idle();
+    }
+
+    pub(crate) fn drain(&mut self) {
+        self.worker.drain(1000, self.now);
+        self.run_until_idle();
+    }
+
+    pub(crate) fn move_clients(&mut self, keep: usize) {
+        self.worker.move_clients(keep, 1000, self.now);
+        self.run_until_idle();
+    }
+
+    pub(crate) fn output(&mut self, id: ConnectionId) -> Vec<u8> {
+        let bytes = self.worker.output(id).to_vec();
+        self.worker.consume(id, bytes.len());
+        bytes
+    }
+
+    /// Advances the time in the steps that the I/O layer uses. Background jobs run every second.
+    pub(crate) fn advance_time(&mut self, ms: u64) {
+        let until = self.now.monotonic_ms + ms;
+        while self.now.monotonic_ms < until {
+            let step = (until - self.now.monotonic_ms).min(100);
+            self.now.monotonic_ms += step;
+            self.now.unix_ms += step;
+            self.worker.tick(self.now);
+            if self.now.monotonic_ms.is_multiple_of(1000) {
+                let jobs = self.background_jobs.tick(&self.worker, self.now);
+                self.enqueue(jobs);
+            }
+            self.run_until_idle();
+        }
+    }
+
+    pub(crate) fn pause_logs(&mut self, directory: bool, on: bool) {
+        for shard in self.logs.keys().filter(|shard| shard.is_directory() == directory) {
+            if on {
+                self.paused_logs.insert(*shard);
+            } else {
+                self.paused_logs.remove(shard);
+            }
+        }
+        self.run_until_idle();
+    }
+
+    pub(crate) fn pause_searches(&mut self, on: bool) {
+        self.pauses_searches = on;
+        self.run_until_idle();
+    }
+
+    /// Refuses the requests that wait in paused logs.
+    pub(crate) fn refuse(&mut self, reason: &str) {
+        for shard in self.paused_logs.clone() {
+            let log = self.logs.get_mut(&shard).expect("only shards of the room are held");
+            for request in std::mem::take(&mut log.waiting) {
+                self.worker.refused(request.origin, &request.command, reason, self.now);
+            }
+        }
+        self.background_jobs.refused();
+        self.run_until_idle();
+    }
+
+    /// Reports the requests that wait in paused logs as in doubt.
+    pub(crate) fn doubt(&mut self) {
+        for request in self.paused_logs.iter().flat_map(|shard| &self.logs[shard].waiting) {
+            self.worker.in_doubt(request.origin, &request.command, self.now);
+        }
+        self.run_until_idle();
+    }
+
+    /// Simulates a restart of the store: further entries are numbered under this lineage.
+    pub(crate) fn begin_lineage(&mut self, lineage: Lineage) {
+        for (shard, log) in &mut self.logs {
+            log.last = Index(log.last.0 + 1);
+            let proposals = vec![Proposal::begins_lineage(lineage)];
+            let entry = Arc::new(Entry { index: log.last, time_ms: self.now.unix_ms, proposals });
+            self.worker.committed(*shard, &entry, self.now);
+            self.entries.push((*shard, Arc::clone(&entry)));
+        }
+        self.run_until_idle();
+    }
+
+    /// An account of the administrators, as the node reads it from a file.
+    pub(crate) fn manage_account(&mut self, account: &str, password: Option<&str>) {
+        let credentials = password.map(|password| Credentials {
+            password: Some(password_keys(password, [7; 16], 1)),
+            ..Credentials::default()
+        });
+        let command =
+            Command::Directory(DirectoryCommand::ManageAccount { account: account.to_owned(), credentials });
+        let directory_position = self.worker.directory().position();
+        self.enqueue(vec![(ShardId::DIRECTORY, Request { origin: None, directory_position, command })]);
+        self.run_until_idle();
+    }
+
+    fn enqueue(&mut self, requests: Vec<(ShardId, Request)>) {
+        for (shard, request) in requests {
+            let log = self.logs.get_mut(&shard).expect("requests name shards of the room");
+            log.waiting.push_back(request);
+        }
+    }
+
+    /// Runs until there are no more requests. All requests that wait for a shard become one entry.
+    fn run_until_idle(&mut self) {
+        loop {
+            while self.worker.replay_missed(self.now, || false) {}
+            while self.disk.read_history(&mut self.worker, self.now)
+                || (!self.pauses_searches && self.disk.search(&mut self.worker, self.now))
+            {}
+            for job in self.worker.take_token_jobs() {
+                let person = person_of(job.token());
+                self.worker.token_verified(job.finish(person), self.now);
+            }
+            for job in self.worker.take_password_jobs() {
+                self.worker.password_hashed(job.run(), self.now);
+            }
+            let requests = self.worker.take_requests();
+            self.enqueue(requests);
+            let jobs = self.background_jobs.run(&self.worker, self.now);
+            self.enqueue(jobs);
+            self.worker.take_dirty();
+            self.worker.take_resumed_reading();
+            for (id, close) in self.worker.take_closing() {
+                if self.left.remove(&id) {
+                    self.worker.forget(id);
+                } else {
+                    self.closed.insert(id, close);
+                }
+            }
+            let paused_logs = &self.paused_logs;
+            let next = self
+                .logs
+                .iter_mut()
+                .find(|(shard, log)| !log.waiting.is_empty() && !paused_logs.contains(shard));
+            let Some((shard, log)) = next else { return };
+            let incarnation = self.worker.incarnation().unwrap_or_default();
+            let ahead_ms = if *shard == ShardId::DIRECTORY { self.directory_ahead_ms } else { 0 };
+            let entry = Arc::new(log.next_entry(incarnation, self.now.unix_ms + ahead_ms));
+            let mut bytes = Vec::new();
+            entry.encode(&mut bytes);
+            assert_eq!(Entry::decode(&bytes).as_ref(), Ok(&*entry), "entries survive their bytes");
+            self.worker.committed(*shard, &entry, self.now);
+            self.entries.push((*shard, Arc::clone(&entry)));
+            if self.repeats_entries {
+                log.last.0 += 1;
+                let again =
+                    Entry { index: log.last, time_ms: entry.time_ms, proposals: entry.proposals.clone() };
+                let again = Arc::new(again);
+                self.worker.committed(*shard, &again, self.now);
+                self.entries.push((*shard, again));
+            }
+        }
+    }
+}
+
+/// The identity provider of transcripts knows everybody whose token is `<number>/<account>/<anything>`.
+fn person_of(token: &str) -> Result<Person, String> {
+    let (number, account) = token.split_once('/').ok_or("The token has expired")?;
+    let account = account.split('/').next().filter(|name| !name.is_empty()).ok_or("The token has expired")?;
+    let number = number.parse().map_err(|_| "The token has expired")?;
+    Ok(Person {
+        subject: format!("{number}"),
+        identities: vec![IdentityHash([number; 32])],
+        former_identities: Vec::new(),
+        account: Ok((account.to_owned(), NameSource::Username)),
+        attestation: Default::default(),
+    })
+}
+
+impl Log {
+    /// Puts all waiting requests into the next entry.
+    fn next_entry(&mut self, incarnation: Incarnation, time_ms: u64) -> Entry {
+        self.last = Index(self.last.0 + 1);
+        let sequence = self.sequences.entry(incarnation).or_default();
+        let proposals = self.waiting.drain(..).map(|request| {
+            let registers =
+                matches!(request.command, Command::Directory(DirectoryCommand::RegisterNode { .. }));
+            let producer = if registers {
+                Stamp { incarnation: Incarnation(0), sequence: 0 }
+            } else {
+                *sequence += 1;
+                Stamp { incarnation, sequence: *sequence }
+            };
+            let Request { origin, directory_position, command } = request;
+            Proposal { producer, origin, directory_position, command }
+        });
+        Entry { index: self.last, time_ms, proposals: proposals.collect() }
+    }
+}

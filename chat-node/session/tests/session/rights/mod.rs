@@ -1,0 +1,104 @@
+//! Compares the session layer and the state machines with a model of `docs/rights.md`, over random steps.
+//!
+//! - `model/`: the rules.
+//! - `steps.rs`, `choice.rs`: what can happen, and what a seed chooses.
+//! - `clients.rs`: the steps as IRC lines.
+//! - `run.rs`, `reading.rs`: the comparison after each step.
+//! - `report.rs`: the fewest steps that show a failure.
+//!
+//! `RIGHTS_SEEDS=500` runs more seeds, and `RIGHTS_SEEDS=17..18` one.
+
+mod choice;
+mod clients;
+mod model;
+mod reading;
+mod report;
+mod run;
+mod steps;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use self::{
+    choice::{Choice, Focus},
+    model::{Obstacle, Right},
+    run::{Run, Setup, Violation},
+    steps::Step,
+};
+
+const SEEDS: &str = "RIGHTS_SEEDS";
+const EVERYDAY_SEEDS: u64 = 44;
+const SCENES: usize = 400;
+const SCENES_BEFORE_UPGRADE: usize = 80;
+
+#[test]
+fn everybody_enters_and_reads_what_the_rules_allow() {
+    let mut failures = BTreeMap::<&str, (Vec<u64>, String)>::new();
+    let (mut decisive, mut most_visits) = (BTreeSet::new(), 0);
+    for seed in seeds() {
+        let setup =
+            Setup { shards: if seed.is_multiple_of(2) { 1 } else { 4 }, awaits_upgrade: seed % 5 == 3 };
+        let mut run = Run::new(setup);
+        let result = play(&mut run, seed, &mut most_visits);
+        decisive.append(&mut run.decisive);
+        if let Err(violation) = result {
+            let failure = failures.entry(violation.rule);
+            failure.or_insert_with(|| (Vec::new(), report::describe(setup, run, violation))).0.push(seed);
+        }
+    }
+    let reports = failures.iter().map(|(rule, (seeds, first))| {
+        format!(
+            "\n\n\"{rule}\" fails with the seeds {seeds:?}. {SEEDS}={}..{}: {first}",
+            seeds[0],
+            seeds[0] + 1
+        )
+    });
+    assert!(failures.is_empty(), "{}", reports.collect::<String>());
+    if seeds().count() as u64 >= EVERYDAY_SEEDS {
+        let obstacles =
+            [Obstacle::Ban, Obstacle::InviteOnly, Obstacle::AccountsOnly, Obstacle::Key, Obstacle::Limit];
+        let rights = Right::ALL.map(|right| format!("{right:?}"));
+        for rule in rights.into_iter().chain(obstacles.map(|obstacle| format!("{obstacle:?}"))) {
+            assert!(decisive.contains(&rule), "the runs prove nothing about {rule}: it decided no JOIN");
+        }
+        for reply in ["477", "486", "531", "REDACT", "REDACT_FORBIDDEN", "UNKNOWN_MSGID", "INVALID_TARGET"] {
+            assert!(decisive.contains(reply), "the runs prove nothing about {reply}: nobody got it");
+        }
+        assert!(most_visits >= 200, "no account came more than {most_visits} times");
+    }
+}
+
+fn seeds() -> Range<u64> {
+    let Ok(text) = std::env::var(SEEDS) else { return 0..EVERYDAY_SEEDS };
+    let number = |part: &str| part.parse().unwrap_or_else(|_| panic!("{SEEDS}={text} is no number or range"));
+    let (first, end) = text.split_once("..").unwrap_or(("0", &text));
+    number(first)..number(end)
+}
+
+fn play(run: &mut Run, seed: u64, most_visits: &mut usize) -> Result<(), Violation> {
+    let take =
+        |run: &mut Run, steps: Vec<Step>| steps.into_iter().try_for_each(|step| run.take_and_read(step));
+    let focus = match seed % 24 {
+        0 | 3 => Focus::ManyVisits,
+        1..12 => Focus::Everything,
+        _ => Focus::Entering,
+    };
+    let mut choice = Choice::new(seed, focus);
+    for scene in 0..SCENES {
+        if scene == SCENES_BEFORE_UPGRADE {
+            run.take_and_read(Step::Upgrade)?;
+        }
+        if focus == Focus::ManyVisits && scene % 5 < 3 {
+            take(run, choice.regular_visit(&run.model))?;
+        }
+        take(run, choice.scene(&run.model))?;
+    }
+    *most_visits = run.model.accounts.values().map(|account| account.visits).fold(*most_visits, usize::max);
+    for steps in choice.finale(&run.model) {
+        take(run, steps)?;
+        run.read_all()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,39 @@
+//! Reduces the steps of a failed run to those that the failure needs, and describes it.
+
+use super::{
+    run::{Run, Setup, Violation},
+    steps::Step,
+};
+
+/// Steps to spend on the search. Beyond them, the report is only longer.
+const MAX_REPLAYED: usize = 200_000;
+
+pub(crate) fn describe(setup: Setup, mut run: Run, mut violation: Violation) -> String {
+    let (mut chunk, mut replayed) = (run.steps.len().div_ceil(2), 0);
+    while chunk > 0 {
+        let (before, mut end) = (run.steps.len(), run.steps.len());
+        while end > 0 && replayed < MAX_REPLAYED {
+            let start = end.saturating_sub(chunk);
+            let fewer = [&run.steps[..start], &run.steps[end..]].concat();
+            let mut shorter = Run::new(setup);
+            let result = replay(&mut shorter, &fewer);
+            replayed += shorter.steps.len();
+            if let Some(same) = result.err().filter(|found| found.rule == violation.rule) {
+                (run, violation) = (shorter, same);
+            }
+            end = start.min(run.steps.len());
+        }
+        if chunk > 1 || run.steps.len() == before {
+            chunk /= 2;
+        }
+    }
+    let steps: String = run.steps.iter().map(|step| format!("\n    {step:?}")).collect();
+    let lines = run.clients.sent.join("\n    ");
+    format!("{setup:?}\n  steps:{steps}\n  as lines:\n    {lines}\n  {}", violation.details)
+}
+
+/// A failed run ends with the step that failed, so it is enough to read at the end.
+fn replay(run: &mut Run, steps: &[Step]) -> Result<(), Violation> {
+    steps.iter().try_for_each(|step| run.take(*step))?;
+    run.read_all()
+}

@@ -1,0 +1,245 @@
+//! Takes each step in the model and in the room, and compares what clients are sent.
+
+use std::collections::BTreeSet;
+
+use super::{
+    clients::{Clients, Context, Received, has, quote},
+    model::{Conversation, Expected, Model, Obstacle},
+    steps::{Action, Device, Step, is_channel},
+};
+
+/// Time between two steps. It is more than the times of a burst of messages run ahead of the clock.
+const STEP_MS: u64 = 100;
+/// After so many steps, everybody reads everything; after the others, only a sample is read.
+const READ_ALL_EVERY: usize = 120;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Setup {
+    pub(crate) shards: u16,
+    pub(crate) awaits_upgrade: bool,
+}
+
+/// A difference between the room and the model.
+pub(crate) struct Violation {
+    pub(crate) rule: &'static str,
+    pub(crate) details: String,
+}
+
+pub(crate) fn require(
+    holds: bool,
+    rule: &'static str,
+    details: impl FnOnce() -> String,
+) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err(Violation { rule, details: details() }) }
+}
+
+pub(crate) struct Run {
+    pub(crate) model: Model,
+    pub(crate) clients: Clients,
+    pub(crate) steps: Vec<Step>,
+    /// The rights and obstacles that have decided a JOIN, and the replies that have decided a message or its deletion.
+    pub(crate) decisive: BTreeSet<String>,
+    /// The conversation to which the last step wrote.
+    written_to: Option<Conversation>,
+}
+
+impl Run {
+    pub(crate) fn new(Setup { shards, awaits_upgrade }: Setup) -> Self {
+        Self {
+            model: Model::new(awaits_upgrade),
+            clients: Clients::new(shards, awaits_upgrade),
+            steps: Vec::new(),
+            decisive: BTreeSet::new(),
+            written_to: None,
+        }
+    }
+
+    pub(crate) fn take_and_read(&mut self, step: Step) -> Result<(), Violation> {
+        let before = self.steps.len();
+        self.take(step)?;
+        match self.steps.len() {
+            taken if taken == before => Ok(()),
+            taken if taken.is_multiple_of(READ_ALL_EVERY) => self.read_all(),
+            _ => self.read_sample(step.actor(), step.target()),
+        }
+    }
+
+    /// Skips a step for which the model has no answer.
+    pub(crate) fn take(&mut self, step: Step) -> Result<(), Violation> {
+        let actor = step.actor();
+        let mut context = Context::default();
+        if let Some(device) = actor.filter(|device| self.model.sessions.contains_key(device)) {
+            let visit = self.model.visit_of(device);
+            context.nick = visit.nick;
+            context.account = self.model.account_name(visit.person).unwrap_or_default();
+        }
+        let Some(expected) = self.model.apply(step) else { return Ok(()) };
+        self.steps.push(step);
+        let mut written_to = None;
+        match expected {
+            Expected::Said(number, form, conversation) => {
+                (context.message, context.form, written_to) = (number, form, conversation);
+            }
+            Expected::Redacted(number, _) => context.message = number,
+            _ => {}
+        }
+        // Successive messages of one conversation are written within the same millisecond.
+        if written_to.is_none() || written_to != self.written_to || self.model.awaits_upgrade {
+            self.clients.room.now.unix_ms += STEP_MS;
+        }
+        self.written_to = written_to;
+        self.clients.take(step, context);
+        if written_to.is_none() {
+            // Timers and background jobs run among the steps.
+            self.clients.room.advance_time(STEP_MS);
+        }
+        self.clients.receive_all();
+        if let Some(device) = actor {
+            self.check_answer(device, step, &expected)?;
+        }
+        self.check_sessions()?;
+        self.check_deliveries(matches!(step, Step::Resume(_)))
+    }
+
+    fn check_answer(&mut self, device: Device, step: Step, expected: &Expected) -> Result<(), Violation> {
+        let answer = &self.clients.all[&device].inbox;
+        let details = || format!("expected {expected:?}, got{}", quote(answer));
+        match expected {
+            Expected::Nothing => Ok(()),
+            Expected::Said(..) => {
+                let refusals = ["477", "486", "531"].into_iter().filter(|numeric| has(answer, numeric, &[]));
+                self.decisive.extend(refusals.map(str::to_owned));
+                Ok(())
+            }
+            Expected::Redacted(_, told) if told.is_empty() => {
+                let refusal =
+                    answer.iter().find_map(|line| Some(line.after("FAIL", &["REDACT"])?[0].to_owned()));
+                self.decisive.extend(refusal.clone());
+                require(refusal.is_some(), "nobody else deletes a message", details)
+            }
+            Expected::Redacted(_, told) => {
+                self.decisive.insert("REDACT".to_owned());
+                require(has(answer, "REDACT", &[]), "authors and moderators delete a message", details)?;
+                self.clients.all.iter().try_for_each(|(device, client)| {
+                    let is_right = has(&client.inbox, "REDACT", &[]) == told.contains(device);
+                    require(
+                        is_right,
+                        "the readers of a message are told of its deletion, and only they",
+                        || format!("expected {told:?}, {device:?} got{}", quote(&client.inbox)),
+                    )
+                })
+            }
+            Expected::NotSignedIn => {
+                require(!has(answer, "900", &[]), "one account for a connection", details)
+            }
+            Expected::SignedIn => {
+                require(has(answer, "900", &[]), "the password signs in", details)?;
+                // A new account has no channels but those that the client is in.
+                if matches!(step, Step::By(_, Action::Register)) {
+                    Ok(())
+                } else {
+                    self.check_channels(device)
+                }
+            }
+            Expected::Joined(rights) => {
+                self.decisive.extend(rights.iter().map(|right| format!("{right:?}")));
+                require(has(answer, "JOIN", &[]), "who has the right enters", details)
+            }
+            Expected::NotJoined(obstacles) => {
+                if let [only] = obstacles[..] {
+                    self.decisive.insert(format!("{only:?}"));
+                }
+                require(!has(answer, "JOIN", &[]), "nobody else enters", details)?;
+                let is_named = obstacles.iter().any(|obstacle| has(answer, numeric(*obstacle), &[]));
+                require(is_named, "a refusal names an obstacle that applies", details)
+            }
+            Expected::Erased(open_pages) => open_pages
+                .iter()
+                .try_for_each(|(device, conversation)| self.check_told(*device, *conversation)),
+        }
+    }
+
+    /// It makes no difference to a client whether the list has the channels that it is in.
+    fn check_channels(&self, device: Device) -> Result<(), Violation> {
+        let account = &self.model.accounts[&self.model.visit_of(device).person];
+        let matters = |name: &&str| {
+            self.model.channel_history(device, name).is_none() && !account.earlier_channels.contains(name)
+        };
+        let lists = self.clients.all[&device].inbox.iter().filter_map(|line| line.after("CHANNELS", &[]));
+        let listed: BTreeSet<&str> =
+            lists.flatten().flat_map(|list| list.split(',')).filter(matters).collect();
+        let expected: BTreeSet<&str> = account.channels.iter().copied().filter(matters).collect();
+        require(self.model.awaits_upgrade || listed == expected, "an account finds its channels", || {
+            format!("expected {expected:?}, got {listed:?}")
+        })
+    }
+
+    fn check_told(&self, device: Device, conversation: Conversation) -> Result<(), Violation> {
+        let inbox = &self.clients.all[&device].inbox;
+        let mut notes = inbox.iter().filter_map(|line| line.after("NOTE", &["CHATHISTORY", "ERASED"]));
+        let is_told = notes.any(|note| match conversation {
+            Conversation::Channel(name) => note[0] == name,
+            Conversation::Direct(..) => !is_channel(note[0]),
+        });
+        require(is_told, "open pages are told of an erasure", || {
+            format!("{device:?} was not told of {conversation:?}, but got{}", quote(inbox))
+        })
+    }
+
+    fn check_sessions(&mut self) -> Result<(), Violation> {
+        for device in self.clients.all.keys().copied().collect::<Vec<_>>() {
+            let client = &self.clients.all[&device];
+            let details = || format!("{device:?} got{}", quote(&client.inbox));
+            let is_open = client.connection.is_some();
+            if let Some(session) = self.model.sessions.get(&device) {
+                require(is_open == session.is_connected, "other clients stay connected", details)?;
+                let is_refused = has(&client.inbox, "FAIL", &["RESUME"]);
+                require(!is_refused, "other clients can resume", details)?;
+                continue;
+            }
+            require(!is_open, "a client that is signed out is disconnected", details)?;
+            let sent = self.clients.sent.len();
+            self.clients.resume(device);
+            let answer = std::mem::take(&mut self.clients.client(device).inbox);
+            let is_refused = has(&answer, "FAIL", &["RESUME", "INVALID_TOKEN"]);
+            require(is_refused, "a session that has ended cannot resume", || quote(&answer))?;
+            self.clients.disconnect(device);
+            self.clients.all.remove(&device);
+            self.clients.sent.truncate(sent);
+        }
+        Ok(())
+    }
+
+    fn check_deliveries(&mut self, has_resumed: bool) -> Result<(), Violation> {
+        for (device, client) in &mut self.clients.all {
+            let inbox = std::mem::take(&mut client.inbox);
+            let got: BTreeSet<_> = inbox.iter().filter_map(Received::message).collect();
+            let details = |number| format!("message {number}: {device:?} got{}", quote(&inbox));
+            for number in &got {
+                let is_replayed = has_resumed && self.model.is_erased(*number);
+                require(!is_replayed, "a resume replays no erased text", || details(*number))?;
+                let is_allowed = self.model.is_erased(*number) || self.model.may_be_sent(*device, *number);
+                require(is_allowed, "nobody else is sent a message", || details(*number))?;
+            }
+            let Some(session) = self.model.sessions.get_mut(device).filter(|session| session.is_connected)
+            else {
+                continue;
+            };
+            for number in std::mem::take(&mut session.due) {
+                let is_delivered = got.contains(&number) || self.model.is_erased(number);
+                require(is_delivered, "a message reaches its recipients", || details(number))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn numeric(obstacle: Obstacle) -> &'static str {
+    match obstacle {
+        Obstacle::Limit => "471",
+        Obstacle::InviteOnly => "473",
+        Obstacle::Ban | Obstacle::OlderBan => "474",
+        Obstacle::Key => "475",
+        Obstacle::AccountsOnly => "477",
+    }
+}

@@ -1,0 +1,245 @@
+//! Accounts: a nick belongs to its owner, on every replica and after every restart.
+
+use chat_state::{
+    command::{Credentials, DirectoryCommand, IdentityHash, OpenSession, PasswordKeys, Proof, SignedIn},
+    directory::Directory,
+    event::EventKind,
+    ids::{Incarnation, Position, ShardId, UserId},
+    outcome::{Outcome, Refusal},
+    replay::replay,
+};
+
+use crate::room::{ClientSession, Room, expect_event, refused};
+
+fn password(n: u8) -> PasswordKeys {
+    PasswordKeys { salt: [n; 16], iterations: 1, stored_key: [n; 32], server_key: [n; 32] }
+}
+
+fn set_at(room: &Room, account: &str) -> Position {
+    room.directory.account(account).expect("an account").password_set_at
+}
+
+fn managed(password: PasswordKeys) -> Option<Credentials> {
+    Some(Credentials { password: Some(password), ..Credentials::default() })
+}
+
+fn open_signed_in(room: &mut Room, node: Incarnation, nick: &str, account: &str, at: Position) -> Outcome {
+    open_with(room, node, nick, SignedIn { account: account.into(), proof: Proof::PasswordSetAt(at) })
+}
+
+fn open_with(room: &mut Room, node: Incarnation, nick: &str, signed_in: SignedIn) -> Outcome {
+    let open = OpenSession {
+        request: 1,
+        nick: nick.into(),
+        username: "phone".into(),
+        host: "phone.example".into(),
+        real_name: "Phone".into(),
+        secure: false,
+        token: None,
+        shards: room.shard_count(),
+    };
+    let command =
+        DirectoryCommand::OpenAs { signed_in: Some(signed_in), host_key: None, open: Box::new(open) };
+    room.propose_to_directory(node, command)
+}
+
+fn room_with_accounts() -> (Room, Incarnation) {
+    let (mut room, node) = Room::small();
+    room.raise_level(node);
+    (room, node)
+}
+
+/// A room in which Ann has registered her nick.
+fn room_with_account() -> (Room, Incarnation, ClientSession) {
+    let (mut room, node) = room_with_accounts();
+    let ann = room.open(node, "ann");
+    let registered = room.directory_request(ann, DirectoryCommand::RegisterAccount { password: password(1) });
+    let event = expect_event(registered);
+    assert!(matches!(&event.kind, EventKind::AccountChanged { account: Some(name), .. } if name == "ann"));
+    (room, node, ann)
+}
+
+#[test]
+fn a_nick_belongs_to_its_account() {
+    let (mut room, node, ann) = room_with_account();
+    let bob = room.open(node, "bob");
+    let take = DirectoryCommand::Nick { nick: "Ann".into() };
+    assert_eq!(refused(room.directory_request(bob, take.clone())), Refusal::NickOwned);
+    room.directory_request(ann, DirectoryCommand::Nick { nick: "anna".into() });
+    assert_eq!(refused(room.directory_request(bob, take)), Refusal::NickOwned, "also while nobody uses it");
+    let anna = room.directory_request(ann, DirectoryCommand::Nick { nick: "ANN".into() });
+    expect_event(anna);
+    let again = room.directory_request(ann, DirectoryCommand::RegisterAccount { password: password(2) });
+    assert_eq!(refused(again), Refusal::AccountExists);
+}
+
+/// A replay shows a QUIT if it is not known any more who shared a channel with its user.
+#[test]
+fn the_end_of_a_mailbox_is_replayed_to_nobody() {
+    let (mut room, node, ann) = room_with_account();
+    expect_event(room.close(ann));
+    room.sweep(node);
+    let bob = room.open(node, "bob");
+    let seen = [(ShardId::DIRECTORY, room.directory.position())].into();
+    let open = DirectoryCommand::OpenMailbox { account: "ann".into(), shards: room.shard_count() };
+    let EventKind::MailboxOpened { user } = expect_event(room.directory_request(bob, open)).kind else {
+        panic!("no mailbox")
+    };
+    let at = set_at(&room, "ann");
+    expect_event(open_signed_in(&mut room, node, "ann_phone", "ann", at));
+    expect_event(room.propose_to_directory(node, DirectoryCommand::EndAbsence { user }));
+    room.forget(node, ShardId(1), user);
+    room.now_ms += 400_000;
+    room.join(bob, "#lounge");
+    room.sweep_after_forgetting(node, user);
+    let replayed = replay(bob.user, &room.directory, &room.shards, &seen).events;
+    let kinds: Vec<_> = replayed.iter().map(|replayed| &replayed.event.kind).collect();
+    assert!(matches!(kinds[..], [EventKind::Joined { .. }]), "{kinds:?}");
+}
+
+#[test]
+fn a_password_that_was_changed_meanwhile_signs_nobody_in() {
+    let (mut room, node, ann) = room_with_account();
+    let verified = set_at(&room, "ann");
+    expect_event(room.directory_request(ann, DirectoryCommand::SetPassword { password: password(2) }));
+    assert_eq!(refused(open_signed_in(&mut room, node, "ann2", "ann", verified)), Refusal::SignInOutdated);
+    let now = set_at(&room, "ann");
+    expect_event(open_signed_in(&mut room, node, "ann2", "ann", now));
+}
+
+#[test]
+fn a_further_client_shares_the_user_until_the_last_one_leaves() {
+    let (mut room, node, ann) = room_with_account();
+    let at = set_at(&room, "ann");
+    let event = expect_event(open_signed_in(&mut room, node, "ANN", "ann", at));
+    let EventKind::SessionOpened { user, session, .. } = event.kind else { panic!("{event:?}") };
+    assert_eq!(user, ann.user);
+    let phone = ClientSession { session, ..ann };
+    assert!(matches!(expect_event(room.close(ann)).kind, EventKind::SessionClosed { .. }));
+    assert!(matches!(expect_event(room.close(phone)).kind, EventKind::Closing { .. }));
+    assert_eq!(room.directory.account_of(ann.user), None, "a user who has left is not signed in");
+}
+
+#[test]
+fn a_user_whose_account_is_always_on_stays_for_thirty_days() {
+    let (mut room, node, ann) = room_with_account();
+    expect_event(room.directory_request(ann, DirectoryCommand::SetAlwaysOn { is_on: true }));
+    assert!(matches!(expect_event(room.close(ann)).kind, EventKind::SessionClosed { .. }));
+    let end = DirectoryCommand::EndAbsence { user: ann.user };
+    assert_eq!(refused(room.propose_to_directory(node, end.clone())), Refusal::NoChange);
+
+    let at = set_at(&room, "ann");
+    let event = expect_event(open_signed_in(&mut room, node, "ann", "ann", at));
+    let EventKind::SessionOpened { user, session, absent_since_ms: Some(_), .. } = event.kind else {
+        panic!("{event:?}")
+    };
+    assert_eq!(user, ann.user, "the same user, who is still in its channels");
+    room.close(ClientSession { session, ..ann });
+    for _ in 0..59 {
+        room.now_ms += 43_200_000;
+        assert_eq!(refused(room.propose_to_directory(node, end.clone())), Refusal::NoChange);
+    }
+    room.now_ms += 43_200_000;
+    assert!(matches!(expect_event(room.propose_to_directory(node, end)).kind, EventKind::Closing { .. }));
+}
+
+#[test]
+fn without_its_account_nobody_stays_absent() {
+    let (mut room, node, ann) = room_with_account();
+    expect_event(room.directory_request(ann, DirectoryCommand::SetAlwaysOn { is_on: true }));
+    room.close(ann);
+    let at = set_at(&room, "ann");
+    let event = expect_event(open_signed_in(&mut room, node, "phone", "ann", at));
+    let EventKind::Opened { user, session, .. } = event.kind else { panic!("{event:?}") };
+    let phone = ClientSession { user, session, ..ann };
+    expect_event(room.directory_request(phone, DirectoryCommand::DeleteAccount { with_messages: false }));
+    assert_eq!(room.directory.ended_absences(0).collect::<Vec<_>>(), [ann.user]);
+}
+
+#[test]
+fn the_owner_takes_the_nick_back_from_somebody_who_had_it_first() {
+    let (mut room, node) = room_with_accounts();
+    let squatter = room.open(node, "ann");
+    let command =
+        DirectoryCommand::ManageAccount { account: "ann".into(), credentials: managed(password(1)) };
+    expect_event(room.propose_to_directory(node, command.clone()));
+    assert_eq!(refused(room.propose_to_directory(node, command)), Refusal::NoChange);
+    let at = set_at(&room, "ann");
+    let event = expect_event(open_signed_in(&mut room, node, "ann", "ann", at));
+    assert!(matches!(event.kind, EventKind::Closing { user, .. } if user == squatter.user));
+}
+
+#[test]
+fn only_administrators_change_their_accounts() {
+    let (mut room, node) = room_with_accounts();
+    let command =
+        DirectoryCommand::ManageAccount { account: "ann".into(), credentials: managed(password(1)) };
+    expect_event(room.propose_to_directory(node, command));
+    let ann = room.open(node, "bob");
+    let proof = Proof::PasswordSetAt(set_at(&room, "ann"));
+    expect_event(
+        room.directory_request(ann, DirectoryCommand::SignIn(SignedIn { account: "Ann".into(), proof })),
+    );
+    for command in [
+        DirectoryCommand::SetPassword { password: password(2) },
+        DirectoryCommand::DeleteAccount { with_messages: false },
+    ] {
+        assert_eq!(refused(room.directory_request(ann, command)), Refusal::AccountManaged);
+    }
+    let command = DirectoryCommand::ManageAccount { account: "ann".into(), credentials: None };
+    let event = expect_event(room.propose_to_directory(node, command));
+    assert!(matches!(&event.kind, EventKind::AccountLocked { sessions, .. } if *sessions == [ann.session]));
+}
+
+#[test]
+fn an_identity_has_one_account_and_takes_nobody_elses() {
+    let (mut room, node, ann) = room_with_account();
+    let person = |account: &str, n| SignedIn {
+        account: account.into(),
+        proof: Proof::Identity(IdentityHash([n; 32])),
+    };
+    let refusal = refused(open_with(&mut room, node, "ann2", person("ann", 1)));
+    assert_eq!(refusal, Refusal::AccountExists, "somebody registered it with a password");
+    let refusal = refused(open_with(&mut room, node, "ben", person("two words", 2)));
+    assert_eq!(refusal, Refusal::InvalidNick);
+
+    expect_event(open_with(&mut room, node, "ben", person("Ben", 2)));
+    assert_eq!(refused(open_with(&mut room, node, "ben2", person("ben", 3))), Refusal::AccountExists);
+    let event = expect_event(open_with(&mut room, node, "benjamin", person("Benjamin", 2)));
+    let EventKind::Opened { user, .. } = event.kind else { panic!("{event:?}") };
+    let account = room.directory.account_of(user).expect("signed in");
+    assert_eq!((&*account.name, &account.password), ("Ben", &None), "the provider has renamed Ben");
+
+    // Ann is signed in with her password, so the account is hers.
+    expect_event(room.directory_request(ann, DirectoryCommand::SignIn(person("ann", 1))));
+    let account = room.directory.account("ann").expect("an account");
+    assert!(account.can_have_rights() && account.password.is_none(), "nobody else knows how to sign in");
+    expect_event(room.directory_request(ann, DirectoryCommand::DeleteAccount { with_messages: false }));
+    assert_eq!(room.directory.account_of_identity(&IdentityHash([1; 32])), None);
+}
+
+#[test]
+fn only_server_operators_disconnect_people() {
+    let (mut room, node, ann) = room_with_account();
+    let bob = room.open(node, "bob");
+    let kill = |user: UserId| DirectoryCommand::Kill { user, reason: "spam".into() };
+    assert_eq!(refused(room.directory_request(bob, kill(ann.user))), Refusal::NotServerOperator);
+    expect_event(room.directory_request(ann, DirectoryCommand::ServerOperator { is_operator: true }));
+    let event = expect_event(room.directory_request(ann, kill(bob.user)));
+    assert!(matches!(&event.kind, EventKind::Closing { user, .. } if *user == bob.user));
+    assert_eq!(refused(room.directory_request(ann, kill(bob.user))), Refusal::NoSuchNick);
+}
+
+#[test]
+fn accounts_need_their_feature_level() {
+    let (mut room, node) = Room::small();
+    let ann = room.open(node, "ann");
+    let register = || DirectoryCommand::RegisterAccount { password: password(1) };
+    // A program of the released version could not read the snapshots.
+    assert_eq!(refused(room.directory_request(ann, register())), Refusal::Malformed);
+    room.raise_level(node);
+    expect_event(room.directory_request(ann, register()));
+    let restored = Directory::restore(&room.directory.encode_state()).expect("valid");
+    assert_eq!(restored.account_of(ann.user), room.directory.account_of(ann.user));
+    assert_eq!(restored.encode_state(), room.directory.encode_state());
+}

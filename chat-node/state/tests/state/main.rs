@@ -1,0 +1,15 @@
+//! Tests of the state machines through their public interface. `room/` drives them, and `random/` generates scenarios.
+
+mod accounts;
+mod channels;
+mod deletions;
+mod directory;
+mod messages;
+mod properties;
+mod random;
+mod registrations;
+mod replay;
+mod replay_limits;
+mod restart;
+mod room;
+mod tolerance;

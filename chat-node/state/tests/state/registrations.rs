@@ -1,0 +1,71 @@
+//! Registered channels: whose they are, and how long they stay.
+
+use chat_state::{
+    channels::ChannelShard,
+    command::{AccountId, ChannelCommand, Command, DirectoryCommand, MemberPrefix, PasswordKeys},
+    ids::{ChannelId, Incarnation},
+    outcome::Refusal,
+};
+
+use crate::room::{ClientSession, Room, expect_event, refused};
+
+fn register_account(room: &mut Room, client: ClientSession) -> AccountId {
+    let password = PasswordKeys { salt: [1; 16], iterations: 1, stored_key: [1; 32], server_key: [1; 32] };
+    expect_event(room.directory_request(client, DirectoryCommand::RegisterAccount { password }));
+    room.directory.account_of(client.user).expect("signed in").id()
+}
+
+/// A room in which Ann has registered a channel.
+fn room_with_channel() -> (Room, Incarnation, ClientSession, AccountId, ChannelId) {
+    let (mut room, node) = Room::small();
+    room.raise_level(node);
+    let ann = room.open(node, "ann");
+    let founder = register_account(&mut room, ann);
+    let channel = room.join(ann, "#team");
+    let command = ChannelCommand::Register { channel, founder: founder.clone() };
+    expect_event(room.request(ann, channel.shard, command));
+    (room, node, ann, founder, channel)
+}
+
+#[test]
+fn a_registered_channel_stays_without_members_until_it_is_unregistered() {
+    let (mut room, node, ann, founder, channel) = room_with_channel();
+    let bob = room.open(node, "bob");
+    room.join(bob, "#team");
+    let stranger = AccountId { name: "bob".into(), registered_at_ms: 1 };
+    let drop = |by| ChannelCommand::Unregister { channel, by };
+    assert_eq!(refused(room.request(bob, channel.shard, drop(stranger))), Refusal::NotOperator);
+    room.part(ann, channel);
+    room.part(bob, channel);
+    assert!(room.one().channel(channel).is_some());
+
+    expect_event(room.request(ann, channel.shard, drop(founder)));
+    assert!(room.one().channel(channel).is_none());
+}
+
+#[test]
+fn the_next_owner_of_an_account_name_does_not_inherit_the_channel() {
+    let (mut room, node, ann, founder, channel) = room_with_channel();
+    assert_eq!(room.one().abandoned_channels(&room.directory).count(), 0);
+    let registration = room.one().registration(channel).expect("registered");
+    assert_eq!(registration.rank_of(&founder), Some(MemberPrefix::Founder));
+    expect_event(room.directory_request(ann, DirectoryCommand::DeleteAccount { with_messages: false }));
+    room.now_ms += 1;
+    let later = register_account(&mut room, ann);
+    assert_eq!(later.name, founder.name);
+    assert_eq!(room.one().registration(channel).expect("registered").rank_of(&later), None);
+
+    let abandoned: Vec<ChannelId> = room.one().abandoned_channels(&room.directory).collect();
+    assert_eq!(abandoned, [channel]);
+    let command = Command::Channel(ChannelCommand::Abandon { channel });
+    expect_event(room.propose_as_node(node, channel.shard, command));
+    assert!(room.one().registration(channel).is_none());
+}
+
+#[test]
+fn snapshots_contain_registrations() {
+    let (room, _, _, founder, channel) = room_with_channel();
+    let snapshot = room.one().snapshot();
+    let restored = ChannelShard::restore(&snapshot.encode_state(), std::iter::empty()).expect("valid");
+    assert_eq!(restored.registration(channel).map(|found| &found.founder), Some(&founder));
+}

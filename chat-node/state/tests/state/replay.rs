@@ -1,0 +1,549 @@
+//! A replay has the events that the client would have seen live.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chat_state::{
+    channels::ChannelShard,
+    command::{ChannelCommand, DirectoryCommand, MemberPrefix, MessageKind, ModeChange, Target},
+    directory::Directory,
+    event::{Event, EventKind},
+    ids::{ChannelId, Position, ShardId, UserId},
+    replay::{Gap, Replay, replay},
+};
+use proptest::prelude::*;
+
+use crate::{
+    random::{Scenario, Step, config, step},
+    room::{ClientSession, Room, expect_event},
+};
+
+type Place = (ShardId, Position);
+
+fn places(replay: &Replay) -> Vec<Place> {
+    replay.events.iter().map(|replayed| (replayed.shard, replayed.event.position)).collect()
+}
+
+/// A gap in a channel that still exists.
+fn channel_gap(room: &Room, channel: ChannelId, oldest: Position) -> Gap {
+    let known = room.shard(channel.shard).channel(channel).expect("the channel exists");
+    Gap::Channel { channel, name: known.name.clone(), oldest }
+}
+
+fn positions(room: &Room) -> BTreeMap<ShardId, Position> {
+    let directory = (ShardId::DIRECTORY, room.directory.position());
+    std::iter::once(directory)
+        .chain(room.shards.iter().map(|shard| (shard.shard(), shard.position())))
+        .collect()
+}
+
+/// Observes a room as clients that are always connected would.
+#[derive(Default)]
+struct Observer {
+    /// Every event in the order in which it happened, with the users who were shown it.
+    shown: Vec<(ShardId, std::sync::Arc<Event>, BTreeSet<UserId>)>,
+    /// Forgotten users, each with those who have yet to see its QUIT.
+    pending_quits: BTreeMap<UserId, BTreeSet<UserId>>,
+}
+
+impl Observer {
+    fn members(shard: &ChannelShard, channel: ChannelId) -> BTreeSet<UserId> {
+        shard.channel(channel).map(|channel| channel.members.keys().copied().collect()).unwrap_or_default()
+    }
+
+    fn sees_channel(&mut self, before: &ChannelShard, after: &ChannelShard, event: &std::sync::Arc<Event>) {
+        let viewers = match &event.kind {
+            EventKind::Parted { channel, .. } | EventKind::Kicked { channel, .. } => {
+                Self::members(before, *channel)
+            }
+            EventKind::Joined { channel, .. }
+            | EventKind::TopicChanged { channel, .. }
+            | EventKind::ModeChanged { channel, .. } => Self::members(after, *channel),
+            EventKind::Invited { channel, target, .. } => {
+                Self::members(after, *channel).into_iter().chain([*target]).collect()
+            }
+            EventKind::Message { target: Target::Channel { channel, at_least }, .. } => {
+                let channel = after.channel(*channel).expect("the channel exists");
+                let ranked = channel.members.iter().filter(|(_, member)| {
+                    at_least.is_none_or(|lowest| member.prefixes().any(|rank| rank >= lowest))
+                });
+                ranked.map(|(user, _)| *user).chain(event.actor).collect()
+            }
+            EventKind::Message { target: Target::User { user }, .. } => {
+                event.actor.into_iter().chain([*user]).collect()
+            }
+            EventKind::Settings { topics, .. } => {
+                topics.iter().flat_map(|(channel, _)| Self::members(after, *channel)).collect()
+            }
+            EventKind::Forgotten { user, channels } => {
+                let sharing = channels.iter().flat_map(|channel| Self::members(before, *channel));
+                self.pending_quits.entry(*user).or_default().extend(sharing);
+                BTreeSet::new()
+            }
+            _ => BTreeSet::new(),
+        };
+        self.shown.push((after.shard(), event.clone(), viewers));
+    }
+
+    fn sees_directory(&mut self, room: &Room, event: &std::sync::Arc<Event>) {
+        let viewers = match &event.kind {
+            EventKind::NickChanged { user, .. }
+            | EventKind::AwayChanged { user, .. }
+            | EventKind::RealNameChanged { user, .. }
+            | EventKind::AccountChanged { user, .. } => room
+                .shards
+                .iter()
+                .flat_map(|shard| {
+                    shard
+                        .channels_of(*user)
+                        .flat_map(|channel| Self::members(shard, channel))
+                        .collect::<Vec<_>>()
+                })
+                .chain([*user])
+                .collect(),
+            EventKind::UserModesChanged { user, .. } => BTreeSet::from([*user]),
+            EventKind::NickReleased { user, .. } => self.pending_quits.remove(user).unwrap_or_default(),
+            _ => BTreeSet::new(),
+        };
+        self.shown.push((ShardId::DIRECTORY, event.clone(), viewers));
+    }
+}
+
+/// Applies the log of a scenario again, in order of time, with an observer. Also returns the
+/// positions of all shards after each event.
+fn observe(scenario: &Scenario) -> (Room, Observer, Vec<BTreeMap<ShardId, Position>>) {
+    let mut room = Room::new(scenario.room.shard_count());
+    let mut observer = Observer::default();
+    let mut stops = vec![positions(&room)];
+    let mut entries: Vec<_> =
+        scenario.room.log.iter().flat_map(|(shard, log)| log.iter().map(|entry| (*shard, entry))).collect();
+    entries.sort_by_key(|(_, entry)| entry.time_ms);
+    for (shard, entry) in entries {
+        let mut events = Vec::new();
+        let mut note = |outcome| {
+            if let chat_state::outcome::Outcome::Applied(event) = outcome {
+                events.push(event);
+            }
+        };
+        if shard.is_directory() {
+            room.directory.apply(entry, |_, outcome| note(outcome));
+            events.iter().for_each(|event| observer.sees_directory(&room, event));
+        } else {
+            let machine = usize::from(shard.0) - 1;
+            let before = room.shards[machine].clone();
+            room.shards[machine].apply(entry, |_, outcome| note(outcome));
+            events.iter().for_each(|event| observer.sees_channel(&before, &room.shards[machine], event));
+        }
+        assert!(events.len() <= 1, "one proposal per entry");
+        if !events.is_empty() {
+            stops.push(positions(&room));
+        }
+    }
+    (room, observer, stops)
+}
+
+fn alive(room: &Room) -> Vec<UserId> {
+    room.directory.users().map(|(user, _)| user).collect()
+}
+
+fn run_scenario(steps: &[Step], resume_window_ms: u64) -> Scenario {
+    let mut scenario = Scenario::new(resume_window_ms);
+    steps.iter().for_each(|step| scenario.take(step));
+    scenario
+}
+
+proptest! {
+    #![proptest_config(config(128))]
+
+    /// Whenever the connection was lost, the replay has what the client would have seen live, in
+    /// that order.
+    #[test]
+    fn a_replay_equals_what_was_shown_live(
+        steps in proptest::collection::vec(step(), 1..150),
+        lost in any::<prop::sample::Index>(),
+    ) {
+        let (room, observer, stops) = observe(&run_scenario(&steps, 1 << 40));
+        let lost = lost.index(stops.len());
+        for user in alive(&room) {
+            let expected: Vec<Place> = observer.shown[lost..]
+                .iter()
+                .filter(|(_, _, viewers)| viewers.contains(&user))
+                .map(|(shard, event, _)| (*shard, event.position))
+                .collect();
+            let replay = replay(user, &room.directory, &room.shards, &stops[lost]);
+            prop_assert_eq!(places(&replay), expected, "user {}", user);
+            prop_assert_eq!(replay.gaps, []);
+        }
+    }
+
+    /// A client that names only the streams from which it has seen an event.
+    #[test]
+    fn a_replay_from_the_last_seen_events_is_complete(
+        steps in proptest::collection::vec(step(), 1..150),
+        lost in any::<prop::sample::Index>(),
+    ) {
+        let (room, observer, stops) = observe(&run_scenario(&steps, 1 << 40));
+        let lost = lost.index(stops.len());
+        for user in alive(&room) {
+            let is_shown = |(_, _, viewers): &&(_, _, BTreeSet<UserId>)| viewers.contains(&user);
+            let seen: BTreeMap<ShardId, Position> = observer.shown[..lost]
+                .iter()
+                .filter(is_shown)
+                .map(|(shard, event, _)| (*shard, event.position))
+                .collect();
+            let expected: BTreeSet<Place> = observer.shown[lost..]
+                .iter()
+                .filter(is_shown)
+                .map(|(shard, event, _)| (*shard, event.position))
+                .collect();
+            let replay = replay(user, &room.directory, &room.shards, &seen);
+            let got = places(&replay);
+            prop_assert_eq!(got.len(), expected.len(), "user {}", user);
+            prop_assert_eq!(got.into_iter().collect::<BTreeSet<_>>(), expected);
+        }
+    }
+
+    /// With a short resume window, the replay has the events that are still in the replay buffer,
+    /// and reports gaps for the others and nothing else.
+    #[test]
+    fn a_gap_is_reported_where_events_are_missing(
+        steps in proptest::collection::vec(step(), 1..200),
+        lost in any::<prop::sample::Index>(),
+    ) {
+        let (room, observer, stops) = observe(&run_scenario(&steps, 3_000));
+        let lost = lost.index(stops.len());
+        let oldest = |shard: ShardId| match shard {
+            ShardId::DIRECTORY => room.directory.replay_buffer().oldest(),
+            shard => room.shard(shard).replay_buffer().oldest(),
+        };
+        for user in alive(&room) {
+            let replay = replay(user, &room.directory, &room.shards, &stops[lost]);
+            let mut missing_in: BTreeSet<ChannelId> = BTreeSet::new();
+            let mut own_missing: BTreeSet<ChannelId> = BTreeSet::new();
+            let mut missing_direct: BTreeSet<ShardId> = BTreeSet::new();
+            let mut may_be_reported: BTreeSet<ShardId> = BTreeSet::new();
+            let mut names_missing = false;
+            let mut kept = Vec::new();
+            for (shard, event, viewers) in &observer.shown[lost..] {
+                if !viewers.contains(&user) {
+                    continue;
+                }
+                if event.position >= oldest(*shard) {
+                    kept.push((*shard, event.position));
+                    continue;
+                }
+                match &event.kind {
+                    EventKind::Parted { channel, .. } if event.actor == Some(user) => {
+                        missing_in.remove(channel);
+                        missing_direct.insert(*shard);
+                    }
+                    EventKind::Kicked { channel, target, .. } if *target == user => {
+                        missing_in.remove(channel);
+                        missing_direct.insert(*shard);
+                    }
+                    EventKind::Invited { target, .. } if *target == user => {
+                        // Reported only if the shard knows the user.
+                        may_be_reported.insert(*shard);
+                    }
+                    EventKind::Message { target: Target::User { .. }, .. } => {
+                        missing_direct.insert(*shard);
+                    }
+                    // The user may have sent this from outside, and then it is no gap in one of the
+                    // user's channels.
+                    EventKind::Message { target: Target::Channel { channel, .. }, .. }
+                        if event.actor == Some(user) =>
+                    {
+                        own_missing.insert(*channel);
+                    }
+                    EventKind::Message { target: Target::Channel { channel, .. }, .. }
+                    | EventKind::Parted { channel, .. }
+                    | EventKind::Joined { channel, .. }
+                    | EventKind::TopicChanged { channel, .. }
+                    | EventKind::ModeChanged { channel, .. }
+                    | EventKind::Invited { channel, .. }
+                    | EventKind::Kicked { channel, .. } => {
+                        missing_in.insert(*channel);
+                    }
+                    EventKind::Settings { topics, .. } => missing_in.extend(topics.iter().map(|(id, _)| *id)),
+                    EventKind::NickChanged { user: renamed, .. }
+                    | EventKind::AwayChanged { user: renamed, .. }
+                    | EventKind::RealNameChanged { user: renamed, .. }
+                    | EventKind::AccountChanged { user: renamed, .. } => {
+                        names_missing = true;
+                        // Reported only if the replay has lines of the user itself.
+                        if *renamed == user {
+                            may_be_reported.insert(ShardId::DIRECTORY);
+                        }
+                    }
+                    EventKind::NickReleased { .. } => names_missing = true,
+                    _ => {}
+                }
+            }
+            let got: BTreeSet<Place> = places(&replay).into_iter().collect();
+            for place in &kept {
+                prop_assert!(got.contains(place), "user {user} missed {place:?}, which is in the replay buffer");
+            }
+            let in_channel = |id: &ChannelId| {
+                room.shard(id.shard).channel(*id).is_some_and(|channel| channel.member(user).is_some())
+            };
+            for channel in missing_in.iter().filter(|id| in_channel(id)) {
+                let gap = channel_gap(&room, *channel, oldest(channel.shard));
+                prop_assert!(replay.gaps.contains(&gap), "user {user}: {gap:?} not in {:?}", replay.gaps);
+            }
+            for shard in &missing_direct {
+                let gap = Gap::Direct { shard: *shard, oldest: oldest(*shard) };
+                prop_assert!(replay.gaps.contains(&gap), "user {user}: {gap:?} not in {:?}", replay.gaps);
+            }
+            let forgotten_missing = observer.shown[lost..].iter().any(|(shard, event, _)| {
+                matches!(event.kind, EventKind::Forgotten { .. }) && event.position < oldest(*shard)
+            });
+            // A message to some members of a channel counts as one that the user may have missed.
+            let missed_by_some = |channel: &ChannelId| {
+                observer.shown[lost..].iter().any(|(shard, event, _)| {
+                    matches!(&event.kind, EventKind::Message { target: Target::Channel { channel: to, at_least: Some(_) }, .. } if to == channel)
+                        && event.position < oldest(*shard)
+                })
+            };
+            // Once users who left are gone, it is not known whether their names changed before.
+            let directory_behind = stops[lost][&ShardId::DIRECTORY].0 + 1 < oldest(ShardId::DIRECTORY).0;
+            let leaver_gone = directory_behind
+                && observer.shown[lost..].iter().any(|(_, event, _)| match &event.kind {
+                    EventKind::Parted { .. } => event.actor.is_some_and(|user| room.directory.user(user).is_none()),
+                    EventKind::Kicked { target, .. } => room.directory.user(*target).is_none(),
+                    EventKind::Forgotten { user, .. } => room.directory.user(*user).is_none(),
+                    _ => false,
+                });
+            for gap in &replay.gaps {
+                match gap {
+                    Gap::Channel { channel, .. } => prop_assert!(
+                        missing_in.contains(channel) || own_missing.contains(channel) || missed_by_some(channel) || names_missing || forgotten_missing || leaver_gone,
+                        "user {user}: {gap:?}, but no event is missing"
+                    ),
+                    Gap::Direct { shard, .. } => {
+                        prop_assert!(missing_direct.contains(shard) || may_be_reported.contains(shard));
+                    },
+                }
+            }
+        }
+    }
+}
+
+fn two_in_lounge() -> (Room, ClientSession, ClientSession, ChannelId) {
+    let (mut room, node) = Room::small();
+    let alice = room.open(node, "alice");
+    let bob = room.open(node, "bob");
+    let channel = room.join(alice, "#lounge");
+    room.join(bob, "#lounge");
+    (room, alice, bob, channel)
+}
+
+fn kinds(room: &Room, user: UserId, seen: &BTreeMap<ShardId, Position>) -> Vec<&'static str> {
+    replay(user, &room.directory, &room.shards, seen)
+        .events
+        .iter()
+        .map(|replayed| match &replayed.event.kind {
+            EventKind::Joined { .. } => "JOIN",
+            EventKind::Parted { .. } => "PART",
+            EventKind::Message { .. } => "PRIVMSG",
+            EventKind::NickChanged { .. } => "NICK",
+            EventKind::NickReleased { .. } => "QUIT",
+            EventKind::ModeChanged { .. } => "MODE",
+            _ => "?",
+        })
+        .collect()
+}
+
+#[test]
+fn a_nick_change_is_replayed_between_the_messages_around_it() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let seen = positions(&room);
+    room.send_to_channel(bob, channel, "before", None);
+    room.directory_request(bob, DirectoryCommand::Nick { nick: "rob".into() });
+    room.send_to_channel(bob, channel, "after", None);
+    assert_eq!(kinds(&room, alice.user, &seen), ["PRIVMSG", "NICK", "PRIVMSG"]);
+    assert_eq!(kinds(&room, bob.user, &seen), ["PRIVMSG", "NICK", "PRIVMSG"], "including own echoes");
+}
+
+#[test]
+fn the_order_of_the_log_overrides_the_clocks() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let seen = positions(&room);
+    room.now_ms += 60_000;
+    room.directory_request(bob, DirectoryCommand::Nick { nick: "rob".into() });
+    room.now_ms -= 50_000;
+    // Stamped earlier, but its proposer had seen the new nick.
+    room.send_to_channel(bob, channel, "after", None);
+    assert_eq!(kinds(&room, alice.user, &seen), ["NICK", "PRIVMSG"]);
+}
+
+#[test]
+fn a_quit_is_shown_to_those_who_shared_a_channel() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let node = alice.node;
+    let carol = room.open(node, "carol");
+    let seen = positions(&room);
+    room.send_to_channel(bob, channel, "bye", None);
+    expect_event(room.close(bob));
+    room.sweep(node);
+    assert_eq!(kinds(&room, alice.user, &seen), ["PRIVMSG", "QUIT"]);
+    assert_eq!(kinds(&room, carol.user, &seen), [""; 0]);
+}
+
+#[test]
+fn a_quit_waits_for_the_last_lines_though_the_clocks_differ() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let seen = positions(&room);
+    expect_event(room.close(bob));
+    room.now_ms += 60_000;
+    room.send_to_channel(alice, channel, "who else?", None);
+    room.forget(alice.node, ShardId(1), bob.user);
+    room.now_ms -= 50_000;
+    room.sweep_after_forgetting(alice.node, bob.user);
+    assert_eq!(kinds(&room, alice.user, &seen), ["PRIVMSG", "QUIT"]);
+}
+
+#[test]
+fn changes_are_shown_of_those_who_were_there_then() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let late = room.open(alice.node, "late");
+    let seen = positions(&room);
+    let nick = |nick: &str| DirectoryCommand::Nick { nick: nick.into() };
+    room.directory_request(late, nick("later"));
+    room.directory_request(bob, nick("rob"));
+    room.part(bob, channel);
+    room.directory_request(bob, nick("robert"));
+    room.join(late, "#lounge");
+    assert_eq!(kinds(&room, alice.user, &seen), ["NICK", "PART", "JOIN"]);
+}
+
+#[test]
+fn a_missed_nick_is_a_gap_of_the_channels_shared() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let quiet = room.join(alice, "#quiet");
+    let seen = positions(&room);
+    room.directory_request(bob, DirectoryCommand::Nick { nick: "rob".into() });
+    room.now_ms += 400_000;
+    room.open(alice.node, "passer");
+    let oldest = room.one().replay_buffer().oldest();
+    let gaps = |room: &Room, seen| replay(alice.user, &room.directory, &room.shards, seen).gaps;
+    assert_eq!(gaps(&room, &seen), [channel_gap(&room, channel, oldest)]);
+    assert_eq!(gaps(&room, &positions(&room)), []);
+    let _ = quiet;
+}
+
+#[test]
+fn a_quit_is_pending_after_the_user_was_forgotten() {
+    let (mut room, alice, bob, _) = two_in_lounge();
+    expect_event(room.close(bob));
+    room.forget(alice.node, ShardId(1), bob.user);
+    let seen = positions(&room);
+    room.sweep_after_forgetting(alice.node, bob.user);
+    assert_eq!(kinds(&room, alice.user, &seen), ["QUIT"]);
+}
+
+/// The client has passed the `Forgotten` event but not the QUIT, which was evicted. A user who did
+/// not share a channel with the one who left misses nothing.
+#[test]
+fn an_evicted_quit_is_a_gap() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let other = room.join(alice, "#other");
+    let stranger = room.open(alice.node, "stranger");
+    room.join(stranger, "#other");
+    expect_event(room.close(bob));
+    room.forget(alice.node, ShardId(1), bob.user);
+    let seen = positions(&room);
+    room.sweep_after_forgetting(alice.node, bob.user);
+    let seen_all = positions(&room);
+    room.now_ms += 400_000;
+    room.open(alice.node, "passer");
+    room.directory = Directory::restore(&room.directory.encode_state()).unwrap();
+    expect_event(room.send_to_channel(alice, channel, "still here", None));
+    let oldest = room.one().replay_buffer().oldest();
+    let gaps = |user, seen| replay(user, &room.directory, &room.shards, seen).gaps;
+    assert_eq!(gaps(alice.user, &seen), [channel_gap(&room, channel, oldest)]);
+    assert_eq!(gaps(alice.user, &seen_all), []);
+    assert_eq!(gaps(stranger.user, &seen), []);
+    let _ = other;
+}
+
+#[test]
+fn statusmsg_is_replayed_to_former_operators() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let seen = positions(&room);
+    let operators = Target::Channel { channel, at_least: Some(MemberPrefix::Operator) };
+    let rank =
+        |set| ModeChange::Member { prefix: MemberPrefix::Operator, user: bob.user, nick: "bob".into(), set };
+    let request = |room: &mut Room| {
+        let message = room.message(alice, MessageKind::Privmsg, "psst", None);
+        let target = operators.clone();
+        expect_event(room.request(alice, ShardId(1), ChannelCommand::Message { target, message }));
+    };
+    request(&mut room);
+    expect_event(room.mode(alice, channel, vec![rank(true)]));
+    request(&mut room);
+    expect_event(room.part(bob, channel));
+    request(&mut room);
+    assert_eq!(kinds(&room, bob.user, &seen), ["MODE", "PRIVMSG", "PART"]);
+}
+
+#[test]
+fn a_quiet_client_has_no_gap_though_the_window_moved_on() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let quiet = room.join(bob, "#quiet");
+    room.send_to_channel(bob, quiet, "hello?", None);
+    room.directory_request(bob, DirectoryCommand::Nick { nick: "rob".into() });
+    let seen_by_bob = positions(&room);
+    room.part(bob, channel);
+    let left = positions(&room);
+    for _ in 0..10 {
+        room.now_ms += 100_000;
+        room.send_to_channel(alice, channel, "busy", None);
+        let passer = room.open(alice.node, "passer");
+        room.close(passer);
+        room.sweep(alice.node);
+    }
+    assert!(room.one().replay_buffer().oldest() > left[&ShardId(1)]);
+    let after_leaving = replay(bob.user, &room.directory, &room.shards, &left);
+    assert_eq!((after_leaving.gaps, after_leaving.events), (vec![], vec![]));
+    let oldest = room.one().replay_buffer().oldest();
+    let before_leaving = replay(bob.user, &room.directory, &room.shards, &seen_by_bob);
+    assert_eq!(before_leaving.gaps, [Gap::Direct { shard: ShardId(1), oldest }], "its own PART was evicted");
+    let alices = replay(alice.user, &room.directory, &room.shards, &left);
+    assert_eq!(alices.gaps, [channel_gap(&room, channel, oldest)]);
+}
+
+#[test]
+fn a_restored_room_replays_the_same() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let seen = positions(&room);
+    room.send_to_channel(bob, channel, "one", None);
+    room.send_direct(bob, alice.user, "two", None);
+    room.kick(alice, channel, bob.user);
+    let before = replay(bob.user, &room.directory, &room.shards, &seen);
+    room.directory = Directory::restore(&room.directory.encode_state()).unwrap();
+    room.shards[0] = crate::room::history::restarted(room.one());
+    assert_eq!(replay(bob.user, &room.directory, &room.shards, &seen), before);
+    assert_eq!(before.events.len(), 3);
+}
+
+/// After the loss of a node, thousands resume at once, and nobody waits for longer than some seconds.
+#[test]
+fn a_replay_reads_what_the_user_missed_however_much_others_said() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let other = room.join(bob, "#other");
+    let seen = positions(&room);
+    for n in 0..20_000 {
+        room.send_to_channel(bob, other, "a lot", None);
+        if n % 1_000 == 0 {
+            room.send_to_channel(bob, channel, "hello", None);
+            room.open(alice.node, &format!("passer{n}"));
+        }
+    }
+    let missed = |user, seen: &_| {
+        let replay = replay(user, &room.directory, &room.shards, seen);
+        (replay.events.len(), replay.read)
+    };
+    assert_eq!(missed(alice.user, &seen), (20, 20));
+    // A client that names no position also gets what happened since it came: two JOINs.
+    assert_eq!(missed(alice.user, &BTreeMap::new()), (22, 22));
+    assert_eq!(missed(bob.user, &seen), (20_020, 20_020));
+}

@@ -1,0 +1,64 @@
+//! The number of node failures that a room tolerates: which proposal decides, and that a restart
+//! keeps it.
+
+use chat_state::{
+    command::{Command, CommonCommand, DirectoryCommand},
+    directory::{Directory, Tolerance},
+    event::EventKind,
+    ids::{FeatureLevel, Incarnation},
+    outcome::{Outcome, Refusal},
+};
+
+use crate::room::{DIRECTORY, Room, expect_event, refused};
+
+fn propose(room: &mut Room, node: Incarnation, revision: u64, node_failures: u16) -> Outcome {
+    room.propose_to_directory(node, DirectoryCommand::SetTolerance { revision, node_failures })
+}
+
+fn agreed(directory: &Directory) -> Option<u16> {
+    directory.tolerance().map(|tolerance| tolerance.node_failures)
+}
+
+#[test]
+fn the_highest_revision_decides_then_the_node_that_started_last() {
+    let mut room = Room::new(1);
+    let [older, newer] = [room.register(1, 1), room.register(2, 1)];
+    room.raise_level(older);
+    for (node, revision, node_failures, accepted, why) in [
+        (older, 0, 1, true, "the first one"),
+        (older, 0, 1, false, "a retry"),
+        (newer, 0, 0, true, "a node that started later"),
+        (older, 0, 1, false, "a node that started earlier has an old file"),
+        (older, 5, 1, true, "a newer file"),
+        (newer, 4, 2, false, "an older file"),
+        (newer, 6, 1, true, "a newer file with the same number, which outdates revision 5"),
+        (older, 5, 0, false, "an older file"),
+        (older, 7, 0, true, "the number is rolled back"),
+    ] {
+        let outcome = propose(&mut room, node, revision, node_failures);
+        if accepted {
+            assert_eq!(expect_event(outcome).kind, EventKind::ToleranceChanged { node_failures }, "{why}");
+            assert_eq!(agreed(&room.directory), Some(node_failures));
+        } else {
+            assert_eq!(refused(outcome), Refusal::NoChange, "{why}");
+        }
+    }
+}
+
+#[test]
+fn a_restart_keeps_it() {
+    let mut room = Room::new(1);
+    let node = room.register(1, 1);
+    let restored = |room: &Room| Directory::restore(&room.directory.encode_state()).expect("restored");
+    let raise = |level| Command::Common(CommonCommand::RaiseLevel(level));
+    expect_event(room.propose_as_node(node, DIRECTORY, raise(FeatureLevel(Tolerance::SINCE.0 - 1))));
+    let before = room.directory.encode_state();
+    expect_event(room.propose_as_node(node, DIRECTORY, raise(Tolerance::SINCE)));
+    assert_eq!(agreed(&restored(&room)), None, "no node has proposed one");
+    expect_event(propose(&mut room, node, 3, 2));
+    let after = restored(&room);
+    assert_eq!(after.tolerance(), room.directory.tolerance());
+    assert_eq!(after.encode_state(), room.directory.encode_state());
+    // Earlier programs read the states of earlier levels.
+    assert_eq!(agreed(&Directory::restore(&before).expect("restored")), None);
+}

@@ -1,0 +1,4 @@
+//! Runs the `bench` binary against real chat nodes and stores.
+
+mod evidence;
+mod tables;

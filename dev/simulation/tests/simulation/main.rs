@@ -1,0 +1,5 @@
+//! Runs the simulation.
+
+mod crowd;
+mod mutations;
+mod seeds;

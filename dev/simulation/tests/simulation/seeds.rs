@@ -1,0 +1,93 @@
+//! Runs seeds, none of which may violate an invariant, and checks that a seed always gives the same
+//! run.
+
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicUsize, Ordering},
+    thread,
+};
+
+use chat_simulation::{Counts, Report, run};
+
+/// Environment variable with the number of seeds to run.
+const SEEDS: &str = "SIMULATION_SEEDS";
+
+/// Seeds that every run has. In 213, snapshots replace the last entry that a node had read before it was cut off.
+/// In 1137, a late NICK of a client's former connection ends its present one.
+/// In 294, a member with an old copy of its disk meets the leader that it had replaced.
+/// In 191, a store loses a snapshot but no entry.
+/// In 1446, a compressed block has an erased text as the beginning of another one.
+const RARE: [u64; 5] = [191, 213, 294, 1137, 1446];
+
+fn seeds() -> u64 {
+    match std::env::var(SEEDS) {
+        Ok(count) => count.parse().unwrap_or_else(|_| panic!("{SEEDS}={count} is not a whole number")),
+        Err(_) => 50,
+    }
+}
+
+/// Runs the seeds on one thread for each core, and returns their reports in the order of the seeds.
+fn run_on_all_cores(seeds: &[u64]) -> Vec<Report> {
+    let next_index = AtomicUsize::new(0);
+    let run_remaining_seeds = || {
+        let mut reports = Vec::new();
+        while let Some(seed) = seeds.get(next_index.fetch_add(1, Ordering::Relaxed)) {
+            reports.push(run(*seed, false));
+        }
+        reports
+    };
+    let cores = thread::available_parallelism().unwrap().get();
+    let mut reports: Vec<_> = thread::scope(|scope| {
+        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(run_remaining_seeds)).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
+    reports.sort_by_key(|report| report.seed);
+    reports
+}
+
+#[test]
+fn no_seed_violates_an_invariant() {
+    let mut all = Counts::default();
+    let mut violations = Vec::new();
+    let seeds: BTreeSet<u64> = (0..seeds()).chain(RARE).collect();
+    for report in run_on_all_cores(&Vec::from_iter(seeds)) {
+        let seed = report.seed;
+        violations.extend(report.violation.map(|violation| format!("seed {seed}: {violation}\n")));
+        all += report.counts;
+    }
+    assert!(
+        violations.is_empty(),
+        "{}replay one with: cargo run -p chat-simulation -- --seed N --trace",
+        violations.concat()
+    );
+    let counts = [
+        all.crashes,
+        all.acknowledged,
+        all.restarts,
+        all.losses,
+        all.drained,
+        all.hints,
+        all.hint_timeouts,
+        all.tolerance_changes,
+        all.disks_put_back,
+        all.majority_writes,
+        all.quiet_periods,
+        all.erasures,
+        all.chunks_damaged,
+        all.histories_moved,
+        all.hours_until_purged,
+    ];
+    assert!(
+        counts.iter().all(|count| *count > 0),
+        "the runs prove nothing, because some of these never happened: {all:?}"
+    );
+}
+
+#[test]
+fn the_same_seed_gives_the_same_run() {
+    for seed in [1, 2, 3, 6, 7, 10, 14, 38, 1000] {
+        let (one, other) = (run(seed, false), run(seed, false));
+        assert_eq!(one, other, "seed {seed}");
+    }
+    assert_ne!(run(1, false).trace, run(2, false).trace);
+}

@@ -1,0 +1,4 @@
+//! Runs the binaries of this package.
+
+mod experiment;
+mod plugin;

@@ -1,0 +1,97 @@
+//! `backups`: which place its Job lists, and that the Job is always deleted.
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use super::server::{Server, end, exited};
+
+const LOG: &str = r#"a warning
+{"backups":[{"name":"one.tar.gz","takenAt":"2026-01-01T00:00:00Z","bytes":2048,"isEncrypted":true}]}
+"#;
+
+async fn listing() -> Server {
+    let server = Server::start().await;
+    server.set_list("pods", &[exited(0, "")]);
+    server.answer("GET pods/job-pod/log", 200, LOG);
+    server
+}
+
+fn last_pod(server: &Server) -> Value {
+    server.requests("POST jobs").pop().unwrap().body["spec"]["template"]["spec"].take()
+}
+
+#[tokio::test]
+async fn place_comes_from_the_room_a_manifest_or_flags() {
+    let server = listing().await;
+    let manifest = "kind: Secret\r\n---\r\n---\r\napiVersion: chatroom.dev/v1alpha1\r\nkind: ChatRoom\r\nmetadata: {name: gone, namespace: old}\r\n\
+        spec:\r\n  node: {image: 'chat-node:2'}\r\n  podTemplate:\r\n  backup: {to: {s3: {bucket: new, secretName: keys}}}\r\n  \
+        restore: {room: first, from: {volume: {claimName: disk}}}\r\n";
+    server.write("room.yaml", manifest);
+    for (line, namespace, image, folder) in [
+        ("lounge", "team", "chat-node:1", "/backups/team/lounge"),
+        ("-f room.yaml", "old", "chat-node:2", "s3://new/old/gone"),
+        ("gone -f room.yaml -n rescue --restore-source", "rescue", "chat-node:2", "/backups/old/first"),
+        (
+            "gone --bucket b --prefix /a/ --secret keys --from-namespace x --image i",
+            "team",
+            "i",
+            "s3://b/a/x/gone",
+        ),
+    ] {
+        server.run(&format!("backups {line}")).await.expect(0, &["one.tar.gz", "2.0 KiB", "yes"]);
+        assert!(
+            server.requests("POST jobs").pop().unwrap().uri.contains(&format!("/namespaces/{namespace}/"))
+        );
+        let pod = last_pod(&server);
+        assert_eq!(pod["containers"][0]["args"][1], format!("--from={folder}"));
+        assert_eq!(
+            (&pod["containers"][0]["image"], &pod["serviceAccountName"]),
+            (&json!(image), &Value::Null)
+        );
+    }
+    assert_eq!(server.requests("DELETE jobs").len(), 4);
+    let policies = server.requests("POST networkpolicies");
+    assert_eq!(policies.len(), 2);
+    assert_eq!(policies[0].body["metadata"]["ownerReferences"][0]["uid"], "new-uid");
+    assert_eq!(server.run("backups lounge -o json").await.json()["backups"][0]["bytes"], 2048);
+}
+
+#[tokio::test]
+async fn room_that_is_gone_gets_the_image_of_the_operator() {
+    let server = listing().await;
+    server.run("backups gone").await.expect(1, &["no ChatRoom gone", "--filename"]);
+    server.run("backups gone --claim disk").await.expect(1, &["--image"]);
+    server.run("backups gone --bucket b").await.expect(1, &["--secret"]);
+    server.run("backups gone --claim disk --region here").await.expect(2, &["--region"]);
+    server.run("backups lounge --prefix other").await.expect(2, &["--bucket"]);
+    let env = json!([{"name": "DEFAULT_NODE_IMAGE", "value": "chat-node:3"}, {"name": "IMAGE_PULL_SECRETS", "value": "login"}]);
+    let spec =
+        json!({"selector": {}, "template": {"spec": {"containers": [{"name": "operator", "env": env}]}}});
+    server.set_list("/apis/apps/v1/deployments", &[json!({"metadata": {}, "spec": spec})]);
+    server.run("backups gone --claim disk").await.expect(0, &[]);
+    let pod = last_pod(&server);
+    assert_eq!(
+        (&pod["containers"][0]["image"], &pod["imagePullSecrets"]),
+        (&json!("chat-node:3"), &json!([{"name": "login"}]))
+    );
+}
+
+#[tokio::test]
+async fn job_is_deleted_after_a_failure_a_timeout_and_a_signal() {
+    let server = Server::start().await;
+    server.run("backups lounge --timeout 1s").await.expect(4, &[]);
+    server.set_list("pods", &[exited(2, "error: unrecognized subcommand 'backups'")]);
+    let failed = json!({"conditions": [{"type": "Failed", "status": "True"}]});
+    server.set("jobs/lounge-backups-abcde", &json!({"metadata": {"uid": "new-uid"}, "status": failed}));
+    server.run("backups lounge").await.expect(1, &["--image"]);
+    assert_eq!(server.requests("DELETE jobs").len(), 2);
+
+    for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
+        let server = Server::start().await;
+        let child = server.command("backups lounge").spawn().unwrap();
+        server.wait_for("POST jobs").await;
+        kill_process(Pid::from_raw(child.id().unwrap().try_into().unwrap()).unwrap(), signal).unwrap();
+        end(child).await.expect(1, &[]);
+        assert_eq!(server.requests("DELETE jobs").len(), 1);
+    }
+}

@@ -169,7 +169,8 @@ impl Request<'_> {
         }
         let shards: PerTarget<ShardId> = found.iter().flatten().map(|recipient| recipient.shard).collect();
         if shards.iter().any(|shard| self.worker.has_backlog(*shard)) {
-            let Some(reason) = self.worker.overload().filter(|_| !pending) else {
+            let overload = shards.iter().find_map(|shard| self.worker.overload_of(*shard));
+            let Some(reason) = overload.filter(|_| !pending) else {
                 self.worker.throttled.push(self.id);
                 return Flow::Wait;
             };

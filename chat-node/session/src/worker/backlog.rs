@@ -1,13 +1,18 @@
 //! Bounds a worker's memory. When too many messages wait for a snapshot, or the node is out of memory, senders wait for a
 //! while; then they are refused.
 
-use chat_state::ids::{Lineage, Position, PositionStatus, ShardId};
+use std::collections::BTreeMap;
+
+use chat_state::{
+    channels::ChannelShard,
+    ids::{Lineage, Position, PositionStatus, ShardId},
+};
 use contract::status::OUT_OF_MEMORY;
 
 use crate::worker::Worker;
 
-/// A snapshot under load takes less.
-const PATIENCE_MS: u64 = 5_000;
+/// How long a shard may have a backlog before its senders are refused. A snapshot takes less time, even under load.
+const MAX_WAIT_MS: u64 = 5_000;
 
 const CANNOT_STORE: &str = "this node cannot store history fast enough, or not at all: an administrator should check its disk or store";
 
@@ -26,8 +31,8 @@ pub enum MemoryPressure {
 pub(crate) struct Backlog {
     limit_bytes: Option<u64>,
     pressure: MemoryPressure,
-    /// Since when senders wait in some shard.
-    since_ms: Option<u64>,
+    /// The shards whose senders have to wait, and the time at which that started for each.
+    waiting_since_ms: BTreeMap<ShardId, u64>,
 }
 
 impl Worker {
@@ -67,11 +72,16 @@ impl Worker {
         }
     }
 
-    /// Why senders are refused, if they have waited for too long.
+    /// Returns why senders are refused, if those of any shard are.
     pub fn overload(&self) -> Option<&'static str> {
-        let is_old =
-            self.backlog.since_ms.is_some_and(|since_ms| self.now.monotonic_ms >= since_ms + PATIENCE_MS);
-        is_old.then(|| self.lack_of_memory().unwrap_or(CANNOT_STORE))
+        self.backlog.waiting_since_ms.keys().find_map(|shard| self.overload_of(*shard))
+    }
+
+    /// Returns why this shard's senders are refused, if they have waited for too long.
+    pub(crate) fn overload_of(&self, shard: ShardId) -> Option<&'static str> {
+        let since_ms = self.backlog.waiting_since_ms.get(&shard)?;
+        (self.now.monotonic_ms >= since_ms + MAX_WAIT_MS)
+            .then(|| self.lack_of_memory().unwrap_or(CANNOT_STORE))
     }
 
     pub(crate) fn lack_of_memory(&self) -> Option<&'static str> {
@@ -84,8 +94,19 @@ impl Worker {
         self.lack_of_memory().is_some() || self.backlog.limit_bytes.is_some_and(is_full)
     }
 
+    /// Notes which shards have a backlog. Each has its own timer, because shards take turns at being full when the
+    /// node is busy.
     pub(crate) fn tick_backlog(&mut self) {
-        let has_any = self.replicas.channels().iter().any(|shard| self.has_backlog(shard.shard()));
-        self.backlog.since_ms = has_any.then(|| self.backlog.since_ms.unwrap_or(self.now.monotonic_ms));
+        // Replaying the log at startup fills the tails, but no sender waits before the node has registered.
+        if self.incarnation().is_none() {
+            return;
+        }
+        for shard in self.replicas.channels().iter().map(ChannelShard::shard) {
+            if self.has_backlog(shard) {
+                self.backlog.waiting_since_ms.entry(shard).or_insert(self.now.monotonic_ms);
+            } else {
+                self.backlog.waiting_since_ms.remove(&shard);
+            }
+        }
     }
 }

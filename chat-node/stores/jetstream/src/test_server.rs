@@ -126,7 +126,28 @@ impl TestServer {
         };
         server.write_url(&server.url());
         server.run();
+        if server.members.len() > 1 {
+            server.wait_until_all_can_store();
+        }
         server
+    }
+
+    /// Waits until the cluster can place a replica on every server. A new cluster answers as soon as it has a leader,
+    /// which may not know the other servers yet. A room that started then would get a stream with one replica.
+    fn wait_until_all_can_store(&self) {
+        const PROBE: &str = "probe";
+        let num_replicas = self.members.len();
+        self.admin(|context| async move {
+            context
+                .create_stream(Config { name: PROBE.to_owned(), num_replicas, ..Config::default() })
+                .await
+                .ok()
+        });
+        self.admin(|context| async move {
+            // An earlier attempt may have deleted it without an answer in time.
+            drop(context.delete_stream(PROBE).await);
+            context.query_account().await.ok().filter(|account| account.streams == 0)
+        });
     }
 
     pub fn addresses(&self) -> Vec<SocketAddr> {

@@ -1,6 +1,6 @@
 # The images of the operator and the chat node, for those who build with Docker:
-#   docker build --target operator --tag REGISTRY/operator:0.4.0 .
-#   docker build --target chat-node --tag REGISTRY/chat-node:0.4.0 .
+#   docker build --target operator --tag REGISTRY/operator:0.5.0 .
+#   docker build --target chat-node --tag REGISTRY/chat-node:0.5.0 .
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .

@@ -1,7 +1,7 @@
 //! Backup and restore: from a snapshot of one node's volume, and from a backup of the store.
 
 pub(crate) mod commands;
-mod encryption;
+pub(crate) mod encryption;
 mod folders;
 mod lost_data;
 mod object_store;

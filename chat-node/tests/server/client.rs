@@ -1,5 +1,7 @@
 //! An IRC client over TCP or WebSocket, with or without TLS.
 
+mod retry;
+
 use std::{
     io::{self, BufRead, BufReader, ErrorKind, Read, Write},
     net::{SocketAddr, TcpStream},
@@ -11,6 +13,7 @@ use tungstenite::{
     protocol::frame::coding::CloseCode,
 };
 
+use self::retry::RetryState;
 use crate::{
     node::{Node, TIMEOUT},
     pki::Secure,
@@ -22,6 +25,7 @@ pub(crate) struct Client {
     wire: Wire,
     /// Time limit of a whole wait, however many lines arrive meanwhile.
     timeout: Duration,
+    retry: RetryState,
 }
 
 enum Wire {
@@ -78,7 +82,7 @@ pub(crate) enum End {
 
 impl Client {
     fn over(wire: Wire) -> Self {
-        let mut client = Self { wire, timeout: TIMEOUT };
+        let mut client = Self { wire, timeout: TIMEOUT, retry: RetryState::default() };
         client.stream().set_write_timeout(Some(TIMEOUT)).expect("set");
         client
     }
@@ -88,7 +92,9 @@ impl Client {
     }
 
     pub(crate) fn connect(address: SocketAddr) -> Self {
-        Self::plain(TcpStream::connect(address).expect("connected"))
+        let mut client = Self::plain(TcpStream::connect(address).expect("connected"));
+        client.retry.address = Some(address);
+        client
     }
 
     /// IRC over an open TCP connection.
@@ -171,6 +177,11 @@ impl Client {
     }
 
     pub(crate) fn send(&mut self, line: &str) {
+        self.retry.record_sent(line);
+        self.write(line);
+    }
+
+    fn write(&mut self, line: &str) {
         match &mut self.wire {
             Wire::Tcp(stream) => {
                 stream.get_mut().write_all(format!("{line}\r\n").as_bytes()).expect("sent");
@@ -269,11 +280,10 @@ impl Client {
         what: &str,
         mut is_last: impl FnMut(&mut Self, &str) -> bool,
     ) -> (Vec<String>, Option<End>) {
-        let (deadline, mut remaining) = (Instant::now() + self.timeout, self.timeout);
+        let deadline = Instant::now() + self.timeout;
         let mut lines = Vec::new();
-        while !remaining.is_zero() {
-            self.stream().set_read_timeout(Some(remaining)).expect("set");
-            match self.wire.next() {
+        while Instant::now() < deadline {
+            match self.next_line(deadline) {
                 Ok(Some(line)) => {
                     let is_last = is_last(self, &line);
                     lines.push(line);
@@ -284,7 +294,6 @@ impl Client {
                 Ok(None) => {}
                 Err(end) => return (lines, Some(end)),
             }
-            remaining = deadline.saturating_duration_since(Instant::now());
         }
         let last = &lines[lines.len().saturating_sub(LINES_IN_A_FAILURE)..];
         panic!(
@@ -292,6 +301,20 @@ impl Client {
             self.timeout,
             lines.len()
         );
+    }
+
+    /// Returns the next line on the connection, or `None` at the deadline.
+    fn read_from_wire(&mut self, deadline: Instant) -> Result<Option<String>, End> {
+        loop {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
+                return Ok(None);
+            }
+            self.stream().set_read_timeout(Some(remaining)).expect("set");
+            if let Some(line) = self.wire.next()? {
+                return Ok(Some(line));
+            }
+        }
     }
 }
 

@@ -109,7 +109,7 @@ fn without_quorum_the_room_is_read_only() {
     ann.send("NAMES #lounge");
     ann.wait(" 366 ");
     ann.send("PRIVMSG #lounge :during");
-    ann.wait("READ_ONLY");
+    ann.wait_for_refusal();
     let one = room.start(1).ready();
     eventually("the node serves again", || {
         status(room.node_specs[0].admin).filter(|status| status.state == NodeState::Serving)

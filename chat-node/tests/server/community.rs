@@ -96,12 +96,6 @@ fn a_rollout_and_a_lost_node_leave_a_stateful_room_whole() {
         is_whole(node);
     }
     nodes.remove(0).kill();
-    // The others may have to elect new leaders first.
-    until("the room accepts writes", || {
-        let mut client = Client::tcp(&nodes[0]);
-        client.send("NICK early\r\nUSER test 0 * :A test");
-        client.wait_any(&[" 001 ", "READ_ONLY"]).contains(" 001 ")
-    });
     is_whole(&nodes[0]);
 }
 

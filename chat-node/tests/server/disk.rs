@@ -65,6 +65,7 @@ fn fill_and_free(megabytes: u32) {
     // Large messages, since the current log segment still has space that was allocated before.
     let tags = format!("+filler={}", "x".repeat(4000));
     let mut sent = 0;
+    client.disable_retries();
     loop {
         assert!(sent < 50_000, "200 MB were stored on a full disk of {megabytes} MB");
         for _ in 0..100 {

@@ -147,6 +147,7 @@ fn a_busy_room_rolls_into_segments_without_a_refusal<S: Store>() {
     let (node, _data) = with_small_segments(&room);
     let mut ann = Client::tcp(&node).register("ann", CAPABILITIES);
     ann.join("#lounge");
+    ann.disable_retries();
     // Short ones, since a channel has only 8 MiB at level 4.
     let mut count = 0;
     let mut say = |more| {

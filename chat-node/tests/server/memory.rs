@@ -40,6 +40,7 @@ fn slow_readers_are_disconnected_and_the_others_go_on() {
         slow
     };
     let _slow: Vec<_> = (0..30).map(slow).collect();
+    speaker.disable_retries();
     // 20 MB for each reader.
     let filler = "x".repeat(4_000);
     for n in 1..=5_000 {
@@ -72,7 +73,7 @@ fn a_node_without_memory_refuses_with_the_reason_and_recovers() {
     assert_eq!(node.metric("chat_read_only"), 1.0);
     assert_eq!(node.ask("/readyz").0, 200, "a rollout can replace it");
     speaker.send("PRIVMSG #lounge :refused");
-    assert!(speaker.wait_any(&["FAIL", ":refused"]).contains("READ_ONLY :this node is out of memory"));
+    assert!(speaker.wait_for_refusal().contains("READ_ONLY :this node is out of memory"));
 
     drop(other.stdout.take());
     other.wait().expect("it ends");

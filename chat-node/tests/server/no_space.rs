@@ -19,6 +19,7 @@ fn writer(node: &Node) -> Client {
     let capabilities = "message-tags echo-message batch draft/chathistory standard-replies";
     let mut ben = Client::tcp(node).register("ben", capabilities);
     ben.join("#ops");
+    ben.disable_retries();
     ben
 }
 

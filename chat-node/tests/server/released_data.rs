@@ -9,6 +9,7 @@ mod company;
 mod files;
 mod members;
 mod resumable_client;
+mod rich_history;
 mod rooms;
 mod scenario;
 mod states;
@@ -22,6 +23,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use chat_history::Catalog;
+
 use crate::{
     client::tag,
     node::{program, temp_dir},
@@ -33,6 +36,8 @@ use stores::{Sampled, Shared};
 
 /// The kind of sample that fits every kind of log.
 const BACKUP: &str = "backup";
+const ENCRYPTED_BACKUP: &str = "encrypted-backup";
+const SPLIT_HISTORY: &str = "split-history";
 
 /// The directory of the samples. Each version has a directory per kind of log, and the recorded
 /// answers.
@@ -65,7 +70,7 @@ fn open_all<R: Room>(kind: &str, room: impl Fn(Program) -> R) {
         let expected = fs::read_to_string(sample.with_extension("irc")).expect("the answers");
         let mut room = room(company.program(program));
         let settings = scenario::settings(features, &company);
-        if kind == BACKUP {
+        if [BACKUP, ENCRYPTED_BACKUP].contains(&kind) {
             room.restore_backup(&sample, &settings);
         } else {
             room.restore(&sample);
@@ -84,6 +89,11 @@ fn open_all<R: Room>(kind: &str, room: impl Fn(Program) -> R) {
         if features >= Features::Devices {
             let tokens = fs::read_to_string(sample.with_extension("tokens")).expect("the tokens");
             visits::check(addresses[0], &company, &tokens);
+        }
+        if features >= Features::Segments {
+            // With split history, some nodes read a shard's messages from their own disk, and others from a peer.
+            let nodes = if kind == SPLIT_HISTORY { &addresses[..] } else { &addresses[..1] };
+            nodes.iter().copied().for_each(rich_history::check);
         }
     }
 }
@@ -138,6 +148,11 @@ fn data_of_released_raft_nodes_is_complete() {
     open_all("raft", Raft::new);
 }
 
+#[test]
+fn data_of_a_released_room_with_split_history_is_complete() {
+    open_all(SPLIT_HISTORY, Raft::with_split_history);
+}
+
 fn open_all_in<S: Sampled>() {
     open_all(S::KIND, Shared::<S>::new);
 }
@@ -183,12 +198,39 @@ fn a_released_backup_is_complete_in_jetstream() {
 }
 
 #[test]
+fn a_released_encrypted_backup_is_complete() {
+    open_all(ENCRYPTED_BACKUP, Local::new);
+}
+
+#[test]
 fn replaying_a_released_log_gives_the_same_states() {
     for sample in samples_of("local") {
         let data = temp_dir();
         files::unpack(&sample, data.path());
         let compared = states::compare(data.path());
         assert!(compared > 0, "{} has no snapshots", sample.display());
+    }
+}
+
+/// Queries return the same results without an index or a cutoff, so only this test notices if a sample lacks them.
+#[test]
+fn samples_of_split_history_have_a_search_index_and_a_cutoff() {
+    for sample in samples_of(SPLIT_HISTORY) {
+        let nodes = fs::read_dir(&sample).expect("a sample").map(|node| node.expect("a directory").path());
+        let files: Vec<_> = nodes.flat_map(|node| files::files(&node).collect::<Vec<_>>()).collect();
+        // A catalog is the chunk whose first position is 0.
+        let catalogs =
+            files.iter().filter(|(name, _)| name.split('-').nth(2) == Some("00000000000000000000"));
+        let catalogs: Vec<_> =
+            catalogs.map(|(_, bytes)| Catalog::decode(bytes).expect("a catalog")).collect();
+        let mut chunks =
+            catalogs.iter().flat_map(|catalog| &catalog.segments).flat_map(|segment| &segment.chunks);
+        assert!(chunks.any(|chunk| chunk.words.is_some()), "{} has no search index", sample.display());
+        assert!(
+            catalogs.iter().any(|catalog| !catalog.cutoff.is_none()),
+            "{} is not split",
+            sample.display()
+        );
     }
 }
 
@@ -220,7 +262,7 @@ fn make_samples() {
     let program = company.program(released);
     let make = |kind: &str, room: &mut dyn Room| make(&directory.join(kind), room, features, &company);
     make("local", &mut Local::new(program));
-    make("raft", &mut Raft::at_fixed_addresses(program));
+    make("raft", &mut Raft::new(program).at_fixed_addresses());
     make("valkey", &mut Shared::<chat_valkey::test_server::TestServer>::new(program));
     if features >= Features::Accounts {
         make("postgres", &mut Shared::<chat_postgres::test_server::TestServer>::new(program));
@@ -228,6 +270,10 @@ fn make_samples() {
     }
     if features >= Features::Devices {
         make(BACKUP, &mut backups::BackedUp::new(program));
+    }
+    if features >= Features::Segments {
+        make(SPLIT_HISTORY, &mut Raft::with_split_history(program).at_fixed_addresses());
+        make(ENCRYPTED_BACKUP, &mut backups::BackedUp::encrypted(program));
     }
 }
 
@@ -244,6 +290,9 @@ fn make(sample: &Path, room: &mut dyn Room, features: Features, company: &Compan
         let addresses = room.start(&settings);
         if features >= Features::Devices {
             tokens += &visits::day(addresses[addresses.len() - 1], day, company);
+        }
+        if features >= Features::Segments {
+            rich_history::write_day(addresses[0], day);
         }
         addresses
     };

@@ -233,7 +233,7 @@ fn a_store_restart_loses_nothing_and_keeps_connections<S: Store>() {
     assert_eq!(one.ask("/livez").0, 200);
     assert_eq!(one.ask("/readyz").0, 503);
     ann.send("PRIVMSG #lounge :during");
-    ann.wait("READ_ONLY");
+    ann.wait_for_refusal();
     room.server.run();
     for node in [&one, &two] {
         until("both nodes serve again", || node.status().state == NodeState::Serving);
@@ -300,6 +300,7 @@ fn a_full_store_makes_space_for_itself() {
     let (one, two) = (room.node(), room.node());
     let mut bob = Client::tcp(&two).register("bob", "message-tags standard-replies");
     room.server.set("maxmemory", "8mb");
+    bob.disable_retries();
     // Typing notifications are not kept in history.
     let tags = "x".repeat(3000);
     let type_until = |client: &mut Client, is_over: &mut dyn FnMut(&str) -> bool| {
@@ -395,14 +396,11 @@ fn a_drained_node_exits_at_once_and_clients_resume_elsewhere<S: Store>() {
     assert!(line.contains("ann!"), "{line}");
 }
 
-/// Says something in #lounge, and returns its msgid. After a restart of the store, the node's status says nothing: each
-/// of its connections notices the restart by itself, so it may refuse a message after it has stored one.
-fn say_after_restart(client: &mut Client, text: &str) -> String {
-    eventually("a message is stored again", || {
-        client.send(&format!("PRIVMSG #lounge :{text}"));
-        let line = client.wait_any(&["READ_ONLY", &format!("PRIVMSG #lounge :{text}")]);
-        tag(&line, "msgid").map(str::to_owned)
-    })
+/// Says something in #lounge, and returns its msgid.
+fn say(client: &mut Client, text: &str) -> String {
+    let message = format!("PRIVMSG #lounge :{text}");
+    client.send(&message);
+    tag(&client.wait(&message), "msgid").expect("a msgid").to_owned()
 }
 
 fn a_resume_continues_after_a_store_restart<S: Store>() {
@@ -417,7 +415,7 @@ fn a_resume_continues_after_a_store_restart<S: Store>() {
     bob.join("#lounge");
     room.server.kill();
     room.server.run();
-    say_after_restart(&mut bob, "missed");
+    say(&mut bob, "missed");
     let mut again = resume(&one, &token, &[&before]);
     again.wait("RESUME SUCCESS ann");
     // Nothing was lost, so no gap may be reported.
@@ -445,7 +443,7 @@ fn a_resume_reports_a_gap_after_a_store_restore<S: Store>() {
     room.server.run();
     let mut lost = String::new();
     for n in 0..10 {
-        lost = say_after_restart(&mut ann, &format!("lost {n}."));
+        lost = say(&mut ann, &format!("lost {n}."));
     }
     one.kill();
     room.server.kill();

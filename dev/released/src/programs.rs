@@ -17,6 +17,10 @@ mod v0_2_0;
 #[allow(warnings, clippy::all, reason = "a released file is never changed")]
 mod v0_3_0;
 
+#[path = "../0.4.0/contract/lib.rs"]
+#[allow(warnings, clippy::all, reason = "a released file is never changed")]
+mod v0_4_0;
+
 /// Parsers of one version's node and operator. The errors are those that the programs report.
 pub struct Programs {
     pub version: &'static str,
@@ -42,6 +46,11 @@ pub const PROGRAMS: &[Programs] = &[
         version: "0.3.0",
         read_config: yaml::<v0_3_0::config::NodeConfig>,
         read_status: json::<v0_3_0::status::NodeStatus>,
+    },
+    Programs {
+        version: "0.4.0",
+        read_config: yaml::<v0_4_0::config::NodeConfig>,
+        read_status: json::<v0_4_0::status::NodeStatus>,
     },
 ];
 

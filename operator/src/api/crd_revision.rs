@@ -48,7 +48,7 @@ pub trait Revised:
 }
 
 impl Revised for ChatRoom {
-    const RELEASED: &[&str] = &[];
+    const RELEASED: &[&str] = &["r23f452d1"];
 
     fn revision() -> &'static str {
         static REVISION: LazyLock<String> = LazyLock::new(|| revision_of(&ChatRoom::crd()));
@@ -61,7 +61,7 @@ impl Revised for ChatRoom {
 }
 
 impl Revised for ChatExperiment {
-    const RELEASED: &[&str] = &[];
+    const RELEASED: &[&str] = &["r14eba808"];
 
     fn revision() -> &'static str {
         static REVISION: LazyLock<String> = LazyLock::new(|| revision_of(&ChatExperiment::crd()));

@@ -128,11 +128,6 @@ fn every_member_gets_what_the_first_one_was_restored_with() {
     outcome(command.args(["--name", "lounge-0", "--advertise", "lounge-0:1"])).expect("restored");
     let mut nodes = new.run();
     nodes.remove(0).kill();
-    until("the others have taken over", || {
-        let mut client = Client::tcp(&nodes[1]);
-        client.send("NICK early\r\nUSER test 0 * :A test");
-        client.wait_any(&[" 001 ", "READ_ONLY"]).contains(" 001 ")
-    });
     ann.resumes(&nodes[1]);
 }
 

@@ -14,14 +14,14 @@ use super::{
 };
 use crate::node::{NO_RATE_LIMIT, Node};
 
-pub(super) struct Key {
-    pub(super) public: String,
-    pub(super) private: String,
+pub(crate) struct Key {
+    pub(crate) public: String,
+    pub(crate) private: String,
 }
 
 impl Key {
     #[allow(deprecated, reason = "`age-keygen` makes classic keys by default")]
-    pub(super) fn classic() -> Self {
+    pub(crate) fn classic() -> Self {
         let key = age::x25519::Identity::generate();
         Self { public: key.to_public().to_string(), private: key.to_string().expose_secret().to_owned() }
     }

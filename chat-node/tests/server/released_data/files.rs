@@ -42,7 +42,8 @@ pub(super) fn unpack(sample: &Path, data: &Path) {
     }
 }
 
-fn files(directory: &Path) -> impl Iterator<Item = (String, Vec<u8>)> {
+/// Returns the names and contents of the files in a directory.
+pub(super) fn files(directory: &Path) -> impl Iterator<Item = (String, Vec<u8>)> {
     fs::read_dir(directory).expect("a directory").map(|file| {
         let file = file.expect("a file");
         (file.file_name().into_string().expect("a plain name"), fs::read(file.path()).expect("read"))

@@ -43,6 +43,11 @@ impl Session {
     }
 }
 
+/// Returns the text of a PRIVMSG line.
+pub(super) fn text(line: &str) -> Option<&str> {
+    Some(line.split_once(" PRIVMSG ")?.1.split_once(" :")?.1)
+}
+
 impl ResumableClient {
     /// Connects and registers a new client.
     pub(super) fn register(address: SocketAddr, nick: &str, capabilities: &str) -> Self {
@@ -115,10 +120,18 @@ impl ResumableClient {
 
     /// The texts of the messages in a conversation, oldest first.
     pub(super) fn history(&mut self, target: &str) -> Vec<String> {
+        self.request(&format!("CHATHISTORY LATEST {target} * 100"))
+            .iter()
+            .filter_map(|line| text(line))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// Sends a command, and returns the lines that arrive until the server has processed it.
+    pub(super) fn request(&mut self, command: &str) -> Vec<String> {
         let before = self.received.len();
-        self.run([&*format!("CHATHISTORY LATEST {target} * 100")]);
-        let text = |line: &String| Some(line.split_once(" PRIVMSG ")?.1.split_once(" :")?.1.to_owned());
-        self.received[before..].iter().filter_map(text).collect()
+        self.run([command]);
+        self.received[before..].to_vec()
     }
 
     /// Waits for a line with this text, unless one has come already; returns the newest one.

@@ -2,16 +2,20 @@
 
 use std::{
     net::SocketAddr,
+    ops::Range,
     path::{Path, PathBuf},
     process::Command,
 };
 
-use contract::config::{FailureDomains, LogConfig, NodeConfig};
+use contract::{
+    config::{FailureDomains, LogConfig, NodeConfig},
+    split_history::HistoryExtent,
+};
 use tempfile::TempDir;
 
 use super::{backups, files};
 use crate::{
-    node::{NO_RATE_LIMIT, Node, Signal, Starting, temp_dir},
+    node::{NO_RATE_LIMIT, Node, Signal, Starting, temp_dir, until},
     room::{self, config_with},
 };
 
@@ -19,6 +23,10 @@ use crate::{
 pub(super) const SHARDS: u16 = 2;
 /// Number of nodes of a room with a replicated log.
 const NODES: usize = 3;
+/// Number of voters of each shard.
+const VOTERS: usize = 3;
+/// Number of nodes of a room with split history. One node lacks each shard's history.
+const SPLIT_HISTORY_NODES: usize = VOTERS + 1;
 
 /// The program under test, or the released program that makes a sample.
 #[derive(Clone, Copy)]
@@ -121,6 +129,7 @@ pub(super) struct Raft {
     lone: Local,
     room: room::Room,
     next: Start,
+    splits_history: bool,
 }
 
 /// Action of the next start of the room.
@@ -136,20 +145,42 @@ enum Start {
 
 impl Raft {
     pub(super) fn new(program: Program) -> Self {
-        let (lone, mut room) = (Local::new(program), room::Room::new(NODES));
+        Self::with_nodes(program, NODES)
+    }
+
+    pub(super) fn with_split_history(program: Program) -> Self {
+        Self { splits_history: true, ..Self::with_nodes(program, SPLIT_HISTORY_NODES) }
+    }
+
+    fn with_nodes(program: Program, nodes: usize) -> Self {
+        let (lone, mut room) = (Local::new(program), room::Room::new(nodes));
         room.node_specs[0].data = lone.data();
-        Self { lone, room, next: Start::SingleNode }
+        Self { lone, room, next: Start::SingleNode, splits_history: false }
     }
 
     /// Uses fixed peer addresses, for a sample. The data contains them, and nodes that open the
     /// sample try them first. [`harness`] never reserves these addresses, so the nodes must find
     /// each other under new ones, as pods do that come back with other addresses.
-    pub(super) fn at_fixed_addresses(program: Program) -> Self {
-        let mut raft = Self::new(program);
-        for (n, spec) in (1..).zip(&mut raft.room.node_specs) {
+    pub(super) fn at_fixed_addresses(mut self) -> Self {
+        for (n, spec) in (1..).zip(&mut self.room.node_specs) {
             spec.peer = SocketAddr::from(([127, 0, 7, n], 7000));
         }
-        raft
+        self
+    }
+
+    fn node_numbers(&self) -> Range<usize> {
+        0..self.room.node_specs.len()
+    }
+
+    /// Waits until only the voters of each shard have its history.
+    fn wait_until_split(&self) {
+        until("each shard's history is on its voters only", || {
+            let stored_shards = |node: &Node| {
+                let stored = node.status().cluster.and_then(|cluster| cluster.history);
+                stored.map_or(usize::from(SHARDS), |stored| stored.shards_with(HistoryExtent::Whole).len())
+            };
+            self.lone.nodes.iter().map(stored_shards).sum::<usize>() == usize::from(SHARDS) * VOTERS
+        });
     }
 
     fn data(&self, n: usize) -> &Path {
@@ -164,6 +195,7 @@ impl Raft {
         };
         (log.shards, log.domains) =
             (SHARDS, FailureDomains { host: format!("host-{n}"), zone: format!("zone-{n}") });
+        log.split_history = self.splits_history;
         // The certificates may have expired by the clock under which a sample is made.
         peer.tls = None;
         config
@@ -178,12 +210,17 @@ impl Room for Raft {
             self.next = Start::Bootstrap;
             return self.lone.start(settings);
         }
+        let numbers = self.node_numbers();
         let start = |n| Starting::with_config(self.lone.program.command(), &self.config(n, settings));
-        let starting = (0..NODES).map(start).collect();
+        let starting: Vec<_> = numbers.map(start).collect();
         if matches!(this, Start::Bootstrap) {
             self.room.bootstrap(0);
         }
-        self.lone.nodes = self.room.ready(starting);
+        self.lone.nodes = if self.splits_history {
+            starting.into_iter().map(Starting::ready).collect()
+        } else {
+            self.room.ready(starting)
+        };
         self.lone.nodes.iter().map(|node| node.irc).collect()
     }
 
@@ -192,17 +229,20 @@ impl Room for Raft {
     }
 
     fn kill(&mut self) {
+        if self.splits_history {
+            self.wait_until_split();
+        }
         self.lone.kill();
     }
 
     fn save(&self, sample: &Path) {
-        for n in 0..NODES {
+        for n in self.node_numbers() {
             files::pack(self.data(n), &sample.join(n.to_string()));
         }
     }
 
     fn restore(&mut self, sample: &Path) {
-        for n in 0..NODES {
+        for n in self.node_numbers() {
             files::unpack(&sample.join(n.to_string()), self.data(n));
         }
         self.next = Start::Restart;

@@ -18,6 +18,8 @@ pub(super) enum Features {
     Accounts,
     /// 0.3.0: devices that stay signed in, messages that wait, backups.
     Devices,
+    /// 0.4.0: history in segments, rich messages, search, split history, encrypted backups.
+    Segments,
 }
 
 impl Features {
@@ -25,7 +27,8 @@ impl Features {
         match version {
             "0.1.0" => Self::First,
             "0.2.0" => Self::Accounts,
-            _ => Self::Devices,
+            "0.3.0" => Self::Devices,
+            _ => Self::Segments,
         }
     }
 }

@@ -7,7 +7,7 @@ use chat_log::{
     disk::FileDisk,
     identity::Identity,
     local::{LocalLog, LocalOptions},
-    snapshot::{Snapshot, decode_snapshot},
+    snapshot::{ChunkRef, Snapshot, decode_snapshot},
 };
 use chat_state::{
     channels::ChannelShard,
@@ -58,8 +58,11 @@ pub(super) fn compare(data: &Path) -> usize {
 }
 
 /// Compares the newest chunk of a shard's history, which has the messages since the previous
-/// snapshot.
+/// snapshot. Segments are not compared: each node writes its own, so their bytes need not be the same.
 fn compare_history(log: &LocalLog, snapshot: &Snapshot, machine: &ChannelShard) {
+    if snapshot.chunks.first().is_some_and(ChunkRef::is_catalog) {
+        return;
+    }
     let shard = snapshot.meta.shard;
     for chunk in snapshot.chunks.iter().filter(|chunk| chunk.last == snapshot.meta.position) {
         let released = log.snapshots().read_chunk(shard, chunk).expect("a chunk");

@@ -1,0 +1,200 @@
+//! Retries what a node refuses temporarily, as a real client does.
+//!
+//! On a busy host, a room may be read-only for a moment in any test: a leader misses its heartbeats, or a snapshot is
+//! late. A test that expects a refusal calls [`Client::wait_for_refusal`], and one that forbids or counts refusals calls
+//! [`Client::disable_retries`].
+
+use std::{
+    collections::VecDeque,
+    mem,
+    net::SocketAddr,
+    thread,
+    time::{Duration, Instant},
+};
+
+use contract::status::NodeState;
+use fixtures::StoreServer;
+
+use super::{Client, End, tag};
+use crate::{node::until, store};
+
+const PAUSE_BEFORE_RETRY: Duration = Duration::from_millis(100);
+/// Token of the PING whose PONG shows that the node has answered all earlier commands.
+const BARRIER: &str = "retry-barrier";
+/// The command in a refusal that does not say which one it refers to.
+const ANY_COMMAND: &str = "*";
+
+/// What a client has to remember in order to retry.
+#[derive(Default)]
+pub(super) struct RetryState {
+    is_disabled: bool,
+    /// Where to reconnect if the registration is refused. Only plain TCP connections are opened again.
+    pub(super) address: Option<SocketAddr>,
+    is_registered: bool,
+    sent: Vec<String>,
+    /// Lines that arrived during a retry, and that the test has not read yet.
+    unread: VecDeque<String>,
+}
+
+impl RetryState {
+    pub(super) fn record_sent(&mut self, lines: &str) {
+        self.sent.extend(lines.split("\r\n").map(str::to_owned));
+    }
+
+    /// Returns the sent lines that the refusals refer to, in order. A refusal names only a command, so this takes the
+    /// latest lines with that command, except those that the node has echoed since.
+    ///
+    /// # Panics
+    ///
+    /// If no such line can be sent again by itself.
+    fn refused_lines(&self, refusals: &[String]) -> Vec<String> {
+        let was_echoed = |line: &&String| self.unread.iter().any(|echo| echo.ends_with(without_tags(line)));
+        let mut newest_first = self.sent.iter().rev().filter(|line| !was_echoed(line));
+        let mut refused = Vec::new();
+        for refusal in refusals.iter().rev() {
+            let command = refused_command(refusal).expect("it is a refusal");
+            let has_command = |line: &&String| {
+                let name = without_tags(line).split(' ').next().unwrap_or_default();
+                name == command || (command == ANY_COMMAND && !["PING", "PONG"].contains(&name))
+            };
+            let line = newest_first.find(has_command).filter(|line| tag(line, "batch").is_none());
+            refused.push(line.unwrap_or_else(|| panic!("the client cannot retry after: {refusal}")).clone());
+        }
+        refused.reverse();
+        refused
+    }
+}
+
+impl Client {
+    /// Reads until a command is refused, and returns that line. The command is not retried.
+    #[track_caller]
+    pub(crate) fn wait_for_refusal(&mut self) -> String {
+        let was_disabled = mem::replace(&mut self.retry.is_disabled, true);
+        let refusal = self.wait("READ_ONLY");
+        self.retry.is_disabled = was_disabled;
+        refusal
+    }
+
+    /// Passes all further refusals on to the test instead of retrying.
+    pub(crate) fn disable_retries(&mut self) {
+        self.retry.is_disabled = true;
+    }
+
+    /// Returns the next line that is not a temporary refusal, or `None` after a retry or at the deadline.
+    pub(super) fn next_line(&mut self, deadline: Instant) -> Result<Option<String>, End> {
+        if let Some(line) = self.retry.unread.pop_front() {
+            return Ok(Some(line));
+        }
+        let Some(line) = self.read_from_wire(deadline)? else { return Ok(None) };
+        self.retry.is_registered |= line.contains(" 001 ") || line.contains(" RESUME SUCCESS ");
+        if self.retry.is_disabled || refused_command(&line).is_none() {
+            return Ok(Some(line));
+        }
+        match self.retry.address {
+            _ if self.retry.is_registered => self.resend_refused_commands(line, deadline)?,
+            Some(address) => self.register_again(address, &line),
+            None => return Ok(Some(line)),
+        }
+        Ok(None)
+    }
+
+    /// The node closes the connection when it refuses a registration or a resume, so this starts over.
+    fn register_again(&mut self, address: SocketAddr, refusal: &str) {
+        eprintln!("reconnecting after: {refusal}");
+        thread::sleep(PAUSE_BEFORE_RETRY);
+        self.wire = Self::connect(address).wire;
+        self.write(&self.retry.sent.join("\r\n"));
+    }
+
+    /// Sends the refused commands again, until the node has accepted all of them.
+    fn resend_refused_commands(&mut self, first_refusal: String, deadline: Instant) -> Result<(), End> {
+        eprintln!("retrying after: {first_refusal}");
+        let mut refusals = vec![first_refusal];
+        refusals.extend(self.read_remaining_refusals(deadline)?);
+        let mut commands = self.retry.refused_lines(&refusals);
+        while !commands.is_empty() {
+            assert!(Instant::now() < deadline, "the node still refuses: {}", refusals[0]);
+            thread::sleep(PAUSE_BEFORE_RETRY);
+            commands.iter().for_each(|line| self.send(line));
+            refusals = self.read_remaining_refusals(deadline)?;
+            commands = self.retry.refused_lines(&refusals);
+        }
+        Ok(())
+    }
+
+    /// Reads the replies to all commands sent so far. Returns the refusals, and keeps the other lines for the test.
+    fn read_remaining_refusals(&mut self, deadline: Instant) -> Result<Vec<String>, End> {
+        self.write(&format!("PING {BARRIER}"));
+        let mut refusals = Vec::new();
+        while let Some(line) = self.read_from_wire(deadline)? {
+            if line.ends_with(BARRIER) {
+                break;
+            } else if refused_command(&line).is_some() {
+                refusals.push(line);
+            } else {
+                self.retry.unread.push_back(line);
+            }
+        }
+        Ok(refusals)
+    }
+}
+
+fn without_tags(line: &str) -> &str {
+    line.strip_prefix('@').and_then(|tagged| tagged.split_once(' ')).map_or(line, |(_, rest)| rest)
+}
+
+/// Returns the name of the command that a line refuses temporarily. A client without the capability `standard-replies`
+/// gets the refusal as a NOTICE.
+fn refused_command(line: &str) -> Option<&str> {
+    let words: Vec<_> = without_tags(line).splitn(7, ' ').collect();
+    match words[..] {
+        [_, "FAIL", command, "READ_ONLY" | "TRY_AGAIN", ..] => Some(command),
+        [_, "NOTICE", _, ":FAIL", command, code, ..] => {
+            matches!(code.trim_end_matches(':'), "READ_ONLY" | "TRY_AGAIN").then_some(command)
+        }
+        _ => None,
+    }
+}
+
+#[test]
+fn an_accepted_message_of_a_burst_is_not_sent_again() {
+    let mut state = RetryState::default();
+    state.record_sent("PRIVMSG #a :1\r\nPRIVMSG #a :2\r\nPRIVMSG #b :3\r\nPING x");
+    state.unread.push_back(":ann!a@host PRIVMSG #b :3".to_owned());
+    assert_eq!(
+        state.refused_lines(&[":chat.local FAIL PRIVMSG READ_ONLY :busy".to_owned()]),
+        ["PRIVMSG #a :2"]
+    );
+}
+
+#[test]
+fn refused_messages_and_registrations_are_retried() {
+    let mut room = store::Room::new();
+    let node = room.node();
+    let mut ann = Client::tcp(&node).register("ann", "echo-message");
+    let mut bob = Client::tcp(&node).register("bob", "standard-replies");
+    ann.join("#lounge");
+    ann.send("PRIVMSG #lounge :0");
+    ann.wait("PRIVMSG #lounge :0");
+    room.server.kill();
+    until("the node is read-only", || node.status().state == NodeState::ReadOnly);
+
+    let mut newcomer = Client::tcp(&node);
+    newcomer.send("NICK cyd\r\nUSER cyd 0 * :Cyd");
+    ann.send("PRIVMSG #lounge :1\r\nPRIVMSG #lounge :2");
+    bob.send("JOIN #other");
+    for client in [&mut newcomer, &mut ann, &mut bob] {
+        let mut received = [0; 4096];
+        until("the refusal has arrived", || {
+            let length = client.stream().peek(&mut received).expect("an answer");
+            String::from_utf8_lossy(&received[..length]).contains("READ_ONLY")
+        });
+    }
+    room.server.run();
+
+    newcomer.wait(" 001 cyd ");
+    bob.wait(" 366 bob #other ");
+    for number in 1..=2 {
+        assert!(ann.wait("PRIVMSG").ends_with(&format!("PRIVMSG #lounge :{number}")));
+    }
+}

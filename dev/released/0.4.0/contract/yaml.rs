@@ -1,0 +1,96 @@
+//! Explains mistakes in a YAML file in terms of its keys and values instead of the parser's.
+
+use serde_yaml::Error;
+
+const MAPPING: &str = "keys with values, such as `key: value`";
+
+/// A mistake in a file.
+#[derive(Debug)]
+pub struct Mistake {
+    /// Path of the key, such as `chat.channels[0].name`, or `the file`.
+    pub key: String,
+    /// The mistake, and its remedy.
+    pub reason: String,
+    pub line: Option<u64>,
+}
+
+/// Explains an error of parsing `text`. `path` is the position that the parser had reached, or empty.
+pub fn explain(text: &str, path: &str, error: &Error) -> Mistake {
+    let error = error.without_snippet();
+    let line = error.location().map(|at| at.line()).filter(|line| *line > 0);
+    let has_tab =
+        |(number, text): (u64, &str)| Some(number) == line && text.trim_start_matches(' ').starts_with('\t');
+    // If the key itself could not be read, the path ends in a question mark.
+    let path = path.strip_suffix('?').unwrap_or(path).trim_end_matches('.');
+    let within = |key: &str| if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") };
+    let here = |reason: &str| (path.to_owned(), reason.to_owned());
+    let in_file = |reason: &str| (String::new(), reason.to_owned());
+    let (key, reason) = match error {
+        Error::DuplicateMappingKey { key: Some(key), .. } => {
+            (within(key), "is set twice: keep one of them".to_owned())
+        }
+        Error::DuplicateMappingKey { key: None, .. } => here("has a key twice: keep one of them"),
+        Error::SerdeUnknownField { expected, .. } => {
+            here(&format!("unknown key; known keys: {}", expected.join(", ")))
+        }
+        Error::SerdeMissingField { field, .. } => (within(field), "must be set".to_owned()),
+        Error::SerdeUnknownVariant { variant, expected, .. } => {
+            here(&format!("is `{variant}`, must be one of {}", expected.join(", ")))
+        }
+        Error::InvalidScalar { .. } | Error::NullIntoString { .. } => here("must be another kind of value"),
+        Error::Unexpected { expected, .. } if expected.contains("mapping") => {
+            here(&format!("must be {MAPPING}"))
+        }
+        Error::Unexpected { expected, .. } if expected.contains("sequence") => {
+            here("must be a list, such as `[first, second]`")
+        }
+        Error::Unexpected { .. } => here("must be a single value, neither a list nor keys with values"),
+        Error::ExpectedMappingEndAfterEnumVariantValue { .. } => {
+            let above = path.rsplit_once('.').map_or(path, |(above, _)| above);
+            (above.to_owned(), "must have one key: keep one of them".to_owned())
+        }
+        Error::ExpectedStringKeyForExternallyTaggedEnum { .. } => here("must have one key"),
+        Error::MultipleDocuments { .. } => {
+            in_file("contains several documents, one after each `---`: keep one")
+        }
+        Error::UnknownAnchor { .. } => {
+            here("has a name after `*` that no `&` defines: quote the value if the `*` is part of it")
+        }
+        // Errors from the types that the file is read into.
+        Error::Message { msg, .. } if !path.is_empty() => here(msg),
+        _ if (1..).zip(text.lines()).any(has_tab) => in_file("is indented with a tab: write spaces"),
+        other => {
+            let text = other.to_string();
+            let text = text.rsplit_once(" at line ").map_or(&*text, |(text, _)| text);
+            here(&format!("is not valid YAML: {text}"))
+        }
+    };
+    Mistake { key: if key.is_empty() { "the file".to_owned() } else { key }, reason, line }
+}
+
+/// Rewords serde's message about a value that was parsed, and does not fit its type. `text` describes what
+/// the key takes if that is a string.
+pub fn explain_value(message: &str, text: &str) -> String {
+    if let Some(field) = message.strip_prefix("missing field ") {
+        return format!("{} is missing", field.trim_matches('`'));
+    }
+    let wrong = message.strip_prefix("invalid type: ").or_else(|| message.strip_prefix("invalid value: "));
+    let Some((found, expected)) = wrong.and_then(|wrong| wrong.rsplit_once(", expected ")) else {
+        return message.to_owned();
+    };
+    let found = match found {
+        "null" | "unit value" => "empty (`#` begins a comment, unless it is in quotes)",
+        "sequence" => "a list",
+        "map" => "keys with values",
+        found => found.strip_prefix("string ").or_else(|| found.split('`').nth(1)).unwrap_or(found),
+    };
+    let expected = match expected {
+        "a string" => text,
+        "u16" | "u32" | "u64" | "i32" | "usize" => "a whole number from 0 on, without quotes or separators",
+        "a boolean" => "true or false",
+        "a sequence" => "a list, with `- ` before each element",
+        _ if expected.starts_with("struct ") || expected == "a map" => MAPPING,
+        _ => expected,
+    };
+    format!("is {found}, and must be {expected}")
+}

@@ -1,0 +1,25 @@
+# A room with a backup in S3 every night.
+apiVersion: chatroom.dev/v1alpha1
+kind: ChatRoom
+metadata:
+  name: archive
+spec:
+  backup:
+    keep: 14
+    schedule: 0 3 * * *
+    to:
+      s3:
+        bucket: chat-backups
+        region: eu-central-1
+        secretName: chat-backups
+  chat:
+    channels:
+    - name: "#archive"
+    history:
+      maxAge: 365d
+      maxBytes: 1Gi
+      maxMessages: 1000000
+  mode:
+    stateful:
+      storage:
+        size: 2Gi

@@ -1,4 +1,5 @@
-# Runs the README's test command, and looks for advisories about dependencies. Untested on GitHub's runners.
+# Runs the README's test command and the extended tier, and looks for advisories about dependencies.
+# Untested on GitHub's runners.
 name: test
 on:
   pull_request:
@@ -28,6 +29,7 @@ jobs:
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: rustup toolchain install
       - run: cargo xtask test
+      - run: cargo xtask test --extended
 
   advisories:
     runs-on: ubuntu-24.04

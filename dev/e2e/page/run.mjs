@@ -1,6 +1,6 @@
 // Tests the chat page in a real Chromium against a real chat node.
 //
-//     node dev/e2e/page/run.mjs --chat-node target/debug/chat-node [--screenshots DIR] [--only NAME]
+//     node dev/e2e/page/run.mjs --chat-node target/debug/chat-node [OPTIONS]
 //
 // Needs Node 18 or newer, Chromium and openssl. A scenario passes if it runs to its end and no page
 // logs an error or a warning. Prints one line per scenario. Exit codes: 0 if all passed, 1 if one
@@ -11,24 +11,28 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { Browser, findChromium } from './browser.mjs';
-import { scenarios } from './scenarios/index.mjs';
+import { scenarios, standardScenarios } from './scenarios/index.mjs';
 import { bounded } from './wait.mjs';
 import { World } from './world.mjs';
 
 /** Far longer than any scenario takes: the waits in it must time out first, with a better message. */
 const SCENARIO_MS = 900_000;
-const USAGE = `Usage: node dev/e2e/page/run.mjs --chat-node PATH [--screenshots DIR] [--only NAME]
+const USAGE = `Usage: node dev/e2e/page/run.mjs --chat-node PATH [OPTIONS]
 
   --chat-node PATH   the chat node binary to test
   --screenshots DIR  save screenshots of the pages to this directory, which is created if it does not exist
-  --only NAME        run only this scenario: ${scenarios.map(({ name }) => name).join(', ')}`;
+  --tier TIER        run only the scenarios of this tier of \`cargo xtask test\`: standard or extended
+  --failures FILE    append the name of each failed scenario to this file
+  --only NAME        run only this scenario; can be given several times: ${scenarios.map(({ name }) => name).join(', ')}`;
 
 function readArguments() {
   const { values } = parseArgs({
     options: {
       'chat-node': { type: 'string' },
       screenshots: { type: 'string' },
-      only: { type: 'string' },
+      tier: { type: 'string' },
+      failures: { type: 'string' },
+      only: { type: 'string', multiple: true },
       help: { type: 'boolean', short: 'h' },
     },
   });
@@ -36,9 +40,14 @@ function readArguments() {
   if (!values['chat-node']) throw new Error('the argument --chat-node is missing');
   const program = path.resolve(values['chat-node']);
   if (!fs.existsSync(program)) throw new Error(`--chat-node: ${program} does not exist`);
-  const chosen = scenarios.filter(({ name }) => [undefined, name].includes(values.only));
-  if (chosen.length === 0) throw new Error(`--only: unknown scenario ${values.only}`);
-  return { program, screenshots: values.screenshots, chosen };
+  const unknown = values.only?.find((only) => scenarios.every(({ name }) => name !== only));
+  if (unknown !== undefined) throw new Error(`--only: unknown scenario ${unknown}`);
+  if (![undefined, 'standard', 'extended'].includes(values.tier)) throw new Error(`--tier: unknown tier ${values.tier}`);
+  const chosen = scenarios
+    .filter(({ name }) => values.only?.includes(name) ?? true)
+    .filter((scenario) => !values.tier || standardScenarios.includes(scenario) === (values.tier === 'standard'));
+  if (chosen.length === 0) throw new Error('--only: none of these scenarios is in the tier');
+  return { program, screenshots: values.screenshots, failures: values.failures, chosen };
 }
 
 /** Runs one scenario; returns a description of each fault. */
@@ -63,7 +72,7 @@ async function play(scenario, { browser, program, screenshots }) {
   return faults;
 }
 
-async function run({ program, screenshots, chosen }) {
+async function run({ program, screenshots, failures, chosen }) {
   if (screenshots) fs.mkdirSync(screenshots, { recursive: true });
   const browser = await Browser.launch(findChromium());
   let failed = 0;
@@ -75,6 +84,7 @@ async function run({ program, screenshots, chosen }) {
       console.log(`${faults.length === 0 ? 'ok    ' : 'FAILED'} ${scenario.title} (${seconds} s)`);
       for (const fault of faults) console.log(fault.replace(/^/gm, '         '));
       if (faults.length > 0) failed += 1;
+      if (faults.length > 0 && failures) fs.appendFileSync(failures, `${scenario.name}\n`);
     }
   } finally {
     await browser.close();

@@ -7,7 +7,7 @@ use clap::Parser;
 use e2e::{
     cluster::Cluster,
     numbers,
-    scenarios::{self, Programs, Stage, Track, World},
+    scenarios::{self, Outcome, Programs, Selection, Track, World},
 };
 
 /// End-to-end tests of the whole product, on a development cluster on this host.
@@ -40,27 +40,22 @@ struct Arguments {
     /// Address families of the cluster: `ipv4`, `ipv6` or `dual`.
     #[arg(long, default_value = "ipv4")]
     ip_family: String,
-    /// Run only these scenarios, in the order of the full list; each builds on what earlier ones of its
-    /// track left in the cluster.
-    #[arg(long = "scenario", value_name = "NAME", conflicts_with = "numbers")]
-    scenarios: Vec<String>,
-    /// Run the long scenarios too.
-    #[arg(long)]
-    full: bool,
-    /// Run only the scenarios of this stage.
-    #[arg(long, conflicts_with_all = ["scenarios", "numbers"])]
-    stage: Option<Stage>,
-    /// Measure instead of testing, and write the results to this Markdown file.
+    #[command(flatten)]
+    selection: Selection,
+    /// Write the names of the failed scenarios to this file, one on each line.
     #[arg(long, value_name = "FILE")]
+    failures: Option<PathBuf>,
+    /// Measure instead of testing, and write the results to this Markdown file.
+    #[arg(long, value_name = "FILE", conflicts_with = "Selection")]
     numbers: Option<PathBuf>,
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
     match run(Arguments::parse()).await {
-        Ok((passed, failed)) => {
-            println!("{passed} passed, {failed} failed");
-            if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+        Ok(Outcome { passed, failed }) => {
+            println!("{passed} passed, {} failed", failed.len());
+            if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -69,7 +64,8 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run(arguments: Arguments) -> Result<(usize, usize)> {
+async fn run(arguments: Arguments) -> Result<Outcome> {
+    let chosen = arguments.selection.scenarios()?;
     let Arguments { devcluster, operator, chat_node, store, xtask, nodes, kubernetes, ip_family, .. } =
         arguments;
     let cluster = Cluster::up(&devcluster, nodes, &kubernetes, &ip_family).await?;
@@ -87,7 +83,12 @@ async fn run(arguments: Arguments) -> Result<(usize, usize)> {
     if let Some(file) = arguments.numbers {
         let page = numbers::measure(&mut world).await?;
         fs::write(&file, page).with_context(|| format!("cannot write {}", file.display()))?;
-        return Ok((0, 0));
+        return Ok(Outcome::default());
     }
-    scenarios::run(&mut world, &arguments.scenarios, arguments.full, arguments.stage).await
+    let outcome = scenarios::run(&mut world, chosen).await?;
+    if let Some(file) = arguments.failures {
+        fs::write(&file, outcome.failed.join("\n"))
+            .with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    Ok(outcome)
 }

@@ -48,6 +48,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 /// Prints a help text of `bench`, without the long wait for optimised programs.
 pub(crate) fn help(words: &[impl AsRef<std::ffi::OsStr>]) -> Result<()> {
     heading("the program `bench`, which has the help text");
-    build::Compiler::Rustc.build(&["bench"])?;
+    build::debug(&["bench"])?;
     Step::new(build::program("bench")).args(words).run()
 }

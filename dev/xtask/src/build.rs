@@ -1,11 +1,6 @@
 //! Builds the project's programs, and images of them.
 
-use std::{
-    env,
-    ffi::OsString,
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{ffi::OsString, fs, path::PathBuf};
 
 use anyhow::{Context, Result};
 
@@ -17,41 +12,24 @@ use crate::{
 /// Target of the programs that run in the development cluster.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 
-/// The commit of version 0.3.0.
-const LAST_RELEASE: &str = "b13d451";
+/// The commit of version 0.3.0, to which `--full bad-week` rolls a cluster back. It must be the newest release that has
+/// a lower feature level and an older CRD than this tree.
+const ROLLBACK_RELEASE: &str = "b13d451";
 
-/// Compiler of the workspace's programs for this host.
-#[derive(Clone, Copy)]
-pub(crate) enum Compiler {
-    Rustc,
-    /// The same compiler with Clippy's lints, and warnings as errors. One pass lints the code and
-    /// builds it.
-    Clippy,
+/// Builds these binaries of the workspace with the `dev` profile.
+pub(crate) fn debug(programs: &[&str]) -> Result<()> {
+    // Builds with the features of the whole workspace. For fewer packages, Cargo would build
+    // libraries again with other features.
+    let cargo = Step::cargo().args(["build", "--workspace"]);
+    cargo.args(programs.iter().flat_map(|program| ["--bin", program])).run()
 }
 
-impl Compiler {
-    pub(crate) fn cargo(self) -> Result<Step> {
-        let cargo = Step::cargo();
-        let Self::Clippy = self else { return Ok(cargo) };
-        let own = env::var_os("CARGO")
-            .context("cannot run Clippy without cargo. Start this program as `cargo xtask`")?;
-        // `cargo clippy -- --deny warnings` passes the arguments in this form.
-        let arguments = "--deny__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
-        Ok(cargo
-            .env("RUSTC_WORKSPACE_WRAPPER", Path::new(&own).with_file_name("clippy-driver"))
-            .env("CLIPPY_ARGS", arguments))
-    }
-
-    /// Builds these programs of the workspace, not optimised and with all assertions.
-    pub(crate) fn build(self, programs: &[&str]) -> Result<()> {
-        // Builds with the features of the whole workspace. For fewer packages, Cargo would build
-        // libraries again with other features.
-        let cargo = self.cargo()?.args(["build", "--quiet", "--workspace"]);
-        cargo.args(programs.iter().flat_map(|program| ["--bin", program])).run()
-    }
+/// Builds all binaries and tests of the workspace. They use the same libraries as [`debug`].
+pub(crate) fn debug_with_tests() -> Result<()> {
+    Step::cargo().args(["build", "--workspace", "--bins", "--tests"]).run()
 }
 
-/// Path at which [`Compiler::build`] puts a program.
+/// Path at which [`debug`] puts a program.
 pub(crate) fn program(name: &str) -> PathBuf {
     target_dir().join("debug").join(name)
 }
@@ -59,7 +37,7 @@ pub(crate) fn program(name: &str) -> PathBuf {
 /// Builds the `devcluster` program and returns its path.
 pub(crate) fn devcluster() -> Result<PathBuf> {
     heading("the development cluster's command");
-    Compiler::Rustc.build(&["devcluster"])?;
+    debug(&["devcluster"])?;
     Ok(program("devcluster"))
 }
 
@@ -73,7 +51,7 @@ pub(crate) struct Programs {
 }
 
 impl Programs {
-    /// The programs that [`Compiler::build`] builds.
+    /// The programs that [`debug`] builds.
     pub(crate) fn debug() -> Self {
         Self { operator: program("operator"), chat_node: program("chat-node") }
     }
@@ -92,7 +70,7 @@ pub(crate) fn last_release() -> Result<PathBuf> {
     let sources = target_dir().join("last-release");
     let archive = sources.with_extension("tar");
     fs::create_dir_all(&sources)?;
-    let export = Step::new("git").args(["archive", LAST_RELEASE, "--output"]).args([&archive]).run();
+    let export = Step::new("git").args(["archive", ROLLBACK_RELEASE, "--output"]).args([&archive]).run();
     export
         .context("this needs the project's Git history; in a shallow clone, run `git fetch --unshallow`")?;
     Step::new("tar")

@@ -8,6 +8,7 @@ use crate::{
     bench::{self, Arguments},
     build,
     check::Tools,
+    parts::Parts,
     requirements,
     step::{Step, heading},
 };
@@ -35,7 +36,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     heading("chat node and fault injector");
     // The nodes have all their assertions, as in the tests.
-    build::Compiler::Rustc.build(&["chat-node", "bench"])?;
+    build::debug(&["chat-node", "bench"])?;
     let bench = if has_store {
         heading("a room of real processes, with faults of its store");
         in_namespaces(&[])
@@ -47,7 +48,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     // Otherwise the fault injector would compile nats-server, as root.
     let needs_nats = arguments.words.iter().any(|word| word.ends_with("jetstream"));
     let tools = if needs_nats {
-        build::devcluster().and_then(|_| Tools::default().with_go())?
+        build::devcluster().and_then(|_| Tools::default().with_nats_server(&Parts::default()))?
     } else {
         Tools::default()
     };

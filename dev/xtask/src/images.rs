@@ -11,8 +11,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 
 use crate::{
-    build::{self, Compiler},
-    push, requirements,
+    build, push, requirements,
     step::{Step, heading, target_dir},
 };
 
@@ -106,7 +105,7 @@ pub(crate) struct Archive {
 /// Builds the images of all programs for these processors.
 pub(crate) fn build(platforms: &[Platform], tag: &Tag) -> Result<Vec<Archive>> {
     heading("the program that writes images");
-    Compiler::Rustc.build(&["images"])?;
+    build::debug(&["images"])?;
     for platform in platforms {
         heading(&format!("operator and chat node for {}", platform.target()));
         build::static_release(&build::SHIPPED, platform.cargo_build()?)?;

@@ -47,7 +47,8 @@ enum Verb {
     Down,
     /// Build the container images, as archives that clusters and container engines load.
     Images(images::Options),
-    /// Run the tests.
+    /// Run the lints and tests. Without an option: all lints, all tests that need no real process, and a selection of
+    /// the tests of real nodes, stores, browsers and a cluster.
     Test(check::Options),
     /// Kill, freeze, cut off and starve the nodes of a stateful room while clients talk in it, and
     /// check that no message is lost, duplicated or reordered.

@@ -1,16 +1,18 @@
-//! The parts of a long command: their headings, time limits and durations, those that were left out, and two rows of
-//! them side by side.
+//! Runs the parts of a long command, one after the other or side by side, and reports their progress and outcome.
 
 use std::{
     cell::Cell,
-    cmp::Reverse,
     collections::BTreeSet,
-    sync::{Mutex, OnceLock},
+    fmt,
+    sync::{
+        Mutex, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
     thread,
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Error, Result, anyhow};
 
 use crate::step::heading;
 
@@ -18,9 +20,6 @@ use crate::step::heading;
 pub(crate) const SHORT: Duration = Duration::from_mins(15);
 /// Time limit for builds, and for runners whose tests have limits of their own.
 pub(crate) const LONG: Duration = Duration::from_mins(90);
-
-/// Number of parts in the table of the slowest.
-const SLOWEST: usize = 8;
 
 thread_local! {
     static IN_BACKGROUND: Cell<bool> = const { Cell::new(false) };
@@ -62,26 +61,79 @@ pub(crate) fn side_by_side<A, B: Send>(
     })
 }
 
-/// The outcomes of the parts so far.
-#[derive(Default)]
+/// The names of the tests that made a part fail. It is attached to the part's error as context.
+#[derive(Debug)]
+pub(crate) struct FailedTests(Vec<String>);
+
+impl FailedTests {
+    /// Attaches the names to an error, unless there are none.
+    pub(crate) fn add_to(error: Error, names: Vec<String>) -> Error {
+        if names.is_empty() { error } else { error.context(Self(names)) }
+    }
+}
+
+impl fmt::Display for FailedTests {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} failed", self.0.join(", "))
+    }
+}
+
+/// The error of a part that did not start, because a part on another thread had failed.
+#[derive(Debug)]
+struct EarlierFailure(String);
+
+impl fmt::Display for EarlierFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// A line of the summary.
+struct FinishedPart {
+    title: String,
+    took: Duration,
+    has_passed: bool,
+}
+
+/// The outcomes of the parts so far. A *check* is a group of parts that one command can repeat.
 pub(crate) struct Parts {
-    durations: Mutex<Vec<(String, Duration)>>,
+    started: Instant,
+    finished: Mutex<Vec<FinishedPart>>,
     left_out: Mutex<BTreeSet<String>>,
     first_error: OnceLock<String>,
+    /// The command that repeats the first check that failed.
+    repeat_command: OnceLock<String>,
+    expected_checks: AtomicUsize,
+    finished_checks: AtomicUsize,
+}
+
+impl Default for Parts {
+    fn default() -> Self {
+        Self {
+            started: Instant::now(),
+            finished: Mutex::default(),
+            left_out: Mutex::default(),
+            first_error: OnceLock::new(),
+            repeat_command: OnceLock::new(),
+            expected_checks: AtomicUsize::new(0),
+            finished_checks: AtomicUsize::new(0),
+        }
+    }
 }
 
 impl Parts {
     /// Prints the heading, runs the part and notes how long it took. Each of its commands is ended at the `limit`.
-    /// Once a part has failed, in any row, no other one starts.
+    /// Once a part has failed, on any thread, no other one starts.
     pub(crate) fn run<T>(&self, title: &str, limit: Duration, part: impl FnOnce() -> Result<T>) -> Result<T> {
         if let Some(error) = self.first_error.get() {
-            bail!("{error}");
+            return Err(Error::msg(EarlierFailure(error.clone())));
         }
         heading(title);
         let start = Instant::now();
         let outcome = with_limit(limit, part);
         let took = start.elapsed();
-        self.durations.lock().expect("no part panics").push((title.to_owned(), took));
+        let finished = FinishedPart { title: title.to_owned(), took, has_passed: outcome.is_ok() };
+        self.finished.lock().expect("no part panics").push(finished);
         outcome.map_err(|error| {
             let error = error.context(format!("{title}, after {} s", took.as_secs()));
             self.first_error.get_or_init(|| format!("{error:#}"));
@@ -89,27 +141,63 @@ impl Parts {
         })
     }
 
+    /// Announces further calls of [`Self::run_check`], for the progress report.
+    pub(crate) fn expect_checks(&self, count: usize) {
+        self.expected_checks.fetch_add(count, Ordering::Relaxed);
+    }
+
+    /// Runs a check and prints the progress. If the check fails, the summary shows `command`, followed by the names of
+    /// any [`FailedTests`].
+    pub(crate) fn run_check(&self, command: &str, check: impl FnOnce() -> Result<()>) -> Result<()> {
+        let outcome = check();
+        match &outcome {
+            Ok(()) => {
+                let finished = self.finished_checks.fetch_add(1, Ordering::Relaxed) + 1;
+                let expected = self.expected_checks.load(Ordering::Relaxed);
+                eprintln!(
+                    "    [{finished} of {expected} checks done after {} s]",
+                    self.started.elapsed().as_secs()
+                );
+            }
+            Err(error) if error.is::<EarlierFailure>() => {}
+            Err(error) => {
+                let tests = error.downcast_ref::<FailedTests>().map_or(&[][..], |tests| &tests.0);
+                self.repeat_command.get_or_init(|| [&[command.to_owned()], tests].concat().join(" "));
+            }
+        }
+        outcome
+    }
+
     /// Notes that these tests do not run on this host. The reason names the remedy.
     pub(crate) fn leave_out(&self, tests: &str, reason: &str) {
         self.left_out.lock().expect("no part panics").insert(format!("{tests}: {reason}"));
     }
 
-    pub(crate) fn print_slowest(&self) {
-        let mut parts = self.durations.lock().expect("no part panics");
-        parts.sort_by_key(|(_, took)| Reverse(*took));
-        eprintln!("\nThe slowest parts, some of them side by side:");
-        for (title, took) in parts.iter().take(SLOWEST) {
-            eprintln!("{:>6} s  {title}", took.as_secs());
-        }
+    /// Whether no tests were left out.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.left_out.lock().expect("no part panics").is_empty()
     }
 
-    /// Prints what was left out, and why. Returns whether that is nothing.
-    pub(crate) fn print_left_out(&self) -> bool {
-        let left_out = self.left_out.lock().expect("no part panics");
-        if !left_out.is_empty() {
-            eprintln!("\nLeft out:");
+    /// Prints the summary of a run with this outcome. Adds the command that repeats a failed check to the error.
+    pub(crate) fn conclude(&self, outcome: Result<()>) -> Result<()> {
+        eprintln!("\nSummary (some parts ran side by side):");
+        for FinishedPart { title, took, has_passed } in self.finished.lock().expect("no part panics").iter() {
+            eprintln!("  {:<6} {:>5} s  {title}", if *has_passed { "ok" } else { "FAILED" }, took.as_secs());
         }
-        left_out.iter().for_each(|line| eprintln!("  {line}"));
-        left_out.is_empty()
+        if !self.is_complete() {
+            eprintln!("\nLeft out:");
+            self.left_out.lock().expect("no part panics").iter().for_each(|line| eprintln!("  {line}"));
+        }
+        eprintln!();
+        match (outcome, self.repeat_command.get()) {
+            (Ok(()), _) => {
+                let tests =
+                    if self.is_complete() { "All selected tests" } else { "All other selected tests" };
+                eprintln!("{tests} passed in {} s.", self.started.elapsed().as_secs());
+                Ok(())
+            }
+            (Err(error), Some(command)) => Err(anyhow!("{error:#}\n\nTo repeat what failed:\n  {command}")),
+            (Err(error), None) => Err(error),
+        }
     }
 }

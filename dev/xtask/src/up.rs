@@ -5,11 +5,11 @@ use clap::Args;
 use host::root;
 
 use crate::{
-    build::{self, Compiler, Images, Programs},
+    build::{self, Images, Programs},
     images::{self, Tag},
     install::{self, Target},
     load::KubernetesNodes,
-    parts::{LONG, with_limit},
+    parts::{LONG, side_by_side, with_limit},
     push,
     step::{Step, heading},
 };
@@ -66,11 +66,15 @@ fn start_devcluster(nodes: u8, release: bool) -> Result<(Target, Images)> {
              measure, use --release"
         );
     }
-    Compiler::Rustc.build(&["devcluster", "operator", "chat-node", "chatctl", "kubectl-chatroom"])?;
+    build::debug(&["devcluster", "operator", "chat-node"])?;
     let devcluster = build::program("devcluster");
     let programs = if release { Programs::release()? } else { Programs::debug() };
     heading("a Kubernetes cluster on this host");
-    Step::new(&devcluster).args(["up", "--nodes", &nodes.to_string()]).run()?;
+    // The cluster mostly downloads and waits, so the last binaries are compiled beside it.
+    side_by_side(
+        || Step::new(&devcluster).args(["up", "--nodes", &nodes.to_string()]).run(),
+        || build::debug(&["chatctl", "kubectl-chatroom"]),
+    )?;
     let images = build::images(&devcluster, &programs)?;
     let environment = build::environment(&devcluster)?;
     Ok((Target { environment, context: None }, images))

@@ -68,3 +68,6 @@ export const scenarios = [
   accessibility,
   policy,
 ];
+
+/** The scenarios of `cargo xtask test`. `cargo xtask test --extended` has the others. */
+export const standardScenarios = [talk, reload, killed, accounts, search];

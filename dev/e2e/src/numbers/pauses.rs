@@ -6,7 +6,7 @@ use std::{fmt::Write as _, time::Duration};
 use anyhow::{Result, ensure};
 use clients::{client::SEND_INTERVAL, group::Pause};
 
-use crate::scenarios::{self, Pauses, World};
+use crate::scenarios::{self, Pauses, Selection, World};
 
 /// In the order of [`scenarios::ALL`].
 const STATELESS: [&str; 11] = [
@@ -59,10 +59,10 @@ pub(super) async fn measure(page: &mut String, world: &mut World) -> Result<()> 
 }
 
 async fn table(page: &mut String, world: &mut World, room: &str, operations: &[&str]) -> Result<()> {
-    let names: Vec<String> = operations.iter().map(|name| (*name).to_owned()).collect();
+    let chosen = Selection::named(operations).scenarios()?;
     world.pauses.clear();
-    let (_, failed) = scenarios::run(world, &names, true, None).await?;
-    ensure!(failed == 0, "a scenario failed, so its pauses mean nothing");
+    let outcome = scenarios::run(world, chosen).await?;
+    ensure!(outcome.failed.is_empty(), "a scenario failed, so its pauses mean nothing");
     let _ = writeln!(
         page,
         "\n{room}:\n\n| operation | clients disconnected | pause of connected clients: median, longest | of clients that \

@@ -86,7 +86,6 @@ pub(super) async fn build_images(world: &mut World) -> Result<()> {
 }
 
 pub(super) async fn operator_waits_for_the_crd(world: &mut World) -> Result<String> {
-    build_images(world).await?;
     install_operator(world, &[]).await?;
     let cluster = &world.cluster;
     let missing = "the CRD chatrooms.chatroom.dev is not installed: install chart chatroom-operator-crds";
@@ -115,9 +114,6 @@ async fn operator_readiness(cluster: &Cluster) -> Result<String> {
 }
 
 pub(super) async fn operator_is_installed_by_helm(world: &mut World) -> Result<String> {
-    if world.node_image.is_empty() {
-        build_images(world).await?;
-    }
     install_crds(world, ".".as_ref()).await?;
     install_operator(world, &["--wait"]).await?;
     for track in super::tracks::SIDE_BY_SIDE.concat() {

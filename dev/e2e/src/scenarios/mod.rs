@@ -40,7 +40,7 @@ use crate::{
     room::{NAME, Room},
 };
 
-pub use tracks::{Flag, Scenario, Stage, Track, run};
+pub use tracks::{Flag, Outcome, Scenario, Selection, Stage, Track, run};
 
 pub use multi_node::{MultiNodeRoom, Pauses, STATELESS_ROOM};
 
@@ -123,7 +123,7 @@ macro_rules! scenarios {
 scenarios! {
     SetUp {
     install::operator_waits_for_the_crd [] "the operator starts without the CRD, reports that it is missing, and waits for it",
-    install::operator_is_installed_by_helm [] "helm installs the CRDs and the operator, and the operator becomes ready",
+    install::operator_is_installed_by_helm [Standard] "helm installs the CRDs and the operator, and the operator becomes ready",
     validation::invalid_specs_are_rejected [] "the API server rejects invalid rooms with messages that name the invalid field",
     }
     Lounge {
@@ -150,14 +150,14 @@ scenarios! {
     change::room_is_deleted [] "deleting the room leaves no object behind",
     }
     Plaza {
-    multi_node::stateless_room_becomes_ready [] "a stateless room with a managed store becomes Ready, and clients on all nodes see each other's messages",
-    multi_node::scaled_up_and_down [] "the room is scaled from 2 to 8 nodes and back: only clients of removed pods reconnect",
+    multi_node::stateless_room_becomes_ready [Standard] "a stateless room with a managed store becomes Ready, and clients on all nodes see each other's messages",
+    multi_node::scaled_up_and_down [Standard] "the room is scaled from 2 to 8 nodes and back: only clients of removed pods reconnect",
     multi_node::new_nodes_take_over_clients [] "new nodes take over their share of the clients, and no message is lost",
     multi_node::built_in_autoscaler_follows_the_load [] "the built-in autoscaler adds nodes for a crowd of clients, and removes them again",
     multi_node::rollout_moves_each_client_once [] "a rollout of four nodes under load",
     multi_node::bad_image_harms_nobody [] "a bad image is reported and undone without an interruption for clients",
     multi_node::operator_is_down_during_rollout [Alone] "a rollout completes while the operator is down",
-    multi_node::pods_are_killed [] "random pods are killed",
+    multi_node::pods_are_killed [Standard] "random pods are killed",
     multi_node::kubernetes_node_loses_power [Alone] "a Kubernetes node loses power: its clients reconnect to other nodes before it is back",
     multi_node::kubernetes_node_is_partitioned [Alone Long] "a Kubernetes node is partitioned from the network and comes back",
     multi_node::store_is_killed [] "the store is killed twice: no client is disconnected, no acknowledged message is lost",
@@ -167,9 +167,9 @@ scenarios! {
     multi_node::stateless_room_is_deleted [] "deleting the room leaves no object behind, nor the store's volume",
     }
     Forum {
-    multi_node::stateful_room_becomes_ready [] "a stateful room of three nodes becomes Ready, reports its guarantees, and clients on all nodes see each other's messages",
-    multi_node::stateful_room_loses_pods [] "random pods of the stateful room are killed",
-    multi_node::stateful_room_scales [] "the stateful room is scaled from 3 to 5 nodes and back; scaling to 2 is limited to 3",
+    multi_node::stateful_room_becomes_ready [Standard] "a stateful room of three nodes becomes Ready, reports its guarantees, and clients on all nodes see each other's messages",
+    multi_node::stateful_room_loses_pods [Standard] "random pods of the stateful room are killed",
+    multi_node::stateful_room_scales [Standard] "the stateful room is scaled from 3 to 5 nodes and back; scaling to 2 is limited to 3",
     multi_node::stateful_room_is_rolled_out [] "a rollout of the stateful room, one node at a time",
     multi_node::stateful_room_changes_its_tolerance [] "the stateful room is changed to tolerate no failure of a node, then one again",
     multi_node::stateful_room_survives_a_bad_image [Long] "a bad image affects only one pod of the stateful room, and correcting the spec is enough to recover",
@@ -236,6 +236,7 @@ scenarios! {
 
 /// Installs images, CRDs and operator, for the measurements.
 pub async fn install(world: &mut World) -> Result<()> {
+    install::build_images(world).await?;
     install::operator_is_installed_by_helm(world).await.map(drop)
 }
 

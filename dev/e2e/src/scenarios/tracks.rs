@@ -2,12 +2,15 @@
 
 use std::{
     cmp::Reverse,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use clap::ValueEnum;
+use clap::{Args, ValueEnum};
 use futures::future::join_all;
 use tokio::{
     sync::RwLock,
@@ -100,6 +103,8 @@ pub enum Flag {
     /// Stops a Kubernetes node, the API server or the operator, which every room would notice. No
     /// scenario of another track runs at the same time.
     Alone,
+    /// Also runs with `--standard`, in the README's test command.
+    Standard,
     /// Runs only with `--full` or by name.
     Long,
     /// Needs SeaweedFS, and without it runs only by name.
@@ -120,42 +125,92 @@ impl Scenario {
     }
 }
 
+/// The options that select scenarios. Without any, all but the long ones run.
+#[derive(Args, Clone, Debug, Default)]
+pub struct Selection {
+    /// Run only these scenarios, in the order of the full list; each builds on what earlier ones of its
+    /// track left in the cluster.
+    #[arg(long = "scenario", value_name = "NAME")]
+    scenarios: Vec<String>,
+    /// Run this scenario after those that it builds on: the installation, and the earlier ones of its track.
+    #[arg(long, value_name = "NAME")]
+    up_to: Vec<String>,
+    /// Run only the scenarios of the README's test command.
+    #[arg(long, conflicts_with_all = ["scenarios", "up_to", "full", "stage"])]
+    standard: bool,
+    /// Run the long scenarios too.
+    #[arg(long)]
+    full: bool,
+    /// Run only the scenarios of this stage.
+    #[arg(long, conflicts_with_all = ["scenarios", "up_to"])]
+    stage: Option<Stage>,
+}
+
+impl Selection {
+    /// Selects exactly the scenarios with these names.
+    pub fn named(names: &[&str]) -> Self {
+        Self { scenarios: names.iter().map(|name| (*name).to_owned()).collect(), ..Self::default() }
+    }
+
+    /// Returns the selected scenarios in the order of [`ALL`]. Fails if a name is unknown.
+    pub fn scenarios(&self) -> Result<Vec<Scenario>> {
+        let mut named = self.scenarios.iter().chain(&self.up_to).peekable();
+        let has_names = named.peek().is_some();
+        if let Some(unknown) = named.find(|name| ALL.iter().all(|known| known.name != **name)) {
+            let names: Vec<&str> = ALL.iter().map(|scenario| scenario.name).collect();
+            bail!("there is no scenario {unknown}. These exist:\n{}", names.join("\n"));
+        }
+        let has_object_store = chat_backup::test_server::TestServer::is_installed();
+        let mut selected = Vec::new();
+        for (index, scenario) in ALL.iter().enumerate() {
+            let runs_by_default = (self.full || !scenario.has(Flag::Long))
+                && (has_object_store || !scenario.has(Flag::ObjectStore));
+            let is_selected = if has_names {
+                let is_named = self.scenarios.iter().chain(&self.up_to).any(|name| name == scenario.name);
+                is_named || (runs_by_default && self.is_prerequisite(scenario, &ALL[index + 1..]))
+            } else if self.standard {
+                scenario.has(Flag::Standard)
+            } else {
+                runs_by_default && self.stage.is_none_or(|stage| scenario.track.is_in(stage))
+            };
+            if is_selected {
+                selected.push(*scenario);
+            }
+        }
+        Ok(selected)
+    }
+
+    /// Whether `scenario` must run before one of the `later` scenarios that `--up-to` names.
+    fn is_prerequisite(&self, scenario: &Scenario, later: &[Scenario]) -> bool {
+        let mut targets = later.iter().filter(|target| self.up_to.iter().any(|name| name == target.name));
+        targets.any(|target| [Track::SetUp, target.track].contains(&scenario.track))
+    }
+}
+
+/// The result of a run.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    pub passed: usize,
+    /// Names of the scenarios that failed.
+    pub failed: Vec<&'static str>,
+}
+
 /// The state that the tracks share.
 struct Run {
     chosen: Vec<Scenario>,
     /// Held by every scenario, exclusively by those that run alone.
     cluster: RwLock<()>,
-    has_failed: AtomicBool,
+    /// Number of scenarios that have started.
+    started: AtomicUsize,
+    /// Names of the scenarios that have failed.
+    failed: Mutex<Vec<&'static str>>,
 }
 
-/// Runs the scenarios in `only`, or all if it is empty; without `full`, all means all but the long
-/// ones, and with a `stage`, only its own. Returns how many passed and failed. A track ends at its first failure, since each scenario
-/// builds on what earlier ones left, and the others end with it.
-pub async fn run(
-    world: &mut World,
-    only: &[String],
-    full: bool,
-    stage: Option<Stage>,
-) -> Result<(usize, usize)> {
-    if let Some(unknown) = only.iter().find(|name| ALL.iter().all(|known| known.name != **name)) {
-        let names: Vec<&str> = ALL.iter().map(|scenario| scenario.name).collect();
-        bail!("there is no scenario {unknown}. These exist:\n{}", names.join("\n"));
-    }
-    let has_object_store = chat_backup::test_server::TestServer::is_installed();
-    let is_chosen = |scenario: &&Scenario| match only {
-        [] => (full || !scenario.has(Flag::Long)) && (has_object_store || !scenario.has(Flag::ObjectStore)),
-        only => only.iter().any(|name| name == scenario.name),
-    };
-    let is_in_stage = |scenario: &&Scenario| stage.is_none_or(|stage| scenario.track.is_in(stage));
-    if !only.is_empty() {
-        // The scenario that builds the images may not be among them.
-        install::build_images(world).await?;
-    }
-    let run = Run {
-        chosen: ALL.iter().filter(is_chosen).filter(is_in_stage).copied().collect(),
-        cluster: RwLock::new(()),
-        has_failed: AtomicBool::new(false),
-    };
+/// Runs the scenarios. The first failure stops all tracks.
+pub async fn run(world: &mut World, chosen: Vec<Scenario>) -> Result<Outcome> {
+    install::build_images(world).await?;
+    let run =
+        Run { chosen, cluster: RwLock::new(()), started: AtomicUsize::new(0), failed: Mutex::default() };
     let mut times = run.track(Track::SetUp, world).await;
     let lanes = join_all(SIDE_BY_SIDE.map(|tracks| run.one_after_the_other(tracks, world))).await;
     for (passed, ended) in lanes.into_iter().flatten() {
@@ -171,8 +226,7 @@ pub async fn run(
     for (name, took) in times.iter().take(SLOWEST) {
         eprintln!("{:>7.1} s  {name}", took.as_secs_f64());
     }
-    let failed = usize::from(run.has_failed.load(Ordering::Relaxed));
-    Ok((times.len(), failed))
+    Ok(Outcome { passed: times.len(), failed: run.failed.into_inner().expect("no panic") })
 }
 
 /// Names and durations of the scenarios that passed.
@@ -197,11 +251,12 @@ impl Run {
             } else {
                 (Some(self.cluster.read().await), None)
             };
-            if self.has_failed.load(Ordering::Relaxed) {
+            if !self.failed.lock().expect("no panic").is_empty() {
                 break;
             }
             let Scenario { name, text, .. } = scenario;
-            eprintln!("--- {name}: {text}");
+            let number = self.started.fetch_add(1, Ordering::Relaxed) + 1;
+            eprintln!("--- [{number} of {}] {name}: {text}", self.chosen.len());
             let start = Instant::now();
             let limit = if scenario.has(Flag::Long) { LONG_LIMIT } else { LIMIT };
             let outcome = match settle(track, world).await {
@@ -219,7 +274,7 @@ impl Run {
                     passed.push((*name, took));
                 }
                 Err(error) => {
-                    self.has_failed.store(true, Ordering::Relaxed);
+                    self.failed.lock().expect("no panic").push(name);
                     eprintln!("    {name} FAILED after {:.1} s: {error:#}", took.as_secs_f64());
                     print_diagnostics(world).await;
                     break;
@@ -259,4 +314,22 @@ async fn settle(track: Track, world: &World) -> Result<()> {
     };
     room.wait_ready(SETTLES_WITHIN).await?;
     group.wait_progress(SETTLES_WITHIN).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(selection: &Selection) -> Vec<&'static str> {
+        selection.scenarios().unwrap().iter().map(|scenario| scenario.name).collect()
+    }
+
+    #[test]
+    fn a_scenario_is_repeated_after_those_that_it_builds_on() {
+        let selection = Selection { up_to: vec!["process_is_killed".into()], ..Selection::default() };
+        let installation =
+            ["operator_waits_for_the_crd", "operator_is_installed_by_helm", "invalid_specs_are_rejected"];
+        let track = ["room_becomes_ready", "admin_port_is_closed_to_other_pods", "process_is_killed"];
+        assert_eq!(names(&selection), [installation, track].concat());
+    }
 }

@@ -16,12 +16,20 @@ use crate::{
     step::Step,
 };
 
-/// Gets the programs of the everyday cluster ahead of time.
+/// Gets the programs of the default cluster ahead of time.
 pub(super) fn get_kubernetes(parts: &Parts) -> Result<()> {
     if !root::is_granted() {
         return Ok(());
     }
-    parts.run("the programs of Kubernetes", LONG, || devcluster(&["build", "--metrics-server"]))
+    parts.run("the programs of Kubernetes", LONG, || devcluster(&["build"]))
+}
+
+/// Compiles metrics-server ahead of time.
+pub(super) fn get_metrics_server(parts: &Parts) -> Result<()> {
+    if !root::is_granted() {
+        return Ok(());
+    }
+    parts.run("metrics-server", LONG, || devcluster(&["build", "--metrics-server"]))
 }
 
 pub(super) fn scenarios(
@@ -35,7 +43,7 @@ pub(super) fn scenarios(
 }
 
 pub(super) fn self_test(parts: &Parts) -> Result<()> {
-    get_kubernetes(parts)?;
+    get_metrics_server(parts)?;
     run(parts, "the development cluster's own test", SHORT, || devcluster(&["self-test"]))
 }
 
@@ -81,7 +89,13 @@ pub(super) fn is_there_for(parts: &Parts, tests: &str) -> bool {
     root::obtain("for this").inspect_err(|refusal| parts.leave_out(tests, &refusal.to_string())).is_ok()
 }
 
-fn run(parts: &Parts, title: &str, limit: Duration, part: impl FnOnce() -> Result<()>) -> Result<()> {
+/// Runs a part if there is root.
+pub(super) fn run(
+    parts: &Parts,
+    title: &str,
+    limit: Duration,
+    part: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     if is_there_for(parts, title) { parts.run(title, limit, part) } else { Ok(()) }
 }
 

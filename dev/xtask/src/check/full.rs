@@ -3,9 +3,13 @@
 use anyhow::Result;
 use clap::ValueEnum;
 
-use super::{PUSH, as_root, everyday, packages, tools::Tools};
+use super::{
+    PUSH, as_root, packages,
+    tiers::{self, Tier},
+    tools::Tools,
+};
 use crate::{
-    build::{self, Compiler, Programs},
+    build::{self, Programs},
     parts::{LONG, Parts},
     step::{Step, target_dir},
 };
@@ -27,7 +31,7 @@ const IN_OTHER_CLUSTERS: [&str; 11] = [
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(super) enum Part {
-    /// The same as `cargo xtask test`.
+    /// The same as `cargo xtask test`, followed by `cargo xtask test --extended`.
     Everyday,
     /// 2,000 seeds of the simulation, 500 of the model of rights, and every transcript in a stateful room of its own.
     Seeds,
@@ -71,8 +75,18 @@ impl Part {
 
 /// Runs them one after the other, since each keeps the processors busy.
 pub(super) fn run(parts: &Parts, chosen: &[Part]) -> Result<()> {
+    parts.expect_checks(chosen.iter().filter(|part| !matches!(part, Part::Everyday)).count());
     chosen.iter().try_for_each(|part| match part {
-        Part::Everyday => everyday::run(parts),
+        Part::Everyday => run_part(parts, *part),
+        _ => parts.run_check(&format!("cargo xtask test --full {}", part.name()), || run_part(parts, *part)),
+    })
+}
+
+fn run_part(parts: &Parts, part: Part) -> Result<()> {
+    match part {
+        Part::Everyday => {
+            tiers::run(parts, &Tier::Standard).and_then(|()| tiers::run(parts, &Tier::Extended))
+        }
         Part::Seeds => seeds(parts),
         Part::KnownBugs => known_bugs(parts),
         Part::Tools => tools(parts),
@@ -92,31 +106,30 @@ pub(super) fn run(parts: &Parts, chosen: &[Part]) -> Result<()> {
         }
         Part::Prebuilt => in_other_clusters(parts, &[["--kubernetes", "prebuilt"], ["--ip-family", "ipv6"]]),
         Part::Oldest => in_other_clusters(parts, &[["--kubernetes", "oldest"]]),
-    })
+    }
 }
 
 /// Installs the system packages, builds `devcluster` and these programs, and gets the tools.
 fn prepare(parts: &Parts, programs: &[&str]) -> Result<Tools> {
     parts.run("system packages, and the programs for the tests", LONG, || {
         packages::install(parts, true)?;
-        Compiler::Clippy.build(&[&["devcluster"], programs].concat())
+        build::debug(&[&["devcluster"], programs].concat())
     })?;
-    Tools::get(parts)
+    Tools::get(parts)?.with_nats_server(parts)
 }
 
 fn seeds(parts: &Parts) -> Result<()> {
     let tools = prepare(parts, &[])?;
     parts.run("more seeds and transcripts", LONG, || {
-        packages::possible_tests(
-            parts,
-            tools.nextest(Compiler::Clippy)?,
-            "binary(seeds) | binary(rights) | test(/^transcripts::/)",
-        )
-        .args(["--workspace", "--profile", "long", "--test", "seeds", "--test", "rights", "--test", "server"])
-        .env("SIMULATION_SEEDS", "2000")
-        .env("RIGHTS_SEEDS", "500")
-        .env("ALL_TRANSCRIPTS", "1")
-        .run()
+        let tests = "test(/^seeds::/) | test(/^rights::/) | binary(server) & test(/^transcripts::/)";
+        tools
+            .nextest()?
+            .args(["--filterset", &packages::without_missing_packages(parts, tests)])
+            .args(["--workspace", "--profile", "long"])
+            .env("SIMULATION_SEEDS", "2000")
+            .env("RIGHTS_SEEDS", "500")
+            .env("ALL_TRANSCRIPTS", "1")
+            .run()
     })
 }
 
@@ -124,7 +137,7 @@ fn known_bugs(parts: &Parts) -> Result<()> {
     let tools = prepare(parts, &[])?;
     parts.run("bugs that the simulation must find", LONG, || {
         tools
-            .nextest(Compiler::Clippy)?
+            .nextest()?
             .args(["--package", "chat-simulation", "--features", "mutations", "--profile", "long"])
             // With openraft's checks of its own state, which everyday builds leave out.
             .args(["--config", "profile.dev.package.validit.debug-assertions=true"])
@@ -141,7 +154,7 @@ fn tools(parts: &Parts) -> Result<()> {
         Step::cargo().args(document).env("RUSTDOCFLAGS", flags).run()
     })?;
     parts.run("pushing images to a registry", LONG, || {
-        let push = tools.nextest(Compiler::Rustc)?.args(["--locked", "--manifest-path", PUSH]);
+        let push = tools.nextest()?.args(["--locked", "--manifest-path", PUSH]);
         push.args(["--target-dir".into(), target_dir().join("push")]).run()
     })?;
     as_root::self_test(parts)

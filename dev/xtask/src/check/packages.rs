@@ -88,14 +88,17 @@ pub(super) fn run_with(
     if are_there_for(parts, title, packages) { parts.run(title, limit, part) } else { Ok(()) }
 }
 
-/// Lets `cargo nextest run` run those of the `chosen` tests that this host can run.
-pub(super) fn possible_tests(parts: &Parts, nextest: Step, chosen: &str) -> Step {
+/// Removes the Rust tests whose packages are missing from a filterset of cargo-nextest, and notes them as left out.
+pub(super) fn without_missing_packages(parts: &Parts, filterset: &str) -> String {
     let impossible = RUST_TESTS.iter().filter(|(packages, tests, _)| !are_there_for(parts, tests, packages));
-    let impossible =
-        impossible.map(|(.., tests)| *tests).chain((!may_mount(parts)).then_some(FULL_DISK_TESTS));
-    let impossible = impossible.chain((!may_limit_memory(parts)).then_some(MEMORY_LIMIT_TESTS));
-    let filterset = impossible.fold(format!("({chosen})"), |set, tests| format!("{set} - ({tests})"));
-    nextest.args(["--filterset", &filterset])
+    impossible.fold(format!("({filterset})"), |set, (.., tests)| format!("{set} - ({tests})"))
+}
+
+/// Removes the Rust tests for which this user lacks privileges from a filterset, and notes them as left out.
+pub(super) fn without_missing_privileges(parts: &Parts, filterset: &str) -> String {
+    let privileged = [(FULL_DISK_TESTS, may_mount(parts)), (MEMORY_LIMIT_TESTS, may_limit_memory(parts))];
+    let impossible = privileged.into_iter().filter(|(_, is_permitted)| !is_permitted);
+    impossible.fold(format!("({filterset})"), |set, (tests, _)| format!("{set} - ({tests})"))
 }
 
 /// Whether a test can mount a small disk in a namespace of its own. If not, notes that those tests are left out.

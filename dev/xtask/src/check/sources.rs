@@ -1,4 +1,4 @@
-//! Checks that take seconds, since they need nothing of the product compiled.
+//! Checks of the sources: formatting, lints, and the unit tests in JavaScript. They need no binary of the product.
 
 use std::{fs, path::PathBuf};
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::{PUSH, packages, tools};
 use crate::{
-    parts::{Parts, SHORT},
+    parts::{LONG, Parts, SHORT},
     step::Step,
 };
 
@@ -19,11 +19,19 @@ const NODE_TESTS: [&str; 2] = ["chat-node/web/tests", "dev/javascript/tests"];
 const PYTHON_SOURCES: &str = "manifests/experiments";
 const PYTHON_TESTS: &str = "chat-node/tests";
 
-pub(super) fn rust(parts: &Parts) -> Result<()> {
+pub(super) fn formatting(parts: &Parts) -> Result<()> {
     parts.run("formatting", SHORT, || Step::cargo().args(["fmt", "--all", "--check"]).run())?;
     // The program that pushes images has a lock file of its own, which names versions of this workspace.
     parts.run("a lock file", SHORT, || {
         Step::cargo().args(["update", "--workspace", "--locked", "--quiet", "--manifest-path", PUSH]).run()
+    })
+}
+
+pub(super) fn clippy(parts: &Parts) -> Result<()> {
+    parts.run("Clippy", LONG, || {
+        Step::cargo()
+            .args(["clippy", "--workspace", "--lib", "--bins", "--tests", "--", "--deny", "warnings"])
+            .run()
     })
 }
 

@@ -1,8 +1,10 @@
 //! Tests of the checks themselves, and of the repository's rules.
 
+mod changes;
 mod layout;
 mod limits;
-mod lints;
+mod map;
+mod reports;
 
 use std::{
     fs,
@@ -13,6 +15,15 @@ use tempfile::TempDir;
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_owned()
+}
+
+/// Returns the Rust files in a directory and below it, or the file itself.
+fn sources(path: &Path) -> Vec<PathBuf> {
+    match fs::read_dir(path) {
+        Ok(files) => files.flat_map(|file| sources(&file.unwrap().path())).collect(),
+        Err(_) if path.extension().is_some_and(|ending| ending == "rs") => vec![path.to_owned()],
+        Err(_) => Vec::new(),
+    }
 }
 
 /// A library without dependencies, outside of the workspace.
@@ -30,6 +41,13 @@ impl TemporaryCrate {
 
     fn path(&self, file: &str) -> PathBuf {
         self.0.path().join(file)
+    }
+
+    /// Writes settings of cargo-nextest without their overrides, which name packages of the workspace. Returns the path.
+    fn write_nextest_settings(&self, settings: &str) -> PathBuf {
+        let general = settings.split("[[profile.default.overrides]]").next().unwrap();
+        fs::write(self.path("nextest.toml"), general).unwrap();
+        self.path("nextest.toml")
     }
 
     /// Arguments with which Cargo builds this crate.

@@ -3,6 +3,7 @@
 
 use std::{
     env, fs,
+    io::{self, IsTerminal},
     path::{self, Path, PathBuf},
 };
 
@@ -10,7 +11,7 @@ use anyhow::Result;
 
 use super::packages;
 use crate::{
-    build::{self, Compiler},
+    build,
     parts::{LONG, Parts},
     requirements::{self, GO},
     step::{Step, target_dir},
@@ -59,7 +60,7 @@ pub(super) fn has_conda() -> bool {
 }
 
 /// The tools of the tests that run the product.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Tools {
     programs: Vec<PathBuf>,
     nats_server: Option<PathBuf>,
@@ -78,23 +79,30 @@ impl Tools {
                 from_devcluster(&["debian", "promtool", "prometheus", "promtool"])?,
                 Some(NEXTEST.get()?.map_or_else(compile_nextest, Ok)?),
             ];
-            let tools = Self { programs: programs.into_iter().flatten().collect(), nats_server: None };
-            if packages::are_there_for(parts, "tests of JetStream", &[GO.1]) {
-                tools.with_go()
-            } else {
-                Ok(tools)
-            }
+            Ok(Self { programs: programs.into_iter().flatten().collect(), nats_server: None })
         })
     }
 
-    /// Adds Go, and nats-server, which it compiles. `devcluster` must be built.
-    pub(crate) fn with_go(mut self) -> Result<Self> {
-        self.programs.extend(from_devcluster(&["go"])?);
-        self.nats_server = Some(match env::var_os("NATS_SERVER") {
-            Some(program) => program.into(),
-            None => self.compile_nats_server()?,
-        });
-        Ok(self)
+    /// Adds Go, which is installed if necessary. `devcluster` must be built.
+    pub(super) fn with_go(&self) -> Result<Self> {
+        let mut tools = self.clone();
+        tools.programs.extend(from_devcluster(&["go"])?);
+        Ok(tools)
+    }
+
+    /// Adds nats-server, which is compiled with Go unless the variable `NATS_SERVER` has its path.
+    pub(crate) fn with_nats_server(self, parts: &Parts) -> Result<Self> {
+        if !packages::are_there_for(parts, "tests of JetStream", &[GO.1]) {
+            return Ok(self);
+        }
+        parts.run("compiling nats-server", LONG, || {
+            let tools = self.with_go()?;
+            let program = match env::var_os("NATS_SERVER") {
+                Some(program) => program.into(),
+                None => tools.compile_nats_server()?,
+            };
+            Ok(Self { nats_server: Some(program), ..tools })
+        })
     }
 
     /// Arguments of a test binary that skip the tests whose programs are missing.
@@ -123,12 +131,16 @@ impl Tools {
     }
 
     /// `cargo nextest run`, which ends a test at its time limit and prints its name.
-    pub(super) fn nextest(&self, compiler: Compiler) -> Result<Step> {
-        let run = ["nextest", "run", "--cargo-quiet", "--config-file", ".config/nextest.toml"];
-        let nextest = self.add_to(compiler.cargo()?)?.args(run);
-        // It prints through its progress bar, and a terminal that cannot show the bar would get no failures either.
-        let shows_bars = env::var_os("TERM").is_some_and(|terminal| terminal != "dumb");
-        Ok(if shows_bars { nextest } else { nextest.env("NEXTEST_HIDE_PROGRESS_BAR", "1") })
+    pub(super) fn nextest(&self) -> Result<Step> {
+        let run = ["nextest", "run", "--cargo-quiet"];
+        let nextest = self.add_to(Step::cargo())?.args(run);
+        let shows_bars = io::stderr().is_terminal() && env::var_os("TERM").is_some_and(|name| name != "dumb");
+        if shows_bars {
+            return Ok(nextest);
+        }
+        // cargo-nextest prints through its progress bar, so a terminal that cannot show the bar would get no failures
+        // either. A line for each test shows the progress instead.
+        Ok(nextest.env("NEXTEST_HIDE_PROGRESS_BAR", "1").args(["--status-level", "pass"]))
     }
 
     /// Otherwise the first test of JetStream would compile it, within the time limit of a test.

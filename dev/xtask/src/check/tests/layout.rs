@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use serde_json::Value;
 
-use super::workspace;
+use super::{sources, workspace};
 use crate::{build::SHIPPED, step::Step};
 
 /// Features of the product's crates that only tests and tools enable.
@@ -80,6 +80,42 @@ fn shipped_programs_contain_no_test_code() {
             assert!(
                 !has_test_feature && !is_in_dev(&package["manifest_path"]),
                 "test code would be shipped: {line}. `cargo tree --invert {name}` shows why"
+            );
+        }
+    }
+}
+
+/// Recompiling Raft would more than double the time of a build after a rule of the chat has changed.
+#[test]
+fn a_change_of_the_chat_rules_does_not_recompile_the_logs() {
+    let dependents =
+        ["tree", "--locked", "--offline", "--workspace", "--prefix", "none", "--invert", "chat-state"];
+    let dependents = Step::cargo().args(dependents).output().unwrap();
+    let depends_on_rules = |package| dependents.lines().any(|line| line.starts_with(&format!("{package} v")));
+    assert!(depends_on_rules("chat-session"), "{dependents}");
+    for package in ["chat-log", "chat-raft", "chat-jetstream", "chat-postgres", "chat-valkey"] {
+        assert!(
+            !depends_on_rules(package),
+            "{package} depends on chat-state. Use chat-entry or chat-catalog"
+        );
+    }
+}
+
+/// `test = false` saves compiling a target a second time, but tests in that target would never run.
+#[test]
+fn no_test_is_in_a_target_that_is_not_tested() {
+    let packages = packages();
+    let targets = packages.iter().flat_map(|package| package["targets"].as_array().unwrap());
+    for target in targets.filter(|target| target["test"] == false) {
+        let root = Path::new(target["src_path"].as_str().unwrap());
+        let is_library = target["kind"][0] == "lib";
+        for file in sources(if is_library { root.parent().unwrap() } else { root }) {
+            let source = fs::read_to_string(&file).unwrap();
+            let has_tests = source.contains("#[cfg(test)]") || source.contains("#[test]");
+            assert!(
+                !has_tests,
+                "the tests in {} never run. Remove `test = false` from Cargo.toml",
+                file.display()
             );
         }
     }

@@ -19,10 +19,9 @@ fn a_test_that_hangs_fails_with_its_name() {
     let settings = fs::read_to_string(workspace().join(".config/nextest.toml")).unwrap();
     let impatient = settings.replace(r#"period = "120s""#, r#"period = "100ms""#);
     assert_ne!(impatient, settings, "the period of the default profile has changed");
-    fs::write(library.path("nextest.toml"), impatient).unwrap();
     let run = Command::new(env!("CARGO"))
         .args(["nextest", "run", "--profile", "default", "--color", "never", "--config-file"])
-        .arg(library.path("nextest.toml"))
+        .arg(library.write_nextest_settings(&impatient))
         .args(library.arguments())
         .output()
         .unwrap();

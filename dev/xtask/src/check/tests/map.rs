@@ -1,27 +1,26 @@
 //! The map of the code is short, and every file that it or the head of a module names exists.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::Path};
+
+use super::{sources, workspace};
 
 /// A longer map is not read to its end.
 const MAX_WORDS: usize = 3_000;
 
 #[test]
 fn the_map_is_short() {
-    let words = read(&root().join("ARCHITECTURE.md")).split_whitespace().count();
+    let words = read(&workspace().join("ARCHITECTURE.md")).split_whitespace().count();
     assert!(words <= MAX_WORDS, "ARCHITECTURE.md has {words} words: move lists of files to their modules");
 }
 
 #[test]
 fn the_paths_in_the_map_exist() {
-    let map = read(&root().join("ARCHITECTURE.md"));
-    let mut folder = root();
+    let map = read(&workspace().join("ARCHITECTURE.md"));
+    let mut folder = workspace();
     let mut missing = Vec::new();
     for name in paths_in(&map) {
         // A bare file name is in the folder of the path before it.
-        let path = if name.contains('/') { root().join(name) } else { folder.join(name) };
+        let path = if name.contains('/') { workspace().join(name) } else { folder.join(name) };
         if !path.exists() {
             missing.push(name);
         }
@@ -37,11 +36,11 @@ fn the_files_in_the_heads_of_modules_exist() {
     let mut named = 0;
     for file in ["operator", "chat-node", "dev/bench", "dev/devcluster", "dev/xtask"]
         .iter()
-        .flat_map(|part| sources(&root().join(part)))
+        .flat_map(|part| sources(&workspace().join(part)))
     {
         let text = read(&file);
         let head: String = text.lines().take_while(|line| line.starts_with("//!")).collect();
-        let places = [root(), file.with_file_name(""), file.with_extension("")];
+        let places = [workspace(), file.with_file_name(""), file.with_extension("")];
         for name in paths_in(&head).filter(|name| name.ends_with(".rs")) {
             named += 1;
             if !places.iter().any(|place| place.join(name).exists()) {
@@ -55,7 +54,7 @@ fn the_files_in_the_heads_of_modules_exist() {
 
 #[test]
 fn the_web_client_lists_its_modules() {
-    let web = root().join("chat-node/web");
+    let web = workspace().join("chat-node/web");
     let list = read(&web.join("README.md"));
     let mut listed: Vec<_> = paths_in(&list).filter(|name| name.ends_with(".js")).collect();
     listed.sort_unstable();
@@ -63,10 +62,6 @@ fn the_web_client_lists_its_modules() {
     let mut modules: Vec<_> = names.filter(|name| name.ends_with(".js")).collect();
     modules.sort_unstable();
     assert_eq!(listed, modules, "chat-node/web/README.md lists every module once");
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_owned()
 }
 
 fn read(file: &Path) -> String {
@@ -80,12 +75,4 @@ fn paths_in(text: &str) -> impl Iterator<Item = &str> {
         !word.contains(char::is_whitespace) && (is_file || word.contains('/'))
     };
     text.split('`').skip(1).step_by(2).filter(is_path)
-}
-
-fn sources(path: &Path) -> Vec<PathBuf> {
-    match fs::read_dir(path) {
-        Ok(files) => files.flat_map(|file| sources(&file.unwrap().path())).collect(),
-        Err(_) if path.extension().is_some_and(|ending| ending == "rs") => vec![path.to_owned()],
-        Err(_) => Vec::new(),
-    }
 }

@@ -1,0 +1,46 @@
+//! A failed run ends with the command that repeats the failed tests.
+
+use std::{fs, process::Command};
+
+use anyhow::anyhow;
+
+use super::{TemporaryCrate, workspace};
+use crate::{
+    check::rust_tests::failed_tests,
+    parts::{FailedTests, Parts, SHORT},
+};
+
+#[test]
+fn the_failed_rust_tests_are_found_in_the_report_of_nextest() {
+    let library = TemporaryCrate::new(
+        r#"#[test] fn passes() { println!("<failure") }
+           mod inner { #[test] fn panics() { panic!("<testcase name=\"passes\"") } }
+           #[test] fn aborts() { std::process::abort() }"#,
+    );
+    Command::new(env!("CARGO"))
+        .args(["nextest", "run", "--profile", "default", "--config-file"])
+        .arg(
+            library.write_nextest_settings(
+                &fs::read_to_string(workspace().join(".config/nextest.toml")).unwrap(),
+            ),
+        )
+        .args(library.arguments())
+        .output()
+        .unwrap();
+    let mut failed =
+        failed_tests(&fs::read_to_string(library.path("target/nextest/default/junit.xml")).unwrap());
+    failed.sort();
+    assert_eq!(failed, ["aborts", "inner::panics"]);
+}
+
+#[test]
+fn the_error_ends_with_the_command_for_the_check_that_failed_first() {
+    let parts = Parts::default();
+    let fail = || Err(FailedTests::add_to(anyhow!("exit status 1"), vec!["talk".into(), "search".into()]));
+    let first = parts.run_check("test --only browser", || parts.run("browser", SHORT, fail));
+    let second = parts.run_check("test --only cluster", || parts.run("cluster", SHORT, || Ok(())));
+    for outcome in [first, second] {
+        let error = parts.conclude(outcome).unwrap_err().to_string();
+        assert!(error.ends_with("To repeat what failed:\n  test --only browser talk search"), "{error}");
+    }
+}

@@ -5,6 +5,7 @@
 //! `values_schema.rs` the schema of the chart's values, and `configuration.rs` the reference of the node's
 //! file.
 
+mod api_reference;
 mod configuration;
 mod examples;
 mod install;
@@ -66,6 +67,17 @@ pub fn files() -> anyhow::Result<BTreeMap<PathBuf, String>> {
         ("charts/chatroom-operator-crds/templates/chatrooms.yaml".into(), kept(&crd)?),
         ("charts/chatroom-operator-crds/templates/chatexperiments.yaml".into(), kept(&experiment)?),
         ("docs/configuration.md".into(), configuration::text()?),
+        (
+            "docs/chatroom-api.md".into(),
+            api_reference::page(&crd, "The [tutorial](tutorial.md) has complete examples.")?,
+        ),
+        (
+            "docs/chatexperiment-api.md".into(),
+            api_reference::page(
+                &experiment,
+                "[Autoscaling experiments](experiments.md) has complete examples.",
+            )?,
+        ),
         ("charts/chatroom/values.schema.json".into(), values_schema::text()?),
         ("charts/chatroom-operator/files/room-rules.yaml".into(), document(&rbac::room_rules())?),
         ("charts/chatroom-operator/files/cluster-rules.yaml".into(), document(&rbac::cluster_rules())?),

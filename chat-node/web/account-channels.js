@@ -1,5 +1,6 @@
-// Decides which channels the page joins by itself. The server lists those of an account after a sign-in
-// (`chatroom.dev/channels`), and its list counts more than what this browser remembers. No I/O.
+// Decides which channels the web client joins automatically. After sign-in, the server lists the account's
+// channels (`chatroom.dev/channels`). That list takes precedence over the channels stored in this browser. No
+// I/O.
 
 import { ensureBuffer, keyOf, withBuffer } from './conversations.js';
 import { isChannel } from './irc.js';
@@ -7,13 +8,13 @@ import { isChannel } from './irc.js';
 /** @import { Buffer, Message, State } from './types.js' */
 
 const JOIN_ERRORS = /^(40[35]|47[13-7]|489)$/;
-/** Invite-only, banned, wrong key: the next attempt would fail too. */
-const REFUSALS = new Set(['473', '474', '475']);
+/** JOIN errors that a retry would not fix: invite-only (473), banned (474) and wrong key (475). */
+const PERMANENT_JOIN_ERRORS = new Set(['473', '474', '475']);
 
 /**
  * The part of the `SessionStore` that is used here.
  * @typedef {object} Store
- * @property {{ refusedChannels: string[] }} record The keys of listed channels that did not let the user in.
+ * @property {{ refusedChannels: string[] }} record Keys of listed channels that rejected the user's JOIN.
  * @property {(changes: { refusedChannels: string[] }) => void} update
  */
 
@@ -21,10 +22,10 @@ export class AccountChannels {
   #store;
   /** @type {Set<string>} The keys of the channels that the server has listed. */
   #listed = new Set();
-  /** @type {Set<string>} The keys of those that the user has typed into the login form, or that a link has named. */
-  #asked = new Set();
-  /** @type {Set<string>} The keys of those whose JOIN has no answer yet. */
-  #unanswered = new Set();
+  /** @type {Set<string>} Keys of the channels requested in the login form or by a link. */
+  #requested = new Set();
+  /** @type {Set<string>} Keys of the channels whose JOIN is awaiting a response. */
+  #pendingJoins = new Set();
 
   /** @param {Store} store */
   constructor(store) {
@@ -32,21 +33,22 @@ export class AccountChannels {
   }
 
   /**
-   * Notes the channels that the first session joins whatever the server lists.
+   * Records the channels that the first session joins even if the server does not list them.
    * @param {string[]} names
    */
   ask(names) {
-    this.#asked = new Set(names.map(keyOf));
-    this.#unanswered.clear();
+    this.#requested = new Set(names.map(keyOf));
+    this.#pendingJoins.clear();
   }
 
-  /** Forgets the list of the previous connection. */
+  /** Clears the channel list received on the previous connection. */
   clearList() {
     this.#listed.clear();
   }
 
   /**
-   * Takes a CHANNELS line, and returns its channels without those that have refused the user before.
+   * Records the channels in a CHANNELS line and returns the ones to join. Skips channels that have previously
+   * rejected the user.
    * @param {Message} message
    * @param {State} state
    * @returns {string[]}
@@ -58,53 +60,58 @@ export class AccountChannels {
   }
 
   /**
-   * Ends the list of a new session. Returns the keys of the channels that the page would join although the account
-   * is not in them. An empty list says nothing: the room may not keep lists yet.
+   * Completes the channel list of a new session. Returns the keys of channels that have a pending join, but
+   * were neither listed for the account nor requested by the user. Returns no keys if the server's list is
+   * empty, because the room may not store channel lists yet.
    * @param {State} state
    * @returns {string[]}
    */
   finishList({ buffers }) {
-    const asked = this.#asked;
-    this.#asked = new Set();
-    this.#keepRefusals((key) => this.#listed.has(key));
+    const asked = this.#requested;
+    this.#requested = new Set();
+    this.#retainRejections((key) => this.#listed.has(key));
     if (this.#listed.size === 0) return [];
     const pending = [...buffers].filter(([, buffer]) => buffer.pendingJoin).map(([key]) => key);
     return pending.filter((key) => !this.#listed.has(key) && !asked.has(key));
   }
 
   /**
-   * Notes that the page has sent a JOIN for these channels.
+   * Records that a JOIN was sent for these channels.
    * @param {string[]} names
    */
   noteSent(names) {
-    for (const name of names) this.#unanswered.add(keyOf(name));
+    for (const name of names) this.#pendingJoins.add(keyOf(name));
   }
 
   /**
-   * Whether such a JOIN may have been lost with its connection.
+   * Returns whether a JOIN for the channel is still awaiting a response. The JOIN may have been lost with its
+   * connection.
    * @param {string} name
    */
   isUnanswered(name) {
-    return this.#unanswered.has(keyOf(name));
-  }
-
-  /** @param {string} name A channel that the user has entered. */
-  noteJoined(name) {
-    const joined = keyOf(name);
-    this.#unanswered.delete(joined);
-    this.#asked.delete(joined);
-    this.#keepRefusals((key) => key !== joined);
+    return this.#pendingJoins.has(keyOf(name));
   }
 
   /**
-   * Takes an error of the server. Returns whether it refuses a JOIN of the page for good.
+   * Records a successful join, and clears any earlier rejection by the channel.
+   * @param {string} name
+   */
+  noteJoined(name) {
+    const joined = keyOf(name);
+    this.#pendingJoins.delete(joined);
+    this.#requested.delete(joined);
+    this.#retainRejections((key) => key !== joined);
+  }
+
+  /**
+   * Handles an error reply. Returns whether the error permanently rejects a pending JOIN.
    * @param {{ code: string, subject: string }} error
    */
   noteError({ code, subject }) {
     const key = keyOf(subject);
-    if (!JOIN_ERRORS.test(code) || !this.#unanswered.delete(key)) return false;
-    this.#asked.delete(key);
-    if (!REFUSALS.has(code)) return false;
+    if (!JOIN_ERRORS.test(code) || !this.#pendingJoins.delete(key)) return false;
+    this.#requested.delete(key);
+    if (!PERMANENT_JOIN_ERRORS.has(code)) return false;
     const { refusedChannels } = this.#store.record;
     if (this.#listed.has(key) && !refusedChannels.includes(key)) {
       this.#store.update({ refusedChannels: [...refusedChannels, key] });
@@ -112,15 +119,16 @@ export class AccountChannels {
     return true;
   }
 
-  /** @param {(key: string) => boolean} stays */
-  #keepRefusals(stays) {
+  /** @param {(key: string) => boolean} shouldKeep */
+  #retainRejections(shouldKeep) {
     const { refusedChannels } = this.#store.record;
-    if (!refusedChannels.every(stays)) this.#store.update({ refusedChannels: refusedChannels.filter(stays) });
+    if (!refusedChannels.every(shouldKeep)) this.#store.update({ refusedChannels: refusedChannels.filter(shouldKeep) });
   }
 }
 
 /**
- * Adds channels that will be joined, and leaves the open conversation as it is.
+ * Marks channels as waiting to be joined, creating their buffers if needed. Does not change the active
+ * conversation.
  * @param {State} state
  * @param {string[]} names
  * @returns {State}

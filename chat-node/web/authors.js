@@ -1,59 +1,74 @@
-// Who wrote a line: whether two lines have the same author, and whether a mask names one. Pure functions.
+// Compares message authors, and matches them against SILENCE masks. Pure functions.
 
 import { fold } from './irc.js';
 
 /** @typedef {{ source?: string, account?: string, self?: boolean }} Author */
 
-const ACCOUNT_MASK = '~a:';
+const ACCOUNT_MASK_PREFIX = '~a:';
 
 /**
- * Whether `later` is by the author of `earlier`. A guest may have registered since, but what an account wrote is never
- * a guest's. Guests need the same nick as well: people behind one address choose their user names freely.
+ * Returns whether two items have the same author. A guest may have registered after writing `earlier`, but an
+ * item written by an account never matches a guest. Guests must also have the same nick, because users who
+ * share an address can choose any username.
  * @param {Author} earlier
  * @param {Author} later
  */
 export function isSameAuthor(earlier, later) {
-  // What the page has not yet had back from the server has no source.
+  // Outgoing items have no source until the server has echoed them.
   if (!earlier.source || !later.source) return Boolean(earlier.self && later.self);
   if (earlier.account) return fold(earlier.account) === fold(later.account ?? '');
   return fold(earlier.source) === fold(later.source);
 }
 
 /**
- * The masks of a SILENCE list that name this author.
+ * Returns the masks in a SILENCE list that match the author.
  * @param {string[]} masks
  * @param {Author} author
  */
-export function masksOf(masks, { source = '', account = '' }) {
+export function matchingMasks(masks, { source = '', account = '' }) {
   return masks.filter((mask) =>
-    mask.startsWith(ACCOUNT_MASK)
-      ? account !== '' && matchesGlob(mask.slice(ACCOUNT_MASK.length), account)
+    mask.startsWith(ACCOUNT_MASK_PREFIX)
+      ? account !== '' && matchesGlob(mask.slice(ACCOUNT_MASK_PREFIX.length), account)
       : source.includes('!') && matchesGlob(mask, source),
   );
 }
 
 /**
- * The account or nick of a mask that names one person, else the mask.
+ * Returns the account name or nick if the mask identifies a single user, and otherwise the mask itself.
  * @param {string} mask
  */
-export function nameOfMask(mask) {
-  return mask.startsWith(ACCOUNT_MASK) ? mask.slice(ACCOUNT_MASK.length) : mask.replace(/!\*@\*$/, '');
+export function maskDisplayName(mask) {
+  return mask.startsWith(ACCOUNT_MASK_PREFIX) ? mask.slice(ACCOUNT_MASK_PREFIX.length) : mask.replace(/!\*@\*$/, '');
 }
 
 /**
- * @param {string} glob With `*` and `?`.
+ * Returns whether `name` matches a glob pattern, ignoring case.
+ * @param {string} glob May contain the wildcards `*` and `?`.
  * @param {string} name
  */
 function matchesGlob(glob, name) {
-  const [pattern, text] = [fold(glob), fold(name)];
-  // Not a regular expression: with many stars, that takes exponential time.
-  let [inPattern, inText, star, retry] = [0, 0, -1, 0];
-  while (inText < text.length) {
-    if (pattern[inPattern] === '*') [star, retry, inPattern] = [inPattern, inText, inPattern + 1];
-    else if (pattern[inPattern] === '?' || pattern[inPattern] === text[inText])
-      [inPattern, inText] = [inPattern + 1, inText + 1];
-    else if (star >= 0) [inPattern, inText, retry] = [star + 1, retry + 1, retry + 1];
-    else return false;
+  const pattern = fold(glob);
+  const text = fold(name);
+  // Backtracks only to the last `*`. A regular expression would take exponential time with many wildcards.
+  let patternIndex = 0;
+  let textIndex = 0;
+  let lastStarIndex = -1;
+  let backtrackIndex = 0;
+  while (textIndex < text.length) {
+    if (pattern[patternIndex] === '*') {
+      lastStarIndex = patternIndex;
+      backtrackIndex = textIndex;
+      patternIndex += 1;
+    } else if (pattern[patternIndex] === '?' || pattern[patternIndex] === text[textIndex]) {
+      patternIndex += 1;
+      textIndex += 1;
+    } else if (lastStarIndex >= 0) {
+      backtrackIndex += 1;
+      patternIndex = lastStarIndex + 1;
+      textIndex = backtrackIndex;
+    } else {
+      return false;
+    }
   }
-  return /^\**$/.test(pattern.slice(inPattern));
+  return /^\**$/.test(pattern.slice(patternIndex));
 }

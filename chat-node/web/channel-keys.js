@@ -1,5 +1,5 @@
-// The keys of channels. The server lets an account back in without one; a guest has to give it on each visit.
-// Pure functions.
+// Channel keys (mode +k). An account can rejoin a channel without its key, but a guest must send the key in
+// every session. Pure functions.
 
 import { keyOf } from './conversations.js';
 import { joinParameters } from './labeled-requests.js';
@@ -9,7 +9,7 @@ import { joinParameters } from './labeled-requests.js';
 /**
  * @param {State} state
  * @param {string} channel
- * @param {string} secret Empty to forget it.
+ * @param {string} secret The channel key, or an empty string to remove the stored key.
  * @returns {State}
  */
 export function withChannelKey(state, channel, secret) {
@@ -20,7 +20,7 @@ export function withChannelKey(state, channel, secret) {
 }
 
 /**
- * The lines that join these channels, with the keys that are known.
+ * Returns the JOIN commands for these channels, including any stored channel keys.
  * @param {State} state
  * @param {string[]} channels
  * @returns {Message[]}

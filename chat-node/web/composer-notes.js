@@ -1,20 +1,21 @@
-// The lines around the message field: what is replied to or corrected, who is typing, and whether the text can be sent.
+// Renders the status lines around the message field: the message being replied to or corrected, who is
+// typing, and whether the text can be sent.
 
 import { setText } from './dom.js';
 import { byId } from './elements.js';
-import { excerptOf, oneLine } from './message-parts.js';
+import { excerptOf, singleLinePreview } from './message-parts.js';
 import { planMessages } from './multiline.js';
 import { typingText } from './typing.js';
 
 /** @import { Buffer, Outgoing, Shown, State } from './types.js' */
 
 export class ComposerNotes {
-  #drawnSubject = '';
+  #renderedSubject = '';
   #timer = 0;
 
   /**
    * @param {'' | 'reply' | 'correction'} mode
-   * @param {Shown | undefined} item Missing if the message that is replied to is not loaded.
+   * @param {Shown | undefined} item Undefined if the message being replied to is not loaded.
    */
   drawSubject(mode, item) {
     const titles = {
@@ -23,9 +24,9 @@ export class ComposerNotes {
       correction: 'Editing your message',
     };
     const text = mode === 'reply' ? (item?.text ?? '') : '';
-    const stamp = `${titles[mode]} ${oneLine(text)}`;
-    if (stamp === this.#drawnSubject) return;
-    this.#drawnSubject = stamp;
+    const stamp = `${titles[mode]} ${singleLinePreview(text)}`;
+    if (stamp === this.#renderedSubject) return;
+    this.#renderedSubject = stamp;
     byId('subject').hidden = mode === '';
     setText(byId('subject-title'), titles[mode]);
     byId('subject-text').replaceChildren(excerptOf(text));
@@ -41,7 +42,7 @@ export class ComposerNotes {
   }
 
   /**
-   * @param {Outgoing | null} outgoing What Enter would send, if that is a message.
+   * @param {Outgoing | null} outgoing The message that Enter would send, or null if the input is not a message.
    * @param {State} state
    */
   drawHint(outgoing, state) {

@@ -1,5 +1,5 @@
-// Copies the text of a message as it was written. A browser would drop the hidden backticks, and add line breaks
-// around blocks of code.
+// Copies a message's original text to the clipboard. By default, a browser would drop the hidden backticks
+// and add line breaks around code blocks.
 
 /** @param {HTMLElement} rows */
 export function copyAsWritten(rows) {
@@ -9,8 +9,8 @@ export function copyAsWritten(rows) {
     const range = selection.getRangeAt(0);
     if (!rows.contains(range.commonAncestorContainer)) return;
     const touched = [...rows.querySelectorAll('.message .body')].filter((body) => range.intersectsNode(body));
-    const parts = touched.map((body) => selectedIn(body, range)).filter((text) => text !== '');
-    // With several messages, the reader needs the nicks between them.
+    const parts = touched.map((body) => selectedText(body, range)).filter((text) => text !== '');
+    // Keep the default behavior if several messages are selected, so that the copy includes their nicks.
     if (parts.length !== 1) return;
     event.clipboardData.setData('text/plain', parts[0]);
     event.preventDefault();
@@ -18,16 +18,17 @@ export function copyAsWritten(rows) {
 }
 
 /**
- * For browsers that have no `navigator.clipboard` on an address without TLS, this uses the older command.
+ * Copies text to the clipboard. Falls back to `execCommand`, because browsers do not provide
+ * `navigator.clipboard` on pages served without TLS.
  * @param {string} text
  */
 export async function copyText(text) {
-  if (navigator.clipboard) return navigator.clipboard.writeText(text).catch(() => copyByCommand(text));
-  copyByCommand(text);
+  if (navigator.clipboard) return navigator.clipboard.writeText(text).catch(() => copyWithExecCommand(text));
+  copyWithExecCommand(text);
 }
 
 /** @param {string} text */
-function copyByCommand(text) {
+function copyWithExecCommand(text) {
   /** @param {ClipboardEvent} event */
   const fill = (event) => {
     event.clipboardData?.setData('text/plain', text);
@@ -39,10 +40,11 @@ function copyByCommand(text) {
 }
 
 /**
+ * Returns the selected part of a message body, or its full original text if all visible text is selected.
  * @param {Element} body
  * @param {Range} selected
  */
-function selectedIn(body, selected) {
+function selectedText(body, selected) {
   const range = document.createRange();
   range.selectNodeContents(body);
   const everything = visibleText(range);

@@ -1,23 +1,23 @@
-// The half-written messages, one for each conversation. No I/O.
+// Stores unsent drafts, one per conversation. No I/O.
 
 /** @import { State } from './types.js' */
 
-const MAX_STORED = 50;
+const MAX_STORED_DRAFTS = 50;
 
 export class Drafts {
-  /** @type {Map<string, string>} By the key of the conversation; a draft outlasts its closing. */
+  /** @type {Map<string, string>} Draft texts by conversation key. Closing a conversation keeps its draft. */
   #texts = new Map();
   /** @type {State['buffers']} */
   #buffers = new Map();
 
-  /** @param {[string, string][]} entries What `entries` has returned. */
+  /** @param {[string, string][]} entries Drafts to restore, as returned by `entries()`. */
   constructor(entries = []) {
     for (const [key, text] of entries) this.set(key, text);
   }
 
-  /** The drafts that were changed last, with their keys. */
+  /** Returns the most recently changed drafts as `[key, text]` pairs, for storage. */
   entries() {
-    return [...this.#texts].slice(-MAX_STORED);
+    return [...this.#texts].slice(-MAX_STORED_DRAFTS);
   }
 
   /** @param {string} key */
@@ -44,9 +44,9 @@ export class Drafts {
   }
 
   /**
-   * Moves the drafts of the people who have changed their nick since the last call.
+   * Moves the drafts of direct conversations whose peer has changed nick since the last call.
    * @param {State['buffers']} buffers
-   * @returns {Map<string, string>} The new keys of their conversations, by the former ones.
+   * @returns {Map<string, string>} A map from old to new conversation keys.
    */
   followRenames(buffers) {
     const formerKeys = new Map([...this.#buffers].map(([key, { id }]) => [id, key]));
@@ -57,7 +57,7 @@ export class Drafts {
       const former = formerKeys.get(id) ?? key;
       if (former !== key) renames.set(former, key);
     }
-    // All are read first: somebody may have taken the nick that another has just given up.
+    // Read all drafts before moving any, because one user may have taken the nick that another just released.
     const moved = [...renames].map(([former, key]) => ({ key, text: this.get(former) }));
     for (const former of renames.keys()) this.delete(former);
     for (const { key, text } of moved) this.set(key, text);

@@ -1,4 +1,5 @@
-// What the views with types share: elements by id, and keys that belong to an input method.
+// DOM helpers for the type-checked views: element lookup by ID, form submission, and input method (IME)
+// detection.
 
 /**
  * @param {string} id
@@ -21,7 +22,7 @@ export function fieldById(id) {
 }
 
 /**
- * @param {string} id Of a form.
+ * @param {string} id The ID of the form.
  * @param {() => void} handle
  */
 export function onSubmit(id, handle) {
@@ -32,7 +33,8 @@ export function onSubmit(id, handle) {
 }
 
 /**
- * Safari reports the Enter that confirms a word after the composition has ended, and marks it only by this code.
+ * Returns whether a key event belongs to an IME composition. Safari reports the Enter that confirms a word
+ * after the composition has ended, and identifies it only by key code 229.
  * @param {KeyboardEvent} event
  */
 export function isComposing(event) {

@@ -1,6 +1,7 @@
-// Whether Enter sends a message or begins a new line. A keyboard on the screen has no Shift+Enter. No DOM.
+// Decides whether Enter sends the message or inserts a line break. On-screen keyboards have no Shift+Enter.
+// No DOM.
 
-/** Browsers do not tell whether a keyboard is attached, but one on the screen lacks these keys. */
+/** Keys that on-screen keyboards do not have. Browsers offer no direct way to detect a hardware keyboard. */
 const HARDWARE_KEYS = new Set(['Tab', 'Escape', 'Control', 'Alt', 'Meta']);
 
 /** @typedef {Pick<KeyboardEvent, 'key' | 'shiftKey' | 'ctrlKey' | 'metaKey' | 'altKey'>} Key */
@@ -9,7 +10,9 @@ export class EnterKey {
   #touch;
   #hasKeyboard = false;
 
-  /** @param {{ matches: boolean }} touch Whether the main pointer is a finger. */
+  /**
+   * @param {{ matches: boolean }} touch Media query that matches if the primary pointer is a touch screen.
+   */
   constructor(touch) {
     this.#touch = touch;
   }
@@ -18,7 +21,10 @@ export class EnterKey {
     return this.#hasKeyboard || !this.#touch.matches;
   }
 
-  /** @param {Key} event Any key that is pressed on the page. */
+  /**
+   * Detects a hardware keyboard from a key press anywhere on the page.
+   * @param {Key} event
+   */
   note({ key }) {
     this.#hasKeyboard ||= HARDWARE_KEYS.has(key);
   }

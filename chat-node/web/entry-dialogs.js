@@ -1,4 +1,4 @@
-// The dialogs about getting into a channel: inviting somebody, and giving its key.
+// Dialogs for inviting a user to a channel and for entering a channel key.
 
 import { h, setText } from './dom.js';
 import { byId, dialogById, fieldById, onSubmit } from './elements.js';
@@ -42,7 +42,7 @@ export class EntryDialogs {
     byId('invite-people').replaceChildren(...others.sort().map((value) => h('option', { value })));
     setText(byId('invite-title'), `Invite to ${here?.name}`);
     fieldById('invite-nick').value = '';
-    tell('', false);
+    showInviteStatus('', false);
     dialogById('invite-dialog').showModal();
     byId('invite-nick').focus();
   }
@@ -50,10 +50,10 @@ export class EntryDialogs {
   #invite() {
     const field = fieldById('invite-nick');
     const nick = field.value.trim().replace(/^@/, '');
-    if (!/^[^\s,:]+$/.test(nick)) return tell('Type one nick.', true);
+    if (!/^[^\s,:]+$/.test(nick)) return showInviteStatus('Type one nick.', true);
     this.#chat.invite(nick, (refusal) => {
       if (!refusal) field.value = '';
-      tell(refusal?.text ?? `${nick} is invited.`, refusal !== null);
+      showInviteStatus(refusal?.text ?? `${nick} is invited.`, refusal !== null);
     });
   }
 }
@@ -62,7 +62,7 @@ export class EntryDialogs {
  * @param {string} text
  * @param {boolean} isProblem
  */
-function tell(text, isProblem) {
+function showInviteStatus(text, isProblem) {
   setText(byId('invite-note'), text);
   byId('invite-note').classList.toggle('problem', isProblem);
 }

@@ -1,15 +1,15 @@
-// Removes erased messages from the page. The server names only their conversation, so the page drops all that it
-// has of it and loads it again. Pure functions.
+// Removes erased messages from the page. The server reports only which conversation is affected, so the
+// client discards that conversation's messages and reloads them. Pure functions.
 
 import { SERVER, isInView, keyOf, withBuffer } from './conversations.js';
 import { withoutExcerpt } from './excerpt.js';
 import { withoutHits } from './search.js';
-import { newestRun, recount } from './unread.js';
+import { latestContiguousHistory, recount } from './unread.js';
 
 /** @import { Buffer, Item, Message, State } from './types.js' */
 
 /**
- * The channel or nick that this line names if it reports an erasure, else an empty string.
+ * Returns the channel or nick in an erasure notice, or an empty string for any other line.
  * @param {Message} message
  */
 export function erasedTarget({ command, params }) {
@@ -17,7 +17,7 @@ export function erasedTarget({ command, params }) {
 }
 
 /**
- * Empties a conversation but for the unsent messages, and marks it as `reloading`.
+ * Removes all items except unsent messages from a conversation, and marks it as `reloading`.
  * @param {State} state
  * @param {string} key
  * @returns {State}
@@ -38,7 +38,7 @@ export function withoutErased(state, key) {
     mentions: 0,
     marker: null,
   }));
-  // Notices of people without a conversation are among the server's messages.
+  // Notices from a user who has no open conversation are stored in the server buffer.
   return withBuffer(next, SERVER, (/** @type {Buffer} */ buffer) => {
     const items = buffer.items.filter((item) => keyOf(item.from ?? '') !== key);
     return items.length === buffer.items.length ? buffer : recount({ ...buffer, items }, isInView(state, SERVER));
@@ -46,13 +46,14 @@ export function withoutErased(state, key) {
 }
 
 /**
- * Drops what is before a gap that the page is not going to fill: it may have been deleted within the gap. Scrolling back
- * loads it again. A gap that the server has reported, with the `oldest` line after it, stays for the user to see.
+ * Drops the items before a history gap that will not be filled, because redactions within the gap may have
+ * deleted them. Scrolling back reloads them. A gap that the server reported (its `oldest` field is set) is
+ * kept, so that the user can see it.
  * @param {Buffer} buffer
  * @returns {Buffer}
  */
 export function withoutOutdated(buffer) {
-  const { gap } = newestRun(buffer);
+  const { gap } = latestContiguousHistory(buffer);
   if (buffer.catchingUp || !gap || gap.final || gap.oldest) return buffer;
   const end = buffer.items.indexOf(gap);
   return { ...buffer, items: buffer.items.filter((item, at) => at > end || isUnsent(item)), end: '' };

@@ -1,5 +1,6 @@
-// An excerpt: old messages around one that the user has jumped to. It is shown instead of the open conversation's
-// items until it reaches them, or the user goes back to the present. Pure functions.
+// Manages the excerpt: a window of old messages around a message that the user has jumped to. The excerpt
+// replaces the active conversation's items until it overlaps them or the user returns to the latest messages.
+// Pure functions.
 
 import { withBuffer } from './conversations.js';
 import { lineItem } from './message-items.js';
@@ -8,27 +9,31 @@ import { mergeHistory } from './timeline.js';
 
 /** @import { Buffer, Item, Line, Shown, State } from './types.js' */
 
-/** @type {WeakMap<Item[], { present: Item[], items: Item[] }>} */
-const joined = new WeakMap();
+/**
+ * Caches an excerpt's items combined with the corrections, reactions and redactions from the live buffer.
+ * @type {WeakMap<Item[], { present: Item[], items: Item[] }>}
+ */
+const combinedItemsCache = new WeakMap();
 
 /**
- * What the log shows.
+ * Returns the items to display in the message log: the excerpt if there is one, otherwise the active
+ * conversation.
  * @param {State} state
  * @returns {Shown[]}
  */
 export function visibleItems({ buffers, active, excerpt }) {
   const present = buffers.get(active)?.items ?? [];
   if (!excerpt || excerpt.items.length === 0) return shownItems(present);
-  let known = joined.get(excerpt.items);
-  if (known?.present !== present) {
-    // Old messages can be corrected, deleted and reacted to today.
+  let cached = combinedItemsCache.get(excerpt.items);
+  if (cached?.present !== present) {
+    // Recent events can correct, delete or react to the old messages in the excerpt.
     const ids = new Set(excerpt.items.map(({ msgid }) => msgid));
-    const isAboutThem = (/** @type {Item} */ item) =>
+    const affectsExcerpt = (/** @type {Item} */ item) =>
       item.kind === 'reaction' || item.kind === 'redaction' || item.replaces?.some((msgid) => ids.has(msgid));
-    known = { present, items: [...excerpt.items, ...present.filter(isAboutThem)] };
-    joined.set(excerpt.items, known);
+    cached = { present, items: [...excerpt.items, ...present.filter(affectsExcerpt)] };
+    combinedItemsCache.set(excerpt.items, cached);
   }
-  return shownItems(known.items);
+  return shownItems(cached.items);
 }
 
 /**
@@ -40,6 +45,8 @@ export function withExcerptRequest(state) {
 }
 
 /**
+ * Merges a page of history into the excerpt. Once the excerpt overlaps the conversation's loaded items, it is
+ * merged into them and closed.
  * @param {State} state
  * @param {{ direction: string, messages: Line[], now: number }} page
  * @returns {State}

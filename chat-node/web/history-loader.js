@@ -1,4 +1,5 @@
-// Loads history: the latest messages, older ones, all that is unread, and those around a message that is jumped to.
+// Loads chat history: the latest messages, older pages, all unread messages, and the context of a jump
+// target.
 
 import { keyOf } from './conversations.js';
 import { visibleItems } from './excerpt.js';
@@ -6,7 +7,7 @@ import { isChannel } from './irc.js';
 import { historyLine } from './labeled-requests.js';
 import { findMessage } from './shown-items.js';
 import { MAX_LOADED_ITEMS } from './timeline.js';
-import { newestRun } from './unread.js';
+import { latestContiguousHistory } from './unread.js';
 
 /** @import { ReadSync } from './read-sync.js' */
 /** @import { Line, Refusal, Session } from './types.js' */
@@ -18,8 +19,8 @@ const EXCERPT_LINES = '50';
 export class HistoryLoader {
   #session;
   #reads;
-  /** @type {Set<string>} Conversations that were opened only because they seemed to have something unread. */
-  #found = new Set();
+  /** @type {Set<string>} Keys of conversations opened only because they may have unread messages. */
+  #tentativelyOpened = new Set();
 
   /**
    * @param {Session} session
@@ -36,22 +37,23 @@ export class HistoryLoader {
   }
 
   /**
-   * Loads the latest messages of a direct conversation that has none yet.
+   * Loads the latest messages of a direct conversation if none are loaded yet.
    * @param {string} key
    */
   loadOpened(key) {
-    this.#found.delete(key);
+    this.#tentativelyOpened.delete(key);
     const buffer = this.#session.state().buffers.get(key);
     if (buffer?.kind === 'direct' && buffer.end === '' && !buffer.items.some((item) => item.msgid))
       this.loadLatest(key);
   }
 
   /**
-   * Opens a conversation that has lines after its read marker. It closes again if those are no messages.
+   * Opens and loads a conversation that has history after its read marker. The conversation is closed again
+   * if that history contains no unread messages.
    * @param {string} name
    */
   loadMissed(name) {
-    if (!this.#session.state().buffers.has(keyOf(name))) this.#found.add(keyOf(name));
+    if (!this.#session.state().buffers.has(keyOf(name))) this.#tentativelyOpened.add(keyOf(name));
     this.#session.dispatch({ type: 'found', name });
     this.loadLatest(keyOf(name));
   }
@@ -68,7 +70,7 @@ export class HistoryLoader {
   }
 
   /**
-   * Loads the messages before the first one after a gap.
+   * Fills a history gap by loading the page before the first message that follows the gap.
    * @param {string} key
    * @param {string} gap The key of the gap's item.
    */
@@ -79,7 +81,8 @@ export class HistoryLoader {
   }
 
   /**
-   * Takes a page. Without a request, it has messages that have waited for the user.
+   * Handles a page of history. A page without a request contains messages that were stored while the user was
+   * offline.
    * @param {{ target: string, messages: Line[] }} page
    * @param {Request | undefined} request
    */
@@ -92,15 +95,15 @@ export class HistoryLoader {
     dispatch({ type: 'history', key, messages, mode, gap: request?.gap, now: now() });
     const buffer = state().buffers.get(key);
     if (buffer?.catchingUp) {
-      const { gap, lines } = newestRun(buffer);
+      const { gap, lines } = latestContiguousHistory(buffer);
       this.#request(key, 'before', `msgid=${lines[0].msgid}`, gap?.key, CATCH_UP_LINES);
-    } else if (this.#found.delete(key) && buffer?.unread === 0 && key !== state().active) {
+    } else if (this.#tentativelyOpened.delete(key) && buffer?.unread === 0 && key !== state().active) {
       dispatch({ type: 'closed', key });
     }
   }
 
   /**
-   * Shows a message of the open conversation, with those around it.
+   * Jumps to a message in the active conversation, loading the surrounding messages if needed.
    * @param {string} msgid
    */
   jumpTo(msgid) {
@@ -108,7 +111,7 @@ export class HistoryLoader {
     const isShown = () => findMessage(visibleItems(state()), msgid) !== undefined;
     if (!isShown()) this.leaveExcerpt();
     dispatch({ type: 'jumped', msgid });
-    // The msgid of a quote is whatever its author has sent.
+    // The msgid of a quote is untrusted input from the author of the reply.
     const isLoadable = /^[\w.-]{1,64}$/.test(msgid);
     const check = () => {
       if (isShown()) return;
@@ -143,7 +146,7 @@ export class HistoryLoader {
     const { buffers, active, jump } = state();
     const params = [direction, buffers.get(active)?.name ?? '', `msgid=${msgid}`, EXCERPT_LINES];
     ask({ command: 'CHATHISTORY', params }, (/** @type {Refusal | null} */ refusal, batch) => {
-      // The user has gone elsewhere, or messages were erased meanwhile.
+      // Ignore the response if the user has navigated away, or messages were erased in the meantime.
       if (state().jump !== jump || !state().excerpt) return;
       if (refusal?.temporary) {
         this.leaveExcerpt();

@@ -1,4 +1,4 @@
-// The list of people that an “@” in the message field opens.
+// The nick autocomplete list that opens when the user types “@” in the message field.
 
 import { h, tint } from './dom.js';
 import { byId } from './elements.js';
@@ -23,13 +23,13 @@ export class MentionList {
     this.#replace = replace;
     field.addEventListener('blur', () => this.close());
     field.addEventListener('click', () => this.close());
-    // The field keeps the focus, and a phone its keyboard.
+    // Keep the focus in the field, so that a phone's on-screen keyboard stays open.
     this.#list.addEventListener('mousedown', (event) => event.preventDefault());
   }
 
-  /** @param {() => string[]} candidates The nicks, best first. */
+  /** @param {() => string[]} candidates Returns the nicks to suggest, best candidate first. */
   update(candidates) {
-    const typed = this.#typed();
+    const typed = this.#typedPrefix();
     const matching = typed === undefined ? [] : candidates().filter((nick) => fold(nick).startsWith(fold(typed)));
     this.#nicks = matching.slice(0, MAX_OPTIONS);
     this.#selected = 0;
@@ -42,7 +42,7 @@ export class MentionList {
   }
 
   /**
-   * Returns whether the key was for the list.
+   * Handles a key press. Returns whether the list consumed the event.
    * @param {KeyboardEvent} event
    */
   handleKey({ key, shiftKey }) {
@@ -60,15 +60,15 @@ export class MentionList {
     return true;
   }
 
-  /** What follows the “@” of the word before the caret. */
-  #typed() {
+  /** Returns the text between the “@” and the caret, or undefined if the caret is not in a mention. */
+  #typedPrefix() {
     return /(?:^|[\s(])@(\S*)$/.exec(this.#field.value.slice(0, this.#field.selectionStart))?.[1];
   }
 
   /** @param {string} nick */
   #choose(nick) {
     const { value, selectionStart: caret } = this.#field;
-    const before = `${value.slice(0, caret - (this.#typed()?.length ?? 0))}${nick} `;
+    const before = `${value.slice(0, caret - (this.#typedPrefix()?.length ?? 0))}${nick} `;
     this.close();
     this.#replace(before + value.slice(caret).replace(/^ /, ''), before.length);
   }

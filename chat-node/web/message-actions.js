@@ -1,4 +1,4 @@
-// What the user can do with a message of the open conversation: react, correct, delete.
+// User actions on a message in the active conversation: react, correct and delete.
 
 import { hasPasswordLine, PASSWORD_IN_TEXT, tidyText } from './commands.js';
 import { byteLength, fold } from './irc.js';
@@ -27,7 +27,9 @@ export class MessageActions {
   }
 
   /**
-   * What the server and the user's rank allow. Messages to one rank are not stored, and an answer would go to all.
+   * Returns the actions that the server's capabilities and the user's channel rank allow on a message.
+   * Messages sent to one rank (STATUSMSG) allow none: they are not stored, and a reply would go to the whole
+   * channel.
    * @param {Shown} item
    */
   allowed(item) {
@@ -45,14 +47,14 @@ export class MessageActions {
     };
   }
 
-  /** The user's last message in the open conversation, if it can be corrected. */
+  /** Returns the user's last message in the active conversation, if it can be corrected. */
   lastOwn() {
     const last = shownItems(this.#buffer.items).findLast((item) => item.self && isMessage(item));
     return last && this.allowed(last).correct ? last : undefined;
   }
 
   /**
-   * Adds the user's reaction, or takes it back.
+   * Adds the user's reaction to a message, or removes it if it is already present.
    * @param {Shown} item
    * @param {string} text
    */
@@ -77,7 +79,7 @@ export class MessageActions {
   }
 
   /**
-   * Returns false if the text was refused.
+   * Sends a correction of a message. Returns false if the new text was rejected.
    * @param {Shown} item
    * @param {string} input
    */
@@ -101,14 +103,15 @@ export class MessageActions {
   }
 
   /**
-   * Deletes a message, and those of its earlier versions that its author has left.
+   * Deletes a message, along with any earlier versions that its author has not deleted.
    * @param {Shown} item
    * @param {string} reason
    */
   delete({ msgid = '', versions = [] }, reason = '') {
     const { name, items } = this.#buffer;
-    const left = items.filter((item) => isMessage(item) && versions.includes(item.msgid ?? ''));
-    for (const id of [...left.map((item) => item.msgid ?? ''), msgid]) this.#redactions.add(name, id, reason);
+    const remainingVersions = items.filter((item) => isMessage(item) && versions.includes(item.msgid ?? ''));
+    const msgids = [...remainingVersions.map((item) => item.msgid ?? ''), msgid];
+    for (const id of msgids) this.#redactions.add(name, id, reason);
     if (!this.#session.isOnline()) this.#session.note('info', 'The message is deleted as soon as you are connected.');
   }
 

@@ -1,24 +1,28 @@
 // Converts between the lines that history stores (messages, reactions, redactions) and the items of a conversation.
 // Pure functions.
 
-import { masksOf } from './authors.js';
+import { matchingMasks } from './authors.js';
 import { mentions } from './formatting.js';
 import { byteLength, fold, isChannel, parseSource, statusTarget } from './irc.js';
 
 /** @import { Item, Line, OutboxEntry, Outgoing, State } from './types.js' */
 
-const REPLACES = '+chatroom.dev/replaces';
-/** The time of the first version, by which a correction finds its place among the lines of other streams. */
-const WRITTEN = '+chatroom.dev/written';
-const INVITE = '+chatroom.dev/invite';
+const REPLACES_TAG = '+chatroom.dev/replaces';
+/**
+ * Tag with the time of a corrected message's first version. It orders the correction relative to messages
+ * from other shards.
+ */
+const WRITTEN_TAG = '+chatroom.dev/written';
+const INVITE_TAG = '+chatroom.dev/invite';
 const MAX_VERSIONS = 20;
-/** A longer one is not stored, so it would be gone after a reload. */
+/** Maximum size of a reaction. The server does not store longer ones, so they would disappear on reload. */
 export const MAX_REACTION_BYTES = 128;
 const CTCP = '\x01';
 const ACTION = `${CTCP}ACTION `;
 
 /**
- * The item of a line. One that shows nothing has the kind `unshown`: history may still be paged from it.
+ * Converts an IRC line to a conversation item. A line with nothing to display becomes an item of kind
+ * `unshown`, which can still serve as a cursor for paging through history.
  * @param {State} state
  * @param {Line} line
  * @param {number} now
@@ -39,14 +43,14 @@ export function lineItem(state, line, now) {
     source,
     account,
     self,
-    ignored: !self && masksOf(state.preferences.silenced, { source, account }).length > 0,
+    ignored: !self && matchingMasks(state.preferences.silenced, { source, account }).length > 0,
     ...(self && { state: 'acknowledged' }),
   };
   return { ...item, ...contentOf(state, line, item) };
 }
 
 /**
- * The item of what waits in the outbox.
+ * Converts an outbox entry to a conversation item.
  * @param {State} state
  * @param {OutboxEntry} entry
  */
@@ -64,7 +68,7 @@ export function outgoingItem({ nick, support }, { target, kind, reason = '', ...
 }
 
 /**
- * The tags that say what an own message or reaction refers to.
+ * Returns the client tags that link an outgoing reply, reaction or correction to the message it refers to.
  * @param {Outgoing} outgoing
  * @returns {Record<string, string>}
  */
@@ -72,12 +76,12 @@ export function clientTags({ kind, text, about, replaces, written }) {
   return {
     ...(about && { '+reply': about, '+draft/reply': about }),
     ...(isReaction(kind) && { [`+draft/${kind}`]: text }),
-    ...(replaces && { [REPLACES]: [replaces[0], ...replaces.slice(1).slice(1 - MAX_VERSIONS)].join(',') }),
-    ...(written && { [WRITTEN]: new Date(written).toISOString() }),
+    ...(replaces && { [REPLACES_TAG]: [replaces[0], ...replaces.slice(1).slice(1 - MAX_VERSIONS)].join(',') }),
+    ...(written && { [WRITTEN_TAG]: new Date(written).toISOString() }),
   };
 }
 
-/** @param {string} kind Of an entry of the outbox. */
+/** @param {string} kind The kind of an outbox entry. */
 export function isReaction(kind) {
   return kind === 'react' || kind === 'unreact';
 }
@@ -101,8 +105,8 @@ function contentOf(state, { tags, command, params: [target = '', text = ''] }, {
   const isAction = text.startsWith(ACTION);
   if ((command !== 'PRIVMSG' && command !== 'NOTICE') || (text.startsWith(CTCP) && !isAction)) return {};
   const to = statusTarget(target, state.support);
-  const channel = tags[INVITE] ?? '';
-  // Anybody can send the tag, so it must name exactly one channel.
+  const channel = tags[INVITE_TAG] ?? '';
+  // Any client can set this tag, so check that it contains exactly one channel name.
   if (command === 'NOTICE' && !isChannel(to.target, state.support) && isOneChannel(channel, state)) {
     if (self) return { kind: 'invite', text: `You invited ${target} to ${channel}.` };
     return { kind: 'invite', channel, text: `${from} invites you to ${channel}.` };
@@ -113,9 +117,9 @@ function contentOf(state, { tags, command, params: [target = '', text = ''] }, {
     to: to.prefix,
     mention: !self && mentions(text, state.nick),
     about,
-    ...(tags[REPLACES] && {
-      replaces: tags[REPLACES].split(',').slice(0, MAX_VERSIONS),
-      written: Date.parse(tags[WRITTEN] ?? '') || undefined,
+    ...(tags[REPLACES_TAG] && {
+      replaces: tags[REPLACES_TAG].split(',').slice(0, MAX_VERSIONS),
+      written: Date.parse(tags[WRITTEN_TAG] ?? '') || undefined,
     }),
   };
 }

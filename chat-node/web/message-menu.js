@@ -1,11 +1,11 @@
-// The menu of a message, with the picker of reactions, and the question before a message is deleted.
+// The context menu of a message, including the reaction picker and the dialog that confirms a deletion.
 
 import { copyText } from './copying.js';
 import { h, icon, setText } from './dom.js';
 import { byId, dialogById, fieldById, isComposing, onSubmit } from './elements.js';
 import { visibleItems } from './excerpt.js';
 import { plainText } from './formatting.js';
-import { oneLine, whoReacted } from './message-parts.js';
+import { singleLinePreview, reactionLabel } from './message-parts.js';
 
 /** @import { MessageActions } from './message-actions.js' */
 /** @import { PreferenceKeeper } from './preferences.js' */
@@ -40,8 +40,8 @@ export class MessageMenu {
   #chat;
   #composer;
   #menu = dialogById('message-menu');
-  #question = dialogById('delete-dialog');
-  /** The key of the message that the menu or the question is about. */
+  #deleteDialog = dialogById('delete-dialog');
+  /** Key of the message that the menu or the confirmation dialog applies to. */
   #key = '';
 
   /**
@@ -52,27 +52,27 @@ export class MessageMenu {
     this.#chat = chat;
     this.#composer = composer;
     this.#menu.addEventListener('keydown', (event) => this.#handleKey(event));
-    this.#question.addEventListener('close', () => this.#question.open || setText(byId('delete-quote'), ''));
+    this.#deleteDialog.addEventListener('close', () => this.#deleteDialog.open || setText(byId('delete-quote'), ''));
     onSubmit('reaction-form', () => {
-      this.#choose((item) => chat.messages.react(item, fieldById('reaction-text').value));
+      this.#runAction((item) => chat.messages.react(item, fieldById('reaction-text').value));
     });
     onSubmit('delete-form', () => {
       const item = this.find(this.#key);
-      this.#question.close();
+      this.#deleteDialog.close();
       if (item) chat.messages.delete(item, fieldById('delete-reason').value.trim());
     });
   }
 
-  /** @param {string} key Of a row of the log. */
+  /** @param {string} key The key of a row in the message log. */
   find(key) {
     return visibleItems(this.#chat.state).find((item) => item.key === key);
   }
 
   render() {
-    if (!this.#menu.open && !this.#question.open) return;
+    if (!this.#menu.open && !this.#deleteDialog.open) return;
     const item = this.find(this.#key);
-    if (!item) for (const dialog of [this.#menu, this.#question]) dialog.close();
-    if (this.#question.open) setText(byId('delete-quote'), oneLine(item?.text ?? ''));
+    if (!item) for (const dialog of [this.#menu, this.#deleteDialog]) dialog.close();
+    if (this.#deleteDialog.open) setText(byId('delete-quote'), singleLinePreview(item?.text ?? ''));
   }
 
   /**
@@ -89,7 +89,7 @@ export class MessageMenu {
     byId('reaction-form').hidden = picker.length === 0;
     fieldById('reaction-text').value = '';
     byId('menu-actions').replaceChildren(...(part === 'all' ? this.#actionButtons(item) : []));
-    byId('menu-reacted').replaceChildren(...(item.reactions ?? []).map((each) => h('li', {}, whoReacted(each))));
+    byId('menu-reacted').replaceChildren(...(item.reactions ?? []).map((each) => h('li', {}, reactionLabel(each))));
     this.#menu.setAttribute('aria-label', `Message of ${item.from}`);
     this.#menu.showModal();
     /** @type {HTMLElement | null} */ (byId('menu-actions').firstElementChild)?.focus();
@@ -102,16 +102,16 @@ export class MessageMenu {
   }
 
   /**
-   * Asks whether to delete a message.
+   * Opens the dialog that confirms the deletion of a message.
    * @param {Shown} item
    */
   confirmDeletion(item) {
     this.#key = item.key;
     setText(byId('delete-title'), item.self ? 'Delete your message?' : `Delete this message of ${item.from}?`);
-    setText(byId('delete-quote'), oneLine(item.text ?? ''));
+    setText(byId('delete-quote'), singleLinePreview(item.text ?? ''));
     fieldById('delete-reason').value = '';
     byId('delete-why').hidden = Boolean(item.self);
-    this.#question.showModal();
+    this.#deleteDialog.showModal();
     byId('delete-confirm').focus();
   }
 
@@ -121,39 +121,43 @@ export class MessageMenu {
    */
   #reactionButton({ reactions = [] }, text) {
     const isOwn = reactions.some((each) => each.text === text && each.isOwn);
-    const onclick = () => this.#choose((item) => this.#chat.messages.toggleReaction(item, text));
+    const onclick = () => this.#runAction((item) => this.#chat.messages.toggleReaction(item, text));
     return h('button', { type: 'button', 'data-reaction': text, 'aria-pressed': String(isOwn), onclick }, text);
   }
 
   /** @param {Shown} item */
   #actionButtons(item) {
     const allowed = this.#chat.messages.allowed(item);
-    const isPerson = !item.self && Boolean(item.msgid) && Boolean(item.source?.includes('!'));
+    const canIgnore = !item.self && Boolean(item.msgid) && Boolean(item.source?.includes('!'));
     /** @type {[boolean, string, string, (item: Shown) => void][]} */
     const choices = [
       [allowed.answer, 'reply', 'Reply', (chosen) => this.#composer.reply(chosen)],
       [allowed.correct, 'edit', 'Edit', (chosen) => this.#composer.correct(chosen)],
       [true, 'copy', 'Copy text', ({ text }) => copyText(plainText(text))],
-      [isPerson, 'ignore', `Ignore ${item.from}`, (chosen) => this.#ignore(chosen)],
+      [canIgnore, 'ignore', `Ignore ${item.from}`, (chosen) => this.#ignore(chosen)],
       [allowed.delete, 'delete', 'Delete…', (chosen) => this.confirmDeletion(chosen)],
     ];
     return choices
       .filter(([isOffered]) => isOffered)
       .map(([, name, label, run]) =>
-        h('button', { type: 'button', 'data-action': name, onclick: () => this.#choose(run) }, icon(name), label),
+        h('button', { type: 'button', 'data-action': name, onclick: () => this.#runAction(run) }, icon(name), label),
       );
   }
 
   /**
-   * The nick of an old message may be somebody else's by now; its account is not.
+   * Ignores the author of a message. Prefers the account to the nick, which may since have passed to another
+   * user.
    * @param {Shown} item
    */
   #ignore({ account, from = '' }) {
     this.#chat.preferences.run({ list: 'silenced', name: account ? `~a:${account}` : `${from}!*@*`, isOn: true });
   }
 
-  /** @param {(item: Shown) => void} run Gets the message as it is now. */
-  #choose(run) {
+  /**
+   * Closes the menu and runs an action on the current version of the message.
+   * @param {(item: Shown) => void} run
+   */
+  #runAction(run) {
     const item = this.find(this.#key);
     this.#menu.close();
     if (item) run(item);
@@ -165,9 +169,10 @@ export class MessageMenu {
     if (movesCaret || isComposing(event)) return;
     const stops = /** @type {HTMLElement[]} */ ([...this.#menu.querySelectorAll('button, form:not([hidden]) input')]);
     const at = stops.findIndex((stop) => stop === document.activeElement);
-    const picked = byId('menu-reactions').childElementCount;
-    const up = at < picked ? at - PICKER_COLUMNS : at === picked ? Math.max(picked - PICKER_COLUMNS, -1) : at - 1;
-    const down = at < picked ? Math.min(at + PICKER_COLUMNS, picked) : at + 1;
+    const pickerSize = byId('menu-reactions').childElementCount;
+    const upFromBelowPicker = at === pickerSize ? Math.max(pickerSize - PICKER_COLUMNS, -1) : at - 1;
+    const up = at < pickerSize ? at - PICKER_COLUMNS : upFromBelowPicker;
+    const down = at < pickerSize ? Math.min(at + PICKER_COLUMNS, pickerSize) : at + 1;
     const next = { ArrowLeft: at - 1, ArrowRight: at + 1, ArrowUp: up, ArrowDown: down }[event.key];
     if (next === undefined) return;
     event.preventDefault();

@@ -14,7 +14,7 @@ import { isLong, splitChannels, splitCode } from './message-text.js';
 
 /** @type {Record<string, string>} */
 const STYLE_ELEMENTS = { bold: 'strong', italic: 'em', underline: 'u', strike: 's', mono: 'code' };
-const QUOTE_CHARACTERS = 200;
+const MAX_QUOTE_CHARACTERS = 200;
 const MISSING_QUOTES = {
   deleted: 'Deleted message',
   ignored: 'Message of somebody you ignore',
@@ -24,7 +24,7 @@ const MISSING_QUOTES = {
 /**
  * Returns the nodes for a user's text: elements for styles and links, text nodes for the rest.
  * @param {string} text
- * @param {Actions['join']} [join] With it, names of channels are links.
+ * @param {Actions['join']} [join] If given, channel names become links that call this function.
  * @returns {Node[]}
  */
 export function textNodes(text, join) {
@@ -39,7 +39,8 @@ export function textNodes(text, join) {
 }
 
 /**
- * The backticks stay in the text, hidden, so that a copy is what was written.
+ * Returns the nodes for a message body. Backticks are kept as hidden text, so that copying yields the
+ * original.
  * @param {string} text
  * @param {Actions} actions
  * @returns {Node[]}
@@ -53,7 +54,8 @@ export function bodyNodes(text, actions) {
 }
 
 /**
- * The button that unfolds a long message, or null. The row keeps its class when it is drawn again.
+ * Returns the button that expands a long message, or null for a short message. The expanded state is stored
+ * on the row, so it survives re-rendering.
  * @param {Shown} item
  */
 export function foldButton({ text = '' }) {
@@ -90,20 +92,20 @@ export function quoteButton({ quote, about = '' }, actions) {
 }
 
 /**
- * The beginning of a text, on one line.
+ * Returns an element that shows the start of a text on a single line.
  * @param {string} text
  */
 export function excerptOf(text) {
-  return h('span', { class: 'quote-text', dir: 'auto' }, oneLine(text));
+  return h('span', { class: 'quote-text', dir: 'auto' }, singleLinePreview(text));
 }
 
 /** @param {string} text */
-export function oneLine(text) {
+export function singleLinePreview(text) {
   const words = splitCode(text).map((piece) =>
     piece.kind === 'mark' ? piece.text.replace(/`+[^\s`]*/g, '') : piece.text,
   );
   const characters = [...plainText(words.join('')).replace(/\s+/g, ' ').trim()];
-  return characters.slice(0, QUOTE_CHARACTERS).join('') + (characters.length > QUOTE_CHARACTERS ? '…' : '');
+  return characters.slice(0, MAX_QUOTE_CHARACTERS).join('') + (characters.length > MAX_QUOTE_CHARACTERS ? '…' : '');
 }
 
 /**
@@ -120,8 +122,8 @@ export function reactionButtons({ key, reactions = [] }, actions) {
         class: 'reaction',
         'data-reaction': reaction.text,
         'aria-pressed': String(reaction.isOwn),
-        'aria-label': whoReacted(reaction),
-        title: whoReacted(reaction),
+        'aria-label': reactionLabel(reaction),
+        title: reactionLabel(reaction),
         onclick: () => actions.toggleReaction(key, reaction.text),
       },
       h('bdi', { class: `reaction-sign${/[ -~]/.test(reaction.text) ? ' worded' : ''}` }, reaction.text),
@@ -132,7 +134,7 @@ export function reactionButtons({ key, reactions = [] }, actions) {
 }
 
 /** @param {Reaction} reaction */
-export function whoReacted({ text, nicks }) {
+export function reactionLabel({ text, nicks }) {
   return `${text} ${nicks.join(', ')}`;
 }
 

@@ -14,7 +14,7 @@ import { isCounted, isForUser, recount } from './unread.js';
 /** @typedef {{ message: Line, now: number, ownId: number, replay?: boolean }} Context */
 
 /**
- * A PRIVMSG, NOTICE or TAGMSG, or an INVITE for the user.
+ * Applies a PRIVMSG, NOTICE or TAGMSG, or an INVITE addressed to the user.
  * @param {State} state
  * @param {Context} context
  * @returns {State}
@@ -32,10 +32,10 @@ export function reduceMessage(state, { message, now, ownId, replay }) {
   const buffer = next.buffers.get(key);
   if (!buffer) return next;
   if (ownId > 0 && item.self) return withEcho(next, key, item, ownId);
-  // Another device may have read it before it has come here.
+  // Another device may have marked the message as read before it arrived here.
   const counts = isCounted(item) && item.time > buffer.toldUpTo;
   next = addItem(next, key, item, { counts, mention: counts && isForUser(buffer, item) });
-  return item.replaces ? recounted(next, key) : next;
+  return item.replaces ? withUnreadRecounted(next, key) : next;
 }
 
 /**
@@ -48,17 +48,17 @@ export function reduceRedaction(state, { message, now }) {
   const key = keyOf(conversationName(state, message, redaction));
   const find = (/** @type {Item[]} */ items = []) => items.find(({ msgid }) => msgid && msgid === redaction.about);
   let next = withoutHits(addItem(state, key, redaction), ({ msgid }) => msgid === redaction.about);
-  // The author of a direct message may have another nick by now, so it may be in any conversation.
+  // Search all conversations, because the author of a direct message may have changed nick.
   for (const [at, { items }] of state.buffers) {
     if (!find(items)) continue;
     const drop = (/** @type {Buffer} */ buffer) => ({ ...buffer, items: withoutRedacted(buffer.items, [redaction]) });
-    next = recounted(withBuffer(addItem(next, at, redaction), at, drop), at);
+    next = withUnreadRecounted(withBuffer(addItem(next, at, redaction), at, drop), at);
   }
   if (next.excerpt)
     next = { ...next, excerpt: { ...next.excerpt, items: withoutRedacted(next.excerpt.items, [redaction]) } };
   const deleted = find(state.buffers.get(key)?.items);
-  // It may confirm that a message was a correction.
-  if (!deleted) return recounted(next, key);
+  // Recount even if the target is not loaded: the redaction may confirm that another message is a correction.
+  if (!deleted) return withUnreadRecounted(next, key);
   if (!isMessage(deleted) || deleted.ignored || isSameAuthor(deleted, redaction)) return next;
   const reason = plainText(message.params[2] ?? '');
   const text = `${redaction.from} deleted a message of ${deleted.from}${reason && `: ${reason}`}`;
@@ -66,7 +66,7 @@ export function reduceRedaction(state, { message, now }) {
 }
 
 /**
- * The channel of a line, or the other person.
+ * Returns the name of the conversation that a line belongs to: the channel, or the other user's nick.
  * @param {State} state
  * @param {Line} line
  * @param {Item} item
@@ -78,7 +78,7 @@ function conversationName({ support, nick }, { params: [first = ''] }, { self, f
 }
 
 /**
- * Notices, reactions and messages of servers open none.
+ * Returns whether an item opens a direct conversation. Notices, reactions and server messages do not.
  * @param {State} state
  * @param {string} name
  * @param {Item} item
@@ -90,7 +90,8 @@ function opensConversation({ nick, support }, name, { kind, channel, ignored, so
 }
 
 /**
- * Replaces an own item that has waited for the server. It keeps its key, and thereby its element.
+ * Replaces a pending outgoing item with the server's echo. The item keeps its key, so its DOM element is
+ * reused.
  * @param {State} state
  * @param {string} key
  * @param {Item} item
@@ -110,6 +111,6 @@ function withEcho(state, key, item, id) {
  * @param {State} state
  * @param {string} key
  */
-function recounted(state, key) {
+function withUnreadRecounted(state, key) {
   return withBuffer(state, key, (/** @type {Buffer} */ buffer) => recount(buffer, isInView(state, key)));
 }

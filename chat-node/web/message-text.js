@@ -1,14 +1,21 @@
-// Finds code and names of channels in the text of a message. Joined, the pieces are the text again. Pure functions.
+// Splits message text into plain text, code and channel names. Concatenating the pieces yields the original
+// text. Pure functions.
 
-/** One word after the opening backticks names a language; more is code already. */
-const BLOCK = /(?<=^|\n)( {0,3}```(?:[\w+#.-]{0,20} *\n|(?=[^`\n]+\n)))([^]*?)(\n? {0,3}``` *(?:\n|$))/g;
-const INLINE = /(?<!`)(`{1,3})([^`\n]+)(\1)(?!`)/g;
-/** With a letter in it: “#12” is the number of something. */
-const CHANNEL = /(?<=^|[\s(])#[\p{N}_-]*\p{L}(?:[\p{L}\p{M}\p{N}_.-]*[\p{L}\p{M}\p{N}])?/gu;
+/**
+ * Matches a fenced code block. A single word after the opening fence is a language name; anything longer is
+ * code.
+ */
+const CODE_BLOCK = /(?<=^|\n)( {0,3}```(?:[\w+#.-]{0,20} *\n|(?=[^`\n]+\n)))([^]*?)(\n? {0,3}``` *(?:\n|$))/g;
+const INLINE_CODE = /(?<!`)(`{1,3})([^`\n]+)(\1)(?!`)/g;
+/** Matches a channel name. At least one letter is required, so that references such as “#12” do not match. */
+const CHANNEL_NAME = /(?<=^|[\s(])#[\p{N}_-]*\p{L}(?:[\p{L}\p{M}\p{N}_.-]*[\p{L}\p{M}\p{N}])?/gu;
 const FOLD_ABOVE_LINES = 14;
 const FOLD_ABOVE_CHARACTERS = 2_000;
 
-/** @typedef {{ kind: 'text' | 'code' | 'block' | 'mark' | 'channel', text: string }} Piece A `mark` has the backticks. */
+/**
+ * A span of message text. A `mark` contains the backticks that delimit code.
+ * @typedef {{ kind: 'text' | 'code' | 'block' | 'mark' | 'channel', text: string }} Piece
+ */
 
 /**
  * @param {string} text
@@ -24,8 +31,8 @@ export function splitCode(text) {
         { kind, text: code },
         { kind: 'mark', text: close },
       ]);
-  return split(text, BLOCK, marked('block')).flatMap((piece) =>
-    piece.kind === 'text' ? split(piece.text, INLINE, marked('code')) : [piece],
+  return split(text, CODE_BLOCK, marked('block')).flatMap((piece) =>
+    piece.kind === 'text' ? split(piece.text, INLINE_CODE, marked('code')) : [piece],
   );
 }
 
@@ -34,11 +41,11 @@ export function splitCode(text) {
  * @returns {Piece[]}
  */
 export function splitChannels(text) {
-  return split(text, CHANNEL, ([name]) => [{ kind: 'channel', text: name }]);
+  return split(text, CHANNEL_NAME, ([name]) => [{ kind: 'channel', text: name }]);
 }
 
 /**
- * Whether only the beginning is shown at first.
+ * Returns whether a message is long enough to be shown collapsed.
  * @param {string} text
  */
 export function isLong(text) {

@@ -1,22 +1,22 @@
-// How a message is chosen: with the arrow keys, by a tap, or under the mouse. One bar of buttons serves all messages,
-// so that the Tab key does not stop at each.
+// Message selection by arrow keys, tap or mouse hover. All messages share one toolbar, so that Tab does not
+// stop at every message.
 
 import { byId } from './elements.js';
 
 /**
- * @typedef {object} Actions Each takes the key of a row.
+ * @typedef {object} Actions Toolbar callbacks. `key` identifies a row in the message log.
  * @property {(key: string) => boolean} canAnswer
  * @property {(key: string) => void} reply
  * @property {(key: string, anchor: DOMRect, part: 'all' | 'reactions') => void} openMenu
- * @property {() => void} leave Goes back to the message field.
+ * @property {() => void} leave Returns the focus to the message field.
  */
 
-const MESSAGE = '.row.message';
+const MESSAGE_SELECTOR = '.row.message';
 
 export class MessageTools {
   #actions;
   #log = byId('log');
-  #bar = byId('message-tools');
+  #toolbar = byId('message-tools');
   /** @type {HTMLElement | null} */
   #row = null;
 
@@ -24,19 +24,20 @@ export class MessageTools {
   constructor(actions) {
     this.#actions = actions;
     this.#log.addEventListener('keydown', (event) => this.#handleKey(event));
-    this.#log.addEventListener('focusin', ({ target }) => this.#show(rowOf(target)));
+    this.#log.addEventListener('focusin', ({ target }) => this.#select(rowOf(target)));
     this.#log.addEventListener(
       'pointermove',
-      (event) => event.pointerType === 'mouse' && this.#show(rowOf(event.target)),
+      (event) => event.pointerType === 'mouse' && this.#select(rowOf(event.target)),
     );
     this.#log.addEventListener('scroll', () => this.render(), { passive: true });
     this.#log.parentElement?.addEventListener('pointerleave', ({ pointerType }) => {
-      // An open menu covers the log, and is about the chosen message.
-      if (pointerType === 'mouse' && !document.querySelector('dialog[open]')) this.#show(rowOf(document.activeElement));
+      // Keep the selection while a menu is open: the menu covers the log and applies to the selected message.
+      if (pointerType === 'mouse' && !document.querySelector('dialog[open]'))
+        this.#select(rowOf(document.activeElement));
     });
-    byId('say').addEventListener('focus', () => this.#show(null));
-    // A message that has the focus keeps it, and so gets it back from the menu.
-    this.#bar.addEventListener('mousedown', (event) => event.preventDefault());
+    byId('say').addEventListener('focus', () => this.#select(null));
+    // Keep the focus on the message, so that the focus returns there when the menu closes.
+    this.#toolbar.addEventListener('mousedown', (event) => event.preventDefault());
     byId('tool-react').addEventListener('click', () => this.#openMenu(this.#row, 'reactions'));
     byId('tool-reply').addEventListener('click', () => actions.reply(this.#row?.dataset.row ?? ''));
     byId('tool-more').addEventListener('click', () => this.#openMenu(this.#row, 'all'));
@@ -48,20 +49,20 @@ export class MessageTools {
     (this.#messages().findLast((row) => row.getBoundingClientRect().top < bottom) ?? this.#log).focus();
   }
 
-  /** Keeps the bar at its message. */
+  /** Positions the toolbar at the selected message, or hides it if that message is out of view. */
   render() {
     const frame = this.#log.getBoundingClientRect();
-    const place = this.#row?.isConnected ? this.#row.getBoundingClientRect() : null;
-    this.#bar.hidden = !place || place.bottom <= frame.top || place.top >= frame.bottom;
-    if (!place || this.#bar.hidden) return;
+    const rowRect = this.#row?.isConnected ? this.#row.getBoundingClientRect() : null;
+    this.#toolbar.hidden = !rowRect || rowRect.bottom <= frame.top || rowRect.top >= frame.bottom;
+    if (!rowRect || this.#toolbar.hidden) return;
     const canAnswer = this.#actions.canAnswer(this.#row?.dataset.row ?? '');
     for (const id of ['tool-react', 'tool-reply']) byId(id).hidden = !canAnswer;
-    // Above the first line, which it must not cover.
-    this.#bar.style.top = `${Math.max(0, place.top - frame.top - this.#bar.offsetHeight + 6)}px`;
+    // Position the toolbar above the message's first line, so that it does not cover the text.
+    this.#toolbar.style.top = `${Math.max(0, rowRect.top - frame.top - this.#toolbar.offsetHeight + 6)}px`;
   }
 
   /** @param {HTMLElement | null} row */
-  #show(row) {
+  #select(row) {
     if (row === this.#row) return;
     this.#row?.removeAttribute('data-chosen');
     this.#row = row;
@@ -94,13 +95,14 @@ export class MessageTools {
    */
   #openMenu(row, part) {
     if (!row) return;
-    this.#show(row);
-    this.#actions.openMenu(row.dataset.row ?? '', (this.#bar.hidden ? row : this.#bar).getBoundingClientRect(), part);
+    this.#select(row);
+    const anchor = this.#toolbar.hidden ? row : this.#toolbar;
+    this.#actions.openMenu(row.dataset.row ?? '', anchor.getBoundingClientRect(), part);
   }
 
   /** @returns {HTMLElement[]} */
   #messages() {
-    return [.../** @type {NodeListOf<HTMLElement>} */ (this.#log.querySelectorAll(MESSAGE))];
+    return [.../** @type {NodeListOf<HTMLElement>} */ (this.#log.querySelectorAll(MESSAGE_SELECTOR))];
   }
 }
 
@@ -109,5 +111,5 @@ export class MessageTools {
  * @returns {HTMLElement | null}
  */
 function rowOf(target) {
-  return target instanceof Element ? target.closest(MESSAGE) : null;
+  return target instanceof Element ? target.closest(MESSAGE_SELECTOR) : null;
 }

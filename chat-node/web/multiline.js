@@ -1,17 +1,20 @@
-// Messages of several lines (IRCv3 draft/multiline): their limits, and their form on the wire. Pure functions.
+// Limits and wire format of multiline messages (IRCv3 draft/multiline). Pure functions.
 
 import { byteLength, splitText, textCapacity } from './irc.js';
 
 /** @import { Line, Message, MultilineLimits, Outgoing, State } from './types.js' */
 
 export const MULTILINE = 'draft/multiline';
-const CONCAT = 'draft/multiline-concat';
-/** For a server without multiline messages. */
+const CONCAT_TAG = 'draft/multiline-concat';
+/** Maximum number of messages that a text is split into when it cannot be sent as a multiline batch. */
 const MAX_SEPARATE_MESSAGES = 100;
 const ACTION_OVERHEAD_BYTES = 9;
-/** How the server counts a large message against the rate limit. It closes a connection whose input piles up. */
+/**
+ * Number of bytes that the server's rate limiter counts as one command. The server closes a connection whose
+ * unprocessed input piles up.
+ */
 const BYTES_PER_COMMAND = 2_048;
-const LINE_BYTES = 64;
+const LINE_OVERHEAD_BYTES = 64;
 
 /**
  * @param {string | undefined} value The value of the capability.
@@ -24,7 +27,8 @@ export function readLimits(value = '') {
 }
 
 /**
- * The texts of the messages that carry what the user wrote, or the `problem` that keeps it from being sent.
+ * Splits outgoing text into the messages to send. `problem` explains why the text cannot be sent, or is
+ * empty.
  * @param {Outgoing} outgoing
  * @param {State} state
  * @returns {{ pieces: string[], problem: string }}
@@ -32,10 +36,10 @@ export function readLimits(value = '') {
 export function planMessages({ target, kind, text }, { nick, support, multiline }) {
   const capacity = textCapacity({ target, nick, support }) - (kind === 'action' ? ACTION_OVERHEAD_BYTES : 0);
   if (multiline && kind !== 'action') return { pieces: [text], problem: exceededLimit(text, capacity, multiline) };
-  // A server refuses an empty message, so a space stands for a blank line.
+  // Servers reject empty messages, so a blank line is sent as a space.
   const pieces = text.split('\n').flatMap((line) => splitText(line || ' ', capacity));
   if (pieces.length > MAX_SEPARATE_MESSAGES) {
-    return { pieces, problem: tooLong(`${pieces.length} messages`, MAX_SEPARATE_MESSAGES) };
+    return { pieces, problem: tooLongMessage(`${pieces.length} messages`, MAX_SEPARATE_MESSAGES) };
   }
   const cutsLink = (text.match(/https?:\/\/\S+/g) ?? []).some((link) => byteLength(link) > capacity);
   return {
@@ -45,19 +49,19 @@ export function planMessages({ target, kind, text }, { nick, support, multiline 
 }
 
 /**
- * Returns a PRIVMSG or NOTICE as it is if it fits a line, and else as a batch.
+ * Returns a PRIVMSG or NOTICE unchanged if it fits on one line, and otherwise as a multiline batch.
  * @param {Message} message
- * @param {string} reference The name of the batch.
- * @param {number} capacity The bytes of text in a line.
+ * @param {string} reference The reference tag of the batch.
+ * @param {number} capacity Maximum number of bytes of text per line.
  * @returns {Message}
  */
 export function asMultiline(message, reference, capacity) {
   const { tags, command, params } = message;
   const [target, text] = params;
-  const parts = splitExactly(text, capacity);
+  const parts = splitLosslessly(text, capacity);
   if (parts.length === 1) return message;
   const lines = parts.map((part) => ({
-    tags: { batch: reference, ...(part.continues && { [CONCAT]: '' }) },
+    tags: { batch: reference, ...(part.continues && { [CONCAT_TAG]: '' }) },
     command,
     params: [target, part.text],
   }));
@@ -66,12 +70,12 @@ export function asMultiline(message, reference, capacity) {
     command: 'BATCH',
     params: [`+${reference}`, MULTILINE, target],
     batch: [...lines, { command: 'BATCH', params: [`-${reference}`] }],
-    cost: 1 + Math.ceil((byteLength(text) + parts.length * LINE_BYTES) / BYTES_PER_COMMAND),
+    cost: 1 + Math.ceil((byteLength(text) + parts.length * LINE_OVERHEAD_BYTES) / BYTES_PER_COMMAND),
   };
 }
 
 /**
- * The one message that a batch stands for; null if it has no lines.
+ * Joins the lines of a multiline batch into one message. Returns null for an empty batch.
  * @param {Line} opening
  * @param {Line[]} lines
  * @returns {Line | null}
@@ -79,7 +83,7 @@ export function asMultiline(message, reference, capacity) {
 export function joinMultiline(opening, lines) {
   if (lines.length === 0) return null;
   const text = lines
-    .map(({ tags, params }, at) => (at === 0 || CONCAT in tags ? '' : '\n') + (params[1] ?? ''))
+    .map(({ tags, params }, at) => (at === 0 || CONCAT_TAG in tags ? '' : '\n') + (params[1] ?? ''))
     .join('');
   const [{ source, command, params }] = lines;
   return { tags: opening.tags, source, command, params: [params[0], text] };
@@ -92,31 +96,32 @@ export function joinMultiline(opening, lines) {
  */
 function exceededLimit(text, capacity, limits) {
   const bytes = byteLength(text);
-  if (bytes > limits.bytes) return tooLong(`${bytes.toLocaleString('en')} bytes`, limits.bytes);
-  const lines = splitExactly(text, capacity).length;
-  return lines > limits.lines ? tooLong(`${lines} lines`, limits.lines) : '';
+  if (bytes > limits.bytes) return tooLongMessage(`${bytes.toLocaleString('en')} bytes`, limits.bytes);
+  const lines = splitLosslessly(text, capacity).length;
+  return lines > limits.lines ? tooLongMessage(`${lines} lines`, limits.lines) : '';
 }
 
 /**
  * @param {string} size
  * @param {number} limit
  */
-function tooLong(size, limit) {
+function tooLongMessage(size, limit) {
   return `This text is too long: ${size}, the limit is ${limit.toLocaleString('en')}. Shorten it, or share it as a link.`;
 }
 
 /**
- * Splits text into lines without losing a character. A long line is cut after a space if it has one, because clients
- * without the capability show each piece alone.
+ * Splits text into lines of at most `capacity` bytes without dropping any character. Long lines are split
+ * after a space where possible, because clients without multiline support show each piece separately.
  * @param {string} text
  * @param {number} capacity
  * @returns {{ text: string, continues: boolean }[]}
  */
-function splitExactly(text, capacity) {
+function splitLosslessly(text, capacity) {
   return text.split('\n').flatMap((line) => {
     if (byteLength(line) <= capacity) return [{ text: line, continues: false }];
     const pieces = [];
-    let [piece, bytes] = ['', 0];
+    let piece = '';
+    let bytes = 0;
     for (const character of line) {
       const size = character < '\x80' ? 1 : byteLength(character);
       while (bytes + size > capacity) {

@@ -1,48 +1,50 @@
-// Shows calls as notifications of the browser, and knows whether it may.
+// Shows browser notifications and manages the permission for them.
 
-import { Calls } from './calls.js';
-import { oneLine } from './message-parts.js';
+import { NotificationTracker } from './notification-tracker.js';
+import { singleLinePreview } from './message-parts.js';
 
 /** @import { Buffer, Shown, State } from './types.js' */
 
-/** A choice for this browser, whoever uses it. */
-const TURNED_OFF = 'chatroom.notifications-off';
+/** Storage key for the opt-out from notifications. The setting applies to every user of this browser. */
+const DISABLED_STORAGE_KEY = 'chatroom.notifications-off';
 
 export class Notifications {
-  #device;
+  #storage;
   #open;
-  #calls = new Calls((key, buffer, item) => this.#show(key, buffer, item));
+  #tracker = new NotificationTracker((key, buffer, item) => this.#show(key, buffer, item));
   #isTurnedOff = false;
-  /** Phones have the interface, but let only a service worker use it. */
-  #isRefused = /Android/.test(navigator.userAgent);
+  /**
+   * Whether notifications cannot be created. Android exposes the API, but only service workers may use it.
+   */
+  #isUnsupported = /Android/.test(navigator.userAgent);
 
   /**
    * @param {Storage | null} device
    * @param {(key: string) => void} open Opens a conversation.
    */
   constructor(device, open) {
-    this.#device = device;
+    this.#storage = device;
     this.#open = open;
   }
 
   /** @returns {'unsupported' | 'insecure' | 'denied' | 'unasked' | 'off' | 'on'} */
   get status() {
     if (!isSecureContext) return 'insecure';
-    if (!('Notification' in window) || this.#isRefused) return 'unsupported';
+    if (!('Notification' in window) || this.#isUnsupported) return 'unsupported';
     if (Notification.permission === 'denied') return 'denied';
-    if (this.#isTurnedOff || this.#device?.getItem(TURNED_OFF)) return 'off';
+    if (this.#isTurnedOff || this.#storage?.getItem(DISABLED_STORAGE_KEY)) return 'off';
     return Notification.permission === 'granted' ? 'on' : 'unasked';
   }
 
   /**
-   * Only for a click or a key of the user: it may ask for the permission.
+   * Turns notifications on or off. Must be called from a user gesture, because it may prompt for permission.
    * @param {boolean} isOn
    */
-  async turn(isOn) {
+  async setEnabled(isOn) {
     try {
-      if (isOn) this.#device?.removeItem(TURNED_OFF);
-      else this.#device?.setItem(TURNED_OFF, 'yes');
-      this.#isTurnedOff = !isOn && !this.#device;
+      if (isOn) this.#storage?.removeItem(DISABLED_STORAGE_KEY);
+      else this.#storage?.setItem(DISABLED_STORAGE_KEY, 'yes');
+      this.#isTurnedOff = !isOn && !this.#storage;
     } catch {
       this.#isTurnedOff = !isOn;
     }
@@ -51,7 +53,7 @@ export class Notifications {
 
   /** @param {State} state */
   render(state) {
-    this.#calls.update(state);
+    this.#tracker.update(state);
   }
 
   /**
@@ -61,9 +63,9 @@ export class Notifications {
    */
   #show(key, { kind, name }, { from = '', text = '', msgid, time, kind: what }) {
     if (this.status !== 'on') return () => {};
-    const body = oneLine(what === 'action' ? `${from} ${text}` : text);
+    const body = singleLinePreview(what === 'action' ? `${from} ${text}` : text);
     try {
-      // With the same tag, two tabs of an account show one notification.
+      // The tag deduplicates the notification across tabs of the same account.
       const options = { body, tag: msgid || `${from} ${time}`, icon: 'icon.svg' };
       const notification = new Notification(kind === 'channel' ? `${from} in ${name}` : from, options);
       notification.addEventListener('click', () => {
@@ -73,7 +75,7 @@ export class Notifications {
       });
       return () => notification.close();
     } catch {
-      this.#isRefused = true;
+      this.#isUnsupported = true;
       return () => {};
     }
   }

@@ -1,16 +1,17 @@
-// Who may disturb the user: muted conversations, ignored people, and who may write directly. The server keeps these
-// (chatroom.dev/preferences) and sends all of them after each change. If it does not, this browser keeps the first two.
+// Manages muted conversations, ignored users, and who may send direct messages. The server stores these
+// preferences (chatroom.dev/preferences) and sends the full set after each change. If the server does not
+// support that, the browser stores the muted and ignored lists.
 
-import { masksOf, nameOfMask } from './authors.js';
+import { matchingMasks, maskDisplayName } from './authors.js';
 import { isInView, keyOf } from './conversations.js';
 import { fold } from './irc.js';
 import { withoutHits } from './search.js';
 import { recount } from './unread.js';
 
 /** @import { Batch, Item, Message, Preferences, Session, State } from './types.js' */
-/** @typedef {(problem: string) => void} Done Gets an empty string after a success. */
+/** @typedef {(problem: string) => void} Done Receives an error message, or an empty string on success. */
 
-const NOT_OFFERED = 'This server cannot keep guests from writing to you. Ask its administrator to upgrade it.';
+const UNSUPPORTED_MESSAGE = 'This server cannot keep guests from writing to you. Ask its administrator to upgrade it.';
 const MAX_LOCAL_ENTRIES = 200;
 
 /** @returns {Preferences} */
@@ -27,14 +28,15 @@ export function isMuted({ preferences }, key) {
 }
 
 /**
- * Hides what newly ignored people have written, and shows again what the others have.
+ * Applies new preferences: hides the items of ignored users, and shows those of users who are no longer
+ * ignored.
  * @param {State} state
  * @param {Preferences} preferences
  * @returns {State}
  */
 export function withPreferences(state, preferences) {
   if (preferences.silenced.join(' ') === state.preferences.silenced.join(' ')) return { ...state, preferences };
-  const isIgnored = (/** @type {Item} */ item) => !item.self && masksOf(preferences.silenced, item).length > 0;
+  const isIgnored = (/** @type {Item} */ item) => !item.self && matchingMasks(preferences.silenced, item).length > 0;
   const flag = (/** @type {Item[]} */ items) => items.map((item) => ({ ...item, ignored: isIgnored(item) }));
   const buffers = new Map(
     [...state.buffers].map(([key, buffer]) => [
@@ -48,8 +50,8 @@ export function withPreferences(state, preferences) {
 
 export class PreferenceKeeper {
   #session;
-  /** @type {Preferences | null} What this browser had when the connection began. */
-  #earlier = null;
+  /** @type {Preferences | null} The browser's preferences before the server sent its own, for `handOver`. */
+  #previousPreferences = null;
 
   /** @param {Session} session */
   constructor(session) {
@@ -65,7 +67,7 @@ export class PreferenceKeeper {
     const { state, dispatch, isOnline } = this.#session;
     /** @param {string} name */
     const values = (name) => messages.filter(({ params }) => params[0] === name).map(({ params }) => params[1] ?? '');
-    if (!isOnline() || state().preferences.isLocal) this.#earlier ??= state().preferences;
+    if (!isOnline() || state().preferences.isLocal) this.#previousPreferences ??= state().preferences;
     const preferences = {
       registeredOnly: values('MODE').includes('+R'),
       accepted: values('ACCEPT'),
@@ -78,34 +80,35 @@ export class PreferenceKeeper {
   }
 
   /**
-   * Gives the server what only this browser has: a guest's choices of the last visit, and those from before an upgrade.
+   * Uploads preferences that only this browser has: a guest's preferences from the previous session, and
+   * preferences set before the server was upgraded to store them.
    * @param {'registered' | 'resumed'} how
    */
   handOver(how) {
     const { state, store, request } = this.#session;
-    const earlier = this.#earlier;
-    this.#earlier = null;
+    const earlier = this.#previousPreferences;
+    this.#previousPreferences = null;
     if (!earlier || !(earlier.isLocal || (how === 'registered' && !store.record.signedIn))) return;
     const lines = [
       ...(earlier.registeredOnly ? [{ command: 'MODE', params: [state().nick, '+R'] }] : []),
-      ...earlier.silenced.map((mask) => change('SILENCE', mask, true)),
-      ...earlier.muted.map((key) => change('MUTE', key, true)),
+      ...earlier.silenced.map((mask) => listCommand('SILENCE', mask, true)),
+      ...earlier.muted.map((key) => listCommand('MUTE', key, true)),
     ];
     for (const line of lines) request(line, '', { answer() {} });
   }
 
   /**
-   * @param {string} name Of a conversation.
+   * @param {string} name The name of the conversation.
    * @param {boolean} isOn
    * @param {Done} done
    */
   mute(name, isOn, done) {
-    if (this.isKeptByServer) this.#ask(change('MUTE', name, isOn), done);
+    if (this.isKeptByServer) this.#sendChange(listCommand('MUTE', name, isOn), done);
     else this.#changeLocally('muted', keyOf(name), isOn, done);
   }
 
   /**
-   * A muted conversation stays so when the other person changes nick.
+   * Keeps a direct conversation muted when the other user changes nick.
    * @param {string} before
    * @param {string} after
    */
@@ -120,7 +123,7 @@ export class PreferenceKeeper {
    */
   ignore(name, done) {
     if (fold(name) === fold(this.#session.state().nick)) done('You cannot ignore yourself.');
-    else if (this.isKeptByServer) this.#ask(change('SILENCE', name, true), done);
+    else if (this.isKeptByServer) this.#sendChange(listCommand('SILENCE', name, true), done);
     else this.#changeLocally('silenced', /[!@:]/.test(name) ? name : `${name}!*@*`, true, done);
   }
 
@@ -130,8 +133,8 @@ export class PreferenceKeeper {
    */
   unignore(name, done) {
     const { silenced } = this.#session.state().preferences;
-    const mask = silenced.find((each) => [each, nameOfMask(each)].map(fold).includes(fold(name)));
-    if (this.isKeptByServer) this.#ask(change('SILENCE', mask ?? name, false), done);
+    const mask = silenced.find((each) => [each, maskDisplayName(each)].map(fold).includes(fold(name)));
+    if (this.isKeptByServer) this.#sendChange(listCommand('SILENCE', mask ?? name, false), done);
     else this.#changeLocally('silenced', mask ?? name, false, done);
   }
 
@@ -140,7 +143,7 @@ export class PreferenceKeeper {
    * @param {Done} done
    */
   setRegisteredOnly(isOn, done) {
-    this.#ask({ command: 'MODE', params: [this.#session.state().nick, isOn ? '+R' : '-R'] }, done);
+    this.#sendChange({ command: 'MODE', params: [this.#session.state().nick, isOn ? '+R' : '-R'] }, done);
   }
 
   /**
@@ -149,15 +152,15 @@ export class PreferenceKeeper {
    * @param {Done} done
    */
   accept(nick, isOn, done) {
-    this.#ask({ command: 'ACCEPT', params: [isOn ? nick : `-${nick}`] }, done);
+    this.#sendChange({ command: 'ACCEPT', params: [isOn ? nick : `-${nick}`] }, done);
   }
 
   /**
-   * Runs /mute, /unmute, /ignore, /unignore or /accept, and tells the outcome.
+   * Runs /mute, /unmute, /ignore, /unignore or /accept, and shows the result in the active conversation.
    * @param {{ list: 'muted' | 'silenced' | 'accepted', name: string, isOn: boolean }} action
    */
   run({ list, name, isOn }) {
-    const who = nameOfMask(name);
+    const who = maskDisplayName(name);
     const outcomes = {
       muted: isOn ? `${name} is muted.` : `${name} is no longer muted.`,
       silenced: isOn ? `You ignore ${who}. To undo that, type /unignore ${who}` : `You no longer ignore ${who}.`,
@@ -175,9 +178,9 @@ export class PreferenceKeeper {
    * @param {Message} line
    * @param {Done} done
    */
-  #ask(line, done) {
+  #sendChange(line, done) {
     if (this.isKeptByServer) this.#session.ask(line, (refusal) => done(refusal?.text ?? ''));
-    else done(NOT_OFFERED);
+    else done(UNSUPPORTED_MESSAGE);
   }
 
   /**
@@ -200,6 +203,6 @@ export class PreferenceKeeper {
  * @param {string} entry
  * @param {boolean} isOn
  */
-function change(command, entry, isOn) {
+function listCommand(command, entry, isOn) {
   return { command, params: [`${isOn ? '+' : '-'}${entry}`] };
 }

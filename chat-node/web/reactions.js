@@ -1,69 +1,73 @@
-// Which reactions each message has, after all that were added and taken back. Pure functions.
+// Computes the current reactions to each message from the sequence of additions and removals. Pure functions.
 
 import { fold } from './irc.js';
 
 /** @import { Item, Reaction } from './types.js' */
-/** @typedef {Map<string, Map<string, Item>>} Standing The reactions to one message, by their text and their person. */
+/**
+ * The reactions to one message, by reaction text and then by user.
+ * @typedef {Map<string, Map<string, Item>>} ReactionsByText
+ */
 
 const MAX_REACTIONS = 30;
 const SELF = 'self';
 
 /**
  * @param {Item[]} items
- * @param {Map<string | undefined, Item>} byId The messages.
+ * @param {Map<string | undefined, Item>} byId The messages by msgid.
  * @returns {Map<Item, Reaction[]>}
  */
 export function collectReactions(items, byId) {
-  /** @type {Map<Item, Standing>} */
-  const standing = new Map();
+  /** @type {Map<Item, ReactionsByText>} */
+  const byMessage = new Map();
   for (const reaction of items) {
     const message = reaction.kind === 'reaction' && !reaction.ignored && byId.get(reaction.about);
     if (!message) continue;
     const text = reaction.text ?? '';
-    const byText = standing.get(message) ?? new Map();
-    const byPerson = byText.get(text) ?? new Map();
-    const names = namesOf(reaction);
-    for (const name of names) byPerson.delete(name);
-    if (!reaction.removes) byPerson.set(names[0], reaction);
-    standing.set(message, byText.set(text, byPerson));
+    const byText = byMessage.get(message) ?? new Map();
+    const byUser = byText.get(text) ?? new Map();
+    const names = identitiesOf(reaction);
+    for (const name of names) byUser.delete(name);
+    if (!reaction.removes) byUser.set(names[0], reaction);
+    byMessage.set(message, byText.set(text, byUser));
   }
-  return new Map([...standing].map(([message, byText]) => [message, summarize(byText)]));
+  return new Map([...byMessage].map(([message, byText]) => [message, summarize(byText)]));
 }
 
 /**
- * The names under which this person may have reacted, the present one first. A guest who comes back tomorrow may have
- * another address or an account, and is still one person under one nick.
+ * Returns the identities under which the author may have reacted, the current one first. A returning guest
+ * may have a new address or an account, but counts as the same user as long as the nick is the same.
  * @param {Item} reaction
  */
-function namesOf({ self, account, from }) {
+function identitiesOf({ self, account, from }) {
   return [...(self ? [SELF] : []), ...(account ? [`account ${account}`] : []), `guest ${fold(from)}`];
 }
 
 /**
- * Of too many, everybody's first reaction is kept before anybody's second: one person cannot crowd out the others.
- * @param {Standing} byText
+ * Summarizes the reactions to one message, keeping at most `MAX_REACTIONS` distinct texts. Every user's first
+ * reaction takes priority over any user's second, so that one user cannot crowd out the rest.
+ * @param {ReactionsByText} byText
  * @returns {Reaction[]}
  */
 function summarize(byText) {
   /** @type {Map<string, number>} */
   const counts = new Map();
-  const all = [...byText]
-    .filter(([, byPerson]) => byPerson.size > 0)
-    .map(([text, byPerson]) => {
-      let turn = Infinity;
-      for (const person of byPerson.keys()) {
-        const count = counts.get(person) ?? 0;
-        counts.set(person, count + 1);
-        turn = Math.min(turn, person === SELF ? -1 : count);
-      }
-      return { text, byPerson, turn };
-    });
-  const kept = new Set([...all].sort((a, b) => a.turn - b.turn).slice(0, MAX_REACTIONS));
+  const all = [];
+  for (const [text, byUser] of byText) {
+    if (byUser.size === 0) continue;
+    let rank = Infinity;
+    for (const user of byUser.keys()) {
+      const count = counts.get(user) ?? 0;
+      counts.set(user, count + 1);
+      rank = Math.min(rank, user === SELF ? -1 : count);
+    }
+    all.push({ text, byUser, rank });
+  }
+  const kept = new Set([...all].sort((a, b) => a.rank - b.rank).slice(0, MAX_REACTIONS));
   return all
     .filter((each) => kept.has(each))
-    .map(({ text, byPerson }) => ({
+    .map(({ text, byUser }) => ({
       text,
-      nicks: [...byPerson.values()].map(({ from }) => from ?? ''),
-      isOwn: byPerson.has(SELF),
+      nicks: [...byUser.values()].map(({ from }) => from ?? ''),
+      isOwn: byUser.has(SELF),
     }));
 }

@@ -1,4 +1,4 @@
-// Tells the server how far the user has read, for the account's other devices.
+// Sends read markers to the server, so that the account's other devices know what has been read.
 
 import { keyOf } from './conversations.js';
 import { isService } from './services.js';
@@ -6,16 +6,18 @@ import { readTime } from './unread.js';
 
 /** @import { Buffer, Line, Session } from './types.js' */
 
-/** Read markers are stored by the room, so they are sent together, at most this often. */
-const MARK_READ_EVERY_MS = 3_000;
+/**
+ * Minimum interval between updates of read markers. Updates are batched because the room persists each one.
+ */
+const MARK_READ_INTERVAL_MS = 3_000;
 
 export class ReadSync {
   #session;
-  /** @type {Set<symbol>} The conversations that were read further than the server knows. */
-  #read = new Set();
+  /** @type {Set<symbol>} IDs of the conversations whose local read marker is ahead of the server's. */
+  #dirty = new Set();
   /** @type {Set<symbol>} The channels for which the server has no marker. */
   #unmarked = new Set();
-  /** @type {Map<symbol, number>} What this connection has sent. */
+  /** @type {Map<symbol, number>} The latest marker time sent on this connection, by conversation ID. */
   #sent = new Map();
   /** @type {unknown} */
   #timer = null;
@@ -25,22 +27,26 @@ export class ReadSync {
     this.#session = session;
   }
 
-  /** Without an account, nobody has a second device. */
+  /**
+   * Whether read markers are synchronized with the server. Requires an account, since guests have no other
+   * devices.
+   */
   get isKept() {
     const { store, state, isOnline } = this.#session;
     return store.record.signedIn && isOnline() && state().caps.has('draft/read-marker');
   }
 
-  /** To be called after each change of the state. */
+  /** Schedules a marker update if the user has read further. Must be called after every state change. */
   noteState() {
     const { active, visible, buffers } = this.#session.state();
     const buffer = buffers.get(active);
     if (!buffer || !visible || buffer.kind === 'server' || !this.isKept || isService(buffer.name)) return;
-    if (this.#isAhead(buffer, buffer.readUpTo)) this.#schedule(this.#read, buffer);
+    if (this.#isAhead(buffer, buffer.readUpTo)) this.#schedule(this.#dirty, buffer);
   }
 
   /**
-   * A channel without a marker gets one, though it may be empty or never opened: tomorrow's messages are counted from it.
+   * Schedules an initial read marker for a channel that has none, even if the channel is empty or never
+   * opened. Later sessions count unread messages from that marker.
    * @param {Line} line
    */
   noteLine({ command, params: [name = '', marker] }) {
@@ -50,16 +56,16 @@ export class ReadSync {
   }
 
   /**
-   * Asks how far a conversation was read elsewhere.
+   * Requests a conversation's read marker, which another device may have advanced.
    * @param {Buffer} buffer
    */
   refresh({ kind, name }) {
     if (this.isKept && kind !== 'server') this.#session.request({ command: 'MARKREAD', params: [name] }, keyOf(name));
   }
 
-  /** What the lost connection has sent may not have arrived. */
+  /** Marks all sent read markers for resending, because they may have been lost with the connection. */
   forgetSent() {
-    for (const id of this.#sent.keys()) this.#read.add(id);
+    for (const id of this.#sent.keys()) this.#dirty.add(id);
     this.#sent.clear();
   }
 
@@ -69,14 +75,15 @@ export class ReadSync {
     if (!this.isKept) return;
     for (const [key, buffer] of this.#session.state().buffers) {
       const time = readTime(buffer);
-      const isRead = this.#read.has(buffer.id);
-      if (time === null || !(isRead || this.#unmarked.has(buffer.id)) || !this.#isAhead(buffer, time)) continue;
+      const isRead = this.#dirty.has(buffer.id);
+      const needsUpdate = isRead || this.#unmarked.has(buffer.id);
+      if (time === null || !needsUpdate || !this.#isAhead(buffer, time)) continue;
       const line = { command: 'MARKREAD', params: [buffer.name, `timestamp=${new Date(time).toISOString()}`] };
       if (isRead) this.#session.send(line);
       else this.#session.request(line, key);
       this.#sent.set(buffer.id, time);
     }
-    this.#read.clear();
+    this.#dirty.clear();
     this.#unmarked.clear();
   }
 
@@ -94,6 +101,6 @@ export class ReadSync {
    */
   #schedule(due, { id }) {
     due.add(id);
-    this.#timer ??= this.#session.setTimeout(() => this.flush(), MARK_READ_EVERY_MS);
+    this.#timer ??= this.#session.setTimeout(() => this.flush(), MARK_READ_INTERVAL_MS);
   }
 }

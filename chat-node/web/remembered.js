@@ -1,23 +1,26 @@
-// The parts of the state, other than the conversations, that a reload or the next visit begins with. Pure functions.
+// Saves and restores the state that survives a reload or a new session, except for the list of conversations.
+// Pure functions.
 
 import { keyOf } from './conversations.js';
 import { readTime, recount } from './unread.js';
 
 /** @import { Buffer, Item, State } from './types.js' */
 
-const MAX_INVITATIONS_EACH = 10;
+const MAX_INVITATIONS_PER_CONVERSATION = 10;
 
 /**
- * Returns fields of the stored record. Its lists are pairs, because `__proto__` is a valid nick.
+ * Returns the fields to persist in the session record. Maps are stored as lists of pairs rather than as
+ * objects, because `__proto__` is a valid nick.
  * @param {State} state
  */
 export function remembered({ account, isOperator, multiline, preferences, buffers, channelKeys }) {
   const conversations = [...buffers].filter(([, buffer]) => buffer.kind !== 'server');
-  // History has only those for somebody who was absent.
+  // Invitations without a msgid must be stored here: history contains only those sent while the user was
+  // offline.
   const isOpenInvitation = (/** @type {Item} */ { channel, msgid }) =>
     channel && !msgid && !buffers.get(keyOf(channel))?.joined;
   const invitationsIn = (/** @type {Buffer} */ { items }) =>
-    items.filter(isOpenInvitation).slice(-MAX_INVITATIONS_EACH);
+    items.filter(isOpenInvitation).slice(-MAX_INVITATIONS_PER_CONVERSATION);
   const directs = conversations.filter(([, buffer]) => buffer.kind === 'direct');
   return {
     account,
@@ -31,12 +34,13 @@ export function remembered({ account, isOperator, multiline, preferences, buffer
 }
 
 /**
- * @param {State} state With the conversations of the record.
+ * @param {State} state A state that already contains the record's conversations.
  * @param {Partial<ReturnType<typeof remembered>>} record
  * @returns {State}
  */
 export function withRemembered(state, { account = '', isOperator = false, multiline = null, ...record }) {
-  const [times, invitations] = [new Map(record.readTimes), new Map(record.invitations)];
+  const times = new Map(record.readTimes);
+  const invitations = new Map(record.invitations);
   const buffers = [...state.buffers].map(([key, buffer]) => {
     const items = (invitations.get(key) ?? []).map((item, at) => ({ ...item, key: `invitation:${at}`, live: false }));
     return /** @type {const} */ ([key, recount({ ...buffer, items, readUpTo: times.get(key) ?? null }, false)]);

@@ -1,4 +1,4 @@
-// The dialog that searches in messages. It keeps its results, so that one can look at them one after the other.
+// The message search dialog. Results are kept when it closes, so that the user can open them one by one.
 
 import { h, reconcile, setText, tint } from './dom.js';
 import { byId, dialogById, fieldById, onSubmit } from './elements.js';
@@ -8,7 +8,7 @@ import { snippet } from './search-query.js';
 /** @import { MessageSearch } from './search.js' */
 /** @import { Hit, Search, State } from './types.js' */
 
-const when = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
+const DATE_FORMAT = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
 
 export class SearchDialog {
   #chat;
@@ -29,7 +29,7 @@ export class SearchDialog {
     this.#dialog.addEventListener('keydown', (event) => this.#handleKey(event));
   }
 
-  /** @param {string} query If given, it is searched for at once. */
+  /** @param {string} query If not empty, the search starts immediately. */
   open(query = '') {
     if (!this.#chat.search.isOffered) return;
     const name = this.#conversation();
@@ -42,14 +42,14 @@ export class SearchDialog {
     if (query !== '') this.#start();
   }
 
-  /** For the next person at this browser. */
+  /** Clears the query, so that the next user of this browser does not see it. */
   clear() {
     this.#query.value = '';
     this.render(this.#chat.state);
   }
 
   /**
-   * Also while it is closed: deleted text must leave it.
+   * Renders the results. Runs even while the dialog is closed, so that deleted text is removed from the DOM.
    * @param {State} state
    */
   render({ search }) {
@@ -58,10 +58,10 @@ export class SearchDialog {
     this.#drawnSearch = search;
     const { hits = [], terms = [], more = '', error = '' } = search ?? {};
     const wanted = hits.map((hit) => ({ key: hit.msgid, stamp: terms.join(' '), hit }));
-    reconcile(this.#list, this.#drawn, wanted, (/** @type {{ hit: Hit }} */ { hit }) => this.#build(hit, terms));
+    reconcile(this.#list, this.#drawn, wanted, (/** @type {{ hit: Hit }} */ { hit }) => this.#renderHit(hit, terms));
     if (more === '' && document.activeElement === byId('search-more')) this.#query.focus();
     byId('search-more').hidden = more === '';
-    setText(byId('search-note'), noteOf(search));
+    setText(byId('search-note'), statusText(search));
     byId('search-note').classList.toggle('problem', error !== '');
   }
 
@@ -79,7 +79,7 @@ export class SearchDialog {
    * @param {Hit} hit
    * @param {string[]} terms
    */
-  #build({ msgid, conversation, from = '', text = '', time }, terms) {
+  #renderHit({ msgid, conversation, from = '', text = '', time }, terms) {
     const onclick = () => {
       this.#dialog.close();
       this.#chat.showMessage(conversation, msgid);
@@ -92,7 +92,7 @@ export class SearchDialog {
       ' ',
       h('bdi', { class: 'hit-place' }, conversation.startsWith('#') ? conversation : `with ${conversation}`),
       ' ',
-      h('time', { datetime: new Date(time).toISOString() }, when.format(time)),
+      h('time', { datetime: new Date(time).toISOString() }, DATE_FORMAT.format(time)),
     );
     const body = h('span', { class: 'hit-text', dir: 'auto' }, ...pieces);
     return h('li', {}, h('button', { type: 'button', class: 'option hit', onclick }, byline, ' ', body));
@@ -104,17 +104,13 @@ export class SearchDialog {
     if (!step || event.isComposing) return;
     event.preventDefault();
     const stops = [this.#query, ...this.#list.querySelectorAll('button'), byId('search-more')];
-    stops[
-      Math.max(
-        0,
-        stops.findIndex((stop) => stop === document.activeElement),
-      ) + step
-    ]?.focus();
+    const focusedIndex = stops.findIndex((stop) => stop === document.activeElement);
+    stops[Math.max(0, focusedIndex) + step]?.focus();
   }
 }
 
 /** @param {Search | null} search */
-function noteOf(search) {
+function statusText(search) {
   if (!search) return 'Also: from:nick, in:#channel, "a phrase"';
   const { hits, more, loading, error } = search;
   if (loading || error) return error || 'Searching…';

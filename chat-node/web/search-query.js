@@ -1,7 +1,10 @@
-// What the user types into the search field, and where it occurs in a message. Pure functions.
+// Parses search queries and highlights their matches in messages. Pure functions.
 
-/** Scripts without spaces between words, and symbols: they match anywhere. */
-const ANYWHERE = /^[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Thai}\P{L}]/u;
+/**
+ * Detects terms that start with a non-letter or in a script written without spaces. Unless they start with a
+ * digit, these terms can match in the middle of a word.
+ */
+const MATCHES_MID_WORD = /^[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Thai}\P{L}]/u;
 const WORD_END = /[\p{L}\p{N}]$/u;
 const UNSPACED_END = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Thai}]$/u;
 const SNIPPET_BEFORE = 80;
@@ -14,7 +17,7 @@ const SNIPPET_LENGTH = 320;
 export function parseQuery(query) {
   const filters = { from: '', in: '' };
   const words = [];
-  // Phones replace straight quotes while one types.
+  // Phone keyboards replace straight quotes with typographic ones.
   for (const word of query.replace(/[“”„]/g, '"').match(/"[^"]*"?|\S+/g) ?? []) {
     const [, name, value] = /^(from|in):@?(.+)$/i.exec(word) ?? [];
     if (name) filters[name.toLowerCase() === 'in' ? 'in' : 'from'] = value;
@@ -25,7 +28,7 @@ export function parseQuery(query) {
 }
 
 /**
- * The part of a text around its first match, in pieces of which the matching ones are marked.
+ * Returns the text around the first match, split into matching and non-matching pieces.
  * @param {string} whole
  * @param {string[]} terms
  * @returns {{ text: string, isMatch: boolean }[]}
@@ -45,19 +48,19 @@ export function snippet(whole, terms) {
 }
 
 /**
- * For each character, whether it belongs to a match. Like the server, this ignores case and accents.
+ * Returns, for each character, whether it is part of a match. Ignores case and accents, as the server does.
  * @param {string[]} characters
  * @param {string[]} terms
  */
 function findMatches(characters, terms) {
-  const folded = characters.map(simplify);
+  const folded = characters.map(normalizeForSearch);
   const owners = folded.flatMap((each, at) => Array(each.length).fill(at));
   const text = folded.join('');
   const matches = characters.map(() => false);
-  for (const term of terms.map(simplify).filter(Boolean)) {
+  for (const term of terms.map(normalizeForSearch).filter(Boolean)) {
     for (let at = text.indexOf(term); at >= 0; at = text.indexOf(term, at + 1)) {
       const before = text.slice(Math.max(0, at - 2), at);
-      const needsBoundary = !ANYWHERE.test(term) || /^\p{N}/u.test(term);
+      const needsBoundary = !MATCHES_MID_WORD.test(term) || /^\p{N}/u.test(term);
       if (needsBoundary && WORD_END.test(before) && !UNSPACED_END.test(before)) continue;
       matches.fill(true, owners[at], owners[at + term.length] ?? characters.length);
     }
@@ -66,6 +69,6 @@ function findMatches(characters, terms) {
 }
 
 /** @param {string} text */
-function simplify(text) {
+function normalizeForSearch(text) {
   return text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase().replaceAll('ς', 'σ').replace(/\s+/g, ' ');
 }

@@ -8,7 +8,7 @@ import { redactedIds } from './shown-items.js';
 
 /** @import { Batch, Hit, Search, Session, State } from './types.js' */
 
-const PAGE_HITS = 20;
+const HITS_PER_PAGE = 20;
 const MAX_TEXT_BYTES = 256;
 const MAX_TERMS = 8;
 const MAX_NAME_BYTES = 64;
@@ -16,18 +16,21 @@ const COST_IN_COMMANDS = 5;
 
 /**
  * @param {State} state
- * @param {(hit: Hit) => boolean} isGone
+ * @param {(hit: Hit) => boolean} shouldRemove
  * @returns {State}
  */
-export function withoutHits(state, isGone) {
+export function withoutHits(state, shouldRemove) {
   const { search } = state;
-  if (!search?.hits.some(isGone)) return state;
-  return { ...state, search: { ...search, hits: search.hits.filter((hit) => !isGone(hit)) } };
+  if (!search?.hits.some(shouldRemove)) return state;
+  return { ...state, search: { ...search, hits: search.hits.filter((hit) => !shouldRemove(hit)) } };
 }
 
 export class MessageSearch {
   #session;
-  /** @type {Record<string, string>} Of the latest search. The answer to any other is dropped. */
+  /**
+   * @type {Record<string, string>} Attributes of the latest search. Responses to earlier searches are
+   *   dropped.
+   */
   #attributes = {};
 
   /** @param {Session} session */
@@ -41,43 +44,43 @@ export class MessageSearch {
 
   /**
    * @param {string} query
-   * @param {string} scope The name of a conversation, or empty for all. `in:` in the query comes first.
+   * @param {string} scope The conversation to search, or empty for all. An `in:` filter in the query overrides it.
    */
   start(query, scope) {
     const { text, terms, from, in: where } = parseQuery(query);
-    this.#attributes = { text, from, in: where || scope, limit: String(PAGE_HITS) };
-    const error = problemOf(text, terms, [from, where]);
+    this.#attributes = { text, from, in: where || scope, limit: String(HITS_PER_PAGE) };
+    const error = validateQuery(text, terms, [from, where]);
     this.#session.dispatch({ type: 'searched', search: { terms, hits: [], more: '', loading: false, error } });
-    if (error === '') this.#ask('');
+    if (error === '') this.#requestPage('');
   }
 
   loadMore() {
     const { search } = this.#session.state();
-    if (search?.more && !search.loading) this.#ask(search.more);
+    if (search?.more && !search.loading) this.#requestPage(search.more);
   }
 
-  /** An answer that is under way may have erased messages, so it is asked for again. */
+  /** Repeats a search that is in flight, because its response may contain erased messages. */
   noteErasure() {
     const { search } = this.#session.state();
     if (!search?.loading) return;
     this.#attributes = { ...this.#attributes };
-    this.#ask(search.more);
+    this.#requestPage(search.more);
   }
 
   /** @param {string} before */
-  #ask(before) {
+  #requestPage(before) {
     const attributes = this.#attributes;
     const filled = Object.entries({ ...attributes, before }).filter(([, value]) => value !== '');
     const params = [filled.map(([name, value]) => `${name}=${escapeTag(value)}`).join(';')];
-    this.#change({ loading: true, error: '' });
+    this.#updateSearch({ loading: true, error: '' });
     this.#session.ask({ command: 'SEARCH', params, cost: COST_IN_COMMANDS }, (refusal, batch) => {
       if (attributes !== this.#attributes) return;
-      this.#change({ loading: false, error: refusal?.text ?? '', ...(batch && this.#read(batch)) });
+      this.#updateSearch({ loading: false, error: refusal?.text ?? '', ...(batch && this.#mergeResults(batch)) });
     });
   }
 
   /** @param {Batch} batch */
-  #read({ messages, tags }) {
+  #mergeResults({ messages, tags }) {
     const state = this.#session.state();
     const known = state.search?.hits ?? [];
     const found = messages.map((message) => {
@@ -91,13 +94,13 @@ export class MessageSearch {
       Boolean(text) &&
       !ignored &&
       !known.some((hit) => hit.msgid === msgid) &&
-      // Its redaction may have overtaken the answer.
+      // A redaction of the message may have arrived before the search response.
       !redactedIds(state.buffers.get(keyOf(conversation))?.items ?? []).has(msgid);
     return { hits: [...known, ...found.filter(isNew).reverse()], more: tags['chatroom.dev/more'] ?? '' };
   }
 
   /** @param {Partial<Search>} changes */
-  #change(changes) {
+  #updateSearch(changes) {
     const { search } = this.#session.state();
     if (search) this.#session.dispatch({ type: 'searched', search: { ...search, ...changes } });
   }
@@ -108,7 +111,7 @@ export class MessageSearch {
  * @param {string[]} terms
  * @param {string[]} names
  */
-function problemOf(text, terms, names) {
+function validateQuery(text, terms, names) {
   if (terms.length === 0 && names[0] === '') return 'Type a word to search for.';
   if (names.some((name) => byteLength(name) > MAX_NAME_BYTES)) return 'No nick or channel has such a long name.';
   const isTooLong = terms.length > MAX_TERMS || byteLength(text) > MAX_TEXT_BYTES;

@@ -1,4 +1,5 @@
-// Sends messages and reactions through the outbox, and follows each until the server has stored or refused it.
+// Sends messages and reactions through the outbox, and tracks each until the server has stored or rejected
+// it.
 
 import { fold, parseSource, textCapacity } from './irc.js';
 import { isReaction } from './message-items.js';
@@ -34,14 +35,14 @@ export class Sender {
     return this.#outbox.all();
   }
 
-  /** Begins again with the outbox that the store has. */
+  /** Reloads the outbox from the session store, and cancels any scheduled retry. */
   restore() {
     this.#outbox = new Outbox(this.#session.store.record);
     this.#stopRetrying();
   }
 
   /**
-   * Sends all of a text, or shows why not and returns false.
+   * Queues a text for sending. If any part cannot be sent, sends nothing, shows the reason and returns false.
    * @param {Outgoing} outgoing
    */
   send(outgoing) {
@@ -68,7 +69,7 @@ export class Sender {
     const entry = this.#outbox.get(id);
     if (!entry) return;
     const { target, kind, text, about, replaces, written } = entry;
-    // The entry is the only copy of the text.
+    // Discard the entry only if it can be resent, because it holds the only copy of the text.
     if (!this.#plan(entry, this.#outbox.space + 1).refusal) this.discard(id);
     this.send({ target, kind, text, about, replaces, written });
   }
@@ -81,7 +82,7 @@ export class Sender {
     this.#save();
   }
 
-  /** Sends what waits, in a session that has just begun or was resumed. */
+  /** Sends the queued messages and deletions. Called when a session starts or resumes, and on retries. */
   flush() {
     this.#stopRetrying();
     // Messages that may have arrived are sent again only if the server recognizes repeated ids.
@@ -93,7 +94,10 @@ export class Sender {
     this.#redactions.flush();
   }
 
-  /** The server no longer knows the ids of the session. */
+  /**
+   * Marks sent but unacknowledged messages as unconfirmed after the session is lost. The server can no longer
+   * deduplicate them by ID.
+   */
   loseSession() {
     for (const entry of this.#outbox.markUnconfirmed()) {
       // History will show whether a reaction has arrived.
@@ -103,7 +107,10 @@ export class Sender {
     this.#save();
   }
 
-  /** Acknowledges the corrections in history whose echo was lost, so that their earlier versions are deleted. */
+  /**
+   * Acknowledges corrections whose echo was lost but which appear in history, so that their earlier versions
+   * are deleted.
+   */
   noteHistory() {
     for (const entry of this.entries) {
       const earlier = entry.state === 'unsure' && entry.replaces?.at(-1);
@@ -117,7 +124,7 @@ export class Sender {
   }
 
   /**
-   * Acknowledges an own message if the line is its echo or reports it as a duplicate.
+   * Acknowledges an outgoing message if the line is its echo or reports it as a duplicate.
    * @param {Line} line
    * @param {number} ownId
    */
@@ -131,7 +138,8 @@ export class Sender {
   }
 
   /**
-   * If the error concerns an own message, shows it there and returns true.
+   * Handles an error reply to an outgoing message. Returns false if the error does not refer to an outbox
+   * entry.
    * @param {Line} line
    * @param {number} ownId
    * @param {Refusal & { textForMessage?: string }} error
@@ -161,7 +169,7 @@ export class Sender {
 
   /**
    * @param {Outgoing} outgoing
-   * @param {number} space In the outbox.
+   * @param {number} space The number of free slots in the outbox.
    */
   #plan(outgoing, space) {
     const { pieces, problem } = planMessages(outgoing, this.#session.state());
@@ -188,7 +196,8 @@ export class Sender {
   }
 
   /**
-   * Only now is the version before a correction deleted: if the correction fails, that one stays.
+   * Acknowledges an outbox entry. If the entry is a correction, deletes the previous version. The deletion
+   * waits for the acknowledgement so that a failed correction leaves the message intact.
    * @param {number} id
    */
   #acknowledge(id) {

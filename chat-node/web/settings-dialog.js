@@ -1,6 +1,6 @@
-// The settings: notifications, who may write to the user, ignored people and muted conversations.
+// The settings dialog: notifications, who may send direct messages, ignored users and muted conversations.
 
-import { nameOfMask } from './authors.js';
+import { maskDisplayName } from './authors.js';
 import { h, reconcile, setText } from './dom.js';
 import { byId, dialogById, fieldById, onSubmit } from './elements.js';
 
@@ -21,10 +21,13 @@ export class SettingsDialog {
   #chat;
   #notifications;
   #dialog = dialogById('settings');
-  /** @type {Map<string, Map<string, unknown>>} The elements of each list. */
+  /** @type {Map<string, Map<string, unknown>>} The rendered elements, by list name and entry. */
   #drawn = new Map();
-  /** The box keeps what the user has chosen until the server has answered. */
-  #isAsking = false;
+  /**
+   * Whether a change of the “registered only” checkbox is awaiting the server's response. Until then,
+   * rendering keeps the user's choice.
+   */
+  #isChangePending = false;
 
   /**
    * @param {{ state: State, preferences: PreferenceKeeper }} chat
@@ -35,17 +38,17 @@ export class SettingsDialog {
     this.#notifications = notifications;
     const { preferences } = chat;
     byId('open-settings').addEventListener('click', () => this.open());
-    byId('notify').addEventListener('change', () => this.#turnNotifications(fieldById('notify').checked));
+    byId('notify').addEventListener('change', () => this.#setNotifications(fieldById('notify').checked));
     byId('notify-offer-on').addEventListener('click', async () => {
-      await this.#turnNotifications(true);
+      await this.#setNotifications(true);
       if (notifications.status === 'denied') this.open();
     });
-    byId('notify-offer-off').addEventListener('click', () => this.#turnNotifications(false));
+    byId('notify-offer-off').addEventListener('click', () => this.#setNotifications(false));
     byId('registered-only').addEventListener('change', () => {
-      this.#isAsking = true;
+      this.#isChangePending = true;
       preferences.setRegisteredOnly(fieldById('registered-only').checked, (problem) => {
-        this.#isAsking = false;
-        this.#tell(problem);
+        this.#isChangePending = false;
+        this.#showError(problem);
         if (problem !== '') this.render();
       });
     });
@@ -54,7 +57,7 @@ export class SettingsDialog {
   }
 
   open() {
-    this.#tell('');
+    this.#showError('');
     this.#dialog.showModal();
     this.render();
   }
@@ -70,17 +73,17 @@ export class SettingsDialog {
     setText(byId('notify-hint'), NOTIFICATION_HINTS[status]);
     byId('guests-section').hidden = !preferences.isKeptByServer;
     byId('accept-section').hidden = !registeredOnly && accepted.length === 0;
-    if (!this.#isAsking) fieldById('registered-only').checked = registeredOnly;
+    if (!this.#isChangePending) fieldById('registered-only').checked = registeredOnly;
     /** @type {Done} */
-    const done = (problem) => this.#tell(problem);
+    const done = (problem) => this.#showError(problem);
     this.#drawList('accept', accepted, 'Remove', (nick) => preferences.accept(nick, false, done));
     this.#drawList('ignore', silenced, 'Stop ignoring', (mask) => preferences.unignore(mask, done));
     this.#drawList('mute', muted, 'Unmute', (name) => preferences.mute(name, false, done));
   }
 
   /** @param {boolean} isOn */
-  async #turnNotifications(isOn) {
-    await this.#notifications.turn(isOn);
+  async #setNotifications(isOn) {
+    await this.#notifications.setEnabled(isOn);
     this.render();
   }
 
@@ -92,10 +95,10 @@ export class SettingsDialog {
     const field = fieldById(`${list}-nick`);
     onSubmit(`${list}-form`, () => {
       const nick = field.value.trim();
-      if (!/^[^\s,:-][^\s,]*$/.test(nick)) return this.#tell('Type one nick.');
+      if (!/^[^\s,:-][^\s,]*$/.test(nick)) return this.#showError('Type one nick.');
       add(nick, (problem) => {
         if (problem === '') field.value = '';
-        this.#tell(problem);
+        this.#showError(problem);
       });
     });
   }
@@ -113,13 +116,13 @@ export class SettingsDialog {
     this.#drawn.set(list, known);
     /** @param {{ key: string }} entry */
     const build = ({ key }) => {
-      const label = `${verb} ${nameOfMask(key)}`;
+      const label = `${verb} ${maskDisplayName(key)}`;
       const button = h(
         'button',
         { type: 'button', class: 'small', 'aria-label': label, onclick: () => remove(key) },
         verb,
       );
-      return h('li', {}, h('bdi', {}, nameOfMask(key)), button);
+      return h('li', {}, h('bdi', {}, maskDisplayName(key)), button);
     };
     reconcile(
       element,
@@ -131,7 +134,7 @@ export class SettingsDialog {
   }
 
   /** @param {string} problem */
-  #tell(problem) {
+  #showError(problem) {
     setText(byId('settings-error'), problem);
     byId('settings-error').hidden = problem === '';
   }

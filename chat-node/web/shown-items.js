@@ -1,5 +1,6 @@
-// What the user sees of a conversation's items. These are kept as the server ordered them, and history arrives from the
-// newest page to the oldest: so corrections, quotes and reactions are worked out from all of them. Pure functions.
+// Derives the displayed items from a conversation's raw items. Raw items are kept in server order, but
+// history pages arrive newest first, so corrections, quotes and reactions are recomputed from the whole list.
+// Pure functions.
 
 import { isSameAuthor } from './authors.js';
 import { collectReactions } from './reactions.js';
@@ -10,7 +11,7 @@ const MESSAGE_KINDS = new Set(['message', 'notice', 'action']);
 const UNSHOWN_KINDS = new Set(['reaction', 'redaction', 'deleted', 'unshown']);
 
 /** @type {WeakMap<Item[], Shown[]>} */
-const known = new WeakMap();
+const shownItemsCache = new WeakMap();
 
 /** @param {{ kind: string }} item */
 export function isMessage({ kind }) {
@@ -22,13 +23,13 @@ export function isMessage({ kind }) {
  * @returns {Shown[]}
  */
 export function shownItems(items) {
-  const shown = known.get(items) ?? workOut(items);
-  known.set(items, shown);
+  const shown = shownItemsCache.get(items) ?? computeShownItems(items);
+  shownItemsCache.set(items, shown);
   return shown;
 }
 
 /**
- * The message that has this msgid, or had it before it was corrected.
+ * Returns the message that has this msgid, or had it before a correction.
  * @param {Shown[]} shown
  * @param {string} msgid
  */
@@ -37,18 +38,20 @@ export function findMessage(shown, msgid) {
 }
 
 /**
- * Drops the text of every item that one of the redactions among `events` names. Author and place stay, for a correction.
+ * Replaces each item that a redaction in `events` targets with a tombstone. The tombstone keeps the author
+ * and position, which a correction of the message needs.
  * @param {Item[]} items
  * @param {Item[]} events
  * @returns {Item[]}
  */
 export function withoutRedacted(items, events = items) {
   const redacted = redactedIds(events);
-  const isDue = (/** @type {Item} */ item) => redacted.has(item.msgid) && !['deleted', 'redaction'].includes(item.kind);
-  if (!items.some(isDue)) return items;
+  const needsTombstone = (/** @type {Item} */ item) =>
+    redacted.has(item.msgid) && !['deleted', 'redaction'].includes(item.kind);
+  if (!items.some(needsTombstone)) return items;
   return items.map((item) => {
     const { key, kind, time, msgid, from, source, account, self } = item;
-    return isDue(item) ? { key, kind: 'deleted', was: kind, time, msgid, from, source, account, self } : item;
+    return needsTombstone(item) ? { key, kind: 'deleted', was: kind, time, msgid, from, source, account, self } : item;
   });
 }
 
@@ -61,7 +64,7 @@ export function redactedIds(items) {
  * @param {Item[]} items
  * @returns {Shown[]}
  */
-function workOut(items) {
+function computeShownItems(items) {
   const indexes = new Map(items.flatMap(({ msgid }, at) => (msgid ? [[msgid, at]] : [])));
   const placed = placeCorrections(items, indexes);
   /** @type {Map<string | undefined, Item>} */
@@ -81,22 +84,24 @@ function workOut(items) {
 }
 
 /**
- * Puts each correction where its first version was, and leaves out the versions that it replaces.
+ * Moves each correction to the position of its first version, and omits the versions that it replaces.
  * @param {Item[]} items
- * @param {Map<string, number>} indexes By msgid.
+ * @param {Map<string, number>} indexes The index of each item, by msgid.
  * @returns {Shown[]}
  */
 function placeCorrections(items, indexes) {
-  const successors = findSuccessors(items, indexes);
+  const successors = findLatestCorrections(items, indexes);
   if (successors.size === 0) return items;
-  const positions = items.map(({ msgid }) => positionOf(msgid));
+  const positions = items.map(({ msgid }) => parsePosition(msgid));
   const slots = items.flatMap((item, at) => {
     if (successors.has(item.msgid ?? '')) return [];
     const versions = item.replaces?.filter((msgid) => successors.get(msgid) === item) ?? [];
     if (versions.length === 0) return [{ at, item }];
     const first = indexes.get(versions[0]);
     const place =
-      first === undefined ? placeOfDeleted(items, positions, versions[0], at) : { at: first, time: items[first].time };
+      first === undefined
+        ? locateDeletedMessage(items, positions, versions[0], at)
+        : { at: first, time: items[first].time };
     const key = first === undefined ? item.key : items[first].key;
     return [{ at: place.at, item: { ...item, key, time: place.time, versions } }];
   });
@@ -104,19 +109,22 @@ function placeCorrections(items, indexes) {
 }
 
 /**
- * The last correction of each message, by msgid. The server does not check what a correction claims: it counts only for
- * a message of the same author, or for an unknown one that this author has deleted.
+ * Maps the msgid of each replaced message to its latest correction. The server does not validate corrections,
+ * so one is accepted only if its author wrote the replaced message or, if that message is not loaded, deleted
+ * it.
  * @param {Item[]} items
  * @param {Map<string, number>} indexes
  */
-function findSuccessors(items, indexes) {
+function findLatestCorrections(items, indexes) {
   const redactions = new Map(items.filter(({ kind }) => kind === 'redaction').map((item) => [item.about, item]));
   /** @type {Map<string, Item>} */
   const successors = new Map();
   items.forEach((item, at) => {
     for (const msgid of item.replaces ?? []) {
       const index = indexes.get(msgid);
-      if (index !== undefined && (index >= at || !MESSAGE_KINDS.has(items[index].was ?? items[index].kind))) continue;
+      const isInvalidTarget =
+        index !== undefined && (index >= at || !MESSAGE_KINDS.has(items[index].was ?? items[index].kind));
+      if (isInvalidTarget) continue;
       const proof = index === undefined ? redactions.get(msgid) : items[index];
       if (proof && isSameAuthor(proof, item)) successors.set(msgid, item);
     }
@@ -125,17 +133,18 @@ function findSuccessors(items, indexes) {
 }
 
 /**
- * Where a message was that history no longer has. Its msgid places it between two lines of its stream; the time that the
- * correction claims counts only between those.
+ * Estimates the index and time of a message that is no longer in history. Its msgid locates it between two
+ * items of the same shard. The original time that the correction claims is clamped to that interval.
  * @param {Item[]} items
- * @param {{ shard: string, number: number }[]} positions Of the items.
+ * @param {{ shard: string, number: number }[]} positions The log position of each item.
  * @param {string} msgid
- * @param {number} correction The index of its correction.
+ * @param {number} correction The index of the message's correction in `items`.
  */
-function placeOfDeleted(items, positions, msgid, correction) {
-  const wanted = positionOf(msgid);
-  let [previous, next] = [-1, correction];
-  // Backwards, because most corrections follow their message closely.
+function locateDeletedMessage(items, positions, msgid, correction) {
+  const wanted = parsePosition(msgid);
+  let previous = -1;
+  let next = correction;
+  // Search backwards, because most corrections closely follow their message.
   for (let at = correction - 1; at >= 0 && previous < 0; at -= 1) {
     const { shard, number } = positions[at];
     if (shard === wanted.shard && number > wanted.number) next = at;
@@ -149,8 +158,11 @@ function placeOfDeleted(items, positions, msgid, correction) {
   return { at: at - 0.5, time };
 }
 
-/** Positions go on counting in a new lineage of a shard. */
-function positionOf(msgid = '') {
+/**
+ * Parses a msgid into its shard and log position. The lineage part, which changes when log entries may have
+ * been lost, is ignored because positions keep increasing across lineages.
+ */
+function parsePosition(msgid = '') {
   const [, shard, number] = /^([^.]+)(?:\..*)?-(\d+)$/.exec(msgid) ?? [];
   return { shard, number: Number(number) };
 }

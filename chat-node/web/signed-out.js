@@ -1,10 +1,11 @@
-// What it means for the page when the server ends its sign-in. Pure functions.
+// Interprets the reason that the server gives when it signs the user out. Pure functions.
 
-const EVERYWHERE = 'You have signed out on all devices';
+const SIGNED_OUT_EVERYWHERE = 'You have signed out on all devices';
 
 /**
- * Returns the field and the text for the login form. `isEverywhere` is false if one client of the account may still
- * be signed in: the one that has changed the password, which may be another tab of this browser.
+ * Returns the message to show in the login form, and the form field it applies to. `isEverywhere` is false if
+ * one client of the account may still be signed in: the client that changed the password, which may be
+ * another tab of this browser.
  * @param {string} reason The text of the server's ERROR, or of its close frame.
  * @returns {{ field: string, text: string, isEverywhere: boolean }}
  */
@@ -12,6 +13,6 @@ export function explainSignOut(reason) {
   return {
     field: /password/i.test(reason) ? 'password' : '',
     text: `${reason.replace(/^Closing link: |[.\s]+$/g, '')}.`,
-    isEverywhere: reason.includes(EVERYWHERE),
+    isEverywhere: reason.includes(SIGNED_OUT_EVERYWHERE),
   };
 }

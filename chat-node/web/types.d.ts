@@ -1,6 +1,9 @@
-// The parts of the page's state that modules with types use. `conversations.js` explains the fields of a `Buffer`.
+// Types of the client state, for the type-checked modules. `conversations.js` documents the fields of a `Buffer`.
 
-/** A line to send. `cost` is what it takes of the rate limit, and `batch` has the lines that must follow at once. */
+/**
+ * An IRC line to send. `cost` is the number of commands that it counts as for the rate limit. `batch` contains the
+ * lines that must follow it immediately.
+ */
 export interface Message {
   tags?: Record<string, string>;
   command: string;
@@ -9,13 +12,13 @@ export interface Message {
   batch?: Message[];
 }
 
-/** A line of the server. A multiline message is one line, with line breaks in its text. */
+/** An IRC line received from the server. A multiline batch is joined into one `Line` whose text has line breaks. */
 export interface Line extends Message {
   tags: Record<string, string>;
   source: string;
 }
 
-/** A batch of history, search results or preferences. `tags` are those of its opening line. */
+/** A batch of history, search results or preferences. `tags` are the tags of its opening line. */
 export interface Batch {
   messages: Line[];
   tags: Record<string, string>;
@@ -35,30 +38,30 @@ export interface Item {
   msgid?: string;
   text?: string;
   from?: string;
-  /** `nick!user@host` of the author. Only lines of the server have it. */
+  /** `nick!user@host` of the author. Set only on items received from the server. */
   source?: string;
   account?: string;
   self?: boolean;
-  /** The prefix of a message to one rank, such as `@`. */
+  /** The STATUSMSG prefix, such as `@`, if the message was sent to one channel rank. */
   to?: string;
   mention?: boolean;
   ignored?: boolean;
-  /** It came as it was written, not from history. */
+  /** Whether the item was delivered live rather than loaded from history. */
   live?: boolean;
-  /** The delivery state of an own message. */
+  /** The delivery state of a message that the user sent. */
   state?: string;
-  /** The msgid that a reply, reaction or redaction is about. */
+  /** The msgid that a reply, reaction or redaction refers to. */
   about?: string;
-  /** A reaction that is taken back. */
+  /** Whether this item removes a reaction instead of adding it. */
   removes?: boolean;
-  /** What a correction claims: the msgids of its earlier versions, and the time of the first. */
+  /** For a correction: the msgids of its earlier versions. `written` is the time of the first. Both are unverified. */
   replaces?: string[];
   written?: number;
   /** The channel of an invitation. */
   channel?: string;
   /** The kind that a deleted item had. */
   was?: string;
-  /** Of a gap: history cannot fill it; the first msgid after it, if the server has reported it. */
+  /** For a gap: whether history cannot fill it. `oldest` is the first msgid after a gap that the server reported. */
   final?: boolean;
   oldest?: string;
 }
@@ -104,15 +107,15 @@ export interface Buffer {
 export interface Preferences {
   registeredOnly: boolean;
   accepted: string[];
-  /** Masks. */
+  /** Masks of ignored users. */
   silenced: string[];
-  /** Keys of conversations. */
+  /** Keys of muted conversations. */
   muted: string[];
-  /** They were made while the server kept none. */
+  /** Whether the preferences were set in this browser while the server could not store them. */
   isLocal: boolean;
 }
 
-/** Older messages of the open conversation that are not connected to those of its buffer. */
+/** Older messages of the open conversation that are not contiguous with the items in its buffer. */
 export interface Excerpt {
   items: Item[];
   loading: boolean;
@@ -122,16 +125,16 @@ export interface Excerpt {
 
 export interface Hit extends Item {
   msgid: string;
-  /** The name of its conversation. */
+  /** The name of the conversation that contains the message. */
   conversation: string;
 }
 
 export interface Search {
   /** The words and phrases to highlight. */
   terms: string[];
-  /** Newest first. */
+  /** The matching messages, newest first. */
   hits: Hit[];
-  /** The time from which a further search would go back; empty at the end. */
+  /** The timestamp cursor for the next page of older results, or empty if there are no more. */
   more: string;
   loading: boolean;
   error: string;
@@ -156,12 +159,12 @@ export interface State {
   channelKeys: Map<string, string>;
   preferences: Preferences;
   excerpt: Excerpt | null;
-  /** The message that the log is to show. Each jump is a new object. */
+  /** The message that the log should scroll to. Each jump creates a new object. */
   jump: { msgid: string } | null;
   search: Search | null;
 }
 
-/** What the user wants to send. The `kind` is `privmsg`, `notice`, `action`, `react` or `unreact`. */
+/** A message or reaction to send. `kind` is `privmsg`, `notice`, `action`, `react` or `unreact`. */
 export interface Outgoing extends Pick<Item, 'about' | 'replaces' | 'written'> {
   target: string;
   kind: string;
@@ -178,16 +181,16 @@ export interface OutboxEntry extends Outgoing {
 
 export type Answer = (refusal: Refusal | null, batch?: Batch) => void;
 
-/** What the `ChatClient` lends to the modules that send something. */
+/** The interface that `ChatClient` provides to the modules that send commands. */
 export interface Session {
   state(): State;
   isOnline(): boolean;
   dispatch(event: { type: string } & Record<string, unknown>): void;
-  /** Returns false without a connection. */
+  /** Sends a line. Returns false if there is no connection. */
   send(message: Message): boolean;
-  /** Sends a line about the conversation `key` after all that the user sends. `context` comes back with its answer. */
+  /** Queues a request for the conversation `key` behind the user's own lines. The response includes `context`. */
   request(message: Message, key: string, context?: object): void;
-  /** Calls `answer` once: with the first line or batch of the response, or with a refusal if the connection is lost. */
+  /** Sends a request. Calls `answer` once: with the response's first line or batch, or with an error on disconnect. */
   ask(message: Message, answer: Answer): void;
   /** Adds a row of the kind `info` or `error` to the open conversation. */
   note(kind: string, text: string): void;

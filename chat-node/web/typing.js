@@ -1,4 +1,4 @@
-// “Is typing” (IRCv3 +typing): who does, and what the page sends while the user does.
+// Typing notifications (IRCv3 +typing): tracks who is typing, and sends the user's own typing state.
 
 import { withBuffer } from './conversations.js';
 import { fold } from './irc.js';
@@ -6,14 +6,18 @@ import { isService } from './services.js';
 
 /** @import { Buffer, Session, State } from './types.js' */
 
-const SEND_EVERY_MS = 3_000;
+const SEND_INTERVAL_MS = 3_000;
 const EXPIRES_AFTER_MS = { active: 6_000, paused: 30_000 };
-/** Each notification is a write to the room's log, and a line for every member. */
+/**
+ * Maximum channel size for sending typing notifications. Each notification costs a write to the room's log
+ * and a line to every member.
+ */
 const MAX_MEMBERS = 200;
-const MAX_NAMES = 3;
+const MAX_LISTED_NICKS = 3;
 
 /**
- * Notes that somebody is typing or has paused. Any other value ends both.
+ * Records that a user is typing (`active`) or has paused (`paused`). Any other value clears the user's typing
+ * state.
  * @param {State} state
  * @param {string} key
  * @param {{ nick: string, value: string, now: number }} notification
@@ -31,7 +35,8 @@ export function withTyping(state, key, { nick, value, now }) {
 }
 
 /**
- * Who is typing, or else who has paused, and the time at which that sentence ends.
+ * Returns the text of the typing indicator and the time at which it expires. Users who have paused are listed
+ * only if no user is actively typing.
  * @param {Buffer} buffer
  * @param {number} now
  */
@@ -43,12 +48,13 @@ export function typingText({ kind, typing, members }, now) {
   const nicks = named.map(({ nick }) => nick).sort();
   const until = Math.min(...named.map((each) => each.until));
   if (nicks.length <= 1) return { text: nicks.length === 0 ? '' : `${nicks[0]} ${one}`, until };
-  const who = nicks.length > MAX_NAMES ? 'Several people' : `${nicks.slice(0, -1).join(', ')} and ${nicks.at(-1)}`;
+  const who =
+    nicks.length > MAX_LISTED_NICKS ? 'Several people' : `${nicks.slice(0, -1).join(', ')} and ${nicks.at(-1)}`;
   return { text: `${who} ${many}`, until };
 }
 
 /**
- * Whether this is the label of a typing notification. Whatever the server answers to one is of no interest.
+ * Returns whether a label belongs to a typing notification. Responses to typing notifications are ignored.
  * @param {string} label
  */
 export function isTypingLabel(label) {
@@ -57,7 +63,7 @@ export function isTypingLabel(label) {
 
 export class TypingSender {
   #session;
-  /** The conversation in which others see the user typing. */
+  /** Name of the conversation in which the user is shown as typing, or empty if there is none. */
   #target = '';
   #isPaused = false;
   #sentAt = -Infinity;
@@ -70,7 +76,7 @@ export class TypingSender {
     this.#session = session;
   }
 
-  /** @param {string} text What the message field has after the user has changed it. */
+  /** @param {string} text The content of the message field after the user's edit. */
   noteInput(text) {
     const { state, now, setTimeout, clearTimeout } = this.#session;
     const { buffers, active, caps } = state();
@@ -78,18 +84,20 @@ export class TypingSender {
     clearTimeout(this.#timer);
     if (!buffer?.joined || buffer.kind === 'server' || isService(buffer.name)) return;
     if (!caps.has('draft/event-playback') || buffer.members.size > MAX_MEMBERS) return;
-    const wait = this.#sentAt + SEND_EVERY_MS - now();
+    const wait = this.#sentAt + SEND_INTERVAL_MS - now();
     if (/^\s*[^\s/]/.test(text)) {
       if (wait <= 0) this.#send(buffer.name, 'active');
-      // This delay keeps to the rate, and ends before the last `active` expires.
+      // This delay respects the rate limit, and elapses before the last `active` notification expires.
       if (this.#target === buffer.name && !this.#isPaused)
-        this.#timer = setTimeout(() => this.#send(buffer.name, 'paused'), SEND_EVERY_MS);
+        this.#timer = setTimeout(() => this.#send(buffer.name, 'paused'), SEND_INTERVAL_MS);
     } else if (this.#target === buffer.name) {
       this.#timer = setTimeout(() => this.#send(buffer.name, 'done'), Math.max(wait, 0));
     }
   }
 
-  /** The message itself ends the typing. */
+  /**
+   * Resets the typing state after a message is sent. Recipients clear the indicator when the message arrives.
+   */
   noteSent() {
     this.#session.clearTimeout(this.#timer);
     this.#target = '';

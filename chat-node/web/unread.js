@@ -1,16 +1,20 @@
-// What is unread in a conversation, and where its “New” line is. Both follow from one time. Pure functions.
+// Computes a conversation's unread counts and the position of its “New” divider from its read time. Pure
+// functions.
 
 import { lastMessageTime } from './read-markers.js';
 import { isMessage, shownItems } from './shown-items.js';
 
 /** @import { Buffer, Item } from './types.js' */
 
-/** History is loaded back to the read marker until this many messages are unread, or `MAX_CATCH_UP_LINES` are there. */
+/**
+ * Maximum unread count. Loading history back to the read marker stops beyond this count, or at
+ * `MAX_CATCH_UP_LINES` lines.
+ */
 const MAX_UNREAD = 999;
 const MAX_CATCH_UP_LINES = 2_000;
 
 /**
- * The time after which messages are unread; null if nothing tells.
+ * Returns the time after which messages count as unread, or null if it is unknown.
  * @param {Buffer} buffer
  */
 export function readTime({ readUpTo, countsFrom }) {
@@ -39,7 +43,7 @@ export function unreadItems(buffer, since = readTime(buffer)) {
 }
 
 /**
- * The number for a badge.
+ * Returns the text of the unread badge, such as `12` or `999+`.
  * @param {Buffer} buffer
  */
 export function unreadLabel({ unread, moreUnread }) {
@@ -47,7 +51,7 @@ export function unreadLabel({ unread, moreUnread }) {
 }
 
 /**
- * Counts anew, after something other than a new message has changed what is unread.
+ * Recomputes the unread and mention counts. Needed after any change other than the arrival of a new message.
  * @param {Buffer} buffer
  * @param {boolean} isShown
  * @returns {Buffer}
@@ -59,7 +63,7 @@ export function recount(buffer, isShown) {
     ...buffer,
     unread: unread.length,
     mentions: unread.filter((item) => isForUser(buffer, item)).length,
-    moreUnread: buffer.moreUnread && lacksUnread(buffer, readTime(buffer)),
+    moreUnread: buffer.moreUnread && mayHaveUnloadedUnread(buffer, readTime(buffer)),
   };
 }
 
@@ -74,7 +78,7 @@ export function markRead(buffer) {
 }
 
 /**
- * The conversation has come into view.
+ * Marks a conversation as read when it comes into view, and sets the “New” divider if it had unread messages.
  * @param {Buffer} buffer
  */
 export function markOpened(buffer) {
@@ -82,14 +86,14 @@ export function markOpened(buffer) {
 }
 
 /**
- * Takes the read marker of the server, or null if it has none.
+ * Applies the server's read marker. `time` is null if the server has no marker for the conversation.
  * @param {Buffer} buffer
  * @param {number | null} time
  * @param {boolean} isShown
  * @returns {Buffer}
  */
 export function withReadMarker(buffer, time, isShown) {
-  // All that somebody wrote to the user is new until it is read.
+  // In a direct conversation without a marker, every message is unread.
   if (time === null) return buffer.kind === 'direct' && readTime(buffer) === null ? { ...buffer, readUpTo: 0 } : buffer;
   if (time <= buffer.toldUpTo) return buffer;
   if (time <= (buffer.readUpTo ?? 0)) return { ...buffer, toldUpTo: time };
@@ -98,7 +102,8 @@ export function withReadMarker(buffer, time, isShown) {
 }
 
 /**
- * Counts after a page of history. The conversation is `catchingUp` while the next page may have more that is unread.
+ * Updates the unread counts after a page of history. `catchingUp` stays set while the next page may contain
+ * more unread messages.
  * @param {Buffer} buffer
  * @param {boolean} isShown
  * @returns {Buffer}
@@ -107,17 +112,18 @@ export function afterHistory(buffer, isShown) {
   if (isShown && !buffer.catchingUp) return markRead(buffer);
   const since = (isShown ? buffer.marker : null) ?? readTime(buffer);
   const unread = unreadItems(buffer, since).length;
-  const lacks = lacksUnread(buffer, since);
-  const catchingUp = lacks && unread <= MAX_UNREAD && newestRun(buffer).lines.length < MAX_CATCH_UP_LINES;
+  const hasMore = mayHaveUnloadedUnread(buffer, since);
+  const catchingUp =
+    hasMore && unread <= MAX_UNREAD && latestContiguousHistory(buffer).lines.length < MAX_CATCH_UP_LINES;
   const marker = isShown && (catchingUp || unread > 0) ? since : null;
-  return recount({ ...buffer, catchingUp, marker, moreUnread: lacks && !catchingUp }, isShown);
+  return recount({ ...buffer, catchingUp, marker, moreUnread: hasMore && !catchingUp }, isShown);
 }
 
 /**
- * The stored lines that reach the present without a gap, and the gap before them if there is one.
+ * Returns the stored lines after the last history gap, and that gap if there is one.
  * @param {Buffer} buffer
  */
-export function newestRun({ items }) {
+export function latestContiguousHistory({ items }) {
   const at = items.findLastIndex((item) => item.kind === 'gap');
   /** @type {Item | undefined} */
   const gap = items[at];
@@ -125,11 +131,11 @@ export function newestRun({ items }) {
 }
 
 /**
- * Whether history may have messages after this time that the page has not loaded.
+ * Returns whether history may contain messages after `since` that are not loaded.
  * @param {Buffer} buffer
  * @param {number | null} since
  */
-function lacksUnread(buffer, since) {
-  const { gap, lines } = newestRun(buffer);
+function mayHaveUnloadedUnread(buffer, since) {
+  const { gap, lines } = latestContiguousHistory(buffer);
   return since !== null && lines.length > 0 && lines[0].time > since && (gap ? !gap.final : buffer.end === '');
 }

@@ -1,5 +1,5 @@
-// Checks every JavaScript file of the tree that exempt.txt does not list: all of them with ESLint, and those that are
-// no tests with TypeScript, as `tsc --checkJs --noEmit --strict` does.
+// Checks every JavaScript file that is not listed in exempt.txt. All files are linted with ESLint. Files other than
+// tests are also type-checked, as with `tsc --checkJs --noEmit --strict`.
 //
 //     npm ci --prefix dev/javascript
 //     node dev/javascript/check.mjs [ROOT]
@@ -14,17 +14,17 @@ import { checkTypes } from './types.mjs';
 const EXEMPT = 'dev/javascript/exempt.txt';
 
 /**
- * Lists the JavaScript files below a folder, without packages and build results.
+ * Lists the JavaScript files in a directory tree, skipping installed packages and build output.
  * @param {string} root
- * @param {string} folder Relative to the root, like the results.
+ * @param {string} directory Relative to the root, as are the returned paths.
  * @returns {string[]}
  */
-function scripts(root, folder) {
-  if (fs.existsSync(path.join(root, folder, 'CACHEDIR.TAG'))) return [];
-  return fs.readdirSync(path.join(root, folder), { withFileTypes: true }).flatMap((entry) => {
-    const file = path.join(folder, entry.name);
+function listScripts(root, directory) {
+  if (fs.existsSync(path.join(root, directory, 'CACHEDIR.TAG'))) return [];
+  return fs.readdirSync(path.join(root, directory), { withFileTypes: true }).flatMap((entry) => {
+    const file = path.join(directory, entry.name);
     if (file === 'target' || ['.git', 'node_modules'].includes(entry.name)) return [];
-    if (entry.isDirectory()) return scripts(root, file);
+    if (entry.isDirectory()) return listScripts(root, file);
     return /\.[cm]?js$/.test(file) ? [file] : [];
   });
 }
@@ -35,7 +35,8 @@ function isTest(file) {
 }
 
 /**
- * The product ships no program for Node, so its scripts run in a browser.
+ * Returns whether a file runs in a browser. All shipped scripts do; only development tools and tests run in
+ * Node.
  * @param {string} file
  */
 function isForBrowser(file) {
@@ -45,7 +46,7 @@ function isForBrowser(file) {
 const root = path.resolve(process.argv[2] ?? fileURLToPath(new URL('../..', import.meta.url)));
 const lines = fs.readFileSync(path.join(root, EXEMPT), 'utf8').split('\n');
 const exempt = lines.filter((line) => line !== '' && !line.startsWith('#'));
-const all = scripts(root, '');
+const all = listScripts(root, '');
 const files = all.filter((file) => !exempt.includes(file));
 const forBrowser = files.filter(isForBrowser);
 const forNode = files.filter((file) => !isForBrowser(file));

@@ -1,4 +1,4 @@
-// The rules of ESLint, and their run.
+// Configures and runs ESLint.
 
 import path from 'node:path';
 
@@ -27,11 +27,11 @@ const RULES = {
 export async function lint(root, files, runtime) {
   const eslint = new ESLint({
     cwd: root,
-    // The configuration is here, since a file of its own would have to be in the root.
+    // The configuration is inline, because a configuration file would have to be in the repository root.
     overrideConfigFile: true,
     overrideConfig: [
       { rules: RULES, languageOptions: { globals: runtime === 'node' ? globals.nodeBuiltin : globals.browser } },
-      // Scenarios send functions to the browser.
+      // End-to-end scenarios contain functions that are evaluated in the browser.
       { files: ['dev/e2e/**/*.{js,mjs}'], languageOptions: { globals: globals.browser } },
     ],
     globInputPaths: false,

@@ -2,8 +2,8 @@
 //
 //     node --import=./dev/javascript/time-limit.mjs --test FILE…
 //
-// Node 18 has no `--test-timeout`, and that of Node 20 names only the file. The timer runs in a thread of its own, so
-// it also ends a test that never yields.
+// Node 18 has no `--test-timeout`, and in Node 20 that flag reports only the file name. The timer runs in a worker
+// thread, so it also stops a test that never yields.
 
 import fs from 'node:fs';
 import { beforeEach } from 'node:test';
@@ -17,13 +17,13 @@ if (!isMainThread) {
   parentPort?.on('message', (/** @type {{ what: string, seconds: number }} */ { what, seconds }) => {
     clearTimeout(timer);
     timer = setTimeout(() => {
-      // The console of a worker writes through the main thread.
+      // Write directly to stderr: a worker's console goes through the main thread, which may be blocked.
       fs.writeSync(2, `${what} did not end within its time limit of ${seconds} s\n`);
       process.kill(process.pid, 'SIGKILL');
     }, seconds * 1000);
   });
 } else if (process.env.NODE_TEST_CONTEXT) {
-  // This is the process of one test file, and not the runner.
+  // This process runs a single test file; it is not the test runner.
   const watchdog = new Worker(new URL(import.meta.url), { execArgv: [] });
   watchdog.unref();
   watchdog.postMessage({ what: `the import of ${process.argv[1]}`, seconds: LIMIT_SECONDS });

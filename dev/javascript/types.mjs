@@ -1,4 +1,5 @@
-// Checks JSDoc types with TypeScript. The program `tsc` cannot: it also reports the problems of every imported file.
+// Checks JSDoc types with the TypeScript API. `tsc` is unsuitable, because it also reports errors in imported
+// files.
 
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -10,7 +11,7 @@ const OPTIONS = {
   allowJs: true,
   checkJs: true,
   noEmit: true,
-  // With this, a parameter without a JSDoc type is an error.
+  // Makes a parameter without a JSDoc type an error.
   strict: true,
   target: ts.ScriptTarget.ES2022,
   module: ts.ModuleKind.ES2022,
@@ -28,8 +29,8 @@ const RUNTIMES = {
 const MODULE_NOT_FOUND = 2307;
 
 /**
- * Returns one line for each problem. Everything that is imported from an exempt file has the type `any`: the types
- * that TypeScript would infer there reject correct calls.
+ * Type-checks the files and returns one line per problem. Imports from exempt files have the type `any`,
+ * because the types that TypeScript would infer for them reject correct calls.
  * @param {string} root
  * @param {string[]} files Relative to the root.
  * @param {'browser' | 'node'} runtime

@@ -5,7 +5,7 @@ import { byteLength } from '../irc.js';
 import { FakePage } from './fake-page.js';
 import { resume } from './fake-server.js';
 
-/** A page that is in `#a`, `#b` and `#c`, with `#b` open. */
+/** Returns a page that has joined `#a`, `#b` and `#c`, with `#b` active. */
 function inThreeChannels() {
   const page = new FakePage();
   page.signIn({ channels: ['#b', '#a', '#c'] });

@@ -7,7 +7,10 @@ import { FakeChannel, reacted, said } from './fake-channel.js';
 const times = (count, make) => Array.from({ length: count }, (_, n) => make(n));
 const item = (number, from, rest) => ({ msgid: `0.0-${number}`, time: number, from, source: `${from}!u@h`, ...rest });
 
-/** How often each item is looked at, on average. Unlike a duration, that does not depend on the machine. */
+/**
+ * Returns the average number of property reads per item. Unlike a duration, this measure is
+ * machine-independent.
+ */
 function readsPerItem(items) {
   let reads = 0;
   const get = (target, name) => ((reads += 1), target[name]);

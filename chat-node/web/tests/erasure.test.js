@@ -15,7 +15,7 @@ function answer(page, { tags, params }, ...lines) {
   page.deliver(`@label=${tags.label} :s BATCH +h chathistory ${params[1]}`, ...batch, ':s BATCH -h');
 }
 
-/** A page that has `#open` open, and two unread messages in `#c`, the first one from eve. */
+/** Returns a page with `#open` active and two unread messages in `#c`, the first from eve. */
 function withUnread() {
   const page = new FakePage();
   page.signIn({ channels: ['#c', '#open'] });

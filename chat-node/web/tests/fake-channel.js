@@ -1,14 +1,17 @@
-// The page of `ann` in the channel `#c`, and the lines that its tests deliver.
+// Test fixture: a page signed in as `ann` and joined to `#c`, with builders for server lines.
 
 import { visibleItems } from '../excerpt.js';
 import { parseLine } from '../irc.js';
 import { isMessage } from '../shown-items.js';
 import { FakePage, NEWER_CAPS } from './fake-page.js';
 
-/** The time of the line with this number. */
+/** Returns the timestamp of the line with this sequence number. */
 export const timeOf = (number) => new Date(Date.parse('2024-05-01T09:00:00Z') + number * 1_000).toISOString();
 
-/** A stored line. A `who` without `!` is an account; a `number` may name its stream, as `1.0-7`. */
+/**
+ * Builds a line with a msgid and a time. `who` is an account name, or a guest's full source if it contains
+ * `!`. `number` is a position in shard 0, or a full msgid such as `1.0-7`.
+ */
 export function line(number, who, rest, tags = '') {
   const msgid = typeof number === 'number' ? `0.0-${number}` : number;
   const [source, account] = who.includes('!') ? [who, ''] : [`${who}!u@h`, `;account=${who}`];
@@ -23,7 +26,7 @@ export const reacted = (number, who, which, tag = 'react=👍') =>
   line(number, who, 'TAGMSG #c', `+reply=0.0-${which};+draft/${tag}`);
 
 export class FakeChannel extends FakePage {
-  /** Joins at the time 0, with an empty history unless `history` is null. */
+  /** Joins `#c` at time 0 and serves `history`. If `history` is null, the history request stays pending. */
   constructor({ caps = NEWER_CAPS, history = [], device } = {}) {
     super(device);
     this.moreCaps = caps;
@@ -33,13 +36,16 @@ export class FakeChannel extends FakePage {
     if (history) this.serveHistory(history);
   }
 
-  /** Answers a labelled request with a batch. */
+  /** Responds to a labeled request with a batch. */
   answer({ tags }, opening, lines, moreTags = '') {
     const inner = lines.map((each) => each.replace('@', '@batch=b;'));
     this.deliver(`@label=${tags.label}${moreTags} :s BATCH +b ${opening}`, ...inner, ':s BATCH -b');
   }
 
-  /** Answers the page's requests for the history of these lines until it has no more. Returns their number. */
+  /**
+   * Serves CHATHISTORY requests from `lines` until the page stops sending them. Returns the number of
+   * requests.
+   */
   serveHistory(lines) {
     let count = 0;
     for (let requests = this.sent('CHATHISTORY'); requests.length > 0; requests = this.sent('CHATHISTORY')) {
@@ -79,7 +85,7 @@ export class FakeChannel extends FakePage {
     return [this.buffer(key).unread, this.buffer(key).mentions];
   }
 
-  /** Everything that the page holds, as text. */
+  /** The client's state and stored record, serialized as JSON. */
   get memory() {
     return JSON.stringify([this.chat.state, this.store.record], (_, value) =>
       value instanceof Map ? [...value] : value,

@@ -1,4 +1,4 @@
-// A chat client with a fake server and fake storage, for the tests of accounts.
+// Test fixture: a chat client with a fake server and fake storage.
 
 import { ChatClient } from '../chat-client.js';
 import { parseLine } from '../irc.js';
@@ -7,7 +7,7 @@ import { FakeServer } from './fake-server.js';
 
 const CAPS =
   'message-tags batch echo-message labeled-response draft/chathistory draft/read-marker chatroom.dev/channels chatroom.dev/id chatroom.dev/resume chatroom.dev/sign-in';
-/** What a server of an earlier release lacks. */
+/** Capabilities that servers of earlier releases do not offer. */
 export const NEWER_CAPS =
   'account-tag draft/multiline=max-bytes=16384,max-lines=200 draft/message-redaction draft/event-playback soju.im/search chatroom.dev/preferences';
 
@@ -27,7 +27,7 @@ export class FakePage {
   /** Capabilities that the server offers besides `CAPS`. */
   moreCaps = '';
 
-  /** A new tab of the browser that has the storage `device`. */
+  /** Creates a new tab. `device` is the browser's local storage, which tabs share. */
   constructor(device = fakeStorage()) {
     this.device = device;
     this.store = new SessionStore(fakeStorage(), device);
@@ -35,13 +35,16 @@ export class FakePage {
     this.chat = new ChatClient({ ...this.server.environment(), ...callbacks }, this.store);
   }
 
-  /** Submits the login form as `ann`; the server lists the channels of `lists`, with a line for each. */
+  /** Submits the login form as `ann`. The server sends one CHANNELS line for each element of `lists`. */
   signIn(form, ...lists) {
     this.chat.startSession({ nick: 'ann', password: 'secret', channels: [], stays: true, ...form });
     return this.welcome(...lists);
   }
 
-  /** Begins a new session of the account `ann`, also if the page tries to resume. Returns the page's lines till then. */
+  /**
+   * Starts a new session for the account `ann`, rejecting any attempt to resume. Returns the lines that the
+   * page sent during the handshake.
+   */
   welcome(...lists) {
     const { socket } = this.server;
     socket.accept();
@@ -58,7 +61,7 @@ export class FakePage {
     return written;
   }
 
-  /** Loses the connection, and waits until the page opens the next one. */
+  /** Drops the connection, and advances the clock until the page opens a new one. */
   reconnect() {
     this.server.socket.drop();
     this.server.advance(5_000);
@@ -68,7 +71,10 @@ export class FakePage {
     this.server.socket.deliver(...lines);
   }
 
-  /** The parsed lines with this command that the page has written since the last call, after a wait for its rate limit. */
+  /**
+   * Advances the clock past the rate limit, and returns the parsed lines with this command sent since the
+   * last call.
+   */
   sent(command) {
     this.server.advance(10_000);
     const lines = this.server.socket.takeWritten().map(parseLine);

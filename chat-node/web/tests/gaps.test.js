@@ -7,7 +7,7 @@ import { FakeChannel, said } from './fake-channel.js';
 const upTo = (last) => Array.from({ length: last }, (_, n) => said(n + 1, 'bob', `${n + 1}`));
 const gaps = (page) => page.buffer('#c').items.filter(({ kind }) => kind === 'gap');
 
-/** A hidden page that had three messages when it lost its session. */
+/** Returns a hidden page that had three messages when it lost its session. */
 function afterSleep() {
   const page = new FakeChannel({ history: upTo(3) });
   page.chat.setVisible(false);

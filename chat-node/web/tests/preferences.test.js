@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { masksOf } from '../authors.js';
+import { matchingMasks } from '../authors.js';
 import { FakeChannel, line, reacted, said } from './fake-channel.js';
 import { FakePage, NEWER_CAPS } from './fake-page.js';
 
@@ -46,8 +46,8 @@ test('messages, reactions, quotes and counts of an ignored person are hidden unt
 
 test('masks match like globs, and an account only itself', () => {
   const masks = ['e?e!*@*', '*!*@*.NET', '~a:eve', '*a*a*a*a*a*a*a*a*a*a*b'];
-  assert.deepEqual(masksOf(masks, { source: 'Eve!u@x.net' }), masks.slice(0, 2));
-  assert.deepEqual(masksOf(masks, { source: `${'a'.repeat(90)}!u@xnet`, account: 'EVE' }), ['~a:eve']);
+  assert.deepEqual(matchingMasks(masks, { source: 'Eve!u@x.net' }), masks.slice(0, 2));
+  assert.deepEqual(matchingMasks(masks, { source: `${'a'.repeat(90)}!u@xnet`, account: 'EVE' }), ['~a:eve']);
 });
 
 test('the browser keeps the lists for an older server, and hands them to the upgraded one', () => {

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { FakeChannel, corrected, said } from './fake-channel.js';
 import { NEWER_CAPS } from './fake-page.js';
 
-/** A page that has corrected its message, and has lost the session before the echo. */
+/** Returns a page that sent a correction and lost its session before the echo arrived. */
 function afterLostEcho(text, caps = NEWER_CAPS) {
   const page = new FakeChannel({ history: [said(1, 'ann', 'secret')] });
   page.chat.messages.correct(page.shown[0], text);

@@ -7,7 +7,7 @@ import { FakeChannel, corrected, line, reacted, redacted, said, timeOf } from '.
 const hits = (page) => page.chat.state.search.hits.map(({ conversation, text }) => `${conversation} ${text}`);
 const ARCHIVE = Array.from({ length: 300 }, (_, n) => said(n + 1, 'bob', `m${n + 1}`));
 
-/** A page that has only the last 50 messages of the archive. */
+/** Returns a page that has loaded only the last 50 messages of the archive. */
 function withArchive() {
   const page = new FakeChannel({ history: null });
   page.deliver(`:s MARKREAD #c timestamp=${timeOf(300)}`);

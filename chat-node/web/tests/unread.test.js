@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { Calls } from '../calls.js';
+import { NotificationTracker } from '../notification-tracker.js';
 import { unreadLabel } from '../unread.js';
 import { FakeChannel, corrected, line, reacted, redacted, said, timeOf } from './fake-channel.js';
 import { FakePage } from './fake-page.js';
@@ -9,7 +9,7 @@ import { FakePage } from './fake-page.js';
 const many = (from, count, make = (number) => said(number, 'bob', 'text')) =>
   Array.from({ length: count }, (_, n) => make(from + n));
 
-/** A page that has read up to line 1, and has not opened the channel. */
+/** Returns a page that has read up to line 1 and has not opened the channel. */
 function nextMorning(history) {
   const page = new FakeChannel({ history: null });
   page.chat.select('*');
@@ -18,13 +18,13 @@ function nextMorning(history) {
   return page;
 }
 
-/** The texts of the open notifications after each call. */
-function watchCalls(page) {
+/** Returns a function that updates the notifications and returns the texts of those that are open. */
+function watchNotifications(page) {
   const open = new Set();
-  const calls = new Calls((key, buffer, { text }) => (open.add(text), () => open.delete(text)));
+  const tracker = new NotificationTracker((key, buffer, { text }) => (open.add(text), () => open.delete(text)));
   return (...lines) => {
     page.deliver(...lines);
-    calls.update(page.chat.state);
+    tracker.update(page.chat.state);
     return [...open];
   };
 }
@@ -109,7 +109,7 @@ test('an invitation that came while the page was open survives a reload, until i
 
 test('a call is for a new message to the user, and ends when that is corrected or read elsewhere', () => {
   const page = nextMorning([said(2, 'bob', 'ann: history')]);
-  const after = watchCalls(page);
+  const after = watchNotifications(page);
   page.prefer('SILENCE ~a:eve', 'MUTE dan');
   assert.deepEqual(
     after(

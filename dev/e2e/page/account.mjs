@@ -1,8 +1,8 @@
-// Devices of an account, for scenarios: browsers and IRC clients.
+// Scenario helpers that sign in to an account from browsers and IRC clients.
 
 export const PASSWORD = 'correct-horse';
 
-/** An IRC client that has joined a channel and registered its nick. */
+/** Returns an IRC client that has joined a channel and registered its nick. */
 export async function registered(world, nick, channel) {
   const client = await world.guest(nick, channel);
   client.send(`PRIVMSG NickServ :REGISTER ${PASSWORD}`);
@@ -10,7 +10,7 @@ export async function registered(world, nick, channel) {
   return client;
 }
 
-/** Signs in with a fresh browser. Without `channels`, the form keeps what it suggests. */
+/** Signs in with a fresh browser. Without `channels`, the form's suggested channels are left unchanged. */
 export async function signIn(world, nick, { channels, address = world.node.address } = {}) {
   const person = await world.person(nick);
   await person.visit(address);
@@ -21,7 +21,7 @@ export async function signIn(world, nick, { channels, address = world.node.addre
   return person;
 }
 
-/** Submits the login form, and waits until the browser could come back without the password. */
+/** Submits the login form, and waits until the browser can sign in again without the password. */
 export async function submitPassword(person, password) {
   await person.page.write('#password', password);
   await person.page.click('#enter-button');

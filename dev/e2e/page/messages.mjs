@@ -1,18 +1,18 @@
-// What scenarios do with single messages and with the page around them, with a mouse or a finger.
+// Scenario helpers that inspect the page and act on messages, by mouse or touch.
 
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 
 import { until } from './wait.mjs';
 
-/** Waits until a function returns this value in the page. */
+/** Waits until `read`, evaluated in the page, returns `expected`. */
 export function becomes({ page, nick }, what, expected, read, ...args) {
   const scene = async () => `found: ${JSON.stringify(await page.ask(read, ...args))}`;
   const probe = async () => isDeepStrictEqual(await page.ask(read, ...args), expected);
   return until(`${what} of ${nick} is ${JSON.stringify(expected)}`, probe, { scene });
 }
 
-/** Waits until the elements that match have exactly these texts. */
+/** Waits until the elements that match `selector` have exactly these texts. */
 export function reads(person, selector, ...texts) {
   const read = (all) => [...document.querySelectorAll(all)].map((element) => element.textContent);
   return becomes(person, selector, texts, read, selector);
@@ -44,7 +44,7 @@ export function isInView({ page }, selector) {
   return page.until(`${selector} is in view`, isHit, selector);
 }
 
-/** Neither the document, nor its fields, nor the storage have this text. */
+/** Checks that `pattern` occurs nowhere in the document, its form fields or the browser's storage. */
 export async function hasNoTrace({ page, nick }, pattern) {
   const everything = () =>
     document.documentElement.outerHTML +
@@ -56,7 +56,7 @@ export async function hasNoTrace({ page, nick }, pattern) {
   assert.doesNotMatch(await page.ask(everything), pattern, `the page of ${nick} has no trace of it`);
 }
 
-/** The selector of the stored message whose text begins like this. */
+/** Returns the selector of the stored message whose text starts with `beginning`. */
 export async function rowOf({ page }, beginning) {
   const find = (text) =>
     [...document.querySelectorAll('.row.message[data-msgid]')].find((row) =>
@@ -65,7 +65,7 @@ export async function rowOf({ page }, beginning) {
   return `.row[data-msgid="${await page.until(`“${beginning}” is stored`, find, beginning)}"]`;
 }
 
-/** A click, or a tap on a phone. */
+/** Clicks an element, or taps it on a phone. */
 export async function push({ page }, selector) {
   return (await isPhone(page)) ? page.tap(selector) : page.click(selector);
 }
@@ -74,7 +74,7 @@ function isPhone(page) {
   return page.ask(() => navigator.maxTouchPoints > 0);
 }
 
-/** Chooses a message, and pushes one of the buttons that then appear: `react`, `reply` or `more`. */
+/** Selects a message and presses one of its toolbar buttons: `react`, `reply` or `more`. */
 export async function useTool(person, beginning, tool) {
   const row = await rowOf(person, beginning);
   const { page } = person;
@@ -90,7 +90,7 @@ export async function useMenu(person, beginning, action) {
   await push(person, `#message-menu [data-action="${action}"]`);
 }
 
-/** Has an IRC client write many messages, and waits until they are stored. */
+/** Sends many messages from an IRC client, and waits until they are stored. */
 export async function flood(client, target, texts) {
   for (let at = 0; at < texts.length; at += 100) {
     for (const text of texts.slice(at, at + 100)) client.send(`PRIVMSG ${target} :${text}`);
@@ -98,14 +98,14 @@ export async function flood(client, target, texts) {
   }
 }
 
-/** Waits until the server has carried out what an IRC client has sent. */
+/** Waits until the server has processed everything that an IRC client has sent. */
 export async function settle(client) {
   const token = `settled-${client.lines.length}`;
   client.send(`PING ${token}`);
   await client.hears(new RegExp(`PONG .*${token}$`));
 }
 
-/** Restarts the node without a rate limit that a test would have to wait for. */
+/** Restarts the chat node with a rate limit that does not slow down the test. */
 export async function withoutRateLimit(world, config = {}) {
   await world.node.stop('SIGTERM');
   await world.node.start({ limits: { commandBurst: 100_000, commandsPerSecond: 100_000 }, ...config });

@@ -1,4 +1,4 @@
-// An account finds its channels on every device, and only those.
+// Tests that every device of an account joins exactly the account's channels.
 
 import assert from 'node:assert/strict';
 
@@ -7,7 +7,7 @@ import { until } from '../wait.mjs';
 
 /** Waits until the page lists exactly these channels as joined. */
 async function hasJoined(person, names) {
-  // Until then, a new tab shows the stored channels.
+  // A new tab shows the stored channels until it is online.
   await person.online();
   const joined = () =>
     person.page.ask(() =>
@@ -21,7 +21,7 @@ function isListed({ page }, channel) {
   return page.ask((key) => document.querySelector(`.tab-name[data-key="${key}"]`) !== null, channel);
 }
 
-/** Closes the tab, and waits until the account has left. */
+/** Closes the tab, and waits until `witness` sees the account quit. */
 async function goHome(person, witness) {
   const quit = new RegExp(`^:${person.nick}!\\S+ QUIT`);
   const before = witness.count(quit);
@@ -52,7 +52,7 @@ export const everyDevice = {
     await desk.openConversation('#private');
     await goHome(desk, bert);
 
-    // What the form suggests to a fresh browser is not joined.
+    // The channels that the login form suggests in a fresh browser are not joined.
     const phone = await signIn(world, 'ada');
     await hasJoined(phone, ['#team', '#private', '#keyed', '#old', '#shut', '#typed']);
     await phone.say('/part #old');

@@ -1,4 +1,4 @@
-// The page calls its user with notifications. A headless browser shows none, so a stand-in records them.
+// Tests browser notifications. A headless browser does not show them, so a stub records them.
 
 import assert from 'node:assert/strict';
 
@@ -79,7 +79,7 @@ function setHidden({ page }, isHidden) {
   }, isHidden);
 }
 
-/** Runs in the page. */
+/** Replaces `Notification` with a recording stub. Runs in the page. */
 function recordNotifications() {
   window.Notification = class extends EventTarget {
     static permission = 'default';

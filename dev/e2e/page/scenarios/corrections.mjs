@@ -1,4 +1,4 @@
-// Direct messages are corrected and deleted while the other person's connection is lost.
+// Tests correcting and deleting direct messages while the recipient is disconnected.
 
 import { hasDraft, hasMessages, hasNoTrace, reads, rowOf, useMenu, useTool } from '../messages.mjs';
 
@@ -24,7 +24,7 @@ export async function play(world) {
 
   bert.page.tolerateOutages();
   relay.swallowAnswers();
-  // A correction that leaves nothing deletes.
+  // Correcting a message to an empty text deletes it.
   await rowOf(anna, 'regretted');
   await anna.page.press('ArrowUp');
   await hasDraft(anna, 'regretted\nat once');

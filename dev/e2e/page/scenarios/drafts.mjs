@@ -1,4 +1,4 @@
-// The other person changes nick while a message to them is half written.
+// Tests that a draft is kept when its recipient changes nick.
 
 import assert from 'node:assert/strict';
 

@@ -1,4 +1,4 @@
-// Somebody erases an account with its messages, while one page is connected and another is not.
+// Tests erasing an account and its messages while one page is connected and another is not.
 
 import assert from 'node:assert/strict';
 

@@ -1,4 +1,4 @@
-// A paste is one message, and arrives and copies as it was written.
+// Tests that pasted text is sent as one message, and is received and copied unchanged.
 
 import assert from 'node:assert/strict';
 
@@ -46,14 +46,14 @@ export async function play(world) {
   await sendPasted(anna, lines(201, 3));
   await anna.isTold('Nothing was sent. This text is too long: 201 lines, the limit is 200.');
   await hasDraft(anna, lines(201, 3));
-  // The largest that the server takes, one after the other, must not flood it.
+  // Sending several messages of the maximum size in a row must not trigger the server's flood protection.
   for (const width of [80, 79, 78]) await sendPasted(anna, lines(200, width));
   await hasMessages(bert, PASTE, 'a `short` one', lines(200, 80), lines(200, 79), lines(200, 78));
   await anna.allAcknowledged();
   await reads(anna, '.trouble');
 }
 
-/** Through the clipboard: typed text would be an event for each line. */
+/** Sends text by pasting it from the clipboard. Typing it would fire an event for each line. */
 async function sendPasted(person, text) {
   await person.page.click('#say');
   await person.page.ask((value) => void (document.getElementById('say').value = value), text);

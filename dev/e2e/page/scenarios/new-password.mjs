@@ -1,4 +1,4 @@
-// The owner of an account changes its password in one tab, with further tabs and devices.
+// Tests changing an account's password in one tab while other tabs and devices are signed in.
 
 import { PASSWORD, registered, signIn, submitPassword } from '../account.mjs';
 
@@ -26,7 +26,7 @@ export async function play(world) {
   await submitPassword(phone, NEW_PASSWORD);
   await phone.isIn(CHANNEL);
 
-  // The browser in which it was changed stays signed in, and stays this account.
+  // The browser that changed the password stays signed in to the same account.
   await desk.say(`/quote NS IDENTIFY bert ${PASSWORD}`);
   await desk.openConversation('*');
   await desk.isTold('You are signed in to another account');

@@ -1,4 +1,4 @@
-// What is written during the night is counted from where each person stopped reading.
+// Tests that messages sent overnight are counted as unread from each user's read marker.
 
 import { PASSWORD, signIn } from '../account.mjs';
 import { becomes, flood, hasBadge, isInView, reads, settle, withoutRateLimit } from '../messages.mjs';
@@ -27,7 +27,8 @@ export async function play(world) {
   await ada.isIn('#flooded');
   await ada.say('/join #busy');
   await ada.sees('yesterday');
-  // Asked of the server, from a client of the same account: the page tells it a little later.
+  // The page sends its read marker after a delay, so query the server from another client of the same
+  // account.
   const witness = await world.guest('witness', '#hall');
   witness.send(`PRIVMSG NickServ :IDENTIFY ada ${PASSWORD}`);
   await witness.hears(/ 900 /);

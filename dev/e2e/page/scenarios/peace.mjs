@@ -1,4 +1,4 @@
-// An account keeps guests and ignored people away, on all its devices.
+// Tests that blocking guests and ignoring users applies to all devices of an account.
 
 import { PASSWORD, signIn } from '../account.mjs';
 import { hasMessages, reads, useMenu } from '../messages.mjs';

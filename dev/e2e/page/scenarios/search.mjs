@@ -1,4 +1,4 @@
-// Finds old messages, reads around them, and returns.
+// Tests searching for old messages, reading their context, and returning to the latest messages.
 
 import { flood, hasNoTrace, isInView, reads, rowOf, useMenu, withoutRateLimit } from '../messages.mjs';
 import { until } from '../wait.mjs';
@@ -36,7 +36,7 @@ export async function play(world) {
   await anna.page.click('#to-bottom');
   await isInView(anna, await rowOf(anna, 'after 299'));
 
-  // The quote of a message that is not loaded leads there too, and reading on reaches the present.
+  // Clicking the quote of an unloaded message also jumps to it, and scrolling on reaches the latest messages.
   await anna.say('Is it still there?');
   await rowOf(anna, 'Is it still');
   await reads(anna, '.quote .quote-text', 'Earlier message');

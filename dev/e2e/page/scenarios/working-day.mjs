@@ -79,7 +79,7 @@ async function workingDay(world, display) {
   const day = [QUESTION, '@bert it is the cache, on Tuesday', TRACE];
   await hasMessages(bert, ...day);
 
-  // Only the operator may delete what others wrote.
+  // Only the channel operator may delete other users' messages.
   irc.send(`PRIVMSG ${CHANNEL} :the password is hunter2`);
   await useTool(bert, 'the password', 'more');
   await reads(bert, '#menu-actions button', 'Reply', 'Copy text', 'Ignore carl');
@@ -107,7 +107,7 @@ async function workingDay(world, display) {
   await hasNoTrace(bert, /hunter2|Tusday/);
   await push(bert, '.reaction[aria-pressed=true]');
   await hasReactions(anna, '👍 anna');
-  // A notification lasts six seconds, so it is renewed until it was seen.
+  // A typing notification expires after six seconds, so keep typing until it has been seen.
   await bert.page.write('#say', 'So');
   await until('anna sees bert typing', async () => {
     await bert.page.type('o');

@@ -1,4 +1,5 @@
-// Writing with an input method, from right to left, across a reload, and past midnight.
+// Tests composing messages with an input method (IME), in right-to-left text, across a reload, and past
+// midnight.
 
 import assert from 'node:assert/strict';
 
@@ -12,11 +13,12 @@ const CHANNEL = '#writing';
 export async function play(world) {
   const anna = await world.joined('anna', CHANNEL);
   const { page } = anna;
-  // It is about noon there, and no clock changes: no real midnight adds a day to the simulated one.
+  // Use a time zone without daylight saving in which it is about noon, so that a real midnight cannot add a
+  // day to the simulated date.
   const hoursWest = new Date().getUTCHours() - 12;
   await page.call('Emulation.setTimezoneOverride', { timezoneId: `Etc/GMT${hoursWest < 0 ? '' : '+'}${hoursWest}` });
   await page.write('#say', '日本');
-  // As Safari reports the Enter that confirms a word.
+  // Simulate how Safari reports the Enter that confirms an IME composition.
   await page.call('Input.dispatchKeyEvent', { type: 'rawKeyDown', key: 'Enter', windowsVirtualKeyCode: 229 });
   await hasDraft(anna, '日本');
 

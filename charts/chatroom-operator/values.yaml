@@ -1,47 +1,47 @@
-# Number of operator pods. One of them leads; the others are on standby.
+# Number of operator pods. One pod is elected leader; the others are on standby.
 replicas: 1
 
-# Image of the operator. The project has no registry: build the image and tag it with this name, or
-# set your own. An empty tag means the chart's appVersion.
+# The operator's image. The project publishes no images: build the image and tag it with this name, or
+# set your own repository. An empty tag defaults to the chart's appVersion.
 image:
   repository: localhost/chat/operator
   tag: ""
-  # Replaces the tag, for example sha256:… . nodeImage and storeImage have this field, too.
+  # Image digest (sha256:…), which overrides the tag. nodeImage and storeImage also accept this field.
   digest: ""
   pullPolicy: IfNotPresent
 
-# Image of the chat nodes of rooms that set no spec.node.image.
+# Default chat node image, for rooms that do not set spec.node.image.
 nodeImage:
   repository: localhost/chat/chat-node
   tag: ""
 
-# Image of the stores that the operator runs for rooms with spec.mode.stateless.store.managed. It
-# needs redis-server in its PATH, as the images of Valkey and Redis have it.
+# Image for the stores that the operator runs for rooms with spec.mode.stateless.store.managed. The image
+# must have redis-server in its PATH, as the Valkey and Redis images do.
 storeImage:
   repository: docker.io/valkey/valkey
   tag: 8-alpine
 
 # Settings for all rooms.
 rooms:
-  # Secrets with registry credentials, to pull nodeImage and storeImage: names of Secrets that exist in
-  # the namespace of each room. A room can name others in spec.podTemplate.spec.imagePullSecrets.
+  # Names of image pull Secrets for nodeImage and storeImage. The Secrets must exist in each room's
+  # namespace. A room can specify other Secrets in spec.podTemplate.spec.imagePullSecrets.
   imagePullSecrets: []
-  # After an upgrade of the operator, rooms are updated one after the other, with this pause between
-  # them, such as 5m.
+  # After an operator upgrade, rooms are updated one at a time. This is the pause between two rooms, for
+  # example 5m.
   rolloutPause: 0s
-  # Highest feature level of the rooms' logs. Set it to the current one before an upgrade to keep a rollback possible;
-  # docs/install.md explains it.
+  # Maximum feature level of the rooms' logs. To keep a rollback possible, set this to the current level
+  # before you upgrade. See docs/install.md.
   featureLevel: null
 
-# Autoscaling experiments (ChatExperiment). For them, the operator may also create Jobs, and give their
-# pods the permission to create rooms.
+# Autoscaling experiments (ChatExperiment). Enabling them also allows the operator to create Jobs, and to
+# grant the Jobs' pods permission to create rooms.
 experiments:
   enabled: true
 
-# Watch only the rooms of these namespaces, which must exist, with permissions only there. Empty: all
-# namespaces, except those that have an operator of their own.
+# Namespaces to watch for rooms. They must already exist, and the operator gets permissions only in them.
+# If empty, the operator watches all namespaces except those that have their own operator.
 watchNamespaces: []
-# One more namespace, for example with `--set watchNamespace=team`.
+# An additional namespace to watch, for example with `--set watchNamespace=team`.
 watchNamespace: ""
 
 log:
@@ -57,33 +57,33 @@ resources:
   limits:
     memory: 128Mi
 
-# Where the operator's pods run.
+# Scheduling constraints for the operator's pods.
 nodeSelector: {}
 tolerations: []
 affinity: {}
-# A constraint without a labelSelector counts the operator's own pods.
+# A constraint without a labelSelector selects the operator's own pods.
 topologySpreadConstraints: []
   # - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway}
 priorityClassName: ""
 
-# Secrets with registry credentials, to pull the operator's image: names, or maps such as
-# {name: registry}.
+# Image pull Secrets for the operator's image, as names or as maps such as {name: registry}.
 imagePullSecrets: []
 
-# Values that a parent chart shares with all its charts.
+# Values that a parent chart shares with all of its subcharts.
 global: {}
-  # Registry that replaces the one in all repositories above: with registry.example.org,
+  # Overrides the registry of all images above. For example, with registry.example.org,
   # docker.io/valkey/valkey becomes registry.example.org/valkey/valkey.
   # imageRegistry: ""
-  # Secrets that the operator and all rooms use in addition to those above.
+  # Additional image pull Secrets for the operator and all rooms.
   # imagePullSecrets: []
 
-# The objects are named after the release. nameOverride is appended to that name; fullnameOverride
-# replaces it. The Secret with the master key has this name as well: another name means new keys.
+# The chart's objects are named after the release. nameOverride is appended to that name;
+# fullnameOverride replaces it. The Secret that holds the master key has the same name, so changing the
+# name generates new keys.
 nameOverride: ""
 fullnameOverride: ""
 
-# Labels of all objects, and labels and annotations of the pods.
+# Extra labels for all objects, and extra labels and annotations for the operator's pods.
 commonLabels: {}
 podLabels: {}
 podAnnotations: {}
@@ -91,26 +91,26 @@ podAnnotations: {}
 serviceAccount:
   annotations: {}
 
-# Changes to the security contexts of the pod and of its container, which satisfy the restricted Pod
-# Security Standard. Null removes a field. On OpenShift, the platform chooses the user and the group.
+# Overrides for the pod and container security contexts. The defaults satisfy the restricted Pod Security
+# Standard. Set a field to null to remove it. On OpenShift, the platform assigns the user and group.
 podSecurityContext: {}
   # runAsUser: 65532
 securityContext: {}
 
-# More environment variables, and arguments as `operator run --help` lists them.
+# Extra environment variables and command-line arguments. `operator run --help` lists the arguments.
 extraEnv: []
   # - {name: HTTPS_PROXY, value: "http://proxy.example.org:3128"}
 extraArgs: []
 
-# Useful with two or more replicas.
+# PodDisruptionBudget for the operator's pods. Useful with two or more replicas.
 podDisruptionBudget:
   enabled: false
   maxUnavailable: 1
-  # Is used instead of maxUnavailable if it is set.
+  # If set, minAvailable is used instead of maxUnavailable.
   # minAvailable: 1
 
-# Everything but the Service is for the Prometheus Operator and Grafana; docs/monitoring.md explains
-# it. Each object can get the labels by which they find it.
+# Monitoring; see docs/monitoring.md. Except for the Service, these objects are for the Prometheus
+# Operator and Grafana. Use `labels` to add the labels that those tools select objects by.
 metrics:
   # Service for the operator's metrics: port 8080, path /metrics.
   service:
@@ -121,16 +121,16 @@ metrics:
     interval: ""
     labels: {}
       # release: kube-prometheus-stack
-  # Scrapes the chat nodes of all rooms. Their NetworkPolicies must admit Prometheus.
+  # Scrapes the chat nodes of all rooms. The rooms' NetworkPolicies must allow traffic from Prometheus.
   podMonitor:
     enabled: false
     interval: ""
     labels: {}
-  # Alerts about rooms and the operator. They need both monitors.
+  # Alerting rules for rooms and the operator. Requires both serviceMonitor and podMonitor.
   prometheusRule:
     enabled: false
     labels: {}
-  # ConfigMap with a dashboard, for the sidecar of Grafana's chart.
+  # ConfigMap with a Grafana dashboard, which the sidecar of the Grafana Helm chart loads.
   dashboard:
     enabled: false
     labels:

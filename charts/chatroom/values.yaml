@@ -1,36 +1,38 @@
-# These values are the ChatRoom's spec; `kubectl explain chatroom.spec` describes each field. Fields
-# that are left out, or null, get the defaults of the CustomResourceDefinition.
+# Most of these values are fields of the ChatRoom's spec; `kubectl explain chatroom.spec` describes them.
+# Fields that are omitted or null get the defaults from the CustomResourceDefinition.
 
-# The room is named after the release. nameOverride is appended to that name; fullnameOverride
-# replaces it. Another name means another room: a change deletes the present one.
+# The room is named after the release. nameOverride is appended to that name; fullnameOverride replaces
+# it. Changing the name deletes the existing room and creates a new one.
 nameOverride: ""
 fullnameOverride: ""
 
-# Number of chat nodes. Leave it at null if `kubectl scale` or an external autoscaler sets it: the
-# release then never changes it. It has no effect beside `autoscaling`, unless that is a dry run.
+# Number of chat nodes. Leave this null if `kubectl scale` or an external autoscaler manages the count,
+# so that Helm never overwrites it. Ignored when `autoscaling` is set, unless the autoscaler is in
+# dry-run mode.
 replicas: null
 
-# The built-in autoscaler, which sets the number of nodes.
+# Settings of the built-in autoscaler, which adjusts the number of chat nodes.
 autoscaling: null
   # minReplicas: 2
   # maxReplicas: 20
-  # objective: {waitingPercent: 0.1}   # or a target:
+  # objective: {waitingPercent: 0.1}   # or, instead of an objective, a fixed target:
   # connectionsPerNode: 5000
 
-# Where the log is stored. Set one of the two; the other one must be left out or null. The choice is
-# fixed for the lifetime of the room.
+# Where the room's log is stored. Set either stateful or stateless, and omit the other or set it to null.
+# The mode cannot be changed after the room is created.
 mode: {}
-  # On the nodes' own volumes. If neither mode is set, these are the values:
+  # Stateful mode stores the log on the chat nodes' own volumes. If neither mode is set, the chart uses
+  # these values:
   # stateful:
   #   shards: 4
   #   tolerate:
-  #     nodeFailures: 0     # 1: three nodes, one may fail; 2: five nodes, two may fail
+  #     nodeFailures: 0     # 1: three nodes, tolerates one failure; 2: five nodes, tolerates two
   #   storage:
   #     size: 1Gi
   #     retain: Retain
   #     className: local-path  # default: the cluster's default StorageClass
   #
-  # In a store that all nodes share, one of:
+  # Stateless mode stores the log in a store that all chat nodes share. Choose one store:
   # stateless:
   #   store:
   #     managed: {}         # run by the operator, for evaluation; `retain: Retain` keeps its volume
@@ -47,27 +49,27 @@ node: {}
 
 chat:
   motd: Welcome.
-  # contact: chat@example.org      # contact of the room's administrators
+  # contact: chat@example.org      # how to reach the room's administrators
   channels:
     - name: "#lounge"
       topic: Come in, sit down.
-      # operators: [ben]    # accounts in accounts.secretName
-      # flood: "5:10"       # members write at most 5 messages in 10 seconds
-      # modes: m            # always on: only operators and people with voice write
-      # key: sesame         # people need it to join
+      # operators: [ben]    # channel operators; accounts from accounts.secretName
+      # flood: "5:10"       # each member may send at most 5 messages in 10 seconds
+      # modes: m            # modes that are always set; m: only operators and voiced users may speak
+      # key: sesame         # key that users need to join the channel
   # accounts:
-  #   secretName: lounge-accounts  # Secret with accounts that you manage: names and passwords
-  #   operators: [ann]             # may moderate every channel
-  #   registration: Open           # Closed: only these accounts
-  #   required: false              # true: nobody connects without an account
-  # guests: everybody            # except guests who know the password of this account
-  #   oidc:                        # people sign in with this identity provider
+  #   secretName: lounge-accounts  # Secret with the names and passwords of accounts you manage
+  #   operators: [ann]             # accounts that may moderate every channel
+  #   registration: Open           # Closed: users cannot register their own accounts
+  #   required: false              # true: clients need an account to connect
+  # guests: everybody            # with required: true, this account's password admits guests
+  #   oidc:                        # OpenID Connect provider that users sign in with
   #     issuer: https://login.example.org
   #     clientId: chat
   #     allow: [{domains: [example.org]}]
   #   staySignedIn: 30d            # how long a browser stays signed in
-  # offlineMessages: true        # direct messages to offline accounts are stored
-  # hideAddresses: true            # people do not see each other's IP addresses
+  # offlineMessages: true        # store direct messages to accounts that are offline
+  # hideAddresses: true            # hide users' IP addresses from each other
 
 listeners: {}
   # irc: {enabled: true, port: 6667}
@@ -80,7 +82,7 @@ service: {}
   # sessionAffinity: None
   # annotations: {}
 
-# Scheduled backups, to one of the two destinations.
+# Scheduled backups. Set one destination under `to`: s3 or volume.
 backup: null
   # schedule: "0 3 * * *"
   # keep: 14
@@ -89,22 +91,23 @@ backup: null
   #   s3: {bucket: chat-backups, region: eu-central-1, secretName: chat-backups}
   #   volume: {claimName: chat-backups}
 
-# The backup that a new room is restored from. A room that has data is never changed.
+# The backup to restore a new room from. A room that already has data is never overwritten.
 restore: null
   # from: {s3: {bucket: chat-backups, region: eu-central-1, secretName: chat-backups}}
-  # namespace: team       # of the room that was backed up; default: that of this release
-  # room: lounge          # default: the name of this room
+  # namespace: team       # namespace of the backed-up room; default: the release's namespace
+  # room: lounge          # name of the backed-up room; default: the name of this room
   # optional: true        # start empty if there is no backup
 
+# If true, the operator reports the room's status but makes no changes. The room keeps serving clients.
 paused: false
 
-# True stops all pods of the room and keeps its data. With false, it wakes.
+# If true, stops all of the room's pods and keeps its data. Set to false to start the room again.
 hibernated: false
 
-# Access to the room from outside of the cluster, besides service.type. The chart's README has complete
-# examples with certificates.
+# The next three sections expose the room outside the cluster, as alternatives to service.type. The
+# chart's README has complete examples with certificates.
 #
-# The web client, through an Ingress.
+# Exposes the web client through an Ingress.
 ingress:
   enabled: false
   className: ""
@@ -115,7 +118,7 @@ ingress:
   tls: []
     # - {secretName: chat-example-org, hosts: [chat.example.org]}
 
-# The web client, through a Gateway.
+# Exposes the web client through a Gateway.
 httpRoute:
   enabled: false
   annotations: {}
@@ -124,30 +127,31 @@ httpRoute:
   hostnames: []
     # - chat.example.org
 
-# IRC, through a Gateway that supports TCPRoute.
+# Exposes IRC through a Gateway that supports TCPRoute.
 tcpRoute:
   enabled: false
   annotations: {}
   parentRefs: []
     # - {name: public, namespace: gateways, sectionName: ircs}
-  # Listener of the room: irc if the Gateway terminates TLS or there is none, ircs if the nodes do.
+  # The room's listener to route to. Use irc if the Gateway terminates TLS or TLS is not used, and ircs
+  # if the chat nodes terminate TLS.
   listener: irc
 
 metrics:
-  # Namespace of a Prometheus that may read the metrics of the room's nodes.
+  # Namespace of the Prometheus that is allowed to scrape the room's chat nodes.
   prometheusNamespace: ""
 
-# Pod of `helm test`: it joins the room, sends a message and receives it. It uses TLS if the room
-# has no IRC listener without TLS.
+# The `helm test` pod, which joins the room, sends a message and checks that it is delivered. The test
+# uses TLS if the room has no plaintext IRC listener.
 test:
-  # Used if node.image is not set. The project has no registry: build the image and tag it with this
-  # name, or set your own.
+  # Image of the test pod, used if node.image is not set. The project publishes no images: build the
+  # image and tag it with this name, or set your own repository.
   image:
     repository: localhost/chat/chat-node
     # Default: the chart's appVersion.
     tag: ""
     pullPolicy: IfNotPresent
-  # Secrets with registry credentials: names, or maps such as {name: registry}.
+  # Image pull Secrets, as names or as maps such as {name: registry}.
   imagePullSecrets: []
   # The test fails after this many seconds, even if its image cannot be pulled.
   timeoutSeconds: 60

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, panic::resume_unwind};
 
 use harness::admin::Admin;
 
-/// Runs a request on a thread that may block.
+/// Runs a blocking request to a chat node's admin API on Tokio's blocking thread pool.
 pub(super) async fn ask<T: Send + 'static>(
     node: SocketAddr,
     request: impl FnOnce(Admin) -> T + Send + 'static,

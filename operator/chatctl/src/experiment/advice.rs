@@ -1,4 +1,4 @@
-//! Settings of an experiment that are valid, and yet give results that their author hardly means.
+//! Warnings about experiment settings that are valid but probably unintended.
 
 use super::{
     arm::{Arm, Scaler},
@@ -33,6 +33,8 @@ pub(super) fn about(experiment: &Experiment) -> Vec<String> {
     speed.into_iter().chain(stuck).chain(idle).collect()
 }
 
+/// Returns the path of a field that only affects scaling targets, if the arm sets such a field but has only
+/// an objective.
 fn field_without_effect(arm: &Arm) -> Option<String> {
     let Scaler::BuiltIn { policy, .. } = &arm.scaler else { return None };
     let has_only_an_objective = policy.objective.is_some()
@@ -46,6 +48,7 @@ fn field_without_effect(arm: &Arm) -> Option<String> {
     arm.fields().into_iter().find(is_about_targets).filter(|_| has_only_an_objective)
 }
 
+/// Returns an explanation if the arm's autoscaler would not scale up before its nodes are full.
 fn never_grows(arm: &Arm) -> Option<String> {
     let capacity = arm.capacity;
     match &arm.scaler {

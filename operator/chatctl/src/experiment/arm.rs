@@ -1,4 +1,4 @@
-//! An arm of an experiment: a room, and what sets its number of nodes.
+//! An arm of an experiment: a room configuration and the method that scales the room.
 
 use std::time::Duration;
 
@@ -20,23 +20,23 @@ const MAX_START: Duration = Duration::from_secs(3_600);
 pub(crate) struct Arm {
     pub(crate) name: String,
     pub(crate) room: ChatRoomSpec,
-    /// The same as the author of the experiment wrote it, without defaults.
+    /// The room spec as written in the manifest, without defaults applied.
     pub(crate) written: Map<String, Value>,
     pub(crate) scaler: Scaler,
-    /// Bounds of the number of nodes.
+    /// Minimum number of chat nodes.
     pub(crate) min: u32,
     pub(crate) max: u32,
-    /// Clients that a node accepts.
+    /// Maximum number of clients that one chat node accepts.
     pub(crate) capacity: u32,
-    /// CPU that a node may use, in thousandths of a core.
+    /// CPU limit of each chat node in millicores, or `None` if unlimited.
     pub(crate) cpu_limit: Option<u32>,
-    /// `None` if nodes take their own time.
+    /// Configured startup time of new chat nodes. `None` if the experiment does not set `nodeStart`.
     pub(crate) start_time: Option<StartTime>,
-    /// Whether a fault kills some of its nodes.
+    /// Whether the experiment injects a fault that kills chat nodes.
     pub(crate) has_kills: bool,
 }
 
-/// What sets the number of nodes.
+/// The method that determines an arm's number of chat nodes.
 #[derive(Clone, Debug)]
 pub(crate) enum Scaler {
     Fixed,
@@ -46,7 +46,8 @@ pub(crate) enum Scaler {
     Hindsight { lead: Option<Duration> },
 }
 
-/// Adds the fields of an arm to those that all arms have in common. A mode replaces the other one.
+/// Recursively merges an arm's `own` room fields into the fields `common` to all arms. The `mode` field is
+/// replaced instead of merged.
 fn merge(common: &mut Map<String, Value>, own: &Map<String, Value>) {
     for (key, value) in own {
         match (common.get_mut(key), value) {
@@ -58,7 +59,7 @@ fn merge(common: &mut Map<String, Value>, own: &Map<String, Value>) {
     }
 }
 
-/// The paths of all fields that have a value.
+/// Appends the dotted path of every leaf field in `value` to `found`.
 fn fields(path: &str, value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(object) if !object.is_empty() => {
@@ -99,7 +100,7 @@ fn built_in(room: &ChatRoomSpec, written: &api::Autoscaling) -> Result<(Scaler, 
     Ok((scaler, written.min_replicas, written.max_replicas))
 }
 
-/// The scaler of an arm, and its bounds.
+/// Returns the arm's scaler with its minimum and maximum node count.
 fn scaler(room: &ChatRoomSpec, arm: &api::Arm) -> Result<(Scaler, u32, u32)> {
     let (field, (scaler, min, max)) =
         match (room.replicas, &room.autoscaling, &arm.hpa, &arm.policy, &arm.hindsight) {
@@ -161,7 +162,7 @@ impl Arm {
         matches!(self.room.mode, Mode::Stateful(_))
     }
 
-    /// The paths of all fields of the room that the experiment sets.
+    /// Returns the dotted paths of all room fields that the manifest sets explicitly.
     pub(crate) fn fields(&self) -> Vec<String> {
         let mut found = Vec::new();
         self.written.iter().for_each(|(key, value)| fields(key, value, &mut found));

@@ -1,4 +1,5 @@
-//! Finds how many clients one node serves within the objective: their number grows until it is missed.
+//! Measures how many clients one chat node can serve within the SLO, by adding clients until the SLO is
+//! missed.
 
 use std::{
     path::PathBuf,
@@ -23,24 +24,27 @@ use super::{
 
 #[derive(Args)]
 pub(crate) struct CalibrateOptions {
-    /// The experiment. It needs an objective, `spec.slo`.
+    /// Path to the experiment manifest. It must define an SLO in `spec.slo`.
     file: PathBuf,
-    /// The arm whose nodes are meant. By default the first one.
+    /// Name of the arm whose node settings are calibrated. Defaults to the first arm.
     #[arg(long)]
     arm: Option<String>,
-    /// The `chat-node` binary. By default the one beside `chatctl`, or in the PATH.
+    /// Path to the `chat-node` binary. By default it is looked up next to `chatctl`, then in the PATH.
     #[arg(long)]
     chat_node: Option<PathBuf>,
 }
 
-/// Time for clients to join, or for a node that had too many to recover.
+/// Delay before each measurement, which lets new clients join and an overloaded node recover.
 const SETTLE: Duration = Duration::from_secs(2);
-/// Seconds in which the objective has to be kept, and those that may miss it.
+/// Duration of the measurement at each client count, in seconds.
 const HOLD: usize = 5;
+/// Maximum number of seconds in a passing measurement that may miss the SLO.
 const MAX_MISSED: usize = 1;
-/// The result is at most one part of so many too small.
+/// Precision of the binary search, which stops when the remaining interval is at most `1 / PRECISION_DIVISOR`
+/// of the result.
 const PRECISION: u32 = 10;
-/// With less idle time than this, the clients may be what is slow.
+/// Idle CPU percentage below which the host counts as saturated. The clients may then be the bottleneck
+/// instead of the node.
 const MIN_IDLE_PERCENT: f64 = 10.0;
 
 pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
@@ -78,24 +82,24 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
 }
 
 struct Found {
-    /// Most clients with which the objective was kept.
+    /// Largest number of clients with which the SLO was met.
     clients: u32,
-    /// Whether it was missed with more clients.
+    /// Whether the SLO was missed at a higher client count. `false` if the host could not run more clients.
     is_limit: bool,
-    /// Whether the host had hardly any CPU left then.
+    /// Whether the host's CPU was saturated in the last measurement that missed the SLO.
     host_was_busy: bool,
 }
 
-/// The smallest room, and the clients that try it.
+/// State of the capacity search: a room of minimum size and the clients that load it.
 struct Search {
     room: LocalRoom,
     population: Population,
-    /// Milliseconds in which messages have to be acknowledged.
+    /// Maximum acknowledgement latency that the SLO allows, in milliseconds.
     within: u32,
 }
 
 impl Search {
-    /// Doubles the number of channels until the objective is missed, and then looks between the last two.
+    /// Doubles the number of channels until the SLO is missed, then finds the limit by binary search.
     async fn find(&mut self, channel_size: u32) -> Result<Found> {
         let most = population::raise_limit(MAX_CLIENTS) / channel_size;
         let (mut kept, mut missed, mut host_was_busy) = (0, None, false);
@@ -116,7 +120,8 @@ impl Search {
         Ok(Found { clients: kept * channel_size, is_limit: missed.is_some(), host_was_busy })
     }
 
-    /// Returns whether the objective is kept with so many clients, and whether the host has hardly any CPU left.
+    /// Measures the room under the given number of clients. Returns whether the SLO was met, and whether the
+    /// host's CPU was saturated.
     async fn hold(&mut self, clients: u32) -> Result<(bool, bool)> {
         self.population.resize(clients);
         sleep(SETTLE).await;
@@ -138,7 +143,7 @@ impl Search {
     }
 }
 
-/// Time that all cores of the host were idle.
+/// Returns the host's cumulative idle time, summed over all cores.
 fn idle_time() -> Result<Duration> {
     // The first line adds up all cores, and its fourth number is the idle time.
     let stat = std::fs::read_to_string("/proc/stat")?;

@@ -1,16 +1,16 @@
-//! The charts of an experiment. Each is an SVG file of its own, and a part of the report.
+//! SVG charts of an experiment. Each chart is written to its own file and embedded in the report.
 
 mod course;
 mod trade_off;
 
 use super::{front::Front, results::Results};
 
-/// How each chart begins.
+/// Prefix of every generated SVG document. It also identifies old chart files for deletion.
 pub(crate) const OPENING: &str = "<svg class=\"chatctl\" xmlns=\"http://www.w3.org/2000/svg\"";
 
 const FITS: &str = "writing to a String cannot fail";
 const WIDTH: f64 = 760.0;
-/// Colours that people with any colour vision can tell apart.
+/// Colour-blind-safe palette for the charts.
 const COLOURS: [&str; 8] =
     ["#4477aa", "#cc6677", "#117733", "#ddcc77", "#88ccee", "#aa4499", "#999933", "#bbbbbb"];
 
@@ -19,12 +19,12 @@ pub(crate) struct Chart {
     pub(crate) svg: String,
 }
 
-/// Cost against waiting, if there are arms to compare.
+/// Returns the chart of cost against client waiting time, or `None` if there are fewer than two arms.
 pub(crate) fn of_front(front: &Front<'_>) -> Option<Chart> {
     (front.points.len() > 1).then(|| Chart { file: "front.svg".to_owned(), svg: trade_off::chart(front) })
 }
 
-/// The first runs of the most interesting arms over time, each after the arm's name.
+/// Returns the name of each highlighted arm with the time-series charts of its first run.
 pub(crate) fn of_arms<'a>(results: &Results, front: &Front<'a>) -> Vec<(&'a str, Vec<Chart>)> {
     let runs: Vec<_> = front.most_interesting().into_iter().map(|point| point.runs.all[0]).collect();
     let scale = course::Scale::of(results, &runs);
@@ -48,13 +48,13 @@ fn svg(label: &str, height: f64, content: &str) -> String {
     )
 }
 
-/// Text for HTML and XML, which has no control characters.
+/// Escapes text for HTML and XML. Control characters other than newlines become spaces.
 pub(crate) fn escaped(text: &str) -> String {
     let text = text.replace(|char: char| char.is_control() && char != '\n', " ");
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-/// A number that fits beside an axis, such as 280 or 100M.
+/// Formats a number compactly for an axis label, such as `280` or `100M`.
 fn short(number: f64) -> String {
     match number {
         ..10_000.0 => format!("{number:.0}"),

@@ -1,5 +1,5 @@
-//! Checks the simulation against real runs. Its one fitted number is the start time of nodes, and each run is
-//! predicted with that of the other runs.
+//! Validates the simulation against real runs by leave-one-out cross-validation. The only fitted parameter is
+//! the node startup time: each run is predicted with the median startup time of the other runs.
 
 use std::{sync::atomic::AtomicBool, time::Duration};
 
@@ -21,27 +21,27 @@ use super::{
     simulation::{Stopped, simulate_run},
 };
 
-/// A simulation whose number of nodes is further off than this cannot be trusted, in percent.
+/// Maximum error of the simulated node count, in percent, at which the simulation is still trusted.
 pub(crate) const MAX_ERROR_PERCENT: f64 = 15.0;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Check {
-    /// Name of the real experiment.
+    /// Name of the experiment whose real runs were compared with the simulation.
     pub(crate) experiment: String,
-    /// Median of the times that its nodes needed to start.
+    /// Median node startup time in the real runs, in seconds.
     pub(crate) start_seconds: f64,
     pub(crate) arms: Vec<CheckedArm>,
-    /// Arms that the simulation cannot follow.
+    /// Names of the arms that were skipped because they cannot be simulated.
     pub(crate) left_out: Vec<String>,
 }
 
-/// Means over the runs of an arm.
+/// Comparison of an arm's real and simulated results, averaged over its runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct CheckedArm {
     pub(crate) arm: String,
-    /// Distance between the real and the simulated number of serving nodes in each second, in percent of the real one.
+    /// Mean absolute percentage error of the simulated number of serving nodes, sampled every second.
     pub(crate) nodes_error_percent: f64,
     pub(crate) figures: Vec<Figure>,
 }
@@ -98,7 +98,8 @@ impl Check {
         )?;
         let (mut arms, mut left_out, mut has_checked_scaling) = (Vec::new(), Vec::new(), false);
         for arm in &experiment.arms {
-            // The results do not have a user's program, and must not make this process run one.
+            // Skip external policies: the results do not include the executable, and a results file must
+            // never make this process run a command.
             let is_real_hpa = matches!(&arm.scaler, Scaler::Hpa(hpa) if hpa.settings(1, 1).is_none());
             if is_real_hpa
                 || matches!(arm.scaler, Scaler::Program(_))
@@ -139,7 +140,7 @@ impl Check {
         Ok(Self { experiment: measured.name.clone(), start_seconds, arms, left_out })
     }
 
-    /// The arm whose nodes were predicted worst, if that is too far off.
+    /// Returns an error message for the worst-predicted arm if its error exceeds `MAX_ERROR_PERCENT`.
     pub(crate) fn failure(&self) -> Option<String> {
         let worst =
             self.arms.iter().max_by(|a, b| a.nodes_error_percent.total_cmp(&b.nodes_error_percent))?;
@@ -163,7 +164,7 @@ impl Check {
         )
     }
 
-    /// A row for each figure, and a column for each arm.
+    /// Returns the comparison as a table with one row per metric and one column per arm.
     pub(crate) fn rows(&self) -> Vec<Vec<String>> {
         let row = |first: &str, cell: &dyn Fn(&CheckedArm) -> String| {
             [first.to_owned()].into_iter().chain(self.arms.iter().map(cell)).collect::<Vec<_>>()

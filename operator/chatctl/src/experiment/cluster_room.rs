@@ -1,5 +1,7 @@
-//! A ChatRoom of a cluster. The operator scales it, or a HorizontalPodAutoscaler; only autoscalers on
-//! connections are emulated, because clusters have no such metric by themselves. Each begins with the load.
+//! An experiment's ChatRoom in a Kubernetes cluster.
+//!
+//! The operator or a HorizontalPodAutoscaler scales the room. HPAs that scale on connections are emulated,
+//! because clusters do not provide that metric by default. Autoscaling starts together with the load.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -46,14 +48,16 @@ use super::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for a new room to become ready. The cluster may have to add Kubernetes nodes and pull images first.
+/// Timeout for a new room to become ready. The cluster may first have to add Kubernetes nodes and pull
+/// images.
 const READY_WITHIN: Duration = Duration::from_secs(20 * 60);
-/// Time for the pods of a deleted room to end. They move no clients, since these have left.
+/// Timeout for the pods of a deleted room to terminate. The clients have already left, so there is nothing to
+/// drain.
 const END_WITHIN: Duration = Duration::from_secs(180);
 
-/// The API server may fail for so long during an experiment.
+/// Longest API server outage that a run tolerates.
 const UNSEEN_FOR: Duration = Duration::from_secs(30);
-/// Time until an autoscaler has measured the CPU of new pods. Some metrics servers need a minute.
+/// Timeout for an HPA to get its first CPU metrics for new pods. Some metrics servers need a minute.
 const MEASURED_WITHIN: Duration = Duration::from_secs(180);
 
 pub(crate) struct ClusterRoom {
@@ -62,18 +66,18 @@ pub(crate) struct ClusterRoom {
     name: String,
     address: SocketAddr,
     nodes: Vec<Node>,
-    /// When the API server last told which pods there are.
+    /// Time at which the room and its pods were last fetched successfully.
     seen: Instant,
     arm: Arm,
     scaling: Scaling,
     replicas: u32,
 }
 
-/// The ChatRoom of an arm, with the settings that an experiment needs.
+/// Builds the ChatRoom for a trial from the arm's room spec, with the overrides that experiments require.
 fn chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &OwnerReference) -> ChatRoom {
     let arm = trial.arm;
     let replicas = Some(i32::try_from(trial.first_size()).unwrap_or(i32::MAX));
-    // An autoscaler would shrink the room before its clients are there.
+    // Autoscaling is enabled later, because it would shrink the room before the clients connect.
     let mut spec = ChatRoomSpec { replicas, autoscaling: None, ..arm.room.clone() };
     // All clients come from one pod, also those that return to a full node.
     spec.node.max_connections_per_address = config::MAX_CONNECTIONS;
@@ -87,7 +91,7 @@ fn chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &OwnerRefer
         match_labels: Some(names::experiment_labels(experiment)),
         ..LabelSelector::default()
     };
-    // The number of connections is a metric of the nodes.
+    // Allow access to the admin port, since connection counts are read from the nodes' metrics.
     spec.network_policy.ingress.push(NetworkPolicyIngressRule {
         from: Some(vec![NetworkPolicyPeer { pod_selector: Some(clients), ..NetworkPolicyPeer::default() }]),
         ports: Some(vec![NetworkPolicyPort {
@@ -102,7 +106,8 @@ fn chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &OwnerRefer
     room
 }
 
-/// Adds the variable to the node's container. A template of the wrong shape is left for the operator to report.
+/// Sets the environment variable that lets the experiment crash a chat node. Returns `None` if the pod
+/// template is malformed, which the operator then reports.
 fn allow_crashes(spec: &mut ChatRoomSpec) -> Option<()> {
     let pod = &mut spec.pod_template.get_or_insert_default().spec;
     let containers = pod.entry("containers").or_insert_with(|| json!([])).as_array_mut()?;
@@ -117,7 +122,7 @@ fn allow_crashes(spec: &mut ChatRoomSpec) -> Option<()> {
 }
 
 impl ClusterRoom {
-    /// Creates the room of an arm, and waits until it is Ready. Reports what it waits for meanwhile.
+    /// Creates the trial's ChatRoom and waits until it is Ready, passing its status messages to `progress`.
     pub(crate) async fn start(
         client: &Client,
         namespace: &str,
@@ -157,7 +162,7 @@ impl ClusterRoom {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// The room, unless it was deleted, and its pods.
+    /// Fetches the ChatRoom (`None` if it was deleted) and its pods.
     async fn look(&self) -> Result<(Option<ChatRoom>, Vec<Pod>)> {
         let rooms = self.rooms();
         let (room, pods) = tokio::join!(rooms.get_opt(&self.name), self.pods());
@@ -176,7 +181,7 @@ fn is_true(room: &ChatRoom, type_: &str) -> bool {
     found.is_some_and(|found| found.status == "True")
 }
 
-/// Fails if the operator cannot go on with the room. Returns what it says about it.
+/// Returns the room's status message, or an error if its `Stalled` condition is true.
 fn message(room: &ChatRoom) -> Result<&str> {
     let message = room.status.as_ref().map_or("", |status| &status.message);
     ensure!(!is_true(room, condition_types::STALLED), "the ChatRoom {}: {message}", room.name_any());
@@ -208,7 +213,7 @@ async fn wait_until_ready(rooms: &Api<ChatRoom>, name: &str, progress: impl Asyn
     }
 }
 
-/// Removes what only programs need from an answer of the API server.
+/// Reduces a Kubernetes API error to its human-readable message. Other errors are passed through.
 pub(crate) fn plain(error: kube::Error) -> anyhow::Error {
     match error {
         kube::Error::Api(status) => anyhow!(status.message),
@@ -245,7 +250,7 @@ impl Room for ClusterRoom {
     async fn observe(&mut self) -> Result<()> {
         let (room, pods) = match self.look().await {
             Ok(seen) => seen,
-            // A short failure of the API server says nothing about the room.
+            // Keep the previous observation during a short API server outage.
             Err(_) if self.seen.elapsed() < UNSEEN_FOR => return Ok(()),
             Err(error) => return Err(error),
         };
@@ -263,7 +268,7 @@ impl Room for ClusterRoom {
         let before = std::mem::take(&mut self.nodes);
         for (pod, connections) in running.into_iter().zip(counts) {
             let name = pod.name_any().into();
-            // A node that is slow to answer still has its clients.
+            // If a node does not respond in time, keep its last known connection count.
             let known = || before.iter().find(|node| node.name == name).map(|node| node.connections);
             self.nodes.push(Node {
                 connections: connections.or_else(known).unwrap_or_default(),
@@ -313,7 +318,7 @@ impl Room for ClusterRoom {
         let images = own.filter_map(|container| Some(format!("image {}", container.image.as_ref()?)));
         let kubernetes = self.client.apiserver_version().await.ok();
         let kubernetes = kubernetes.map(|version| format!("Kubernetes {}", version.git_version));
-        // This program is in the operator's image.
+        // chatctl runs from the operator's image, so both have the same version.
         let operator = concat!("operator ", env!("CARGO_PKG_VERSION")).to_owned();
         [node].into_iter().chain(images).chain([operator]).chain(kubernetes).collect()
     }
@@ -322,7 +327,7 @@ impl Room for ClusterRoom {
         let chosen: Vec<&Node> = self.nodes.iter().filter(|node| node.serves).take(nodes as usize).collect();
         let all = self.pods().await?;
         let doomed = all.iter().filter(|pod| chosen.iter().any(|node| *node.name == pod.name_any()));
-        // Older nodes do not know the route.
+        // Older chat nodes do not have the crash endpoint.
         let crashes = doomed.filter_map(admin_address).map(|admin| ask(admin, Admin::crash));
         let have_crashed = join_all(crashes).await.into_iter().all(|has_crashed| has_crashed);
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
@@ -347,7 +352,7 @@ impl Room for ClusterRoom {
     }
 }
 
-/// Deletes a room, if it exists.
+/// Deletes a ChatRoom. Succeeds if the ChatRoom does not exist.
 pub(crate) async fn delete(client: &Client, namespace: &str, name: &str) -> Result<()> {
     let rooms = Api::<ChatRoom>::namespaced(client.clone(), namespace);
     match rooms.delete(name, &DeleteParams::background()).await {
@@ -372,7 +377,7 @@ async fn create_autoscaler(client: &Client, namespace: &str, room: &ChatRoom, mu
         .with_context(|| format!("cannot create the HorizontalPodAutoscaler {name}"))
 }
 
-/// Waits until the autoscaler has measured the CPU, so that it could scale the room.
+/// Waits until the HorizontalPodAutoscaler has CPU metrics and reports `ScalingActive`.
 async fn wait_for_autoscaler(
     client: &Client,
     namespace: &str,
@@ -402,7 +407,7 @@ async fn wait_for_autoscaler(
     }
 }
 
-/// Asks a node for the number of its connections.
+/// Reads a chat node's connection count from its metrics endpoint. Returns `None` if the node is unreachable.
 async fn connections(pod: &Pod) -> Option<u32> {
     let text = ask(admin_address(pod)?, Admin::metrics).await.ok()?;
     Some(count_connections(&text))

@@ -1,14 +1,14 @@
-//! The figures of an experiment as people see them: each with its name, formula and source.
+//! The metrics shown in result tables, each with its heading, formula and source.
 
 use elasticity::{figures::Summary, statistics};
 
 use super::results::{Results, Run, Runs};
 
-/// With a larger part of the time in which enough nodes missed the objective, in percent, the number of nodes
-/// that the clients needed is unknown.
+/// Maximum percentage of a run in which the SLO may be missed despite sufficient nodes. Above it, the
+/// configured node capacity is too high, so the required node count is unknown.
 const MAX_MISSED_PERCENT: f64 = 10.0;
 
-/// The symbols of the formulas.
+/// Legend that explains the symbols used in the metric formulas.
 pub(crate) const SYMBOLS: &str = "Each sum is over the samples of a run, a second Δt apart; T is its length. In a sample, c \
     clients want to chat, k are connected, s nodes serve and r run. They need d = ⌈c / maxConnections⌉ nodes. [x] is 1 \
     if x holds, otherwise 0.";
@@ -16,29 +16,29 @@ pub(crate) const SYMBOLS: &str = "Each sum is over the samples of a run, a secon
 const OWN: &str = "this project";
 const SPEC: &str = "SPEC Research Group's elasticity metrics (Herbst et al.)";
 
-/// A column of the tables.
+/// A metric that is shown as a column in result tables.
 pub(crate) struct Column {
     pub(crate) heading: &'static str,
-    /// Its key in results.json.
+    /// Key of the metric in `results.json`.
     pub(crate) key: &'static str,
     pub(crate) meaning: &'static str,
     pub(crate) formula: &'static str,
     pub(crate) source: &'static str,
     pub(crate) value: fn(&Summary) -> Option<f64>,
-    /// Digits after the point, and what follows them.
+    /// Number of decimal places and unit suffix used to display a value.
     format: (usize, &'static str),
     about: About,
-    /// Whether a terminal has space for it.
+    /// Whether the column is included in compact tables, such as the terminal summary.
     pub(crate) is_important: bool,
 }
 
-/// The subject of a column, which decides when it has a value.
+/// The category of a metric, which determines when the metric is available.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum About {
     Room,
-    /// The number of nodes, compared with the needed one.
+    /// Compares the number of serving nodes with the number that the load requires.
     Need,
-    /// Messages, which a simulation does not have.
+    /// Measures message delivery, and is therefore unavailable in simulations.
     Messages,
 }
 
@@ -243,7 +243,7 @@ pub(crate) const COLUMNS: [&Column; 15] = [
 pub(crate) const LOST: &str = "lost messages";
 
 impl Column {
-    /// The columns that these results have.
+    /// Returns the columns for which at least one run has a value.
     pub(crate) fn all(results: &Results) -> impl Iterator<Item = &'static Self> {
         let is_there = |column: &&Self| results.runs.iter().any(|run| (column.value)(&run.summary).is_some());
         COLUMNS.into_iter().filter(is_there)
@@ -253,7 +253,8 @@ impl Column {
         self.about != About::Messages
     }
 
-    /// `None` if it is unknown.
+    /// Returns this metric's value for `run`, or `None` if it was not measured or is not meaningful for the
+    /// run.
     pub(crate) fn of(&self, results: &Results, run: &Run) -> Option<f64> {
         let is_known = match self.about {
             About::Room => true,
@@ -263,7 +264,7 @@ impl Column {
         (self.value)(&run.summary).filter(|_| is_known)
     }
 
-    /// The values of these runs, sorted. There are none if one is unknown.
+    /// Returns this metric's values for `runs` in ascending order. The list is empty if any run has no value.
     fn values(&self, results: &Results, runs: &Runs<'_>) -> Vec<f64> {
         let values: Option<Vec<f64>> = runs.all.iter().map(|run| self.of(results, run)).collect();
         let mut values = values.unwrap_or_default();
@@ -276,7 +277,7 @@ impl Column {
     }
 
     pub(crate) fn text(&self, value: f64) -> String {
-        // Good arms differ by a hundredth of a percent of waiting.
+        // Good arms differ by only 0.01% in waiting time, so show more digits for small values.
         let is_small = self.key == WAITING.key && value != 0.0 && value.abs() < 1.0;
         format!("{value:.*}{}", if is_small { 3 } else { self.format.0 }, self.format.1)
     }
@@ -291,13 +292,15 @@ impl Column {
         self.median(results, runs).map_or_else(|| "–".to_owned(), |median| self.text(median))
     }
 
-    /// The interval around the median, if the runs differ.
+    /// Formats the confidence interval of the median. Returns `None` if there is no interval or its bounds
+    /// are equal.
     pub(crate) fn interval(&self, results: &Results, runs: &Runs<'_>) -> Option<String> {
         let (least, most) = statistics::interval_of_median(&self.values(results, runs))?;
         (least < most).then(|| format!("{} – {}", self.text(least), self.text(most)))
     }
 
-    /// By how much these runs exceed those of `base` that had the same seeds.
+    /// Returns the mean difference of `runs` minus `base` with its confidence interval, pairing runs that
+    /// used the same seed.
     pub(crate) fn paired(
         &self,
         results: &Results,
@@ -312,7 +315,8 @@ impl Column {
         statistics::Difference::paired(&differences)
     }
 
-    /// The same as a text, with a star if it is no chance.
+    /// Formats the paired difference of `runs` minus `base`. An asterisk marks a statistically significant
+    /// difference.
     pub(crate) fn difference(&self, results: &Results, base: &Runs<'_>, runs: &Runs<'_>) -> String {
         self.paired(results, base, runs).map_or_else(
             || "–".to_owned(),
@@ -325,8 +329,8 @@ impl Column {
     }
 }
 
-/// Whether nodes missed the objective although there were enough of them. So they cannot serve as many clients
-/// as they accept.
+/// Returns whether the run often missed the SLO despite having enough nodes. This shows that a node cannot
+/// serve as many clients as it accepts.
 pub(crate) fn capacity_is_refuted(run: &Run) -> bool {
     run.summary.slo.is_some_and(|slo| slo.missed_with_enough_nodes_percent > MAX_MISSED_PERCENT)
 }

@@ -1,5 +1,5 @@
-//! Compatibility: the experiments of every release run, and their results are shown again. The samples
-//! are in `dev/released`.
+//! Checks that the experiment manifests and results of every release can still be read. The fixtures are in
+//! `dev/released`.
 
 use std::{fs, path::Path};
 
@@ -7,7 +7,7 @@ use released::data;
 
 use super::{file::parse, report, results::Results, simulation::tests::simulated};
 
-/// Fields that the examples leave out.
+/// A manifest that covers the fields that the example experiments do not use.
 const OTHER_FIELDS: &str = "\
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment

@@ -1,4 +1,4 @@
-//! Under which conditions a run was measured: the programs, and what else the host had to do.
+//! Records the conditions of a run: software versions and background load on the host.
 
 use std::{
     fs,
@@ -13,23 +13,25 @@ use tokio::time::sleep;
 
 use super::admin::ask;
 
-/// Time for which the host is watched before the clients come.
+/// Duration for which the host's background CPU usage is sampled before a run.
 const QUIET_FOR: Duration = Duration::from_secs(1);
-/// With more pressure or other work than this, in percent, delays say more about the host than about the room.
+/// Maximum CPU pressure or background CPU usage, in percent. Above it, measured latencies reflect the host
+/// more than the room.
 const MAX_DISTURBANCE_PERCENT: f64 = 25.0;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Conditions {
-    /// When the clients began to come, in RFC 3339.
+    /// Start time of the load, as an RFC 3339 timestamp.
     pub(crate) started: String,
-    /// Names and versions.
+    /// Names and versions of the software used in the run.
     pub(crate) programs: Vec<String>,
-    /// Part of the host's CPU that was in use just before, in percent.
+    /// CPU utilization of the host just before the run, in percent. `None` if it could not be read.
     pub(crate) other_work_percent: Option<f64>,
-    /// Part of the run in which some process of the host waited for a CPU, in percent.
+    /// Percentage of the run in which at least one process on the host waited for a CPU (Linux PSI). `None`
+    /// if the kernel does not report it.
     pub(crate) cpu_pressure_percent: Option<f64>,
-    /// Whether nodes that were to be killed could only be stopped.
+    /// Whether a kill fault fell back to a graceful shutdown because a node could not be crashed.
     pub(crate) were_kills_stops: bool,
 }
 
@@ -42,7 +44,7 @@ impl Conditions {
     }
 }
 
-/// Watches the host during a run.
+/// Measures the host's CPU contention during a run.
 pub(crate) struct Watch {
     conditions: Conditions,
     since: Instant,
@@ -50,7 +52,8 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Takes a second, in which the room has no clients yet.
+    /// Samples the host's background CPU usage for one second, then starts monitoring CPU pressure. Call this
+    /// before the load starts.
     pub(crate) async fn begin(mut programs: Vec<String>) -> Self {
         let read = || cpu_ticks(&fs::read_to_string("/proc/stat").ok()?);
         let before = read();
@@ -72,7 +75,8 @@ impl Watch {
     }
 }
 
-/// The version and build of the chat node with this admin address.
+/// Returns the version and build profile of the chat node at `admin`, or a placeholder if they cannot be
+/// read.
 pub(crate) async fn node_program(admin: Option<SocketAddr>) -> String {
     let text = match admin {
         Some(admin) => ask(admin, Admin::metrics).await.ok(),
@@ -91,7 +95,7 @@ fn program(name: &str, version: &str, is_debug: bool) -> String {
     format!("{name} {version} ({})", if is_debug { "not optimised" } else { "optimised" })
 }
 
-/// The ticks in which the host's CPUs were busy, and all.
+/// Parses the contents of `/proc/stat` into the host's busy and total CPU ticks.
 fn cpu_ticks(stat: &str) -> Option<(u64, u64)> {
     let numbers = stat.lines().next()?.split_whitespace().skip(1).take(8).map(|ticks| ticks.parse().ok());
     let ticks: Vec<u64> = numbers.collect::<Option<_>>()?;
@@ -99,7 +103,8 @@ fn cpu_ticks(stat: &str) -> Option<(u64, u64)> {
     Some((all - idle, all))
 }
 
-/// The time for which some process has waited for a CPU, if the kernel counts it.
+/// Returns the cumulative CPU stall time from `/proc/pressure/cpu`, or `None` if the kernel does not provide
+/// it.
 fn waited() -> Option<Duration> {
     let text = fs::read_to_string("/proc/pressure/cpu").ok()?;
     Some(Duration::from_micros(text.lines().next()?.rsplit_once("total=")?.1.parse().ok()?))

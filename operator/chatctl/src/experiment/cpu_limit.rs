@@ -1,5 +1,5 @@
-//! Limits the CPU of nodes on this host as Kubernetes does for pods: within each tenth of a second a process
-//! gets its share, and stands still once that is used. This needs no rights and no cgroups.
+//! Emulates Kubernetes CPU limits for local chat nodes, without privileges or cgroups. A process gets a CPU
+//! quota for each 100 ms period, and is suspended with SIGSTOP once it has used the quota.
 
 use std::{
     os::fd::OwnedFd,
@@ -13,14 +13,14 @@ use nix::{time::ClockId, unistd::Pid as NixPid};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 const PERIOD: Duration = Duration::from_millis(100);
-/// Shortest time between two looks at a process that is about to use up its share.
+/// Minimum interval between CPU usage checks of a process that is close to its quota.
 const LEAST_PAUSE: Duration = Duration::from_millis(1);
 
-/// Lets the process use so many thousandths of a core, until it ends.
+/// Spawns a thread that limits the process to `millicores` of CPU until the process exits.
 pub(crate) fn limit(process: &Process, millicores: u32) -> Result<()> {
     let pid = Pid::from_raw(process.id().cast_signed()).context("0 is no process")?;
     let clock = ClockId::pid_cpu_clock_id(NixPid::from_raw(pid.as_raw_nonzero().get()))?;
-    // Unlike a number, it never means another process.
+    // Unlike a PID, a pidfd cannot be reused for another process.
     let handle = pidfd_open(pid, PidfdFlags::empty())?;
     thread::Builder::new()
         .name("cpu limit".to_owned())
@@ -29,7 +29,7 @@ pub(crate) fn limit(process: &Process, millicores: u32) -> Result<()> {
     Ok(())
 }
 
-/// Follows the process for one period. Returns `None` once it has ended.
+/// Enforces the CPU quota `share` on the process for one period. Returns `None` once the process has exited.
 fn hold_back(process: &OwnedFd, clock: ClockId, share: Duration) -> Option<()> {
     let used = || Some(Duration::from(clock.now().ok()?));
     let (start, before) = (Instant::now(), used()?);
@@ -41,12 +41,12 @@ fn hold_back(process: &OwnedFd, clock: ClockId, share: Duration) -> Option<()> {
         }
         if left.is_zero() {
             pidfd_send_signal(process, Signal::STOP).ok()?;
-            // What it used beyond its share comes off the next period.
+            // Extend the pause to compensate for CPU time used beyond the quota.
             let excess = used()?.saturating_sub(before).saturating_sub(share);
             thread::sleep(rest + excess.mul_f64(PERIOD.as_secs_f64() / share.as_secs_f64()));
             return pidfd_send_signal(process, Signal::CONT).ok();
         }
-        // With several threads it may use its share sooner.
+        // Sleep for only half of the remaining quota, since a multi-threaded process can use it up sooner.
         thread::sleep((left / 2).max(LEAST_PAUSE).min(rest));
     }
 }

@@ -1,4 +1,4 @@
-//! The manifest of an experiment.
+//! Parses and validates experiment manifests.
 
 use std::{
     collections::BTreeSet,
@@ -22,22 +22,22 @@ use super::{
     yaml::{self, strict},
 };
 
-/// About a million lines of a recorded load.
+/// Maximum size of an input file, enough for about a million lines of recorded load.
 const MAX_FILE_BYTES: u64 = 32 << 20;
 const MAX_REPEATS: u32 = 1_000;
 
-/// An experiment that was checked.
+/// A parsed and validated experiment.
 #[derive(Clone, Debug)]
 pub(crate) struct Experiment {
     pub(crate) name: String,
-    /// As it was written, but with an arm for each setting of a sweep, and with the load of its file.
+    /// The spec from the manifest, with parameter sweeps expanded into arms and the load file inlined.
     pub(crate) spec: ChatExperimentSpec,
     pub(crate) metadata: Value,
     pub(crate) load: Load,
-    /// In the order of their times.
+    /// Faults to inject, each with its offset from the start of the run, in chronological order.
     pub(crate) faults: Vec<(Duration, Fault)>,
     pub(crate) arms: Vec<Arm>,
-    /// Where its file is.
+    /// Directory that contains the manifest. Relative paths in the manifest are resolved against it.
     pub(crate) directory: PathBuf,
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn read(file: &Path) -> Result<Experiment> {
     parse(&text, directory).with_context(|| file.display().to_string())
 }
 
-/// Parses the manifest of an experiment, and checks it. Files that it names are in `directory`.
+/// Parses and validates an experiment manifest. Relative paths in it are resolved against `directory`.
 pub(crate) fn parse(text: &str, directory: &Path) -> Result<Experiment> {
     let mut manifest = yaml::parse(text)?;
     let text_at = |path| manifest.pointer(path).and_then(Value::as_str).unwrap_or_default();
@@ -79,7 +79,7 @@ pub(crate) fn parse(text: &str, directory: &Path) -> Result<Experiment> {
     let mut spec: ChatExperimentSpec = strict(spec, "spec.")?;
     let notes = load::inline_file(&mut spec.load, directory)?;
     let mut experiment = Experiment::of(name, spec)?;
-    // Those about the file replace those about its copy.
+    // Prefer the notes about the original load file to the notes about its inlined copy.
     if !notes.is_empty() {
         experiment.load.notes = notes;
     }
@@ -131,7 +131,7 @@ impl Experiment {
         self.arms.len() * self.spec.repeats as usize
     }
 
-    /// The start time of nodes in arms without their own.
+    /// Returns the default node startup time from `spec.nodeStart`, if set. Arms may override it.
     pub(crate) fn start_time(&self) -> Result<Option<StartTime>> {
         self.spec.node_start.as_ref().map(arm::start_time).transpose()
     }
@@ -149,7 +149,7 @@ impl Experiment {
         self.spec.begin.unwrap_or(Begin::Warm)
     }
 
-    /// The seed of a repeat, which counts from 1.
+    /// Returns the random seed for a repeat. Repeats are numbered from 1.
     pub(crate) fn seed(&self, repeat: u32) -> u64 {
         u64::from(self.spec.seed) + u64::from(repeat.saturating_sub(1))
     }

@@ -1,4 +1,5 @@
-//! Cost against waiting: the arms that no other one beats in both, and the cheapest that keep the objective.
+//! Computes the Pareto front of cost against client waiting time, and finds the cheapest arms that meet the
+//! objective.
 
 use serde_json::json;
 
@@ -10,26 +11,26 @@ use super::{
 };
 
 const DEFAULT_WAITING_PERCENT: f64 = 0.1;
-/// Up to so many arms are all shown in a terminal and in charts.
+/// Maximum number of arms shown in the terminal summary and in time-series charts.
 const FEW: usize = 12;
 
 pub(crate) struct Point<'a> {
     pub(crate) runs: Runs<'a>,
     pub(crate) cost: f64,
     pub(crate) waiting: f64,
-    /// Its sweep, or else its kind of autoscaler.
+    /// Group of related arms: the name of the arm's parameter sweep, or otherwise its autoscaler type.
     pub(crate) family: &'a str,
     pub(crate) is_on_front: bool,
-    /// Whether it failed in a later repeat.
+    /// Whether the arm failed in a repeat after completing earlier ones.
     has_failed: bool,
-    /// `None` if this version does not accept it.
+    /// The parsed arm, or `None` if this version of chatctl rejects the arm's stored spec.
     arm: Option<Arm>,
 }
 
 pub(crate) struct Front<'a> {
-    /// In the order of the experiment.
+    /// One point per arm, in manifest order.
     pub(crate) points: Vec<Point<'a>>,
-    /// Waiting that the objective allows, in percent.
+    /// Maximum percentage of time that clients may spend waiting for a connection.
     pub(crate) objective: f64,
 }
 
@@ -46,12 +47,13 @@ fn kind(arm: Option<&Arm>) -> &'static str {
 }
 
 impl Point<'_> {
-    /// Nobody can run an autoscaler that knows the future, or one that fails.
+    /// Returns whether the arm could be used in production. Failed arms and hindsight arms, which know the
+    /// future load, cannot.
     fn is_possible(&self) -> bool {
         self.runs.arm.hindsight.is_none() && !self.has_failed
     }
 
-    /// Where its setting belongs, and the setting.
+    /// Returns a description of where to apply the arm's configuration, and that configuration as YAML.
     pub(crate) fn setting(&self) -> Option<(&'static str, String)> {
         let arm = self.arm.as_ref()?;
         let (place, value) = match &arm.scaler {
@@ -94,7 +96,8 @@ impl<'a> Front<'a> {
         families
     }
 
-    /// The cheapest arm of each family that keeps the objective, the cheapest of all first.
+    /// Returns, for each family of arms, the cheapest arm that meets the waiting objective. The result is
+    /// sorted by ascending cost.
     pub(crate) fn cheapest(&self) -> Vec<&Point<'a>> {
         let order =
             |a: &&Point<'_>, b: &&Point<'_>| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting));
@@ -106,7 +109,10 @@ impl<'a> Front<'a> {
         cheapest
     }
 
-    /// All arms if they are few. Otherwise the cheapest, those that stand alone, and the front near the objective.
+    /// Selects up to `MAX_HIGHLIGHTED_ARMS` arms to display, in manifest order.
+    ///
+    /// Each family's cheapest arm has priority, then arms that are alone in their family, then arms on the
+    /// Pareto front. Ties go to the arm closest to the waiting objective.
     pub(crate) fn most_interesting(&self) -> Vec<&Point<'a>> {
         let cheapest = self.cheapest();
         let rank = |point: &Point<'_>| {
@@ -123,7 +129,8 @@ impl<'a> Front<'a> {
         ranked.into_iter().map(|(_, at)| &self.points[at]).collect()
     }
 
-    /// Sentences about the cheapest arms, each with its setting if that is a choice among several.
+    /// Returns sentences that recommend the cheapest arms. A sentence comes with the arm's YAML configuration
+    /// if the arm was chosen from several candidates.
     pub(crate) fn verdicts(&self) -> Vec<(String, Option<String>)> {
         let possible = || self.points.iter().filter(|point| point.is_possible());
         if possible().count() < 2 {

@@ -12,7 +12,7 @@ use harness::process::find_program;
 use super::{local_room::LocalRoom, output, place::Place, results::Results, scaling::Trial};
 
 pub(crate) struct Host {
-    /// The program `chat-node`.
+    /// Path to the `chat-node` binary.
     program: PathBuf,
     out: PathBuf,
 }
@@ -41,7 +41,8 @@ impl Place for Host {
     }
 }
 
-/// The program in `given`, beside this one, or in the PATH.
+/// Locates the `chat-node` binary. Uses `given` if set, and otherwise searches next to the current executable
+/// and in the PATH.
 pub(crate) fn chat_node(given: Option<&Path>) -> Result<PathBuf> {
     if let Some(given) = given {
         if !given.is_file() {

@@ -1,4 +1,4 @@
-//! The HorizontalPodAutoscaler of an arm: as settings of the emulated one, and as Kubernetes takes it.
+//! Converts an arm's HorizontalPodAutoscaler configuration into emulator settings or a Kubernetes spec.
 
 use std::time::Duration;
 
@@ -20,15 +20,15 @@ pub(crate) struct Hpa {
     pub(crate) target: Target,
     metric: Metric,
     behavior: Option<Behavior>,
-    /// The same as it was written, for a real one.
+    /// The scaling behavior as JSON, for the `behavior` field of a real HorizontalPodAutoscaler.
     written_behavior: Option<Value>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Target {
-    /// A HorizontalPodAutoscaler of the cluster.
+    /// Target CPU utilization in percent. Requires a real HorizontalPodAutoscaler in a cluster.
     CpuPercent(u32),
-    /// An emulated one.
+    /// Target number of connections per chat node. An HPA with this target is emulated.
     ConnectionsPerNode(u32),
 }
 
@@ -77,20 +77,21 @@ impl Hpa {
         Ok(Self { target, metric, behavior: Some(behavior), written_behavior: Some(for_kubernetes) })
     }
 
-    /// `None` for one that is not emulated.
+    /// Returns the settings for the HPA emulator, or `None` for a CPU target, which is not emulated.
     pub(crate) fn settings(&self, min: u32, max: u32) -> Option<Settings> {
         let Target::ConnectionsPerNode(target) = self.target else { return None };
         Some(Settings { min, max, target, metric: self.metric, behavior: self.behavior.clone() })
     }
 
-    /// The average number of connections that a node must exceed before the room grows.
+    /// Returns the average number of connections per node above which the HPA scales up, or `None` for a CPU
+    /// target.
     pub(crate) fn grows_above(&self) -> Option<f64> {
         let Target::ConnectionsPerNode(target) = self.target else { return None };
         let tolerance = self.behavior.clone().unwrap_or_default().up.tolerance;
         Some(f64::from(target) * (1.0 + tolerance))
     }
 
-    /// The spec of a HorizontalPodAutoscaler, but for its `scaleTargetRef`.
+    /// Returns the HorizontalPodAutoscaler spec as JSON, without `scaleTargetRef`.
     pub(crate) fn spec(&self, min: u32, max: u32) -> Value {
         let average = |name: &str, connections: u32| json!({"metric": {"name": name}, "target": {"type": "AverageValue", "averageValue": connections.to_string()}});
         let metric = match (self.target, self.metric) {
@@ -115,7 +116,7 @@ impl Hpa {
     }
 }
 
-/// Replaces the defaults by what is written.
+/// Validates the scaling rules from the manifest and applies them over the defaults in `rules`.
 fn apply(written: &api::HpaRules, rules: &mut Rules) -> Result<()> {
     let api::HpaRules { stabilization_window_seconds, select_policy, policies, tolerance } = written;
     if let Some(seconds) = stabilization_window_seconds {

@@ -40,9 +40,9 @@ use super::{
     table, thresholds,
 };
 
-/// Shortest time between two writes of the status.
+/// Minimum interval between progress updates to the ChatExperiment's status.
 const REPORT_INTERVAL: Duration = Duration::from_secs(3);
-/// Largest ConfigMap, less some space for its metadata.
+/// Maximum size of the result files: the ConfigMap size limit, minus room for metadata.
 const MAX_RESULTS_BYTES: usize = 1_000_000;
 
 #[derive(Args)]
@@ -50,10 +50,10 @@ pub(crate) struct JobOptions {
     /// Name of the ChatExperiment.
     #[arg(long, env = "EXPERIMENT")]
     experiment: String,
-    /// Name of the Job that runs it. The rooms are deleted with it.
+    /// Name of the Job that runs the experiment. Deleting the Job also deletes the experiment's rooms.
     #[arg(long, env = "JOB")]
     job: String,
-    /// Generation of the ChatExperiment that the Job belongs to. After a change there is another Job.
+    /// Generation of the ChatExperiment that this Job runs. Each generation gets its own Job.
     #[arg(long, env = "GENERATION")]
     generation: i64,
     #[arg(long, env = "POD_NAMESPACE")]
@@ -65,11 +65,11 @@ struct InCluster {
     namespace: String,
     experiment: String,
     generation: i64,
-    /// Owns the rooms.
+    /// Reference to the Job, which is set as the owner of the ChatRooms.
     job: OwnerReference,
-    /// Owns the results.
+    /// Reference to the ChatExperiment, which is set as the owner of the results ConfigMap.
     owner: OwnerReference,
-    /// Number of all runs.
+    /// Total number of runs (arms × repeats).
     runs: usize,
     state: Mutex<State>,
 }
@@ -78,7 +78,7 @@ struct InCluster {
 struct State {
     complete: usize,
     started: usize,
-    /// The room that exists at the moment.
+    /// Name of the current run's ChatRoom, or `None` between runs.
     room: Option<String>,
     reported: Option<Instant>,
 }
@@ -115,7 +115,7 @@ pub(crate) async fn run(options: &JobOptions) -> Result<()> {
 }
 
 impl InCluster {
-    /// Returns where the results are.
+    /// Runs the experiment. Returns a status message that says which ConfigMap contains the report.
     async fn run(&self, found: ChatExperiment) -> Result<String> {
         let experiment = Experiment::of(self.experiment.clone(), found.spec)?;
         limits::fits_cluster(&experiment)?;
@@ -131,12 +131,12 @@ impl InCluster {
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        // Every change is complete after one statement.
+        // Poisoning can be ignored, because each update is a single statement.
         self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// Writes the status, unless the experiment was changed: then another Job does that. Another writer may
-    /// come in between, so it is read first.
+    /// Writes `phase` to the ChatExperiment's status, retrying on conflicts. Does nothing if the generation
+    /// has changed, because another Job then owns the status.
     async fn report(&self, phase: Phase) -> Result<()> {
         let progress = format!("{}/{}", self.state().complete, self.runs);
         let experiments = Api::<ChatExperiment>::namespaced(self.client.clone(), &self.namespace);
@@ -181,7 +181,7 @@ impl Place for InCluster {
         }
         self.state().reported = Some(Instant::now());
         println!("{text}");
-        // The experiment goes on without it.
+        // A failed progress update does not abort the experiment.
         if let Err(error) = self.report(Phase::Running(text.to_owned())).await {
             eprintln!("cannot write the status of the ChatExperiment: {error:#}");
         }
@@ -191,7 +191,7 @@ impl Place for InCluster {
         {
             let mut state = self.state();
             state.complete = results.runs.len();
-            // It has ended.
+            // The finished run has already deleted its room.
             state.room = None;
         }
         let map = config_map(results, &self.owner, MAX_RESULTS_BYTES)?;
@@ -203,8 +203,8 @@ impl Place for InCluster {
     }
 }
 
-/// The results as a ConfigMap: the summary as text, and the files compressed. Long experiments keep only
-/// some of their samples, so that they fit.
+/// Builds a ConfigMap with a text summary and the gzipped result files. Downsamples the results until the
+/// files fit into `max_bytes`.
 fn config_map(results: &Results, owner: &OwnerReference, max_bytes: usize) -> Result<ConfigMap> {
     let mut results = results.clone();
     let mut files = compressed(&results)?;

@@ -1,4 +1,4 @@
-//! What an experiment may ask for in each of the places where it runs.
+//! Checks that an experiment is supported where it is to run: on one host, in a cluster or in a simulation.
 
 use anyhow::{Result, bail, ensure};
 
@@ -8,12 +8,13 @@ use super::{
     hpa::Target,
 };
 
-/// More nodes than that do not fit on one host.
+/// Maximum number of chat nodes in a room that runs on a single host.
 const MAX_NODES: u32 = 20;
-/// More clients than that do not fit into one process.
+/// Maximum number of real clients that one process can run.
 pub(crate) const MAX_CLIENTS: u32 = 20_000;
 
-/// Fields of a ChatRoom that nodes on one host can follow. The last ones are about pods, of which there are none.
+/// ChatRoom fields that are allowed in experiments without a cluster. A trailing dot matches all nested
+/// fields. Fields that only configure pods are accepted but have no effect.
 const FIELDS_WITHOUT_CLUSTER: [&str; 15] = [
     "replicas",
     "autoscaling.",

@@ -1,4 +1,4 @@
-//! The clients of an experiment: their number is written in stages, or recorded.
+//! The load of an experiment: the number of clients over time, defined in stages or read from a recording.
 
 use std::{fmt::Write as _, path::Path, time::Duration};
 
@@ -12,10 +12,11 @@ use super::file::{self, duration};
 
 mod recorded;
 
-/// A simulation keeps the clients of each second in memory.
+/// Limit on the load's duration in days, because a simulation holds the client count of every second in
+/// memory.
 const MAX_DAYS: u64 = 400;
 
-/// The date at each time of an experiment, for autoscalers with a schedule.
+/// Maps elapsed experiment time to calendar time, for scheduled autoscaling.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     start: Timestamp,
@@ -32,17 +33,18 @@ impl Clock {
 pub(crate) struct Load {
     pub(crate) clock: Clock,
     pub(crate) channel_size: u32,
-    /// Messages of each channel.
+    /// Number of messages sent to each channel per second.
     pub(crate) messages_per_second: u32,
     pub(crate) curve: Curve,
-    /// Mean length of a visit, if clients come and go by chance.
+    /// Mean session duration if clients arrive and leave at random. `None` if the client count follows the
+    /// curve exactly.
     pub(crate) stay: Option<Duration>,
-    /// What was assumed about a recording.
+    /// Notes for the user about assumptions made while parsing a recorded load.
     pub(crate) notes: Vec<String>,
 }
 
-/// Replaces `file` by the part of it that is used, so that the experiment needs nothing else. Returns what was
-/// assumed about it.
+/// Replaces the load's `file` reference with inline CSV of the selected data, making the experiment
+/// self-contained. Returns notes on the assumptions made while parsing.
 pub(super) fn inline_file(written: &mut api::Load, directory: &Path) -> Result<Vec<String>> {
     let Some(name) = written.file.take() else { return Ok(Vec::new()) };
     ensure!(

@@ -1,4 +1,4 @@
-//! The log of a room on this host: in a Valkey server, or on the disks of its nodes.
+//! The log backend of a local room: a Valkey server, or Raft on the chat nodes' disks.
 
 use std::{fs, net::SocketAddr, path::Path};
 
@@ -17,7 +17,8 @@ use operator::api::Mode;
 
 use super::{admin::ask, local_node::LocalNode};
 
-/// Returns the configuration of the log, and its store if it has one.
+/// Returns the log configuration for a room. For a stateless room, also starts a Valkey server and returns
+/// its process.
 pub(super) fn start(
     mode: &Mode,
     directory: &Path,
@@ -48,19 +49,20 @@ pub(super) async fn bootstrap(first: SocketAddr) -> Result<()> {
     .await
 }
 
-/// Asks the room, through another node, to do without this one. Returns whether it does.
+/// Requests the removal of `node` from the Raft membership through the admin address `other`. Returns `true`
+/// once `node` is no longer a member.
 pub(super) async fn has_handed_over(node: &LocalNode, other: SocketAddr) -> Result<bool> {
     let member = match (node.membership(), &node.status) {
         (Some(Membership::Removed), _) => return Ok(true),
         (Some(Membership::Joining | Membership::Member | Membership::Leaving), Some(status)) => {
             status.member.clone()
         }
-        // It may be admitted at any moment, and would then be missed.
+        // The node may be admitted at any moment, and stopping it would then leave a dead member.
         _ => return Ok(false),
     };
     match ask(other, move |admin| admin.remove_member(&member)).await {
         Err(AdminError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(true),
-        // The request is repeated, for example after an election.
+        // The caller retries, for example after an election.
         Ok(()) | Err(AdminError::Refused { .. } | AdminError::NoAnswer { .. }) => Ok(false),
         Err(error) => Err(error).context("cannot remove a node from the room"),
     }

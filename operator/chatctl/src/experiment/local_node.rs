@@ -1,4 +1,4 @@
-//! A node of a room on this host, from the moment when it is asked for until its process has ended.
+//! The lifecycle of a chat node on this host, from the scale-up request until its process exits.
 
 use std::{
     path::Path,
@@ -19,27 +19,28 @@ use harness::{
 
 use super::cpu_limit;
 
-/// The process of a node with a start time begins so long before it is to serve.
+/// How long before a node is due to serve its process is spawned, when the node has a configured startup
+/// time.
 const PROCESS_START: Duration = Duration::from_millis(1_500);
-/// Nodes are looked at once a second. One whose time ends between two looks serves from the nearer one.
+/// Half of the one-second polling interval. Subtracting it rounds a node's startup time to the nearest poll.
 const HALF_A_LOOK: Duration = Duration::from_millis(500);
 
 pub(super) struct LocalNode {
     pub(super) spec: NodeSpec,
     running: Option<Node>,
-    /// It gets no clients before then.
+    /// Earliest time at which the node may receive clients.
     due: Instant,
     pub(super) phase: Phase,
-    /// `None` before its first answer.
+    /// Latest status reported by the node, or `None` before its first response.
     pub(super) status: Option<NodeStatus>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Staying,
-    /// It serves until others have its shards.
+    /// The node is leaving, but keeps serving until other nodes have taken over its shards.
     HandingOver,
-    /// It moves its clients, and ends.
+    /// The node is draining its clients and will then exit.
     Ending,
 }
 
@@ -67,13 +68,14 @@ impl LocalNode {
         Some(self.status.as_ref()?.cluster.as_ref()?.membership)
     }
 
-    /// What an autoscaler sees of it.
+    /// Returns the node's load as input for an autoscaler, or `None` if the node is not serving and has no
+    /// connections.
     pub(super) fn load(&self) -> Option<Load> {
         let load = operator::autoscaling::load(self.status.as_ref()?);
         (self.serves() || load.connections > 0).then_some(Load { is_closed: !self.serves(), ..load })
     }
 
-    /// `cpu_limit` is in thousandths of a core.
+    /// Spawns the node's process if it is due to start and not running yet. `cpu_limit` is in millicores.
     pub(super) fn start_if_due(
         &mut self,
         program: &Path,
@@ -92,12 +94,14 @@ impl LocalNode {
 
     pub(super) fn end(&mut self) -> Result<()> {
         self.phase = Phase::Ending;
-        // A process that has not answered yet may not handle the signal yet, and has no clients.
+        // Kill a process that has not responded yet: it has no clients, and may not have installed its signal
+        // handler.
         self.running.take_if(|_| self.status.is_none());
         self.running.as_ref().map_or(Ok(()), |running| running.process.signal(Signal::TERM))
     }
 
-    /// Fails if its process ended although nobody asked for that, or with an error.
+    /// Returns whether the node has terminated. Fails if its process exited unexpectedly or with an error
+    /// status.
     pub(super) fn has_ended(&mut self) -> Result<bool> {
         let Some(running) = &mut self.running else { return Ok(self.phase == Phase::Ending) };
         let Some(status) = running.process.exit_status() else { return Ok(false) };

@@ -1,5 +1,6 @@
-//! A room whose nodes are processes on this host. It grows and shrinks as in a cluster: a new node gets clients when
-//! it serves, and one that has to go hands over its shards and moves its clients first.
+//! A room whose chat nodes are processes on this host. It scales as it would in a cluster: a new node
+//! receives clients once it is serving, and a leaving node first hands over its shards and drains its
+//! clients.
 
 use std::{
     iter,
@@ -40,20 +41,21 @@ const START_WITHIN: Duration = Duration::from_secs(60);
 pub(crate) struct LocalRoom {
     program: PathBuf,
     arm: Arm,
-    /// Configuration that the nodes share.
+    /// Base configuration shared by all chat nodes of the room.
     config: NodeConfig,
     scaling: Scaling,
     start_times: Box<dyn Iterator<Item = Duration> + Send + Sync>,
     evened_out: Option<Instant>,
-    /// When the newest node began to serve.
+    /// Time at which a node most recently started serving.
     grown: Instant,
-    /// The oldest first.
+    /// The room's chat nodes, oldest first.
     nodes: Vec<LocalNode>,
     started: u32,
     endpoints: watch::Sender<Vec<Endpoint>>,
-    /// Ends after the nodes.
+    /// Valkey process of a stateless room. Declared after `nodes` so that it is dropped after them.
     _store: Option<Process>,
-    /// Removed after the processes have ended.
+    /// Temporary directory for the room's files. Declared last so that it is removed after all processes have
+    /// stopped.
     directory: TempDir,
 }
 
@@ -62,7 +64,7 @@ fn spec(directory: &TempDir, number: u32) -> NodeSpec {
 }
 
 impl LocalRoom {
-    /// Starts the room of an arm, and waits until its nodes serve.
+    /// Starts the room for a trial and waits until all its nodes are serving.
     pub(crate) async fn start(program: &Path, trial: &Trial<'_>) -> Result<Self> {
         let (arm, (scaling, started)) = (trial.arm, trial.start()?);
         let directory = tempfile::Builder::new().prefix("chat-experiment-").tempdir()?;
@@ -106,12 +108,12 @@ impl LocalRoom {
         Ok(room)
     }
 
-    /// Whether no node is starting or leaving.
+    /// Returns whether all nodes are serving and none is leaving.
     fn is_settled(&self) -> bool {
         self.nodes.iter().all(|node| node.serves() && node.phase == Phase::Staying)
     }
 
-    /// Whether a stateful room would survive the failures that it is to tolerate.
+    /// Returns whether every Raft group has enough voters to tolerate the configured number of node failures.
     fn has_its_voters(&self) -> bool {
         let required = operator::autoscaling::required_nodes(&self.arm.room) as usize;
         let clusters = self.nodes.iter().filter_map(|node| node.status.as_ref()?.cluster.as_ref());
@@ -130,7 +132,8 @@ impl LocalRoom {
             .try_for_each(|node| node.start_if_due(&self.program, &self.config, self.arm.cpu_limit))
     }
 
-    /// A stateful room loses its newest nodes, and a stateless one those with the fewest clients.
+    /// Adds or removes nodes to reach `replicas`. A stateful room removes its newest nodes first, and a
+    /// stateless room the nodes with the fewest clients.
     fn resize(&mut self, replicas: u32) -> Result<()> {
         while self.replicas() < replicas {
             self.add_node();
@@ -142,7 +145,7 @@ impl LocalRoom {
                 false => staying.min_by_key(|node| (node.serves(), node.connections())),
             };
             let Some(node) = node else { break };
-            // With data it may be a member, also while it is down.
+            // A node that has data may be a Raft member even while it is down.
             if self.arm.is_stateful() && (node.has_process() || node.spec.data.exists()) {
                 node.phase = Phase::HandingOver;
             } else {
@@ -152,7 +155,8 @@ impl LocalRoom {
         Ok(())
     }
 
-    /// Removes one member at a time.
+    /// Advances the removal of one leaving node from the Raft membership, and terminates the node once it is
+    /// removed.
     async fn hand_over(&mut self) -> Result<()> {
         let other = self.nodes.iter().find(|node| node.serves() && node.phase == Phase::Staying);
         let other = other.map(|node| node.spec.admin);
@@ -189,10 +193,11 @@ impl LocalRoom {
         });
     }
 
-    /// Lets nodes with too many clients send some away. Returns whether there are any.
+    /// Asks overloaded nodes to move some of their clients to other nodes. Returns whether rebalancing was
+    /// requested.
     async fn even_out(&self) -> Result<bool> {
         let statuses = self.nodes.iter().filter_map(|node| node.status.as_ref());
-        // `None` while a crowd is connecting: whoever is connected then stays.
+        // `movable` is `None` during a connection surge, when no clients are moved.
         let Some(clients) = statuses.clone().map(|status| status.movable).collect::<Option<Vec<u32>>>()
         else {
             return Ok(false);
@@ -211,7 +216,7 @@ impl LocalRoom {
         });
         for answer in join_all(requests).await {
             match answer {
-                // A node that is slow, or has just stopped serving, is asked again in a later turn.
+                // A node that is slow or has just stopped serving is asked again in a later round.
                 Ok(())
                 | Err(
                     AdminError::NoAnswer { .. } | AdminError::Refused { status: StatusCode::CONFLICT, .. },
@@ -235,7 +240,7 @@ impl Room for LocalRoom {
     async fn observe(&mut self) -> Result<()> {
         self.forget_ended()?;
         let look = async |node: &mut LocalNode| {
-            // A node that is slow to answer still has its clients.
+            // If a node does not respond in time, keep its last known status.
             node.status = ask(node.spec.admin, Admin::status).await.ok().or(node.status.take());
         };
         join_all(self.nodes.iter_mut().filter(|node| node.has_process()).map(look)).await;
@@ -282,7 +287,7 @@ impl Room for LocalRoom {
             else {
                 break;
             };
-            // The process ends with its node.
+            // Dropping the node kills its process.
             let spec = self.nodes.remove(at).spec.clone();
             if self.arm.is_stateful() {
                 self.nodes.insert(at, LocalNode::new(spec, self.start_times.next().unwrap_or_default()));

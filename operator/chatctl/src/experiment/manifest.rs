@@ -1,4 +1,5 @@
-//! An experiment as a resource for a cluster, which can neither read its files nor expand its sweeps.
+//! Converts an experiment into a self-contained ChatExperiment resource, since a cluster can neither read
+//! local files nor expand parameter sweeps.
 
 use anstream::eprintln;
 use anyhow::{Result, ensure};
@@ -8,7 +9,7 @@ use serde_json::json;
 
 use super::{file::Experiment, limits};
 
-/// The limits of the CustomResourceDefinition.
+/// Maximum number of arms. This and the following limits mirror the ChatExperiment CRD.
 const MAX_ARMS: usize = 50;
 const MAX_NAME: usize = 100;
 const MAX_CSV: usize = 500_000;

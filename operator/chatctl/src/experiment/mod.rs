@@ -1,13 +1,17 @@
-//! Runs an experiment: every arm gets the same load, in a room of its own.
+//! Runs experiments. An experiment compares arms (room and autoscaler configurations) by applying the same
+//! load to a separate room for each arm.
 //!
-//! - Input: the manifest (`file.rs`) with its `sweep.rs`, `arm.rs` and `load.rs`; what it may ask for (`limits.rs`),
-//!   what it hardly means (`advice.rs`), and its form for a cluster (`manifest.rs`).
-//! - What sets the number of nodes: `scaling.rs`, with `hpa.rs` and a user's `program.rs`.
-//! - A real `run.rs` and its clients (`population.rs`), in a `place.rs`: the `host.rs` with a `local_room.rs`, or a
-//!   `job.rs` with a `cluster_room.rs`. `calibrate.rs` searches for what one node serves.
-//! - A `simulation.rs`, and its `check.rs` against real runs. The models are in the crate `elasticity`.
-//! - Output: `results.rs`, their `columns.rs`, `front.rs`, `warnings.rs` and `thresholds.rs`, as a `table.rs`, as
-//!   `charts.rs`, in the `report.rs`, and as files (`output.rs`).
+//! - Input: `file.rs` parses the manifest, using `sweep.rs`, `arm.rs` and `load.rs`. `limits.rs` rejects
+//!   unsupported settings, `advice.rs` warns of likely mistakes, and `manifest.rs` converts the experiment
+//!   for use in a cluster.
+//! - Scaling: `scaling.rs` decides the node count, using `hpa.rs` and `policy_process.rs`.
+//! - Real runs: `run.rs` drives the clients (`population.rs`) in an `environment.rs`, which is either this
+//!   host (`host.rs`, `local_room.rs`) or a cluster (`job.rs`, `cluster_room.rs`). `calibrate.rs` measures
+//!   the capacity of one node.
+//! - Simulation: `simulation.rs` simulates runs, and `simulation_check.rs` validates the simulation against
+//!   real runs. The models are in the `elasticity` crate.
+//! - Analysis: `results.rs`, `columns.rs`, `pareto.rs`, `warnings.rs` and `thresholds.rs`.
+//! - Output: `table.rs` (terminal), `charts.rs` (SVG), `report.rs` (HTML) and `output.rs` (files).
 
 mod admin;
 mod advice;
@@ -75,17 +79,17 @@ use self::{
 
 #[derive(Args)]
 pub(crate) struct RunOptions {
-    /// The experiment, such as manifests/experiments/flash-crowd.yaml.
+    /// Path to the experiment manifest, such as manifests/experiments/flash-crowd.yaml.
     file: PathBuf,
-    /// Directory for the results, which is created.
+    /// Output directory for the results. It is created if it does not exist.
     #[arg(long, default_value = "experiment")]
     out: PathBuf,
-    /// The `chat-node` binary. By default the one beside `chatctl`, or in the PATH.
+    /// Path to the `chat-node` binary. By default it is looked up next to `chatctl`, then in the PATH.
     #[arg(long)]
     chat_node: Option<PathBuf>,
 }
 
-/// Ctrl-C, and the end of a pod.
+/// Listeners for SIGINT (Ctrl-C) and SIGTERM (pod termination).
 struct Interruptions([Signal; 2]);
 
 impl Interruptions {
@@ -109,7 +113,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<()> {
     limits::fits_host(&experiment).context("use `simulate` for larger experiments")?;
     let host = Host::new(options.chat_node.as_deref(), &options.out)?;
     let (runs, duration) = (experiment.runs(), experiment.load.curve.duration());
-    // A room also needs time to start, and to be checked.
+    // Allow 10 s per run for starting the room and checking its messages.
     let minutes = ((duration + Duration::from_secs(10)).as_secs() * runs as u64).div_ceil(60);
     eprintln!("{}: {runs} × {} s, in all about {minutes} min", experiment.name, duration.as_secs());
     advice::about(&experiment).iter().for_each(|advice| eprintln!("{advice}"));
@@ -119,7 +123,10 @@ pub(crate) async fn run(options: &RunOptions) -> Result<()> {
     conclude(&results, &options.out, is_interrupted)
 }
 
-/// Shows the results that are in `out`, and fails unless they are complete and good.
+/// Prints a summary of the results and the path of the report in `out`.
+///
+/// Fails if the experiment was interrupted, an arm failed, the message check did not pass, or a threshold was
+/// violated.
 fn conclude(results: &Results, out: &Path, is_interrupted: bool) -> Result<()> {
     if results.runs.is_empty() {
         match results.failed.first() {
@@ -136,7 +143,8 @@ fn conclude(results: &Results, out: &Path, is_interrupted: bool) -> Result<()> {
     Ok(thresholds::check(results)?)
 }
 
-/// Runs all arms, and saves the results after each run. Returns whether that was interrupted.
+/// Runs every repeat of every arm, saving the results after each run. Returns `true` if a signal interrupted
+/// the experiment.
 async fn run_all(experiment: &Experiment, place: &impl Place, results: &mut Results) -> Result<bool> {
     let intervals = results::intervals(experiment, experiment.runs());
     let mut interruptions = Interruptions::listen()?;
@@ -148,7 +156,8 @@ async fn run_all(experiment: &Experiment, place: &impl Place, results: &mut Resu
             possible >= clients,
             "{clients} clients need as many open files, and this process may have {possible}: raise its limit with `ulimit -n`"
         );
-        // The order changes with each repeat, so that a host that gets slower harms no arm alone.
+        // Alternate the order between repeats, so that a host that slows down over time does not penalize one
+        // arm.
         let mut order: Vec<_> = experiment.arms.iter().collect();
         if repeat % 2 == 0 {
             order.reverse();

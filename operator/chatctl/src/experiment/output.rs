@@ -1,4 +1,4 @@
-//! The files with the results of an experiment.
+//! Writes the result files of an experiment.
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -36,7 +36,8 @@ fn has_real_runs(directory: &Path) -> bool {
     })
 }
 
-/// Real runs take their time, so nothing overwrites them.
+/// Creates the output directory for a simulation. Fails if it contains results of real runs, which are
+/// expensive to reproduce.
 pub(crate) fn prepare_for_simulation(directory: &Path) -> Result<()> {
     if has_real_runs(directory) {
         bail!(
@@ -47,13 +48,15 @@ pub(crate) fn prepare_for_simulation(directory: &Path) -> Result<()> {
     create(directory)
 }
 
-/// Moves the results of earlier real runs into a directory of their own.
+/// Creates the output directory for real runs. Existing results of real runs are moved to an `earlier-N`
+/// subdirectory.
 pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
     create(directory)?;
-    let mut names = (1..).map(|number| directory.join(format!("earlier-{number}")));
-    let Some(earlier) = names.find(|name| !name.exists()).filter(|_| has_real_runs(directory)) else {
+    if !has_real_runs(directory) {
         return Ok(());
-    };
+    }
+    let mut names = (1..).map(|number| directory.join(format!("earlier-{number}")));
+    let Some(earlier) = names.find(|name| !name.exists()) else { return Ok(()) };
     create(&earlier)?;
     for name in [SAMPLES, SUMMARY, CHARTS, report::FILE, results::FILE] {
         let file = directory.join(name);
@@ -66,7 +69,8 @@ pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Name and content of each file but the charts, which the report has too.
+/// Returns the name and contents of each result file. Chart files are omitted, since the report embeds the
+/// charts.
 pub(crate) fn files(results: &Results) -> Result<[(&'static str, String); 4]> {
     Ok([
         (results::FILE, serde_json::to_string_pretty(results)? + "\n"),
@@ -81,7 +85,8 @@ pub(crate) fn write(results: &Results, out: &Path) -> Result<()> {
     write_charts(results, out)
 }
 
-/// Writes what follows from results.json. That has fewer samples than the table of a long run, which stays.
+/// Regenerates the files derived from `results.json`. An existing `samples.csv` is kept, because for long
+/// runs it has more samples than `results.json`.
 pub(crate) fn write_again(results: &Results, out: &Path) -> Result<()> {
     for (name, text) in files(results)? {
         let file = out.join(name);
@@ -95,7 +100,7 @@ pub(crate) fn write_again(results: &Results, out: &Path) -> Result<()> {
 fn write_charts(results: &Results, out: &Path) -> Result<()> {
     let directory = out.join(CHARTS);
     create(&directory)?;
-    // Those of arms that are gone would be taken for new ones.
+    // Delete previously generated charts, so that charts of removed arms are not mistaken for current ones.
     for file in fs::read_dir(&directory)?.flatten().map(|entry| entry.path()) {
         if file.is_file() && fs::read_to_string(&file).is_ok_and(|text| text.starts_with(charts::OPENING)) {
             fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
@@ -107,7 +112,7 @@ fn write_charts(results: &Results, out: &Path) -> Result<()> {
     all.try_for_each(|chart| replace(&directory.join(chart.file), &chart.svg))
 }
 
-/// A process that is killed meanwhile leaves the earlier content.
+/// Replaces a file atomically by writing a temporary file and renaming it.
 fn replace(file: &Path, text: &str) -> Result<()> {
     let new = file.with_added_extension("new");
     let written = fs::write(&new, text).and_then(|()| fs::rename(&new, file));
@@ -137,7 +142,7 @@ fn samples(results: &Results) -> String {
     text
 }
 
-/// A line for each run.
+/// Renders `summary.csv`, with one row per run.
 fn summary(results: &Results) -> String {
     let columns: Vec<&Column> = Column::all(results).collect();
     let keys: Vec<&str> = columns.iter().map(|column| column.key).collect();

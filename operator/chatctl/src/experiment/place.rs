@@ -1,4 +1,4 @@
-//! Where an experiment runs: on this host, or in a cluster.
+//! Traits that abstract over where an experiment runs: on this host or in a cluster.
 
 use std::time::Duration;
 
@@ -8,45 +8,47 @@ use elasticity::sample::Node;
 
 use super::{results::Results, scaling::Trial};
 
-/// Starts rooms, and keeps the results.
+/// An environment that starts rooms for an experiment and stores its results: the local host or a cluster.
 pub(crate) trait Place {
     type Room: Room;
 
-    /// Starts the room of an arm, and waits until clients can use it.
+    /// Starts the room for a trial and waits until it accepts clients.
     async fn start_room(&self, trial: &Trial<'_>) -> Result<Self::Room>;
 
-    /// Tells people what happens.
+    /// Reports a progress message to the user.
     async fn progress(&self, text: &str);
 
-    /// Keeps what was measured so far.
+    /// Saves the results collected so far.
     async fn save(&self, results: &Results) -> Result<()>;
 }
 
-/// A room that clients talk in.
+/// A running chat room that an experiment observes and scales.
 pub(crate) trait Room {
-    /// The addresses that clients connect to. The list follows the room.
+    /// Returns the addresses that clients connect to. The list is updated as the room scales.
     fn endpoints(&self) -> Endpoints;
 
-    /// Lets an autoscaler of the cluster begin, and reports what it waits for meanwhile.
+    /// Enables the room's in-cluster autoscaler, if any, and reports to `progress` while waiting for it.
     async fn begin(&mut self, progress: impl AsyncFn(&str)) -> Result<()>;
 
-    /// Looks at all nodes.
+    /// Refreshes the state of all chat nodes, which `nodes` then returns.
     async fn observe(&mut self) -> Result<()>;
 
     fn nodes(&self) -> Vec<Node>;
 
-    /// Number of nodes that the room is to have.
+    /// Returns the desired number of chat nodes.
     fn replicas(&self) -> u32;
 
-    /// Lets the room scale, unless something else does that. `now` is the time since the start.
+    /// Makes and applies a scaling decision, unless an in-cluster autoscaler controls the room. `now` is the
+    /// time since the start of the run.
     async fn scale(&mut self, now: Duration) -> Result<()>;
 
-    /// Names and versions of the programs that run it.
+    /// Returns the names and versions of the software that runs the room.
     async fn programs(&self) -> Vec<String>;
 
-    /// Ends so many nodes without a warning. Others replace them. Returns false if one could only be stopped.
+    /// Kills the given number of chat nodes, which are then replaced. Returns `false` if any node had to be
+    /// shut down gracefully instead.
     async fn kill(&mut self, nodes: u32) -> Result<bool>;
 
-    /// Ends the room, and waits until its nodes are gone.
+    /// Shuts down the room and waits until its nodes have terminated.
     async fn end(self) -> Result<()>;
 }

@@ -1,5 +1,5 @@
-//! The clients of an experiment: real IRC clients that check every message. They fill one channel
-//! after the other, and the first client of each is its writer.
+//! The clients of an experiment: real IRC clients that verify every message. Channels are filled one at a
+//! time, and the first client of each channel is its writer.
 
 use std::{
     collections::BTreeMap,
@@ -31,16 +31,16 @@ use tokio::{
 use super::load::Load;
 
 const READER: ClientBehavior = ClientBehavior { send_interval: None, resumes: true };
-/// Time for the last messages to reach everybody.
+/// Timeout for in-flight messages to be delivered before a channel is closed.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
-/// Time to read the history of a channel, once most of its clients have left.
+/// Timeout for reading a channel's history for the final message check.
 const HISTORY_WITHIN: Duration = Duration::from_secs(20);
 const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 
-/// A channel keeps at least so many of the writers' messages.
+/// Minimum number of messages that a channel's history retains before it drops old ones.
 const FULL_HISTORY: usize = 10_000;
 
-/// Files that are no clients, such as connections that read a history.
+/// Number of file descriptors reserved for uses other than clients, such as connections that read history.
 const OTHER_FILES: u64 = 500;
 
 pub(crate) struct Population {
@@ -48,13 +48,13 @@ pub(crate) struct Population {
     channel_size: u32,
     writer: ClientBehavior,
     channels: Vec<Channel>,
-    /// Channels whose clients have left, or are about to.
+    /// Tasks that close and check the channels removed from the load.
     left: Vec<JoinHandle<LeftChannel>>,
-    /// Number of times that clients have come; makes their names unique.
+    /// Counter of client batches started so far, used to make nicks and channel names unique.
     arrivals: u32,
-    /// CPU time of this process when it was last asked for.
+    /// CPU time that this process had used at the previous measurement.
     cpu_time: Duration,
-    /// Picks those who leave.
+    /// Random number generator that selects which clients leave.
     chance: Xoshiro256PlusPlus,
 }
 
@@ -62,33 +62,35 @@ struct Channel {
     name: String,
     clients: ClientGroup,
     size: u32,
-    /// Records of readers that left before the others.
+    /// Records of the readers that have already left the channel.
     former: Vec<Record>,
-    /// Their reconnects.
+    /// Total number of reconnects of the readers that have already left.
     former_reconnects: usize,
-    /// Number of messages that were acknowledged when each client was first seen in the channel.
+    /// For each client name, the number of messages already acknowledged when the client was first seen in
+    /// the channel.
     joined_after: BTreeMap<String, usize>,
 }
 
-/// The result of a channel whose clients have left.
+/// The result of checking a channel after its clients have left.
 struct LeftChannel {
     reconnects: usize,
-    /// None if the history could not be read.
+    /// Descriptions of lost, duplicated or reordered messages. `None` if the channel's history could not be
+    /// read.
     violations: Option<Vec<String>>,
 }
 
-/// The findings of a run's clients about their messages.
+/// The result of checking message delivery in all channels of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Checked {
     pub(crate) reconnects: usize,
     /// A description of each message that was lost, duplicated or reordered.
     pub(crate) violations: Vec<String>,
-    /// Channels whose history could not be read. Nobody knows whether they lost messages.
+    /// Number of channels that could not be checked for lost messages because their history was unreadable.
     pub(crate) unread_channels: usize,
 }
 
-/// Lets this process open as many files as so many clients need, as far as the system allows that. Returns
-/// for how many clients it is enough.
+/// Raises the soft limit on open files to fit `clients`, up to the hard limit. Returns how many of those
+/// clients the resulting limit supports.
 pub(crate) fn raise_limit(clients: u32) -> u32 {
     let wanted = u64::from(clients) + OTHER_FILES;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -109,7 +111,7 @@ fn acknowledged(records: &[Record]) -> usize {
     records.iter().map(|record| record.acknowledged.len()).sum()
 }
 
-/// Counts those that a fault asked for too.
+/// Returns how many times a client was disconnected, including by injected faults.
 fn reconnects(record: &Record) -> usize {
     record.connection_records.iter().filter(|connection| connection.ended.is_some()).count()
 }
@@ -128,7 +130,8 @@ impl Channel {
         tokio::spawn(leaving.quit(LEAVE_WITHIN));
     }
 
-    /// Ends the clients after the last messages have arrived, and compares what they saw with the history.
+    /// Waits for in-flight messages, disconnects the clients, and checks the messages they received against
+    /// the channel's history.
     async fn leave(self, endpoints: Endpoints) -> LeftChannel {
         self.clients.pause(true);
         let is_settled = || self.clients.records().iter().all(|record| record.pending().is_empty());
@@ -140,14 +143,14 @@ impl Channel {
         let mut records = self.clients.records();
         let reconnects = self.former_reconnects + records.iter().map(reconnects).sum::<usize>();
         records.extend(self.former.iter().cloned());
-        // A channel and its history end with the last member.
+        // Keep one member connected, since a channel and its history are deleted when the last member leaves.
         let last = self.clients.connected().into_iter().next().unwrap_or_default();
         self.clients.quit_all_but(&last);
         let violations = match records.iter().all(|record| record.sessions.iter().all(Vec::is_empty)) {
             true => Some(Vec::new()),
             false => self.compare(&records, &endpoints).await,
         };
-        // Those without a connection cannot say that they leave.
+        // Ignore errors, since disconnected clients cannot send QUIT.
         let _ = self.clients.quit(LEAVE_WITHIN).await;
         LeftChannel { reconnects, violations }
     }
@@ -174,15 +177,15 @@ impl Channel {
     }
 }
 
-/// The service that the clients get at the moment.
+/// Client-side measurements for one sampling interval.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Experience {
     clients: u32,
-    /// Clients with a connection.
+    /// Number of connected clients.
     pub(crate) connected: u32,
-    /// Delays of the acknowledgements since the last call, sorted.
+    /// Acknowledgement latencies in the sampling interval, in ascending order.
     delays: Vec<Duration>,
-    /// Cores that this process used.
+    /// Average number of CPU cores that the client process used in the interval.
     cpu: f64,
 }
 
@@ -221,32 +224,40 @@ impl Population {
         }
     }
 
-    /// Number of clients that want to chat.
+    /// Returns the number of clients, including those that are still waiting for a connection.
     fn len(&self) -> u32 {
         self.channels.iter().map(|channel| channel.size).sum()
     }
 
-    /// Lets a second pass. Visits that end beyond the fall of the load are those of readers, and others come for them.
+    /// Applies one second of demand: `left` clients leave, and the total becomes `clients`. Departures beyond
+    /// the net decrease are random readers, which new clients replace.
     pub(crate) fn follow(&mut self, Crowd { clients, left }: Crowd) {
         let before = self.len();
         self.resize(clients.min(before));
         for _ in before.saturating_sub(clients)..left {
             let readers: u32 = self.channels.iter().map(|channel| channel.size - 1).sum();
             let mut rest = self.chance.random_range(0..readers.max(1));
-            let has_it = |channel: &&mut Channel| {
-                rest.checked_sub(channel.size - 1).map(|later| rest = later).is_none()
-            };
-            let Some(channel) = self.channels.iter_mut().find(has_it) else { break };
+            let mut chosen = None;
+            for channel in &mut self.channels {
+                let channel_readers = channel.size - 1;
+                if rest < channel_readers {
+                    chosen = Some(channel);
+                    break;
+                }
+                rest -= channel_readers;
+            }
+            let Some(channel) = chosen else { break };
             channel.let_a_reader_go(&mut self.chance);
         }
         self.resize(clients);
     }
 
-    /// Lets clients come or go, so that this number is there.
+    /// Adds or removes clients until there are exactly `clients`.
     pub(crate) fn resize(&mut self, clients: u32) {
         let channels = clients.div_ceil(self.channel_size) as usize;
         if channels < self.channels.len() {
-            // Otherwise the newest clients would leave first, who wait or are on the newest nodes.
+            // Without shuffling, the newest clients would leave first, and they tend to be waiting or on the
+            // newest nodes.
             let full = self.channels.len() - 1;
             self.channels[..full].shuffle(&mut self.chance);
         }
@@ -284,9 +295,9 @@ impl Population {
         }
     }
 
-    /// Ends the connections of so many of 100 clients, who connect again.
+    /// Forces `percent` percent of the clients to disconnect and reconnect.
     pub(crate) fn reconnect(&self, percent: u32) {
-        // Rounded once, not for each channel.
+        // Round the running total instead of each channel's share.
         let (mut clients, mut done) = (0, 0);
         for channel in &self.channels {
             clients += channel.size;
@@ -316,7 +327,7 @@ impl Population {
         experience
     }
 
-    /// Ends all clients.
+    /// Disconnects all clients and checks every channel for lost, duplicated or reordered messages.
     pub(crate) async fn check(mut self) -> Result<Checked> {
         self.resize(0);
         let mut checked = Checked::default();
@@ -331,9 +342,11 @@ impl Population {
     }
 }
 
-/// The record of a client as it can be compared with the history. A client without a connection at the
-/// end would have got the rest when it came back. One that has seen nothing is compared only if messages
-/// were acknowledged while it was in the channel.
+/// Prepares a client's record for comparison with the channel history.
+///
+/// A client that ended up disconnected is credited with the remaining messages, which it would have received
+/// on resuming. Returns `None` for a client that saw no messages, unless it is connected and `was_there` says
+/// that messages were acknowledged after it joined.
 fn comparable(record: &Record, history: &[SeenMessage], was_there: bool) -> Option<Record> {
     let is_connected = record.connection_records.last().is_some_and(|connection| connection.ended.is_none());
     let has_seen_nothing = record.acknowledged.is_empty() && record.sessions.iter().all(Vec::is_empty);

@@ -1,4 +1,5 @@
-//! The policy of a user: a program that reads one observation a line, and answers each with a number of nodes.
+//! Runs a user-defined scaling policy as a child process. The process reads one JSON observation per line,
+//! and replies to each with the desired number of nodes.
 
 use std::{
     io::{self, BufRead, BufReader, ErrorKind, Read, Write},
@@ -20,15 +21,15 @@ use serde_json::{Value, json};
 
 use super::scaling::Trial;
 
-/// The first answer may wait for imports and models.
+/// Timeout for the policy's first reply, which allows for loading libraries and models.
 const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// After its last observation a program has this time to save what it has learned.
+/// Time that the policy process gets to save its state and exit after its stdin is closed.
 const END_WITHIN: Duration = Duration::from_secs(2);
 const MAX_LINE_BYTES: usize = 4_096;
 const MAX_QUOTED_CHARS: usize = 200;
 
-/// Fails the arm, and no other one.
+/// Error from a user-defined scaling policy. It fails only the affected arm, and the experiment continues.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct PolicyFailed(pub(crate) String);
@@ -37,9 +38,10 @@ pub(crate) struct Program {
     child: Child,
     input: Option<ChildStdin>,
     output: ChildStdout,
-    /// Passes on what the program writes to its standard error, and returns the last line.
+    /// Thread that forwards the child's stderr and returns the last non-empty line.
     errors: Option<JoinHandle<String>>,
-    /// The fields that all observations have, without the closing brace.
+    /// JSON prefix with the fields that are the same in every observation. The closing brace is omitted so
+    /// that more fields can be appended.
     constants: String,
     bounds: (u32, u32),
     within: Duration,
@@ -68,12 +70,13 @@ impl Program {
         let mut child = Command::new(program)
             .args(&written.command[1..])
             .current_dir(directory)
-            // Python would keep its answers in a buffer.
+            // Python would otherwise buffer its replies.
             .env("PYTHONUNBUFFERED", "1")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
-            // Ctrl-C is for the experiment, and what the program starts ends with it.
+            // A separate process group shields the policy from Ctrl-C and lets its children be killed with
+            // it.
             .process_group(0)
             .spawn()
             .map_err(failed)?;
@@ -97,7 +100,7 @@ impl Program {
             bounds: (arm.min, arm.max),
             within: FIRST_ANSWER_WITHIN,
         };
-        // A program that does not read must not block the experiment.
+        // Use non-blocking writes, so that a policy that does not read cannot block the experiment.
         program
             .input
             .iter()
@@ -118,7 +121,7 @@ impl Program {
         );
         let within = std::mem::replace(&mut self.within, ANSWER_WITHIN);
         let deadline = Instant::now() + within;
-        // What a program said before it ended may explain more than its end.
+        // Read even if the process has exited, since its last output may explain the failure.
         let answer = match self.write(line.as_bytes(), deadline) {
             Err(Failure::Silent) => Err(Failure::Silent),
             _ => self.read(deadline),
@@ -152,8 +155,8 @@ impl Program {
         Ok(())
     }
 
-    /// Reads until the end of a line. More than one line would be taken for the answer to the next observation, so
-    /// they are returned together, which is no number.
+    /// Reads the policy's reply, up to a newline. Extra lines that arrive with it are included, so that they
+    /// fail to parse instead of being mistaken for the next reply.
     fn read(&mut self, deadline: Instant) -> Result<String, Failure> {
         let (mut bytes, mut length) = ([0; MAX_LINE_BYTES], 0);
         while length < MAX_LINE_BYTES && !bytes[..length].contains(&b'\n') {
@@ -167,14 +170,15 @@ impl Program {
     fn describe_end(&mut self) -> String {
         let how =
             self.end().map_or_else(|| "closed its output".to_owned(), |status| format!("ended ({status})"));
-        // A process that left the group may hold the pipe for ever.
+        // A process that left the process group may keep the pipe open forever.
         let errors =
             self.errors.take().filter(|errors| becomes(|| errors.is_finished().then_some(())).is_some());
         let last = errors.and_then(|errors| errors.join().ok()).filter(|last| !last.is_empty());
         last.map_or(how.clone(), |last| format!("{how}: {}", shortened(&last)))
     }
 
-    /// Returns how the program ended, unless it had to be killed.
+    /// Closes stdin, waits for the process to exit, and kills its process group. Returns the exit status, or
+    /// `None` if the process had to be killed or was already stopped.
     fn end(&mut self) -> Option<std::process::ExitStatus> {
         self.input.take()?;
         let status = becomes(|| self.child.try_wait().ok().flatten());
@@ -227,7 +231,7 @@ fn pass_on(errors: ChildStderr) -> String {
     last
 }
 
-/// Reads `3`, `3.0` or `{"replicas": 3}`.
+/// Parses a reply of the form `3`, `3.0` or `{"replicas": 3}` into a node count.
 fn replicas(answer: &str) -> Option<u32> {
     let answer: Value = serde_json::from_str(answer).ok()?;
     let number = answer.get("replicas").unwrap_or(&answer).as_f64()?;

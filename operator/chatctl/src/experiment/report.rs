@@ -1,4 +1,4 @@
-//! The report of an experiment: one HTML file that needs nothing else.
+//! Renders the results of an experiment as a self-contained HTML report.
 
 use operator::api::Begin;
 
@@ -64,7 +64,7 @@ fn paragraph(text: &str) -> String {
     format!("<p>{}</p>\n", escaped(text))
 }
 
-/// The first row has the headings. Cells are HTML.
+/// Renders an HTML table whose first row is the header. Cells must already be HTML-escaped.
 fn table(class: &str, rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let row = |(at, cells): (usize, Vec<String>)| {
         let tag = if at == 0 { "th" } else { "td" };
@@ -130,7 +130,7 @@ fn definitions(results: &Results) -> String {
     format!("<h2>Definitions</h2>\n{}{}", paragraph(SYMBOLS), table("words", rows))
 }
 
-/// How the numbers came about.
+/// Returns a paragraph that describes how the experiment was run.
 fn conditions(results: &Results) -> String {
     let spec = &results.experiment;
     let repeats = results.runs.iter().map(|run| run.repeat).max().unwrap_or_default();
@@ -183,7 +183,8 @@ fn conditions(results: &Results) -> String {
     format!("{how} {begin}{}{} {table}{emulated}", visits.unwrap_or_default(), start.unwrap_or_default())
 }
 
-/// Facts that somebody needs to cite the runs, or to repeat them.
+/// Returns sentences with the details needed to cite or reproduce the runs: start time, software versions and
+/// host load.
 fn facts(results: &Results) -> Vec<String> {
     let all = || results.runs.iter().filter_map(|run| run.conditions.as_ref());
     let Some(first) = all().next() else { return Vec::new() };
@@ -218,7 +219,8 @@ pub(crate) mod tests {
         *,
     };
 
-    /// Passes for a real run, whose node is too small after a quarter of the time.
+    /// Returns simulated results marked as real, in which the only node is overloaded after a quarter of the
+    /// run.
     pub(crate) fn results(name: &str) -> Results {
         let load = "{start: 50, stages: [{duration: 10s, target: 50}, {duration: 0s, target: 300}, {duration: 30s, target: 300}]}";
         let results =

@@ -1,4 +1,4 @@
-//! Results of an experiment: its runs, and how they came about.
+//! The results of an experiment, as stored in `results.json`.
 
 use std::{fs, num::NonZero, path::Path};
 
@@ -14,36 +14,40 @@ use serde::{Deserialize, Serialize};
 use super::{advice, check::Check, conditions::Conditions, file::Experiment, scaling::Trial};
 
 pub(crate) const FILE: &str = "results.json";
-/// A room has collapsed if, for so many seconds, less than this part of the possible clients was connected.
+/// Length in seconds of the window at the end of a run that is checked for a collapse (persistently too few
+/// connected clients).
 const COLLAPSED_FOR: f64 = 10.0;
+/// Fraction of the clients that fit on the serving nodes that must be connected. Below it, a room counts as
+/// collapsed.
 const MIN_CONNECTED: f64 = 0.9;
-/// Samples of a run, and of all runs, that the results have at most. The summary takes all seconds into account.
+/// Maximum number of samples stored per run. The summary is still computed from every second.
 const MAX_SAMPLES: usize = 1_000;
 const ALL_SAMPLES: usize = 40_000;
 const MIN_SAMPLES: usize = 20;
-/// The table of samples has every second up to so many lines: 23 days. Otherwise it is kept short.
+/// Maximum number of rows (about 23 days) for which `samples.csv` has one row per second. Larger experiments
+/// are downsampled to `DOWNSAMPLED_ROWS`.
 const ALL_ROWS: usize = 2_000_000;
 const FEWER_ROWS: usize = 200_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Results {
-    /// Version of this format.
+    /// Version of the `results.json` format.
     pub(crate) format: u32,
     pub(crate) name: String,
     pub(crate) experiment: ChatExperimentSpec,
     #[serde(default = "cold")]
     pub(crate) begin: Begin,
-    /// Present if the runs were simulated: the time that nodes needed to start, unless an arm has its own.
+    /// Default node startup time of the simulation, in seconds. `None` if the runs were real.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) simulated_start_seconds: Option<f64>,
-    /// How well the simulation predicted real runs.
+    /// Accuracy of the simulation compared with real runs, if it was validated with `--measured`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) check: Option<Check>,
-    /// Cores that the process with the clients could use.
+    /// Number of CPU cores available to the process that ran the clients.
     #[serde(default)]
     pub(crate) cores: usize,
-    /// What a reader of the figures has to know.
+    /// Warnings and caveats to display with the results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -51,7 +55,8 @@ pub(crate) struct Results {
     pub(crate) runs: Vec<Run>,
 }
 
-/// Results without that key are of a version in which all rooms began so.
+/// Returns the default for a missing `begin` key. Versions that did not write the key always started rooms
+/// cold.
 fn cold() -> Begin {
     Begin::Cold
 }
@@ -63,7 +68,7 @@ pub(crate) struct FailedRun {
     pub(crate) cause: String,
 }
 
-/// One run of an arm.
+/// The results of one run of an experiment arm.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Run {
@@ -71,33 +76,34 @@ pub(crate) struct Run {
     pub(crate) repeat: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) seed: Option<u64>,
-    /// Clients that a node accepted.
+    /// Maximum number of clients that one chat node accepted.
     pub(crate) capacity: u32,
-    /// None for a simulation.
+    /// Software versions and host load during the run. `None` for a simulated run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) conditions: Option<Conditions>,
     pub(crate) summary: Summary,
-    /// Messages that were lost, duplicated or reordered.
+    /// Descriptions of the messages that were lost, duplicated or reordered.
     pub(crate) violations: Vec<String>,
-    /// Channels whose history could not be read, so that nobody knows whether they lost messages.
+    /// Number of channels that could not be checked for lost messages because their history was unreadable.
     #[serde(default)]
     pub(crate) unread_channels: usize,
-    /// Times that new nodes needed until they served. None for a simulation.
+    /// Measured startup time of each new node, in seconds. `None` for a simulated run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) start_seconds: Option<Vec<f64>>,
     pub(crate) samples: Vec<Sample>,
-    /// The lines of samples.csv.
+    /// This run's rows for `samples.csv`.
     #[serde(skip)]
     pub(crate) rows: Vec<Totals>,
 }
 
-/// The runs of an arm.
+/// An experiment arm together with all of its completed runs.
 pub(crate) struct Runs<'a> {
     pub(crate) arm: &'a operator::api::Arm,
     pub(crate) all: Vec<&'a Run>,
 }
 
-/// The seconds of which one is kept, in an experiment with so many runs.
+/// Returns the downsampling intervals, in seconds, that keep the result files of `runs` runs within their
+/// size limits.
 pub(crate) fn intervals(experiment: &Experiment, runs: usize) -> Intervals {
     let seconds = experiment.load.curve.duration().as_secs_f64().ceil() as usize;
     let samples = (ALL_SAMPLES / runs).clamp(MIN_SAMPLES, MAX_SAMPLES);
@@ -154,7 +160,7 @@ impl Results {
         self.simulated_start_seconds.is_some()
     }
 
-    /// The arms that have runs, in the order of the experiment.
+    /// Groups the runs by arm, in manifest order. Arms without runs are omitted.
     pub(crate) fn by_arm(&self) -> Vec<Runs<'_>> {
         let arms = self.experiment.arms.iter();
         arms.map(|arm| Runs { arm, all: self.runs.iter().filter(|run| run.arm == arm.name).collect() })
@@ -178,7 +184,8 @@ impl Results {
         (!all.is_empty()).then(|| all.join("; "))
     }
 
-    /// Keeps the worse one of every two samples. Returns false if there are none left to drop.
+    /// Halves the resolution of each run's rows or samples, keeping the worse of each pair. Returns `false`
+    /// if no run had more than one sample left.
     pub(crate) fn keep_half_of_the_samples(&mut self) -> bool {
         let mut dropped = false;
         for run in &mut self.runs {
@@ -186,7 +193,8 @@ impl Results {
             if run.rows.len() > run.samples.len() {
                 run.rows = worse_halves(&run.rows, |row| row);
             } else {
-                (run.samples, run.rows) = (worse_halves(&run.samples, |sample| &sample.totals), Vec::new());
+                run.samples = worse_halves(&run.samples, |sample| &sample.totals);
+                run.rows = Vec::new();
             }
         }
         dropped
@@ -222,17 +230,17 @@ impl Run {
         self.samples.iter().map(|sample| &sample.totals)
     }
 
-    /// The last sample of a room that did not recover: for some time, clearly fewer clients were connected than
-    /// its nodes had places for.
+    /// Returns the last sample if the room collapsed, meaning that throughout the final seconds of the run
+    /// far fewer clients were connected than its nodes had capacity for.
     pub(crate) fn collapse(&self) -> Option<&Totals> {
         let (first, last) = (self.totals().next()?, self.totals().next_back()?);
         let end = self.totals().rev().take_while(|totals| totals.seconds > last.seconds - COLLAPSED_FOR);
         // A single sample may be the one bad second of a long interval.
         let is_long = last.seconds - first.seconds > COLLAPSED_FOR && end.clone().count() > 1;
-        let is_empty = |totals: &Totals| {
+        let is_collapsed = |totals: &Totals| {
             let places = totals.clients.min(self.capacity.saturating_mul(totals.serving));
             f64::from(totals.connected) < MIN_CONNECTED * f64::from(places)
         };
-        (is_long && end.into_iter().all(is_empty)).then_some(last)
+        (is_long && end.into_iter().all(is_collapsed)).then_some(last)
     }
 }

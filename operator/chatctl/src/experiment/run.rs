@@ -1,4 +1,4 @@
-//! One real run of an arm: the load of the experiment, in a room that scales in the arm's way.
+//! Executes one run of an arm with real chat nodes and clients.
 
 use std::time::{Duration, Instant};
 
@@ -15,11 +15,11 @@ use super::{
     scaling::Trial,
 };
 
-/// The nodes are asked, and the decisions made, every second.
+/// Interval at which nodes are polled and scaling decisions are made.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How often people are told what happens, in seconds.
+/// Interval between progress messages, in seconds.
 const REPORT_EVERY: usize = 5;
-/// The first clients of a warm room are waited for until none has got in for so long.
+/// Time without a new connection after which a warm start stops waiting for its initial clients.
 const ENTER_WITHIN: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(trial: &Trial<'_>, intervals: Intervals, place: &impl Place) -> Result<Run> {

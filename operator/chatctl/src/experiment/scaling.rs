@@ -1,4 +1,4 @@
-//! Decides how many nodes the room of an arm has, where no operator does that.
+//! Makes scaling decisions for rooms that the operator does not scale.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use super::{
     program::{PolicyFailed, Program},
 };
 
-/// The start time of a node where neither the experiment nor a measurement gives one: that of a process.
+/// Node startup time assumed when none is configured or measured. It corresponds to starting a local process.
 pub(crate) const ASSUMED_START: StartTime = StartTime::always(Duration::from_secs(2));
 
-/// One run of an arm, before it begins.
+/// The inputs for one run of an experiment arm.
 #[derive(Clone, Copy)]
 pub(crate) struct Trial<'a> {
     pub(crate) experiment: &'a Experiment,
@@ -34,7 +34,7 @@ pub(crate) struct Trial<'a> {
 }
 
 pub(crate) enum Scaling {
-    /// The room keeps its size, or something else sets it.
+    /// No scaling by chatctl: the room has a fixed size, or an in-cluster autoscaler controls it.
     None,
     BuiltIn {
         autoscaler: Box<Autoscaler>,
@@ -70,7 +70,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Number of nodes at the beginning, unless a program wants more.
+    /// Returns the initial number of chat nodes. A user-defined policy may raise it in `start`.
     pub(crate) fn first_size(&self) -> u32 {
         let Self { experiment, arm, demand, .. } = self;
         if experiment.begin() == Begin::Cold {
@@ -95,7 +95,8 @@ impl Trial<'_> {
         chosen.max(clients.div_ceil(arm.capacity)).clamp(arm.min, arm.max)
     }
 
-    /// The scaling, and the number of nodes at the beginning. For a warm room, a program is asked for it.
+    /// Creates the autoscaler and returns it with the initial node count. On a warm start, a user-defined
+    /// policy is queried and may raise that count.
     pub(crate) fn start(&self) -> Result<(Scaling, u32), PolicyFailed> {
         let (mut scaling, mut replicas) = (self.scaling()?, self.first_size());
         if let (Scaling::Program(program), Begin::Warm) = (&mut scaling, self.experiment.begin()) {

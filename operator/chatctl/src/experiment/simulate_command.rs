@@ -1,4 +1,4 @@
-//! The command `simulate`.
+//! The `chatctl experiment simulate` command.
 
 use std::{
     path::PathBuf,
@@ -29,17 +29,17 @@ use super::{
 
 #[derive(Args)]
 pub(crate) struct SimulateOptions {
-    /// The experiment. It may be larger than one host can run.
+    /// Path to the experiment manifest. The experiment may be larger than one host could run.
     file: PathBuf,
-    /// Directory for the results, which is created.
+    /// Output directory for the results. It is created if it does not exist.
     #[arg(long, default_value = "simulation")]
     out: PathBuf,
-    /// The directory of a real experiment in which rooms scaled. The simulation has to predict it, and takes the start
-    /// time of nodes from it unless the file has `nodeStart`.
+    /// Results directory of a real experiment in which rooms scaled. The simulation is validated against
+    /// these results, and uses their node startup time unless the manifest sets `nodeStart`.
     #[arg(long)]
     measured: Option<PathBuf>,
-    /// Time that nodes need to start, such as 90s, instead of `spec.nodeStart`: pods take longer than processes,
-    /// above all if they need a new Kubernetes node.
+    /// Node startup time, such as 90s. Overrides `spec.nodeStart`. Pods start more slowly than local
+    /// processes, especially if they need a new Kubernetes node.
     #[arg(long)]
     node_start: Option<Span>,
 }

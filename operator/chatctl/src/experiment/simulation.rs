@@ -1,4 +1,4 @@
-//! Simulates the runs of an experiment, on all cores.
+//! Simulates the runs of an experiment in parallel on all cores.
 
 use std::{
     sync::{
@@ -25,11 +25,11 @@ use super::{
     thresholds,
 };
 
-/// Ten times the largest room.
+/// Maximum number of simulated chat nodes, ten times the size of the largest room.
 const MAX_NODES: u32 = 100_000;
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 
-/// Fields that matter only to nodes with a pod, a CPU, a log and messages.
+/// Room fields that the simulation ignores, because it does not model pods, CPU, the log or messages.
 const NOT_SIMULATED: [&str; 7] = [
     "node.workers",
     "node.resources",
@@ -45,8 +45,8 @@ pub(crate) enum Stopped {
     Failed(String),
 }
 
-/// Simulates all arms, or those that are complete when `is_interrupted` is set. `start_time` is that of arms without
-/// their own.
+/// Simulates all runs of the experiment. If `is_interrupted` is set, returns the runs completed so far.
+/// `start_time` is the node startup time for arms that do not set their own.
 pub(crate) fn simulate(
     experiment: &Experiment,
     start_time: StartTime,
@@ -59,7 +59,7 @@ pub(crate) fn simulate(
     results.simulated_start_seconds = Some(start_time.median.as_secs_f64());
     results.notes.extend(limits_of_the_model(experiment, repeats));
 
-    // The arms of a repeat share its clients, which are dropped after the last of them.
+    // All arms of a repeat share one generated demand, which is freed when the last of them finishes.
     let current = Mutex::new((0, std::sync::Arc::new(OnceLock::new())));
     let next = AtomicUsize::new(0);
     let done = Mutex::new((Vec::new(), Instant::now()));
@@ -86,12 +86,14 @@ pub(crate) fn simulate(
                 .0
                 .iter()
                 .any(|(_, run)| matches!(run, Err(FailedRun { arm: name, .. }) if *name == arm.name));
-            let run =
-                match if has_failed { continue } else { simulate_run(&trial, intervals, is_interrupted) } {
-                    Ok(run) => Ok(run),
-                    Err(Stopped::Failed(cause)) => Err(FailedRun { arm: arm.name.clone(), repeat, cause }),
-                    Err(Stopped::Interrupted) => return,
-                };
+            if has_failed {
+                continue;
+            }
+            let run = match simulate_run(&trial, intervals, is_interrupted) {
+                Ok(run) => Ok(run),
+                Err(Stopped::Failed(cause)) => Err(FailedRun { arm: arm.name.clone(), repeat, cause }),
+                Err(Stopped::Interrupted) => return,
+            };
             let (runs, reported) = &mut *lock();
             runs.push((at, run));
             if reported.elapsed() >= REPORT_EVERY {
@@ -147,7 +149,7 @@ pub(crate) fn simulate_run(
     Ok(Run::new(trial, recording))
 }
 
-/// Whether repeats differ.
+/// Returns whether the experiment involves randomness, so that repeats can give different results.
 fn has_chance(experiment: &Experiment) -> bool {
     let of_arm = |arm: &Arm| {
         arm.start_time.is_some_and(|start| start.p95 > start.median)
@@ -156,7 +158,7 @@ fn has_chance(experiment: &Experiment) -> bool {
     experiment.load.stay.is_some() || experiment.arms.iter().any(of_arm)
 }
 
-/// Names each option of the experiment that the simulation does not follow.
+/// Returns notes that list the experiment's settings that the simulation ignores or only approximates.
 fn limits_of_the_model(experiment: &Experiment, repeats: u32) -> Vec<String> {
     let Experiment { spec, arms, .. } = experiment;
     let written: Vec<String> = arms.iter().flat_map(Arm::fields).collect();

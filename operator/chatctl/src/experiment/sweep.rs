@@ -1,5 +1,5 @@
-//! Turns an arm with lists of values into an arm for each combination. A list is a sweep wherever the schema of the
-//! resource has a single value.
+//! Expands parameter sweeps into one arm per combination of values. A list is a sweep wherever the CRD schema
+//! expects a single value.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -7,23 +7,25 @@ use serde_json::{Value, json};
 use super::yaml;
 
 const MAX_ARMS: usize = 1_000;
-/// Stands between the name of a sweep and the setting of one of its arms.
+/// Separator between a sweep's name and the parameter values in a generated arm name.
 const BEFORE_SETTING: &str = " (";
 
-/// A value without lists, and what was chosen from each: the path to it, and a text for the choice.
+/// One combination of a parameter sweep: the expanded JSON value, and the path and label of each chosen
+/// alternative.
 #[derive(Clone)]
 struct Variant {
     value: Value,
     choices: Vec<(String, String)>,
 }
 
-/// The name of the sweep that this arm belongs to.
+/// Extracts the sweep's name from a generated arm name, such as `HPA` from `HPA (connectionsPerNode 600)`.
+/// Returns `None` for other names.
 pub(crate) fn family(arm: &str) -> Option<&str> {
     Some(arm.strip_suffix(')')?.rsplit_once(BEFORE_SETTING)?.0)
 }
 
 pub(super) fn expand(spec: &mut Value) -> Result<()> {
-    // Parsing reports any other shape.
+    // A missing or malformed `arms` field is reported during deserialization.
     let Some(arms) = spec.get_mut("arms").and_then(Value::as_array_mut) else { return Ok(()) };
     let schema = schema_of_an_arm();
     for (at, arm) in std::mem::take(arms).into_iter().enumerate() {
@@ -47,7 +49,7 @@ fn schema_of_an_arm() -> Value {
 fn variants(value: &Value, schema: &Value, path: &str) -> Result<Vec<Variant>> {
     let plain = |value: Value| vec![Variant { value, choices: Vec::new() }];
     match value {
-        // Where any fields are allowed, as in the template of a pod, a list is a list.
+        // Lists in free-form fields, such as a pod template, are not sweeps.
         _ if schema.is_null() => Ok(plain(value.clone())),
         Value::Array(items) if schema["type"] != "array" || items.first().is_some_and(Value::is_array) => {
             alternatives(items, schema, path)
@@ -101,7 +103,8 @@ fn combined(wholes: &[Variant], parts: &[Variant], set: impl Fn(&mut Value, Valu
     Ok(wholes.iter().flat_map(|whole| parts.iter().map(|part| with(whole, part))).collect())
 }
 
-/// Adds the setting to the name, such as `HPA (connectionsPerNode 600, scaleUp.tolerance 0.05)`.
+/// Returns the variant's arm with the chosen values appended to its name, such as `HPA (connectionsPerNode
+/// 600, scaleUp.tolerance 0.05)`.
 fn named(Variant { mut value, choices }: Variant) -> Value {
     let end = |path: &str, keys: usize| {
         path.rmatch_indices('.').nth(keys - 1).map_or(path, |(at, _)| &path[at + 1..]).to_owned()

@@ -1,4 +1,4 @@
-//! The results of an experiment as text for a terminal.
+//! Formats the results of an experiment for a terminal.
 
 use anyhow::{Result, ensure};
 
@@ -25,7 +25,8 @@ fn row(first: &[&str], columns: &[&Column], results: &Results, runs: &Runs<'_>) 
     first.iter().map(|text| (*text).to_owned()).chain(values).chain([lost(results, runs)]).collect()
 }
 
-/// The arms, their differences, the best ones, and what a reader has to know.
+/// Formats the terminal summary: metrics per arm, differences from the first arm, recommendations and
+/// warnings.
 pub(crate) fn summary(results: &Results) -> String {
     let (front, columns) = (Front::of(results), columns(results));
     let shown = front.most_interesting();
@@ -59,7 +60,7 @@ pub(crate) fn summary(results: &Results) -> String {
     parts.join("\n\n")
 }
 
-/// The differences between two experiments, for the arms that both have.
+/// Formats a before/after table for the arms that both experiments share. Fails if they share none.
 pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
     let columns = columns(after);
     let mut rows = vec![headings(&["arm", ""], &columns)];
@@ -89,7 +90,7 @@ fn unequal_conditions(before: &Results, after: &Results) -> Vec<String> {
     let starts =
         [before, after].map(|results| (results.simulated_start_seconds, &results.experiment.node_start));
     let is_mixed = before.is_simulated() != after.is_simulated();
-    let is_early = |results: &Results| results.runs.iter().all(|run| run.seed.is_none());
+    let is_legacy_format = |results: &Results| results.runs.iter().all(|run| run.seed.is_none());
     let differences = [
         (
             before.begin != after.begin,
@@ -100,7 +101,7 @@ fn unequal_conditions(before: &Results, after: &Results) -> Vec<String> {
         (one.load != other.load, "the loads differ".to_owned()),
         (one.faults != other.faults, "the faults differ".to_owned()),
         (
-            is_early(before) != is_early(after)
+            is_legacy_format(before) != is_legacy_format(after)
                 && one.faults.iter().any(|fault| fault.reconnect_percent.is_some()),
             "only the newer version counts the reconnects of a fault".to_owned(),
         ),
@@ -113,7 +114,7 @@ fn unequal_conditions(before: &Results, after: &Results) -> Vec<String> {
         .collect()
 }
 
-/// A table with columns of equal width, the first one aligned to the left.
+/// Formats rows as a text table. The first column is left-aligned and all other columns are right-aligned.
 pub(crate) fn aligned(rows: &[Vec<String>]) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
     let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();

@@ -1,4 +1,4 @@
-//! Limits for the figures of an experiment, which decide its exit code.
+//! Pass/fail thresholds on an experiment's metrics, which determine the exit code.
 
 use anyhow::{Context, Result, ensure};
 use operator::api::{ChatExperimentSpec, Threshold};
@@ -13,7 +13,7 @@ use super::{
 #[error("thresholds were crossed: {0}")]
 pub(crate) struct Crossed(String);
 
-/// So many crossed thresholds are named.
+/// Maximum number of threshold violations listed in the error message.
 const MAX_NAMED: usize = 10;
 
 fn column(figure: &str) -> Option<&'static Column> {
@@ -54,13 +54,14 @@ pub(super) fn validate(spec: &ChatExperimentSpec) -> Result<()> {
     Ok(())
 }
 
-/// The figures with a threshold that a simulation does not have.
+/// Returns the keys of the metrics that have a threshold but are unavailable in simulations.
 pub(super) fn not_simulated(spec: &ChatExperimentSpec) -> impl Iterator<Item = &'static str> {
     let columns = spec.thresholds.iter().filter_map(|threshold| column(&threshold.figure));
     columns.filter(|column| !column.is_simulated()).map(|column| column.key)
 }
 
-/// The least and the largest value that the figure may have, and a text for it.
+/// Returns the lower bound, upper bound and display text of a metric, or `None` if it is unknown. With
+/// `versus`, the bounds are those of the difference from that arm. Otherwise both are the median.
 fn range(
     results: &Results,
     column: &Column,
@@ -74,12 +75,13 @@ fn range(
         let text = format!("{} against {versus}", column.difference(results, &base, runs));
         return Some((difference.least, difference.most, text));
     }
-    // A simulation without chance runs once, and is exact.
+    // A deterministic simulation runs only once, and its difference is exact.
     let difference = median - column.median(results, &base).filter(|_| results.is_simulated())?;
     Some((difference, difference, format!("{} against {versus}", column.signed(difference))))
 }
 
-/// A figure that a real run leaves unknown keeps no threshold.
+/// Checks the results against the experiment's thresholds. An unknown value counts as a violation, but
+/// simulations skip the metrics that they do not model.
 pub(crate) fn check(results: &Results) -> Result<(), Crossed> {
     let mut crossed = Vec::new();
     for runs in results.by_arm() {

@@ -1,4 +1,4 @@
-//! What went wrong in the runs of an experiment.
+//! Warnings about problems that occurred during an experiment's runs.
 
 use super::{
     columns::capacity_is_refuted,
@@ -6,7 +6,7 @@ use super::{
     results::{Results, Run},
 };
 
-/// Explanations that the numbers need.
+/// Returns warnings about failed arms and about conditions that may have distorted the results.
 pub(crate) fn about(results: &Results) -> Vec<String> {
     let mut collapsed = results
         .runs
@@ -52,10 +52,11 @@ fn busy_host(results: &Results) -> Option<String> {
     ))
 }
 
-/// Why some columns are empty.
+/// Returns a warning if the provisioning metrics were omitted because nodes missed the SLO within their
+/// configured capacity.
 fn missing_columns(results: &Results) -> Option<String> {
     let run = results.runs.iter().find(|run| capacity_is_refuted(run))?;
-    // On a busy host, it would measure the other work.
+    // Do not suggest calibrating on a busy host, where it would measure the background load.
     let remedy = if is_disturbed(run) {
         ""
     } else {

@@ -1,4 +1,4 @@
-//! Reads the YAML of an experiment.
+//! Parses experiment YAML, with error messages that point to the offending field.
 
 use anyhow::{Result, anyhow, bail};
 use contract::yaml::{self, Mistake};
@@ -13,7 +13,7 @@ pub(super) fn parse(text: &str) -> Result<Value> {
     })
 }
 
-/// Deserializes a value of which every field must be known. `place` is the path to it.
+/// Deserializes `value`, rejecting unknown fields. `place` is the field path that prefixes error messages.
 pub(super) fn strict<T: DeserializeOwned>(value: Value, place: &str) -> Result<T> {
     let (mut track, mut unknown) = (serde_path_to_error::Track::new(), None);
     let path = |path: &str| format!("{place}{}", path.replace(".?", ""));
@@ -34,7 +34,8 @@ pub(super) fn strict<T: DeserializeOwned>(value: Value, place: &str) -> Result<T
     }
 }
 
-/// The schema of an experiment's spec, with that of a room in its arms.
+/// Returns the OpenAPI schema of the ChatExperiment spec, with the ChatRoom schema filled in for each arm's
+/// `room`.
 pub(super) fn schema() -> Value {
     let spec =
         |crd| json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
@@ -43,7 +44,8 @@ pub(super) fn schema() -> Value {
     schema
 }
 
-/// `path` begins with `spec` or `room`, and has points before the numbers of list items too.
+/// Builds the error message for an unknown field, listing the valid fields. `path` starts with `spec` or
+/// `room` and separates list indices with dots, as in `spec.arms.0.name`.
 fn no_such_field(path: &str) -> String {
     let (all, mut place) = (schema(), String::new());
     let (mut schema, mut parent) = (&all["properties"]["arms"]["items"], &Value::Null);
@@ -75,7 +77,7 @@ fn example_at(place: &str) -> &'static str {
     }
 }
 
-/// Describes the string that the field at `place` takes.
+/// Describes the kind of string that the field at path `place` expects, for use in error messages.
 fn text_at(place: &str) -> &'static str {
     let ends = [".duration", ".at", ".stay", ".median", ".p95", ".lead", "After", "Ahead", "Stabilization"];
     let is_duration = ends.iter().any(|end| place.ends_with(end));

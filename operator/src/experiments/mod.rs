@@ -1,5 +1,5 @@
-//! Runs ChatExperiments: each gets a Job of `chatctl`, which creates the rooms, lets clients talk in them,
-//! and reports the progress in the status of the experiment.
+//! Controller for ChatExperiments. Each experiment gets a Job that runs `chatctl`, which creates the rooms,
+//! generates client load, and reports its progress in the experiment's status.
 
 mod objects;
 mod status;
@@ -36,34 +36,35 @@ use crate::{
     watch_scope::WatchScope,
 };
 
-/// How often an operator looks whether it may list experiments. Their CRD is newer than that of the
-/// rooms, and may be installed later.
+/// Interval between attempts to list ChatExperiments at startup. Their CRD is newer than the ChatRoom CRD and
+/// may be installed later.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// How often the pod of a new experiment is looked at until it reports its progress itself.
+/// Interval at which a new experiment is reconciled until its pod starts reporting progress.
 const STARTING_INTERVAL: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// An experiment as it is stored. One that cannot be parsed must not block the others.
+/// A ChatExperiment that may have failed to deserialize. The guard keeps one malformed object from blocking
+/// all other experiments.
 type StoredExperiment = DeserializeGuard<ChatExperiment>;
 
-/// Settings of the pods of experiments.
+/// Configuration of the pods that run experiments.
 #[derive(Clone, Debug)]
 pub struct Runner {
-    /// Image with `chatctl`.
+    /// Container image that contains `chatctl`.
     pub image: String,
-    /// Role with the permissions of the pods: a Role in the namespaces that the operator watches, or a
-    /// ClusterRole if it watches all.
+    /// Name of the role that grants the experiment pods their permissions. It is a Role in each watched
+    /// namespace, or a ClusterRole if the operator watches all namespaces.
     pub role: String,
 }
 
 struct Context {
-    /// That of the rooms in the same scope.
+    /// Context of the ChatRoom controller that watches the same namespaces.
     rooms: Arc<controller::Context>,
     runner: Runner,
     has_cluster_role: bool,
 }
 
-/// Runs the experiments of a scope until `stopped` resolves.
+/// Runs the ChatExperiment controller for the namespaces in `scope` until `stopped` resolves.
 pub async fn run(
     rooms: Arc<controller::Context>,
     scope: &WatchScope,
@@ -76,10 +77,10 @@ pub async fn run(
         () = stopped.clone() => return,
         () = can_list(&experiments) => {}
     }
-    let ours = watcher::Config::default().labels(names::EXPERIMENT_LABEL);
+    let experiment_jobs = watcher::Config::default().labels(names::EXPERIMENT_LABEL);
     let context = Arc::new(Context { rooms, runner, has_cluster_role: *scope == WatchScope::AllNamespaces });
     Controller::new(experiments, watcher::Config::default())
-        .owns(scope.api::<Job>(&client), ours)
+        .owns(scope.api::<Job>(&client), experiment_jobs)
         .graceful_shutdown_on(stopped)
         .run(
             |experiment, context| reconcile(experiment, context).boxed(),
@@ -93,6 +94,7 @@ pub async fn run(
         .await;
 }
 
+/// Waits until listing ChatExperiments succeeds, which requires both the CRD and the RBAC permission.
 async fn can_list(experiments: &Api<StoredExperiment>) {
     while let Err(error) = experiments.list_metadata(&ListParams::default().limit(1)).await {
         tracing::debug!(%error, "there are no experiments: their CRD or the permission is missing");
@@ -132,7 +134,8 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
     let status = experiment.status.as_ref().filter(|status| status.observed_generation == generation);
     let failed_job = current.as_ref().filter(|job| jobs::failure(job).is_some());
     if status.is_some_and(status::is_finished) {
-        // Only now, so that the failure is reported even if the rooms cannot be deleted.
+        // The rooms are deleted only after the status is final, so that the failure is reported even if the
+        // deletion fails.
         if let Some(job) = failed_job {
             cluster.delete_rooms(job, &context.rooms.caches).await?;
         }
@@ -141,7 +144,7 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
     let Some(job) = current else {
         let reported = match cluster.start(experiment, context).await {
             Ok(()) => Phase::Starting(format!("the pod of Job {job_name} is starting")),
-            // Perhaps a quota or a policy, which may change.
+            // The cause may be a quota or an admission policy. Both can change, so keep retrying.
             Err(Failure::Rejected(why)) => Phase::Starting(why),
             Err(Failure::Other(error)) => return Err(error),
         };
@@ -164,11 +167,13 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
 }
 
 enum Failure {
-    /// The API server rejected an object, and would do so again.
+    /// The API server rejected an object, and would reject the same request again. Holds the message for the
+    /// status.
     Rejected(String),
     Other(Error),
 }
 
+/// Kubernetes client scoped to the namespace of an experiment.
 struct Cluster<'a> {
     client: &'a Client,
     namespace: &'a str,
@@ -179,8 +184,8 @@ impl Cluster<'_> {
         Api::namespaced(self.client.clone(), self.namespace)
     }
 
-    /// Returns the Job with this name, and deletes all others of the experiment: its spec has changed since.
-    /// Their rooms go with them.
+    /// Deletes the experiment's Jobs that belong to earlier versions of its spec, and returns the Job called
+    /// `name` if it exists. The rooms of a deleted Job are garbage-collected with it.
     async fn only_job(&self, experiment: &str, name: &str) -> Result<Option<Job>, Error> {
         let of_experiment =
             ListParams::default().labels(&format!("{}={experiment}", names::EXPERIMENT_LABEL));
@@ -196,15 +201,16 @@ impl Cluster<'_> {
         Ok(current.into_iter().next())
     }
 
-    /// Deletes the rooms of a Job whose pod was killed before it could do that. The Job stays, with its log.
+    /// Deletes the rooms owned by a Job whose pod was killed before it could clean up. The Job is kept so
+    /// that its logs stay available.
     async fn delete_rooms(&self, job: &Job, caches: &crate::observe::Caches) -> Result<(), Error> {
         let rooms = caches.rooms.state();
-        let of_job = |room: &&Arc<crate::observe::StoredRoom>| {
+        let is_owned_by_job = |room: &&Arc<crate::observe::StoredRoom>| {
             room.owner_references().iter().any(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
         };
-        for room in rooms.iter().filter(of_job) {
-            let this_one = kube::api::Preconditions { uid: room.uid(), resource_version: None };
-            let params = DeleteParams::background().preconditions(this_one);
+        for room in rooms.iter().filter(is_owned_by_job) {
+            let same_uid = kube::api::Preconditions { uid: room.uid(), resource_version: None };
+            let params = DeleteParams::background().preconditions(same_uid);
             match self.api::<crate::api::ChatRoom>().delete(&room.name_any(), &params).await {
                 Ok(_) => {}
                 Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
@@ -214,7 +220,7 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    /// Why the pod of a Job does not run, if that is known.
+    /// Returns the reason why the Job's pod is not running, or `None` if no problem is known.
     async fn problem_of(&self, job: &Job) -> Result<Option<String>, Error> {
         let name = job.name_any();
         let of_job = ListParams::default().labels(&format!("{}={name}", objects::JOB_NAME_LABEL));
@@ -256,7 +262,8 @@ impl Cluster<'_> {
         applied.map(drop).map_err(|error| failure(&K::kind(&()), &name, error))
     }
 
-    /// Writes the status, unless it changed since the experiment was read: then it is reconciled again.
+    /// Writes `phase` to the experiment's status. A conflict is ignored, because the change that caused it
+    /// triggers another reconcile.
     async fn report(&self, experiment: &ChatExperiment, phase: Phase) -> Result<(), Error> {
         let old = experiment.status.clone().unwrap_or_default();
         let progress = match old.observed_generation == experiment.metadata.generation.unwrap_or_default() {

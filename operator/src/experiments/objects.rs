@@ -1,5 +1,5 @@
-//! The objects of an experiment: the Job, its NetworkPolicy, and the account with its permissions. All go with the
-//! experiment.
+//! Builds the Kubernetes objects of an experiment: the Job, NetworkPolicy, ServiceAccount and RoleBinding.
+//! All are owned by the experiment and are garbage-collected with it.
 
 use std::collections::BTreeMap;
 
@@ -28,11 +28,11 @@ use crate::{
     validate::Defaults,
 };
 
-/// Label that Kubernetes gives the pods of a Job.
+/// Label that Kubernetes sets on the pods of a Job. Its value is the Job's name.
 pub(super) const JOB_NAME_LABEL: &str = "batch.kubernetes.io/job-name";
-/// How long an ended Job is kept, with its log.
+/// Time for which a finished Job and its logs are retained.
 const KEEP_JOB_SECONDS: i32 = 3_600;
-/// Time for the rooms to be deleted when the pod is stopped.
+/// Termination grace period of the experiment pod, during which the pod deletes its rooms.
 const GRACE_SECONDS: i64 = 30;
 
 fn metadata(experiment: &ChatExperiment, name: String) -> ObjectMeta {
@@ -63,7 +63,8 @@ pub(super) fn account(experiment: &ChatExperiment) -> ServiceAccount {
     }
 }
 
-/// Lets the pod reach name servers, the API server and its rooms where the namespace denies all traffic.
+/// Builds a NetworkPolicy that lets the experiment pod reach DNS, the API server and its rooms, even in a
+/// namespace that denies traffic by default.
 pub(super) fn network_policy(experiment: &ChatExperiment) -> NetworkPolicy {
     let name = experiment.name_any();
     NetworkPolicy {
@@ -80,7 +81,7 @@ pub(super) fn network_policy(experiment: &ChatExperiment) -> NetworkPolicy {
     }
 }
 
-/// Lets the pod create rooms in the namespace of the experiment.
+/// Builds the RoleBinding that allows the experiment pod to create rooms in the experiment's namespace.
 pub(super) fn binding(experiment: &ChatExperiment, role: &str, is_cluster_role: bool) -> RoleBinding {
     let account = names::experiment_account(&experiment.name_any());
     RoleBinding {
@@ -116,7 +117,7 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
         ]),
         resources: Some(resources(experiment)),
         security_context: Some(security::of_container()),
-        // The last line of the log says why it failed.
+        // The last log line contains the reason for a failure.
         termination_message_policy: Some("FallbackToLogsOnError".into()),
         ..Container::default()
     };
@@ -134,7 +135,7 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
     Job {
         metadata: metadata(experiment, job_name),
         spec: Some(JobSpec {
-            // Another attempt would begin from the start, and give other results.
+            // A retry would restart the experiment from the beginning and produce different results.
             backoff_limit: Some(0),
             ttl_seconds_after_finished: Some(KEEP_JOB_SECONDS),
             template: PodTemplateSpec {
@@ -161,7 +162,8 @@ fn resources(experiment: &ChatExperiment) -> ResourceRequirements {
         .requirements()
 }
 
-/// The Secrets with which the experiment's rooms pull their images.
+/// Returns the image pull Secrets for the experiment pod: the operator's defaults, followed by those in the
+/// pod template of the experiment's rooms.
 fn pull_secrets(experiment: &ChatExperiment, defaults: &Defaults) -> Vec<LocalObjectReference> {
     let own = experiment.spec.room.get("podTemplate");
     let own = own.and_then(|template| template.pointer("/spec/imagePullSecrets")?.as_array());

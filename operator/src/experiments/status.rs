@@ -1,5 +1,5 @@
-//! The status of an experiment. The operator writes it until the experiment's pod does, and if that pod
-//! fails.
+//! Builds and writes the status of an experiment. The operator writes the status until the experiment's pod
+//! takes over, and again if that pod fails.
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::{
@@ -15,13 +15,14 @@ use crate::{
     report::condition_types::{self, RoomCondition, with_times},
 };
 
-/// True once an experiment has its results.
+/// Condition type that is true once the experiment has produced its results. Also the status summary in that
+/// state.
 const COMPLETE: &str = "Complete";
 const FAILED: &str = "Failed";
 const RUNNING: &str = "Running";
 pub(super) const STARTING: &str = "Starting";
 
-/// Where an experiment is, each with a message.
+/// Lifecycle phase of an experiment. Each variant holds the message shown in the status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Phase {
     Starting(String),
@@ -30,7 +31,7 @@ pub enum Phase {
     Failed(String),
 }
 
-/// Whether the experiment has ended, in whatever way.
+/// Returns whether the experiment has completed or failed.
 pub(super) fn is_finished(status: &ChatExperimentStatus) -> bool {
     [COMPLETE, FAILED].contains(&status.summary.as_str())
 }
@@ -68,7 +69,8 @@ fn status(
     }
 }
 
-/// Writes the status of an experiment, if that is still as it was when it was read.
+/// Writes the status of an experiment, unless the status is unchanged. Fails with a conflict if the
+/// experiment was modified since it was read.
 pub async fn write(
     client: &Client,
     experiment: &ChatExperiment,

@@ -1,4 +1,4 @@
-//! Reports how backups and the restore went. Pure.
+//! Derives the status fields and conditions for backups and restores. Performs no I/O.
 
 mod deadline;
 
@@ -24,13 +24,15 @@ use crate::{
     reason::{ReasonAndMessage, kubectl},
 };
 
-/// Time in which a pod usually gets its image and its volumes.
+/// Time within which a pod normally pulls its image and mounts its volumes. A pod that still waits for
+/// volumes after this time is reported.
 const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
-/// A backup from further in the future must not hide later ones.
+/// Maximum tolerated clock skew. A backup dated further in the future is not trusted, because it would hide
+/// backups taken after it.
 const CLOCKS_DIFFER: SignedDuration = SignedDuration::from_mins(5);
 const MAX_ERROR_BYTES: usize = 1_000;
 
-/// The newest backup that is known to be good.
+/// Returns the most recent successful backup, from either the previous status or the reports of backup Jobs.
 pub(super) fn last(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<LastBackup> {
     let stored = |run: &JobRun| match run.report()? {
         Report::Stored { name, taken_at, bytes, not_deleted, others } => Some(LastBackup {
@@ -47,7 +49,7 @@ pub(super) fn last(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) ->
     let recorded = chat_room.status.as_ref().and_then(|status| status.last_backup.clone());
     let all = recorded.into_iter().chain(observed.backups.runs.iter().filter_map(stored));
     let mut last = all.max_by_key(|backup| (backup.taken_at.0 <= now + CLOCKS_DIFFER, backup.taken_at.0))?;
-    // Earlier operators did not record it.
+    // Earlier operator versions did not record the destination, so fall back to the CronJob's.
     let template = observed
         .backups
         .objects
@@ -63,14 +65,14 @@ pub(super) fn next_at(chat_room: &ChatRoom, observed: &Observed, now: Timestamp)
     cron::next_run(observed.backups.objects.cron_job.as_deref()?, now).map(Time)
 }
 
-/// When the last good backup is too old.
+/// Returns the time at which the next backup becomes overdue, or `None` if no backup is scheduled.
 pub(super) fn deadline(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<Time> {
     let spec = chat_room.spec.backup.as_ref()?;
     let cron = Cron::parse(&spec.schedule, &spec.time_zone).ok()?;
     deadline::deadline(chat_room, &cron, last(chat_room, observed, now).as_ref(), observed, now).map(Time)
 }
 
-/// Present while the spec asks for backups.
+/// Returns the `BackedUp` condition, or `None` if `spec.backup` is not set.
 pub(super) fn backed_up(
     chat_room: &ChatRoom,
     observed: &Observed,
@@ -97,14 +99,14 @@ pub(super) fn backed_up(
     let is_known = failure.is_some() || !observed.backups.is_incomplete;
     let failure =
         failure.or_else(|| is_overdue.then(|| deadline::why_missed(chat_room, last.as_ref(), observed, now)));
-    let elsewhere =
+    let old_destination =
         last.as_ref().and_then(|last| last.destination.clone()).filter(|place| *place != spec.to.describe());
     let mut last_text = last.as_ref().map_or_else(
         || "there is no backup yet".to_owned(),
         |last| format!("the last good backup is {}, taken at {}", last.name, last.taken_at.0),
     );
     last_text.extend(
-        elsewhere.as_ref().map(|place| format!(", in {place}, which spec.backup.to no longer names")),
+        old_destination.as_ref().map(|place| format!(", in {place}, which spec.backup.to no longer names")),
     );
     last_text.extend(cron.ok().and_then(|cron| deadline::summer_time_caveat(spec, &cron, now)));
     let cron_job = names::backup(&chat_room.name_any());
@@ -112,7 +114,7 @@ pub(super) fn backed_up(
     let take_one =
         kubectl(&observed.namespace, &format!("create job {cron_job}-$(date +%s) --from cronjob/{cron_job}"));
     let predecessors = other_backups::predecessors(chat_room, last.as_ref());
-    let (status, reason, message) = match (&failure, last.filter(|_| elsewhere.is_none())) {
+    let (status, reason, message) = match (&failure, last.filter(|_| old_destination.is_none())) {
         (Some(ReasonAndMessage { reason, message }), _) => {
             let status = if is_known { ConditionStatus::False } else { ConditionStatus::Unknown };
             let can_take_one = observed.backups.objects.cron_job.is_some() && !observed.pods.is_empty();
@@ -138,7 +140,7 @@ pub(super) fn backed_up(
     })
 }
 
-/// Why no Job will start.
+/// Returns the reason why no backup Job can start, such as an invalid schedule or a missing CronJob.
 fn schedule_failure(
     chat_room: &ChatRoom,
     cron: &Result<Cron, String>,
@@ -169,7 +171,8 @@ fn schedule_failure(
     ))
 }
 
-/// Why a Job since the last success has failed, or does not get on.
+/// Returns the problem of the latest backup Job that has failed or is stuck. Only Jobs after the last
+/// successful one are considered.
 fn job_failure(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<ReasonAndMessage> {
     let mut since_success = observed.backups.runs.iter().rev().take_while(|run| !run.has_succeeded());
     since_success.find_map(|run| {
@@ -179,7 +182,8 @@ fn job_failure(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Opt
     })
 }
 
-/// Why the attempts of a Job failed until its timeout. Kubernetes then deletes the pod, and only the status knows.
+/// Returns the error with which a timed-out Job's attempts had been failing. Kubernetes deletes the pod on
+/// timeout, so the error is recovered from the previous `BackedUp` message.
 fn cause_before_timeout(chat_room: &ChatRoom, run: &JobRun) -> Option<String> {
     let old = condition_types::find(&chat_room.status.as_ref()?.conditions, condition_types::BACKED_UP)?;
     let (cause, _last_backup) =
@@ -195,7 +199,8 @@ fn cause_before_timeout(chat_room: &ChatRoom, run: &JobRun) -> Option<String> {
     jobs::has_timed_out(&run.job).then(|| format!("{cause}{timeout}"))
 }
 
-/// Why a room that is being restored has no nodes yet.
+/// Returns the reason and message for a room whose nodes are waiting for a restore that is running or has
+/// failed.
 pub(super) fn restoring(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
     let run = observed.backups.restore.as_ref();
     let lost = run.and_then(|run| run.pods.iter().find(|pod| pods::is_lost(pod, now)));
@@ -212,7 +217,7 @@ pub(super) fn restoring(observed: &Observed, now: Timestamp) -> ReasonAndMessage
     }
 }
 
-/// Why the nodes of a restored room lack its history.
+/// Returns the reason and message for a restored room whose nodes have not received the backup's history yet.
 pub(super) fn restoring_history(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
     let mut detail = restoring(observed, now);
     if detail.reason == condition_types::RESTORING {
@@ -224,7 +229,7 @@ pub(super) fn restoring_history(observed: &Observed, now: Timestamp) -> ReasonAn
     detail
 }
 
-/// Present while the spec names a backup.
+/// Returns the `Restored` condition, or `None` if `spec.restore` is not set.
 pub(super) fn restored(
     chat_room: &ChatRoom,
     observed: &Observed,
@@ -269,7 +274,8 @@ pub(super) fn restored(
     Some(RoomCondition { type_: condition_types::RESTORED, status, detail })
 }
 
-/// Why a Job has failed, or does not get on. `field` is its part of the spec.
+/// Returns the reason why a backup or restore Job has failed or is stuck, if any. `field` is the spec path
+/// that configures the Job, such as `spec.backup`.
 pub fn problem(run: &JobRun, field: &str, now: Timestamp) -> Option<String> {
     if let Some(refusal) = &run.refusal {
         return Some(format!(
@@ -307,7 +313,8 @@ fn problem_of_pod(pod: &Pod, field: &str, now: Timestamp) -> Option<String> {
     pods::problem(pod).map(|problem| problem.detail.message).or_else(waits)
 }
 
-/// The message with which the program failed.
+/// Extracts the error from a container's termination message. Command-line parsing errors are reported as an
+/// outdated node image.
 fn error_of(ended: &ContainerStateTerminated) -> Option<String> {
     let text = ended.message.as_deref()?.trim();
     if text.contains("unrecognized subcommand") {

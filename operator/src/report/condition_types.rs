@@ -1,47 +1,56 @@
-//! Conditions of a room: types, reasons and transition times.
+//! Types and reasons of a room's conditions, and helpers to build conditions.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::reason::ReasonAndMessage;
 
-/// Present unless the room is hibernated: whether clients can join and send messages, and the spec is valid.
+/// Condition that says whether the spec is valid and clients can join and send messages. Absent while the
+/// room is hibernated.
 pub const READY: &str = "Ready";
-/// Always present: whether the room is ready, and nothing of its spec remains to be applied.
+/// Condition that says whether the room is ready and its spec is fully applied. Always present.
 pub const ROLLED_OUT: &str = "RolledOut";
-/// Present while the operator brings the room to its spec.
+/// Condition that is present while the operator is working to make the room match its spec.
 pub const RECONCILING: &str = "Reconciling";
-/// Present while nothing will change without intervention.
+/// Condition that is present while the room cannot make progress without manual intervention.
 pub const STALLED: &str = "Stalled";
-/// Present while the spec asks for hibernation: whether all pods are gone. Also a reason.
+/// Condition that says whether all of the room's pods have stopped. Present while the spec requests
+/// hibernation. Also used as a reason.
 pub const HIBERNATED: &str = "Hibernated";
-/// Present while the number of running nodes differs from `spec.replicas`.
+/// Condition that is present while the number of running nodes differs from `spec.replicas`.
 pub const SCALING_LIMITED: &str = "ScalingLimited";
 
-/// Present while more clients are connected than have places when a node is lost.
+/// Condition that is present while more clients are connected than the remaining nodes could accept if one
+/// node failed.
 pub const FAILOVER_LIMITED: &str = "FailoverLimited";
-/// Present while an autoscaler works against the operator.
+/// Condition that is present while a HorizontalPodAutoscaler competes with the operator over the replica
+/// count.
 pub const AUTOSCALER_CONFLICT: &str = "AutoscalerConflict";
-/// Present while settings of the spec have no effect.
+/// Condition that is present while some settings in the spec have no effect at the room's feature level.
 pub const SETTINGS_IGNORED: &str = "SettingsIgnored";
-/// Present while the identity provider may let in people whom the spec does not mean.
+/// Condition that is present while the OIDC provider may admit users that the spec does not intend to allow.
 pub const SIGN_IN_UNRESTRICTED: &str = "SignInUnrestricted";
-/// Present while a node runs on a volume whose claim was deleted.
+/// Condition that is present while a node's PersistentVolumeClaim has been deleted.
 pub const VOLUME_DELETED: &str = "VolumeDeleted";
-/// Present while data waits for its deletion.
+/// Condition that is present while data is scheduled for deletion at the end of its grace period.
 pub const DELETION_PENDING: &str = "DeletionPending";
-/// Present while the limit on the size of history removes messages, or is more than the room can hold.
+/// Condition that is present while the history size limit causes messages to be removed, or exceeds the
+/// room's storage capacity.
 pub const HISTORY_LIMITED: &str = "HistoryLimited";
-/// Present while the nodes cannot use entries in the Secret of accounts.
+/// Condition that is present while the accounts Secret has invalid entries or no usable account.
 pub const ACCOUNTS_INVALID: &str = "AccountsInvalid";
-/// Present from a loss of the room's data until it is back, or the loss is accepted. Also a reason of Stalled.
+/// Condition that is present after the room has lost its data, until the data is back or an administrator
+/// accepts the loss. Also used as a reason for `Stalled`.
 pub const DATA_LOST: &str = "DataLost";
-/// Present while more backups are kept than the spec asks for.
+/// Condition that is present while a lowered backup retention has not taken effect, so that more backups are
+/// kept than the spec requests.
 pub const RETENTION_HELD: &str = "RetentionHeld";
-/// Present in stateless rooms: whether the nodes reach the store that holds the log.
+/// Condition that says whether the nodes can reach the store that holds the log. Present only in stateless
+/// rooms.
 pub const STORE_REACHABLE: &str = "StoreReachable";
-/// Present while the spec asks for backups: whether a good one is as young as the schedule demands.
+/// Condition that says whether the last successful backup is as recent as the schedule requires. Present
+/// while `spec.backup` is set.
 pub const BACKED_UP: &str = "BackedUp";
-/// Present while the spec names a backup: whether the room began with it.
+/// Condition that says whether the room was restored from a backup. Present while `spec.restore` is set.
 pub const RESTORED: &str = "Restored";
 
 pub const BACKUP_STORED: &str = "BackupStored";
@@ -109,12 +118,16 @@ pub const NOBODY_CAN_CONNECT: &str = "NobodyCanConnect";
 pub const NAMES_FROM_ADDRESSES: &str = "NamesFromAddresses";
 pub const RULES_NOT_ENFORCED: &str = "RulesNotEnforced";
 pub const GRACE_PERIOD: &str = "GracePeriod";
-/// Reasons of Reconciling and Stalled in a room with split history.
+/// Reason for `Reconciling` while history is being copied between nodes. Applies to rooms with split history,
+/// where each node stores the history of only some shards.
 pub const MOVING_HISTORY: &str = "MovingHistory";
+/// Reason for `Stalled` when no node has the older history of a shard.
 pub const HISTORY_MISSING: &str = "HistoryMissing";
+/// Reason for `Stalled` when `splitHistory` was turned off, but the full history does not fit on each volume.
 pub const HISTORY_STAYS_SPLIT: &str = "HistoryStaysSplit";
-/// Reasons of HistoryLimited.
+/// Reason for `HistoryLimited` when a shard has used up its share of the history size limit.
 pub const SIZE_LIMIT_REACHED: &str = "SizeLimitReached";
+/// Reason for `HistoryLimited` when the history size limit exceeds the storage capacity of the room.
 pub const LIMIT_DOES_NOT_FIT: &str = "LimitDoesNotFit";
 pub const INVALID_ENTRIES: &str = "InvalidEntries";
 pub const NO_USABLE_ACCOUNT: &str = "NoUsableAccount";
@@ -122,7 +135,7 @@ pub const PAUSED: &str = "Paused";
 pub const COMPLETE: &str = "Complete";
 pub const CLAIM_DELETED: &str = "ClaimDeleted";
 
-/// A condition without its transition time.
+/// A status condition, before its transition time and observed generation are added.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoomCondition {
     pub type_: &'static str,
@@ -154,10 +167,11 @@ impl From<bool> for ConditionStatus {
     }
 }
 
-/// Longest message that the API server accepts.
+/// Maximum length of a condition message that the API server accepts.
 const MAX_MESSAGE_BYTES: usize = 32_768;
 
-/// Adds the transition times: a condition with an unchanged status keeps its last one.
+/// Converts `new_conditions` to Kubernetes conditions. A condition whose status is the same as in `old` keeps
+/// its `lastTransitionTime`; all others get `now`.
 pub fn with_times(
     new_conditions: Vec<RoomCondition>,
     old: &[Condition],
@@ -188,7 +202,7 @@ pub fn find<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Conditio
     conditions.iter().find(|condition| condition.type_ == type_)
 }
 
-/// Shortens a text to the number of bytes that the API server accepts.
+/// Truncates `text` to at most `max_bytes` bytes. Truncated text ends with `...`.
 pub(super) fn shortened(mut text: String, max_bytes: usize) -> String {
     if text.len() > max_bytes {
         text.truncate(text.floor_char_boundary(max_bytes - 3));

@@ -1,4 +1,5 @@
-//! Derives the Ready, Reconciling and Stalled conditions from the result of a reconcile. Pure.
+//! Derives the `Ready`, `Reconciling` and `Stalled` conditions from the result of a reconcile. Performs no
+//! I/O.
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
@@ -24,23 +25,26 @@ use crate::{
 
 pub(super) struct Readiness {
     pub ready: bool,
-    /// Whether the room may be ready after all: the operator gets no answer from nodes that Kubernetes calls ready.
+    /// Whether readiness is unknown, because pods that pass their readiness probe do not respond to the
+    /// operator.
     pub is_unknown: bool,
-    /// Why the room is ready or not.
+    /// Reason and message of the `Ready` condition.
     pub detail: ReasonAndMessage,
-    /// The change in progress, or the reason for waiting.
+    /// Reason and message of the `Reconciling` condition: the change in progress, or what the operator is
+    /// waiting for.
     pub reconciling: Option<ReasonAndMessage>,
-    /// The problem that requires intervention.
+    /// Reason and message of the `Stalled` condition, if a problem requires manual intervention.
     pub stalled: Option<ReasonAndMessage>,
 }
 
 impl Readiness {
-    /// A room whose nodes cannot start yet.
+    /// Returns the readiness of a room that is not ready, but is expected to make progress without
+    /// intervention.
     pub(super) fn waiting(detail: ReasonAndMessage) -> Self {
         Self { reconciling: Some(detail.clone()), stalled: None, ..Self::stalled(detail) }
     }
 
-    /// A room that is not ready, and will not be without intervention.
+    /// Returns the readiness of a room that is not ready and requires manual intervention.
     pub(super) fn stalled(detail: ReasonAndMessage) -> Self {
         Self {
             ready: false,
@@ -72,12 +76,12 @@ pub(super) fn readiness(
         let waiting = || Readiness::waiting(backup::restoring(observed, now));
         return volumes::expansion_rejected(room, outcome).map_or_else(waiting, Readiness::stalled);
     }
-    let lost = |view| {
-        // Not while the operator is already repairing it.
+    let quorum_lost = |view| {
+        // A lost quorum is not reported while the operator is already repairing the room.
         let is_handled = outcome.step_taken.is_some() || outcome.rejected_request.is_some();
         stateful::majority_lost(view, &room.namespace).filter(|_| !is_handled)
     };
-    let volume_fault = |view| stateful::volume_fault(view, &room.namespace).or_else(|| lost(view));
+    let volume_fault = |view| stateful::volume_fault(view, &room.namespace).or_else(|| quorum_lost(view));
     if let Some(detail) = view.and_then(volume_fault) {
         return Readiness::stalled(detail);
     }
@@ -121,7 +125,7 @@ pub(super) fn readiness(
     Readiness { ready, is_unknown, detail, reconciling, stalled }
 }
 
-/// Number of nodes that the operator runs for this spec.
+/// Returns the number of chat nodes that the operator should run for the room.
 pub(super) fn desired_nodes(room: &Room, observed: &Observed) -> i32 {
     match &room.shape {
         Shape::Stateful(stateful) => {
@@ -134,7 +138,7 @@ pub(super) fn desired_nodes(room: &Room, observed: &Observed) -> i32 {
     }
 }
 
-/// Why a room is not ready.
+/// Returns the reason and message of the `Ready` condition for a room that is not ready.
 fn not_ready_reason(room: &Room, nodes: &Nodes, desired: i32) -> ReasonAndMessage {
     if desired == 0 {
         return ReasonAndMessage::new(
@@ -166,8 +170,8 @@ fn workload(room: &Room) -> String {
     }
 }
 
-/// Adds the problem that blocks a change: a room may keep serving while its newest node cannot
-/// start.
+/// Appends the node problem that blocks a change to the change's description, unless the problem is transient
+/// or already mentioned. A room may keep serving while its newest node cannot start.
 fn with_problem(detail: ReasonAndMessage, problem: &Problem) -> ReasonAndMessage {
     let ReasonAndMessage { reason, message } = &problem.detail;
     if TRANSIENT_REASONS.contains(&reason.as_str()) || detail.message.contains(message) {
@@ -176,7 +180,8 @@ fn with_problem(detail: ReasonAndMessage, problem: &Problem) -> ReasonAndMessage
     ReasonAndMessage::new(reason, format!("{}: {message}", detail.message))
 }
 
-/// Reports a node's problem as Reconciling, unless the room is complete without that node.
+/// Returns a node's problem as the detail of the `Reconciling` condition, or `None` if the room does not need
+/// that node.
 fn still_reconciling(
     problem: &Problem,
     observed: &Observed,
@@ -193,10 +198,11 @@ fn still_reconciling(
     (!settled).then(|| problem.detail.clone())
 }
 
-/// Names a pod on a dead Kubernetes node, which no other condition does once it is replaced.
+/// Returns a message suffix about a pod on an unresponsive Kubernetes node, or an empty string. Once the pod
+/// has been replaced, no other condition mentions it.
 fn lost_caveat(room: &Room, nodes: &Nodes) -> String {
     let lost = nodes.problem.iter().filter(|problem| problem.detail.reason == condition_types::NODE_LOST);
-    // The PodDisruptionBudget counts the pod as the one that may be away.
+    // The lost pod uses up the one disruption that the PodDisruptionBudget allows.
     let drains = if room.stateful().is_some() {
         ". Until then, drains of the room's other Kubernetes nodes wait"
     } else {
@@ -205,7 +211,8 @@ fn lost_caveat(room: &Room, nodes: &Nodes) -> String {
     lost.map(|problem| format!("; {}{drains}", problem.detail.message)).collect()
 }
 
-/// Says that more nodes do not make a room more robust by themselves.
+/// Returns a warning suffix if a stateful room runs several nodes but is configured to tolerate no node
+/// failure. Otherwise returns an empty string.
 fn tolerance_caveat(room: &Room, nodes: i32) -> String {
     match room.stateful() {
         Some(stateful) if stateful.tolerate == 0 && nodes > 1 => format!(
@@ -227,7 +234,8 @@ fn image_caveat(room: &Room) -> String {
     )
 }
 
-/// Limitations of the store that users of a serving room have to know.
+/// Returns a suffix for the `Ready` message that lists the limitations of a stateless room's store, such as
+/// weak durability.
 fn store_caveats(room: &Room, observed: &Observed) -> String {
     let managed = match &room.shape {
         Shape::Stateful(_) => return String::new(),
@@ -238,7 +246,7 @@ fn store_caveats(room: &Room, observed: &Observed) -> String {
     [evaluation, weak].into_iter().flatten().map(|detail| format!("; {detail}")).collect()
 }
 
-/// Reports a Deployment that has exceeded its progress deadline.
+/// Returns the detail of the `Stalled` condition if the room's Deployment has exceeded its progress deadline.
 fn stuck_deployment(nodes: &Nodes, observed: &Observed) -> Option<ReasonAndMessage> {
     let deployment = observed.objects.deployment.as_deref()?;
     let status = deployment.status.as_ref()?;
@@ -273,7 +281,8 @@ fn client_addresses(room: &Room) -> String {
     format!("clients can connect to {}", addresses.join(" and "))
 }
 
-/// Returns what still differs from the spec, even if clients are served already.
+/// Returns the detail of the `Reconciling` condition, or `None` if the room matches its spec. A room can be
+/// reconciling while it serves clients.
 fn reconciling_reason(
     room: &Room,
     observed: &Observed,
@@ -313,7 +322,8 @@ fn reconciling_reason(
         .or_else(|| volumes::expansion(room, observed))
 }
 
-/// Reports a managed store whose pod has yet to be replaced.
+/// Returns a `Rolling` reason if the pod of the operator-managed store has not been updated to the current
+/// spec yet.
 fn store_progress(observed: &Observed, outcome: &Outcome) -> Option<ReasonAndMessage> {
     let set = observed.objects.store_stateful_set.as_deref()?;
     let message = format!("the pod of StatefulSet {} is being updated to the new spec", set.name_any());
@@ -321,7 +331,7 @@ fn store_progress(observed: &Observed, outcome: &Outcome) -> Option<ReasonAndMes
         .then(|| ReasonAndMessage::new(condition_types::ROLLING, message))
 }
 
-/// Progress of the Deployment's rollout or scaling.
+/// Describes the Deployment's rollout or scaling progress, or returns `None` if both are complete.
 fn deployment_progress(deployment: &Deployment, desired: i32) -> Option<ReasonAndMessage> {
     let name = deployment.name_any();
     let status = deployment.status.as_ref();
@@ -348,8 +358,8 @@ fn deployment_progress(deployment: &Deployment, desired: i32) -> Option<ReasonAn
     })
 }
 
-/// Reports a StatefulSet that is being replaced, or whose latest change Kubernetes has not
-/// processed yet.
+/// Returns a `Reconciling` reason if the StatefulSet is being recreated, or if Kubernetes has not observed
+/// its latest generation yet.
 fn not_observed_yet(set: &StatefulSet) -> Option<ReasonAndMessage> {
     let name = set.name_any();
     if set.metadata.deletion_timestamp.is_some() {
@@ -367,7 +377,8 @@ fn not_observed_yet(set: &StatefulSet) -> Option<ReasonAndMessage> {
     })
 }
 
-/// Reports a node that serves with outdated chat settings.
+/// Returns a `Reconciling` reason if a node has not yet loaded the latest configuration or applied the latest
+/// chat settings.
 fn settings_pending(observed: &Observed) -> Option<ReasonAndMessage> {
     if let Some((pod, _)) = settings::behind(observed).next() {
         let name = pod.name_any();

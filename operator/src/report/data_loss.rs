@@ -1,7 +1,9 @@
-//! Notices that a room has lost its data, and remembers it until the data is back or a person accepts the loss. Pure.
+//! Detects that a room has lost its data, and tracks the loss until the data is back or an administrator
+//! accepts the loss. Performs no I/O.
 //!
-//! Only the operator remembers: nodes restart with whatever their store has. A stateless room is recognised by the ID
-//! of its data and the number of its events, a stateful one by the ID of its cluster. A failover changes none of them much.
+//! Only the operator can detect a loss, because nodes restart with whatever their store contains. The data of
+//! a stateless room is identified by its data ID and event count, and that of a stateful room by its cluster
+//! ID. A failover keeps the IDs and changes the event count only slightly.
 
 use contract::{
     backup::DATA_ID_PREFIX,
@@ -28,7 +30,7 @@ use crate::{
     reason::{ReasonAndMessage, kubectl},
 };
 
-/// The nodes' verdict on certain data.
+/// Whether the nodes' reports show that the room's expected data still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Evidence {
     Present,
@@ -36,22 +38,28 @@ enum Evidence {
     Unknown,
 }
 
-/// Returns the new record, and whether the loss was accepted just now. A stateful room then forgets its cluster, and
-/// begins another one. `lacks_volumes` says so without any node.
+/// Updates the record of the room's data and of any data loss. Returns the new record, and whether a loss was
+/// accepted in this reconcile.
+///
+/// After an accepted loss, a stateful room discards its cluster ID and bootstraps a new cluster.
+/// `volumes_missing` means that all volumes are known to be gone, which proves a loss without any running
+/// node.
 pub(super) fn record(
     chat_room: &ChatRoom,
     observed: &Observed,
     view: Option<&StatefulView<'_>>,
-    (last_backup, lacks_volumes): (Option<&LastBackup>, bool),
+    last_backup: Option<&LastBackup>,
+    volumes_missing: bool,
     now: Timestamp,
 ) -> (DataRecord, bool) {
     let DataRecord { mut data, mut loss } = DataRecord::of(chat_room, &observed.objects);
     let serving = if view.is_some() { Vec::new() } else { serving(observed) };
     let present_id = data.as_ref().and_then(|data| data.id.as_ref());
     let evidence = match (view, &loss) {
-        _ if lacks_volumes => Evidence::Absent,
+        _ if volumes_missing => Evidence::Absent,
         (Some(view), _) => on_volumes(view),
-        // The number of events does not show that data is back: the room gets there again without it.
+        // The event count cannot show that the data is back, because new events raise the count to the same
+        // value.
         (None, Some(loss)) if loss.data.id.is_none() || loss.data.id.as_ref() == present_id => {
             Evidence::Absent
         }
@@ -62,13 +70,15 @@ pub(super) fn record(
         data = loss.take().map(|loss| loss.data).or(data).filter(|data| *data != RoomData::default());
     } else if evidence == Evidence::Absent && loss.is_none() {
         let lost = data.replace(RoomData { replaced_at: Some(Time(now)), ..RoomData::default() });
-        let (data, status) = (lost.unwrap_or_default(), chat_room.status.as_ref());
-        let taken = status.and_then(|status| Some(status.last_backup.as_ref()?.name.clone()));
-        let restored = status.and_then(|status| status.restore.as_ref()?.backup.clone());
-        let is_own = |name: &String| data_id(name).is_none() || view.is_some() || is_of(name, &data);
-        // The backup that the room began with is of no use after an accepted loss.
-        let last_backup =
-            taken.into_iter().chain(restored.filter(|_| data.replaced_at.is_none())).find(is_own);
+        let data = lost.unwrap_or_default();
+        let status = chat_room.status.as_ref();
+        let last_taken = status.and_then(|status| Some(status.last_backup.as_ref()?.name.clone()));
+        let restored_from = status.and_then(|status| status.restore.as_ref()?.backup.clone());
+        // The backup that the room was restored from is irrelevant once an earlier loss has been accepted.
+        let restored_from = restored_from.filter(|_| data.replaced_at.is_none());
+        let may_contain_lost_data =
+            |name: &String| data_id(name).is_none() || view.is_some() || is_of(name, &data);
+        let last_backup = last_taken.into_iter().chain(restored_from).find(may_contain_lost_data);
         loss = Some(DataLoss { noticed_at: Time(now), data, last_backup });
     }
     // The operator may learn of a backup only after the loss.
@@ -78,25 +88,27 @@ pub(super) fn record(
     {
         loss.last_backup = Some(backup.name.clone());
     }
-    let is_clear = evidence != Evidence::Unknown || data.is_none();
-    if let Some(node) = serving.iter().max_by_key(|node| events(node)).filter(|_| is_clear) {
+    let can_update = evidence != Evidence::Unknown || data.is_none();
+    if let Some(node) = serving.iter().max_by_key(|node| events(node)).filter(|_| can_update) {
         let data = data.get_or_insert_default();
         data.identity = observed.identity.clone().or_else(|| chat_room.uid());
         follow(data, node, loss.is_some());
     }
-    // Volumes are given up only while it is certain that they lack the data.
+    // A stateful room abandons its volumes only while it is certain that they do not contain the data.
     let is_accepted = (view.is_none() || evidence == Evidence::Absent)
         && loss.as_ref().is_some_and(|loss| accepts(chat_room, loss) == Some(true));
     (DataRecord { data, loss: loss.filter(|_| !is_accepted) }, is_accepted)
 }
 
-/// Whether the annotation names this loss; `None` if there is none.
+/// Returns whether the accept-data-loss annotation matches the time of `loss`, or `None` if the annotation is
+/// not set.
 fn accepts(chat_room: &ChatRoom, loss: &DataLoss) -> Option<bool> {
     let text = chat_room.annotations().get(names::ACCEPT_DATA_LOSS_ANNOTATION)?;
     Some(text.trim().parse::<Timestamp>().is_ok_and(|at| at.as_second() == loss.noticed_at.0.as_second()))
 }
 
-/// Only a node that serves has read its store to the end.
+/// Returns the statuses of the serving nodes. Only a serving node is known to have read the whole log from
+/// its store.
 fn serving(observed: &Observed) -> Vec<&NodeStatus> {
     let reported = observed.nodes.values().filter_map(|view| nodes::reported_status(Some(view)));
     reported.filter(|node| node.state == NodeState::Serving && !node.shards.is_empty()).collect()
@@ -106,19 +118,20 @@ fn events(node: &NodeStatus) -> u64 {
     node.shards.iter().map(|shard| shard.position).fold(0, u64::saturating_add)
 }
 
-/// The most events that a failover is taken to lose. It is also the step in which their number is recorded, so that
-/// messages seldom cause a write.
+/// Returns the maximum number of events that a failover is assumed to lose, given `reached` events in total.
+/// The recorded event count is also updated in steps of this size, so that chat traffic rarely causes a
+/// write.
 fn margin(reached: u64) -> u64 {
     (reached / 4).min(1_000).max(reached / 64)
 }
 
 fn in_store(data: &RoomData, serving: &[&NodeStatus]) -> Evidence {
-    let has_it = |node: &&NodeStatus| {
+    let has_data = |node: &&NodeStatus| {
         (data.id.is_none() || node.data_id == data.id)
             && data.events.is_none_or(|reached| events(node) >= reached - margin(reached))
     };
     // Nodes disagree while they switch to another store, or raise the feature level.
-    match serving.iter().copied().filter(has_it).count() {
+    match serving.iter().copied().filter(has_data).count() {
         _ if serving.is_empty() => Evidence::Unknown,
         0 => Evidence::Absent,
         count if count == serving.len() => Evidence::Present,
@@ -127,32 +140,34 @@ fn in_store(data: &RoomData, serving: &[&NodeStatus]) -> Evidence {
 }
 
 fn on_volumes(view: &StatefulView<'_>) -> Evidence {
-    let (own, nodes) = (view.stateful.cluster.as_ref(), &view.cluster.nodes);
+    let own = view.stateful.cluster.as_ref();
+    let nodes = &view.cluster.nodes;
     let holds_own = |node: &ClusterNode<'_>| node.cluster().is_some_and(|cluster| Some(&cluster.id) == own);
-    let all_answer = nodes.iter().all(|node| node.member().is_some())
+    let all_responded = nodes.iter().all(|node| node.member().is_some())
         && i32::try_from(nodes.len()).is_ok_and(|count| count >= view.scale_plan.replicas);
     match &view.bootstrap {
         _ if nodes.iter().any(holds_own) => Evidence::Present,
         Bootstrap::VolumeFault(VolumeFault::VolumesLost { .. }) => Evidence::Absent,
-        Bootstrap::VolumeFault(VolumeFault::VolumesMixed { .. }) if own.is_some() && all_answer => {
+        Bootstrap::VolumeFault(VolumeFault::VolumesMixed { .. }) if own.is_some() && all_responded => {
             Evidence::Absent
         }
         _ => Evidence::Unknown,
     }
 }
 
-/// Records the data that a node has. Without a loss, an ID is never replaced.
+/// Updates `data` with the data ID and event count that `node` reports. An existing ID is replaced only if
+/// `is_lost` is true.
 fn follow(data: &mut RoomData, node: &NodeStatus, is_lost: bool) {
     if is_lost || data.id.is_none() {
         data.id.clone_from(&node.data_id);
     }
-    let now = events(node);
+    let count = events(node);
     let is_current =
-        |reached: &u64| now < reached.saturating_add(margin(*reached)) && (!is_lost || now >= *reached);
-    data.events = data.events.filter(is_current).or(Some(now));
+        |reached: &u64| count < reached.saturating_add(margin(*reached)) && (!is_lost || count >= *reached);
+    data.events = data.events.filter(is_current).or(Some(count));
 }
 
-/// The ID in the name of a backup.
+/// Extracts the ID of the room's data from a backup's file name, if the name contains one.
 pub(super) fn data_id(backup: &str) -> Option<&str> {
     backup.rsplit_once(DATA_ID_PREFIX)?.1.split('.').next()
 }
@@ -161,7 +176,7 @@ fn is_of(backup: &str, data: &RoomData) -> bool {
     data.id.is_some() && data_id(backup) == data.id.as_deref()
 }
 
-/// The condition DataLost.
+/// Builds the `DataLost` condition, whose message explains how to restore the data or accept the loss.
 pub(super) fn condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition {
     let (name, namespace) = (chat_room.name_any(), chat_room.namespace().unwrap_or_default());
     let at = format!("{:.0}", loss.noticed_at.0);
@@ -205,7 +220,8 @@ pub(super) fn condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition 
     }
 }
 
-/// Stalls a room that serves without its data, so that tools do not show it as healthy.
+/// Returns the detail of the `Stalled` condition for a room that has lost its data. The room may still be
+/// serving, but tools must not show it as healthy.
 pub(super) fn stalled() -> ReasonAndMessage {
     let message =
         "the room has lost its data: its condition DataLost says how to restore it, or to accept the loss";

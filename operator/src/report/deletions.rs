@@ -1,4 +1,4 @@
-//! Reports what the nodes will delete when its grace period ends. Pure.
+//! Reports data that the nodes will delete when its grace period expires. Performs no I/O.
 
 use contract::deletion::{DeletionId, PendingDeletions};
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
@@ -16,8 +16,9 @@ use crate::{
     validate::confirmed_deletions,
 };
 
-/// Returns `status.pendingDeletions`, and the condition while there are any. The deadlines are in the log, so they
-/// stay while no node reports them.
+/// Returns `status.pendingDeletions`, and the `DeletionPending` condition if any deletion is pending. While
+/// no node reports, the previous values are kept, because the deadlines are stored in the log and still
+/// apply.
 pub(super) fn pending(room: &ChatRoom, observed: &Observed) -> (Vec<PendingDeletion>, Option<RoomCondition>) {
     let condition = |message: String| RoomCondition {
         type_: condition_types::DELETION_PENDING,
@@ -39,7 +40,7 @@ pub(super) fn pending(room: &ChatRoom, observed: &Observed) -> (Vec<PendingDelet
     (listed.collect(), Some(condition(message(room, pending))))
 }
 
-/// Kubernetes keeps whole seconds.
+/// Converts Unix milliseconds to a timestamp, rounding up because Kubernetes stores whole seconds.
 fn time(ms: u64) -> Timestamp {
     Timestamp::from_second(ms.div_ceil(1000).cast_signed()).unwrap_or(Timestamp::MAX)
 }

@@ -1,5 +1,5 @@
-//! Events of a room: what the operator did, and which conditions changed. A failure to publish an
-//! event never fails a reconcile.
+//! Kubernetes events for a room, which record the operator's actions and condition changes. A failure to
+//! publish an event never fails a reconcile.
 
 use contract::backup::ENCRYPTED_EXTENSION;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -18,7 +18,7 @@ use crate::{
     names,
 };
 
-/// Longest note that the API server accepts.
+/// Maximum length of an event's note that the API server accepts.
 const MAX_NOTE_BYTES: usize = 1_024;
 
 pub async fn publish(client: &Client, room: &impl Resource<DynamicType = ()>, events: Vec<Event>) {
@@ -37,7 +37,7 @@ pub async fn publish(client: &Client, room: &impl Resource<DynamicType = ()>, ev
     }
 }
 
-/// Events for the objects that were written and the step that was carried out.
+/// Returns the events for the objects that a reconcile wrote and the step that it executed.
 pub fn of_outcome(outcome: &Outcome) -> Vec<Event> {
     let mut events = Vec::new();
     if !outcome.written.is_empty() {
@@ -49,15 +49,15 @@ pub fn of_outcome(outcome: &Outcome) -> Vec<Event> {
         ));
     }
     if let Some(step) = outcome.step_taken.as_ref().filter(|_| !outcome.is_duplicate_request) {
-        // Only the condition names the number of nodes.
-        let steps::Words { event: (reason, action), note, .. } = steps::words(step, 0);
-        events.push(event(EventType::Normal, reason, action, &note));
+        // The node count appears only in the condition's message, so any value works here.
+        let steps::Words { event_reason, event_action, note, .. } = steps::words(step, 0);
+        events.push(event(EventType::Normal, event_reason, event_action, &note));
     }
     events
 }
 
-/// Events for a failover, and for conditions whose status or reason changed. The stages of a normal
-/// start or rollout publish none.
+/// Returns the events for a status change: a new failover, conditions whose status or reason changed, and
+/// disabled backups or backup encryption. The stages of a normal startup or rollout produce no events.
 pub fn of_status(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Event> {
     let known = old.and_then(|status| status.last_failover.as_ref());
     let failover = new.last_failover.as_ref().filter(|failover| Some(*failover) != known);
@@ -69,7 +69,8 @@ pub fn of_status(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
         .collect()
 }
 
-/// No condition is left to tell of a block that has gone from the spec.
+/// Returns a warning event if backups or their encryption were turned off. No condition reports a section
+/// that was removed from the spec.
 fn of_lost_protection(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Option<Event> {
     let has_backups =
         |status: &ChatRoomStatus| find(&status.conditions, condition_types::BACKED_UP).is_some();
@@ -109,12 +110,12 @@ fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
         .filter(|condition| {
             condition.type_ != condition_types::STORE_REACHABLE || store_changed(old, condition)
         })
-        // Nothing has happened yet, or Ready says the same.
+        // For these types, `Unknown` means that nothing has happened yet, or repeats what `Ready` says.
         .filter(|condition| {
             ![condition_types::BACKED_UP, condition_types::RESTORED].contains(&&*condition.type_)
                 || condition.status != "Unknown"
         })
-        // A stalled room is not ready for the same reason, which has its own event.
+        // Skip `Stalled` if `Ready` has the same reason, because `Ready` produces its own event.
         .filter(|condition| {
             condition.type_ != condition_types::STALLED
                 || find(&new.conditions, condition_types::READY)
@@ -125,7 +126,7 @@ fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
                 .is_none_or(|old| old.status != condition.status || old.reason != condition.reason)
         })
         .map(|condition| {
-            let is_problem = [
+            let problem_types = [
                 condition_types::STALLED,
                 condition_types::SCALING_LIMITED,
                 condition_types::FAILOVER_LIMITED,
@@ -139,7 +140,7 @@ fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
                 condition_types::DATA_LOST,
                 condition_types::RETENTION_HELD,
             ];
-            let good = !is_problem.contains(&condition.type_.as_str())
+            let good = !problem_types.contains(&condition.type_.as_str())
                 && condition.status == "True"
                 && condition.reason != condition_types::EXPIRED_BACKUPS_KEPT;
             let type_ = if good { EventType::Normal } else { EventType::Warning };
@@ -148,7 +149,8 @@ fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
         .collect()
 }
 
-/// Whether the store was lost or is back. The first contact and an unknown status are no events.
+/// Returns whether the `StoreReachable` condition `now` warrants an event: the store is unreachable or has
+/// recovered. The first successful connection and an `Unknown` status do not.
 fn store_changed(old: &[Condition], now: &Condition) -> bool {
     let before = find(old, &now.type_).map(|condition| condition.status.as_str());
     match now.status.as_str() {

@@ -1,4 +1,4 @@
-//! The last failover of a room's shards, as their new leaders report it. Pure.
+//! Derives `status.lastFailover` from the reports of the shards' new leaders. Performs no I/O.
 
 use contract::status;
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
@@ -8,10 +8,12 @@ use crate::{
     cluster_view::ClusterNode,
 };
 
-/// Shards that lose their leader with the same node have a new one within this time.
+/// Time window within which leader changes of several shards count as one failover, if the shards lost the
+/// same leader.
 const SAME_FAILOVER_MS: u64 = 5_000;
 
-/// Returns the failover in the status, unless a node reports a later one.
+/// Returns the most recent failover: the one recorded in the `old` status, unless the nodes report a later
+/// one.
 pub(super) fn last(nodes: &[ClusterNode<'_>], old: Option<&ChatRoomStatus>) -> Option<Failover> {
     let before = old.and_then(|status| status.last_failover.clone());
     let reported: Vec<_> = nodes.iter().filter_map(ClusterNode::cluster).collect();

@@ -1,4 +1,5 @@
-//! Guarantees of a room, as declared and as they hold right now. Pure.
+//! Derives `status.guarantees`: a room's ordering, durability, and declared and current fault tolerance.
+//! Performs no I/O.
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 
@@ -30,12 +31,12 @@ pub(super) fn guarantees(
         let durability = reported.or_else(|| before.and_then(|before| before.durability));
         (Tolerates { declared, now }, durability)
     };
-    let whole = tolerates.now.is_some_and(|now| now >= tolerates.declared);
+    let is_fully_redundant = tolerates.now.is_some_and(|now| now >= tolerates.declared);
     let lost_before = before.and_then(|before| before.redundancy_lost_since.clone());
     Guarantees {
         order: Order::TotalPerChannel,
         durability,
         tolerates,
-        redundancy_lost_since: (!whole).then(|| lost_before.unwrap_or(Time(now))),
+        redundancy_lost_since: (!is_fully_redundant).then(|| lost_before.unwrap_or(Time(now))),
     }
 }

@@ -1,4 +1,5 @@
-//! Reports settings that have no effect, because the room is held at a feature level that does not know them. Pure.
+//! Reports settings that have no effect because the room is pinned to a feature level that does not support
+//! them. Performs no I/O.
 
 use contract::{
     config::NodeConfig,
@@ -9,18 +10,19 @@ use contract::{
 use super::condition_types::{self, ConditionStatus, RoomCondition};
 use crate::reason::ReasonAndMessage;
 
-/// A room that is held below the level which some of its settings need.
+/// Describes a room that is pinned to a lower feature level than some of its settings require.
 pub(super) struct HeldLevel {
     level: u16,
-    /// Fields of the spec that have no effect.
+    /// Paths of the spec fields that have no effect at the pinned level.
     fields: Vec<&'static str>,
-    /// The level that all of them need.
+    /// Lowest feature level at which all ignored fields take effect.
     needed: u16,
     accounts_required: bool,
 }
 
 impl HeldLevel {
-    /// `reached` is the level of the room's log, which never falls.
+    /// Returns the settings that are ignored at the pinned level, or `None` if there are none or the level is
+    /// not pinned. `reached` is the current feature level of the room's log, which never decreases.
     pub(super) fn of(config: &NodeConfig, reached: Option<u16>) -> Option<Self> {
         let level = config.feature_level?.max(reached.unwrap_or_default());
         let mut fields = if level < ACCOUNTS { fields_with_accounts(config) } else { Vec::new() };
@@ -32,7 +34,8 @@ impl HeldLevel {
         (!fields.is_empty()).then_some(Self { level, fields, needed, accounts_required })
     }
 
-    /// Why nobody can connect to the room, if that is so.
+    /// Returns a `NobodyCanConnect` reason if the room requires accounts but its feature level does not
+    /// support them.
     pub(super) fn lockout(&self) -> Option<ReasonAndMessage> {
         let Self { level, accounts_required, .. } = self;
         accounts_required.then(|| {
@@ -61,14 +64,16 @@ impl HeldLevel {
     }
 }
 
-/// The remedy. It works for rooms that the operator's `--feature-level` holds as well.
+/// Returns advice on how to raise the feature level to `level`. The advice also works for rooms pinned by the
+/// operator's `--feature-level` flag.
 fn remedy(level: u16) -> String {
     format!(
         "Set spec.node.featureLevel to {level} (the nodes cannot go back to an earlier version after that)"
     )
 }
 
-/// The fields of the spec with a value that has a meaning only in rooms with accounts.
+/// Returns the paths of the spec fields that are set and only take effect at a feature level that supports
+/// accounts.
 fn fields_with_accounts(config: &NodeConfig) -> Vec<&'static str> {
     let accounts = &config.accounts;
     let channels = &config.chat.channels;

@@ -1,4 +1,4 @@
-//! Reports how far a room is on its way into hibernation. Pure.
+//! Reports a room's progress towards hibernation. Performs no I/O.
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -18,11 +18,12 @@ use crate::{
     reason::{ReasonAndMessage, kubectl},
 };
 
-/// Reasons of `Stalled` that matter without pods, too.
+/// Reasons for `Stalled` that concern the spec or the room's Kubernetes objects, and therefore also apply
+/// while no pod is running.
 const FAULTS_OF_OBJECTS: [&str; 3] =
     [condition_types::INVALID_SPEC, condition_types::NAME_TAKEN, condition_types::REFUSED];
 
-/// A room that hibernates or is to.
+/// State of a room that is hibernated or is entering hibernation.
 pub(super) struct Hibernation<'a> {
     chat_room: &'a ChatRoom,
     observed: &'a Observed,
@@ -30,16 +31,18 @@ pub(super) struct Hibernation<'a> {
 }
 
 enum Phase {
-    /// The operator stops no pod while the room is paused.
+    /// The room is paused, so the operator does not stop its pods.
     Paused,
     Waiting(Obstacle),
     Stopping,
-    /// A pod is on a Kubernetes node that does not answer.
+    /// A pod cannot be stopped because its Kubernetes node is unresponsive.
     Stuck(ReasonAndMessage),
     Asleep,
 }
 
 impl<'a> Hibernation<'a> {
+    /// Returns the room's hibernation state, or `None` if hibernation is not requested. A hibernated room
+    /// that is paused cannot wake, and keeps its state.
     pub(super) fn of(chat_room: &'a ChatRoom, observed: &'a Observed, now: Timestamp) -> Option<Self> {
         let spec = &chat_room.spec;
         let cannot_wake = spec.paused && hibernation::awake_replicas(observed).is_some();
@@ -58,7 +61,8 @@ impl<'a> Hibernation<'a> {
         Some(Self { chat_room, observed, phase })
     }
 
-    /// Corrects the readiness of a room that misses its pods.
+    /// Adjusts `awake`, the readiness computed without regard to hibernation, so that intentionally stopped
+    /// pods are not reported as a failure.
     pub(super) fn readiness(&self, awake: Readiness) -> Readiness {
         let stalled_by = awake.stalled.as_ref().map(|stalled| stalled.reason.as_str());
         let is_mixed =
@@ -67,7 +71,7 @@ impl<'a> Hibernation<'a> {
         if is_mixed || is_faulty || !self.observed.terminating.is_empty() {
             return awake;
         }
-        // A write that fails may be why the pods do not stop.
+        // Keep write errors, because they may be the reason why the pods do not stop.
         let stalled =
             awake.stalled.clone().filter(|stalled| FAULTS_OF_OBJECTS.contains(&stalled.reason.as_str()));
         let failing = awake.reconciling.clone().filter(|why| why.reason == condition_types::WRITE_FAILED);
@@ -90,13 +94,14 @@ impl<'a> Hibernation<'a> {
         }
     }
 
-    /// Adds the condition `Hibernated`, and removes those that speak of running nodes.
+    /// Adds the `Hibernated` condition. Once all pods have stopped, also removes the conditions that only
+    /// apply to running nodes, and warns about missing PVCs.
     pub(super) fn adjust(&self, conditions: &mut Vec<RoomCondition>) {
         let is_asleep = matches!(self.phase, Phase::Asleep);
         if is_asleep {
             conditions.retain(|condition| match condition.type_ {
                 condition_types::SCALING_LIMITED | condition_types::FAILOVER_LIMITED => false,
-                // kstatus, and with it helm and Flux, waits for ever while Ready is False or Unknown.
+                // kstatus, which Helm and Flux use, waits forever while `Ready` is `False` or `Unknown`.
                 condition_types::READY => condition.detail.reason != condition_types::HIBERNATED,
                 _ => true,
             });
@@ -144,7 +149,8 @@ impl<'a> Hibernation<'a> {
         }
     }
 
-    /// ID of the cluster on the volumes of a stateful room that was bootstrapped.
+    /// Returns the ID of the Raft cluster stored on the room's volumes, or `None` unless the room is stateful
+    /// and has been bootstrapped.
     fn cluster(&self) -> Option<&str> {
         Some(&self.chat_room.status.as_ref()?.cluster.as_ref()?.id)
     }
@@ -154,19 +160,20 @@ impl<'a> Hibernation<'a> {
         claims.filter(|claim| claim.metadata.deletion_timestamp.is_none()).map(|claim| claim.name_any())
     }
 
-    /// Whether the room is asleep, and every volume with its data is gone.
+    /// Returns whether the room is hibernated and all volumes that held its data have been deleted.
     pub(super) fn lacks_volumes(&self) -> bool {
         let Observed { objects, store_claim, .. } = self.observed;
-        // A room that has never run has no claims either.
+        // A room that has never run has no PVCs either, but has lost nothing.
         let had_store = objects.store_stateful_set.is_some()
             && DataRecord::of(self.chat_room, objects).data.is_some_and(|data| data.identity.is_some());
-        let lacks_store =
+        let store_claim_missing =
             store_claim.as_ref().is_none_or(|claim| claim.metadata.deletion_timestamp.is_some());
-        let lacks_claims = self.cluster().is_some() && self.kept_claims().next().is_none();
-        matches!(self.phase, Phase::Asleep) && (lacks_claims || (had_store && lacks_store))
+        let node_claims_missing = self.cluster().is_some() && self.kept_claims().next().is_none();
+        matches!(self.phase, Phase::Asleep) && (node_claims_missing || (had_store && store_claim_missing))
     }
 
-    /// Warns of claims that have disappeared. No pod protects them while the room hibernates.
+    /// Returns a `VolumeDeleted` condition if any of the nodes' PVCs are missing. During hibernation, no pod
+    /// protects the PVCs from deletion.
     fn missing_claims(&self) -> Option<RoomCondition> {
         self.cluster()?;
         let room = self.chat_room.name_any();
@@ -187,7 +194,8 @@ impl<'a> Hibernation<'a> {
     }
 }
 
-/// Whether no node, store or restore has a pod, and Kubernetes is to create none.
+/// Returns whether the room has no node pods, store pods or restore Job, and all its workloads are scaled to
+/// zero.
 fn is_asleep(observed: &Observed) -> bool {
     let objects = &observed.objects;
     let sets = objects.stateful_set.iter().chain(&objects.store_stateful_set).map(|set| set.spec.replicas);

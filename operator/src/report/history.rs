@@ -1,4 +1,4 @@
-//! Reports how much history a room has, and when its size limit matters. Pure.
+//! Reports the size of a room's history, and problems with its size limit. Performs no I/O.
 
 use contract::history_size::{self, MIB};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -17,10 +17,12 @@ use crate::{
     validate::{Room, Shape, Store},
 };
 
-/// Space for each byte of history: if it does not compress, and half of each segment is gone.
+/// Bytes of storage needed per byte of history, assuming that the data does not compress and that half of
+/// each segment holds deleted messages.
 const SPACE_PER_BYTE: u64 = 2;
 
-/// Returns `status.history` and its condition. `room` is none while the spec is invalid.
+/// Returns `status.history` and, if it applies, the `HistoryLimited` condition. `room` is `None` while the
+/// spec is invalid.
 pub(super) fn report(
     chat_room: &ChatRoom,
     room: Option<&Room>,
@@ -28,12 +30,14 @@ pub(super) fn report(
     observed: &Observed,
 ) -> (Option<History>, Option<RoomCondition>) {
     let old = chat_room.status.as_ref();
-    let standing = |reason: &str| {
+    let previous_detail = |reason: &str| {
         let found = condition_types::find(&old?.conditions, condition_types::HISTORY_LIMITED)?;
         (found.reason == reason).then(|| ReasonAndMessage::new(reason, found.message.clone()))
     };
     let (history, reached) = match nodes::with_state(observed).next() {
-        None => (old.and_then(|old| old.history.clone()), standing(condition_types::SIZE_LIMIT_REACHED)),
+        None => {
+            (old.and_then(|old| old.history.clone()), previous_detail(condition_types::SIZE_LIMIT_REACHED))
+        }
         Some(node) => {
             let size = node.history.map(history_size::HistorySize::rounded);
             let history = size.map(|size| History {
@@ -44,7 +48,7 @@ pub(super) fn report(
             (history, size.filter(|size| size.full_shards > 0).map(|size| limit_reached(size.max_bytes)))
         }
     };
-    let too_large = room.map_or_else(|| standing(condition_types::LIMIT_DOES_NOT_FIT), does_not_fit);
+    let too_large = room.map_or_else(|| previous_detail(condition_types::LIMIT_DOES_NOT_FIT), does_not_fit);
     let condition = |detail| RoomCondition {
         type_: condition_types::HISTORY_LIMITED,
         status: ConditionStatus::True,
@@ -62,7 +66,8 @@ fn limit_reached(max_bytes: u64) -> ReasonAndMessage {
     ReasonAndMessage::new(condition_types::SIZE_LIMIT_REACHED, message)
 }
 
-/// Only for a limit that the spec sets: most rooms never come near the default.
+/// Returns a `LimitDoesNotFit` reason if the room's storage is too small for `spec.chat.history.maxBytes`.
+/// The default limit is not checked, because most rooms never come close to it.
 fn does_not_fit(room: &Room) -> Option<ReasonAndMessage> {
     let written = room.config.chat.history.max_bytes.as_ref()?;
     let mut limit = history_size::parse(written).ok()?;
@@ -72,14 +77,14 @@ fn does_not_fit(room: &Room) -> Option<ReasonAndMessage> {
         limit = limit / shards * (shards * voters).div_ceil(nodes);
     }
     let bytes = |size: &Quantity| quantity::bytes(&size.0);
-    let mut places = Vec::new();
+    let mut capacities = Vec::new();
     match &room.shape {
-        Shape::Stateful(stateful) => places.push((
+        Shape::Stateful(stateful) => capacities.push((
             bytes(&stateful.volume.size),
             "each volume",
             "raise spec.mode.stateful.storage.size",
         )),
-        Shape::Stateless(Store::Managed(store)) => places.extend([
+        Shape::Stateless(Store::Managed(store)) => capacities.extend([
             (
                 Some(u64::from(managed_store_mib(room)) * MIB),
                 "the managed store's memory",
@@ -93,7 +98,7 @@ fn does_not_fit(room: &Room) -> Option<ReasonAndMessage> {
         ]),
         Shape::Stateless(Store::External(_)) => {}
     }
-    let problems = places.into_iter().filter_map(|(available, place, remedy)| {
+    let problems = capacities.into_iter().filter_map(|(available, place, remedy)| {
         let available = available.filter(|available| *available < limit * SPACE_PER_BYTE)?;
         let (needed, available) = (history_size::text(limit * SPACE_PER_BYTE), history_size::text(available));
         Some(format!("{needed} of {place}, which has {available} ({remedy})"))

@@ -1,4 +1,5 @@
-//! Reports entries in the Secret of accounts that the nodes cannot use. The operator does not read the Secret. Pure.
+//! Reports invalid entries in the accounts Secret. The information comes from the nodes, because the operator
+//! does not read the Secret. Performs no I/O.
 
 use contract::status::{EntryProblem, ManagedAccountsStatus};
 
@@ -8,9 +9,10 @@ use super::{
 };
 use crate::{api::Accounts, observe::Observed, reason::ReasonAndMessage};
 
-/// Number of entries that a message names.
+/// Maximum number of invalid Secret entries listed in a status message.
 const NAMED: usize = 5;
 
+/// Explanation of the accounts Secret's format, appended to messages.
 const FORM: &str = "Each key is the name of an account, such as ann, and its value the password";
 
 pub(super) struct AccountProblems<'a> {
@@ -20,14 +22,16 @@ pub(super) struct AccountProblems<'a> {
 }
 
 impl<'a> AccountProblems<'a> {
-    /// A changed Secret reaches the nodes one after the other. A problem counts as long as any of them has it.
+    /// Returns the problems that the nodes report with the accounts Secret, if any. An updated Secret reaches
+    /// the nodes at different times, so a problem is reported as long as any node still has it.
     pub(super) fn of(spec: &'a Accounts, observed: &'a Observed) -> Option<Self> {
         let mut readings = nodes::with_state(observed).filter_map(|node| node.managed_accounts.as_deref());
         let found = readings.find(|found| found.unusable > 0 || found.usable == 0)?;
         Some(Self { spec, secret: spec.secret_name.as_deref()?, found })
     }
 
-    /// Why nobody can connect to the room, if that is so.
+    /// Returns a `NobodyCanConnect` reason if the room requires accounts, has no OIDC provider, and has no
+    /// account that can sign in.
     pub(super) fn lockout(&self) -> Option<ReasonAndMessage> {
         (self.spec.required && self.spec.oidc.is_none() && self.found.is_locked_out).then(|| {
             let message =

@@ -1,12 +1,10 @@
-//! Fifth stage: reports to the user. Writes the status only if it changed, and publishes an event
-//! when a condition turns.
+//! Fifth stage of a reconcile: reports the result to the user. Writes the status if it has changed, and
+//! publishes an event when a condition changes.
 //!
-//! `status.rs` assembles the status from `conditions.rs` and `guarantees.rs`; `events.rs` publishes the
-//! events, and `steps.rs` words the steps of a plan for both. `obstacles.rs` names objects that cannot be written,
-//! and `unchecked.rs` withdraws a status that is no longer kept current. The other files report one subject each:
-//! `nodes.rs`, the `store.rs`, `volumes.rs`, `backup.rs` with `other_backups.rs`, the last `failover.rs`, spare capacity
-//! (`places.rs`), a stateful room that waits (`stateful.rs`), who can `sign_in.rs`, pending `deletions.rs`,
-//! `managed_accounts.rs`, `data_loss.rs`, a lowered `retention.rs`, `hibernation.rs`, the size of `history.rs`.
+//! `status` assembles the status from `conditions`, `guarantees` and the modules that each cover one subject,
+//! such as `nodes`, `store`, `volumes` and `backup`. `events` publishes the Kubernetes events, and `steps`
+//! provides the condition and event text for each step of a plan. `obstacles` reports objects that could not
+//! be written. `unverified` builds the status of a room whose state the operator cannot verify.
 
 pub mod backup;
 pub mod condition_types;
@@ -55,8 +53,8 @@ use crate::{
     observe::StoredRoom,
 };
 
-/// Writes the status if it has changed. Returns the delay after which changed counters may be
-/// written.
+/// Writes the room's status if it has changed, and publishes events for the changes. If a counter update was
+/// postponed by the rate limit, returns the delay after which to reconcile again.
 pub async fn report(
     client: &Client,
     metrics: &Metrics,
@@ -73,10 +71,10 @@ pub async fn report(
     Ok(requeue_after)
 }
 
-/// Writes a status; returns whether the API server accepted it.
+/// Writes a room's status. Returns `false` if the room was modified or deleted since it was read.
 ///
-/// The status records which member bootstraps a stateful room. That must not be lost, so a status
-/// is only written over the version that the operator has read.
+/// The status records which member bootstraps a stateful room. That record must not be lost, so the write is
+/// conditional on the resource version that the operator has read.
 pub async fn write(
     client: &Client,
     metrics: &Metrics,
@@ -85,7 +83,7 @@ pub async fn write(
 ) -> Result<bool, Error> {
     let (name, namespace) =
         (room.name.clone().unwrap_or_default(), room.namespace.as_deref().unwrap_or_default());
-    // The answer may have a spec that this operator cannot parse.
+    // The response may contain a spec that this operator cannot parse.
     let api = Api::<StoredRoom>::namespaced(client.clone(), namespace);
     let patch = json!({
         "apiVersion": ChatRoom::api_version(&()),
@@ -103,7 +101,11 @@ pub async fn write(
     }
 }
 
-/// Returns the status to write, if it has changed, and when to check again.
+/// Decides whether `fresh` needs to be written. Returns the status to write, if any, and the delay after
+/// which to check again.
+///
+/// If only counters (connections, history size) have changed, writes are limited to one per
+/// `counters::REWRITE_AFTER`.
 pub fn status_to_write(
     old: Option<&ChatRoomStatus>,
     mut fresh: ChatRoomStatus,
@@ -113,19 +115,18 @@ pub fn status_to_write(
         fresh.counters_at = Some(Time(now));
         return (Some(fresh), None);
     };
-    let counters_changed = counters::is_significant_change(old.connections, fresh.connections)
-        || old.history != fresh.history
-        || old
-            .nodes
-            .iter()
-            .zip(&fresh.nodes)
-            .any(|(old, new)| counters::is_significant_change(old.connections, new.connections));
+    let total_changed = counters::is_significant_change(old.connections, fresh.connections);
+    let node_changed = || {
+        let mut pairs = old.nodes.iter().zip(&fresh.nodes);
+        pairs.any(|(old, new)| counters::is_significant_change(old.connections, new.connections))
+    };
+    let counters_changed = total_changed || old.history != fresh.history || node_changed();
     let wait = old.counters_at.as_ref().map_or(Duration::ZERO, |at| {
         let since = now.duration_since(at.0).max(SignedDuration::ZERO).unsigned_abs();
         counters::REWRITE_AFTER.saturating_sub(since)
     });
-    let same_but_counters = without_counters(old) == without_counters(&fresh);
-    match (same_but_counters, counters_changed) {
+    let equal_except_counters = without_counters(old) == without_counters(&fresh);
+    match (equal_except_counters, counters_changed) {
         (true, false) => (None, None),
         (true, true) if !wait.is_zero() => (None, Some(wait)),
         _ => {
@@ -141,7 +142,10 @@ fn without_counters(status: &ChatRoomStatus) -> ChatRoomStatus {
     status.counters_at = None;
     if let Some(history) = &mut status.history {
         history.size.clear();
-        history.nodes.iter_mut().for_each(|node| (node.size, node.remaining) = (String::new(), None));
+        for node in &mut history.nodes {
+            node.size = String::new();
+            node.remaining = None;
+        }
     }
     for row in &mut status.nodes {
         row.connections = 0;

@@ -1,4 +1,4 @@
-//! State of a room's nodes, and the reason why one of them is not serving. Pure.
+//! Summarizes the state of a room's chat nodes, and explains why a node is not serving. Performs no I/O.
 
 use std::collections::BTreeSet;
 
@@ -28,18 +28,18 @@ pub struct Nodes {
     pub rows: Vec<NodeRow>,
     /// Number of nodes on which clients can join and send messages.
     pub serving: i32,
-    /// Number of nodes that pass their readiness probe, but do not answer the operator.
+    /// Number of nodes that pass their readiness probe but do not respond to the operator.
     pub unknown: i32,
     /// Number of nodes that are being stopped.
     pub stopping: i32,
-    /// Why the first node that is not serving is not. Nodes that stay take precedence over nodes
-    /// that are being stopped.
+    /// The most relevant reason why a node is not serving, if any. Problems of the store's pod come first,
+    /// and terminating nodes come last.
     pub problem: Option<Problem>,
 }
 
 pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -> Nodes {
     let mut nodes = Nodes::default();
-    let mut last = None;
+    let mut fallback = None;
     for pod in &observed.pods {
         let uid = pod.uid().unwrap_or_default();
         let view = observed.nodes.get(&uid);
@@ -49,7 +49,7 @@ pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -
             None => nodes.serving += 1,
             Some(problem) if pod.metadata.deletion_timestamp.is_some() => {
                 nodes.stopping += 1;
-                last.get_or_insert(problem);
+                fallback.get_or_insert(problem);
             }
             Some(problem) => {
                 nodes.unknown +=
@@ -59,17 +59,17 @@ pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -
         }
     }
     if nodes.rows.is_empty() {
-        last = Some(no_pod(room, mode, observed));
+        fallback = Some(no_pod(room, mode, observed));
     }
-    // Without the store's pod, the nodes only wait.
+    // Problems of the store's pod take precedence, because the nodes can only wait for it.
     let store_refused = set_refused(&names::store(room), observed);
     let store_lost = observed.store_pods.iter().find(|pod| pods::is_lost(pod, now));
     let store_problem = store_refused.or_else(|| stopping(store_lost?, true));
-    nodes.problem = store_problem.or(nodes.problem).or_else(|| pods_refused(room, observed)).or(last);
+    nodes.problem = store_problem.or(nodes.problem).or_else(|| pods_refused(room, observed)).or(fallback);
     nodes
 }
 
-/// Why Kubernetes creates no pods for the nodes, such as a quota or an admission policy.
+/// Returns the reason why Kubernetes cannot create the nodes' pods, such as a quota or an admission policy.
 fn pods_refused(room: &str, observed: &Observed) -> Option<Problem> {
     let Some(deployment) = observed.objects.deployment.as_deref() else {
         return set_refused(&names::stateful_set(room), observed);
@@ -122,14 +122,15 @@ fn row(pod: &Pod, view: Option<&NodeView>, problem: Option<&Problem>) -> NodeRow
     }
 }
 
-/// Number of shards that a stateful node leads, according to the node itself.
+/// Returns the number of shards for which a node reports itself as the Raft leader, or `None` for a stateless
+/// node.
 fn leads(status: &NodeStatus) -> Option<u16> {
     let groups = &status.cluster.as_ref()?.groups;
     let own = groups.iter().filter(|group| !group.leader.is_empty() && group.leader == status.member);
     u16::try_from(own.count()).ok()
 }
 
-/// Returns what the node last reported, if the connection to it is still open.
+/// Returns the status that a node last reported, or `None` if the operator is not connected to the node.
 pub fn reported_status(view: Option<&NodeView>) -> Option<&NodeStatus> {
     match view {
         Some(NodeView::Reported(status)) => Some(status),
@@ -137,7 +138,8 @@ pub fn reported_status(view: Option<&NodeView>) -> Option<&NodeStatus> {
     }
 }
 
-/// The statuses of the nodes that have the room's current state, in the order of their pods.
+/// Returns the statuses of the nodes that have loaded the room's current state (serving or read-only), in pod
+/// order.
 pub(super) fn with_state(observed: &Observed) -> impl Iterator<Item = &NodeStatus> {
     let statuses = observed
         .pods
@@ -146,7 +148,7 @@ pub(super) fn with_state(observed: &Observed) -> impl Iterator<Item = &NodeStatu
     statuses.filter(|status| matches!(status.state, NodeState::Serving | NodeState::ReadOnly))
 }
 
-/// Why clients cannot use the node; `None` if they can.
+/// Returns the reason why clients cannot use the node, or `None` if the node is serving.
 fn not_serving(
     room: &str,
     mode: &Mode,
@@ -172,8 +174,8 @@ fn not_serving(
         return not_running(mode, observed, pod);
     }
     if let Some(NodeView::Reported(status)) = view {
-        // A node that has not opened its volume yet reports no member ID. It may exit because of
-        // what it finds there, as it did before.
+        // A node that has not opened its volume yet reports no member ID. If it exited before, the volume's
+        // contents may make it exit again, so report the previous exit.
         let waits = status.cluster.as_ref().is_some_and(|cluster| cluster.membership == Membership::Waiting);
         let problem = if waits && status.member.is_empty() {
             pods::previous_exit(pod)
@@ -238,7 +240,8 @@ fn not_serving(
     None
 }
 
-/// Why a stateful node is not a full member.
+/// Returns the reason why a stateful node is not a full member of the room's Raft cluster, or `None` if it is
+/// one.
 fn not_member_problem(name: &str, status: &NodeStatus) -> Option<Problem> {
     let (reason, does) = match status.cluster.as_ref()?.membership {
         Membership::Member => return None,
@@ -254,6 +257,8 @@ fn not_member_problem(name: &str, status: &NodeStatus) -> Option<Problem> {
     node(reason, name, does, status)
 }
 
+/// Describes a terminating pod. `lost` means that the pod cannot terminate because its Kubernetes node is
+/// unresponsive.
 pub(super) fn stopping(pod: &Pod, lost: bool) -> Option<Problem> {
     let (name, host) = (pod.name_any(), host(pod));
     if lost {
@@ -268,7 +273,7 @@ pub(super) fn stopping(pod: &Pod, lost: bool) -> Option<Problem> {
     waiting(condition_types::STOPPING, format!("pod {name} is being stopped"))
 }
 
-/// Formats milliseconds since 1970 for messages.
+/// Formats a Unix time in milliseconds for use in a message.
 pub(super) fn time(ms: u64) -> String {
     let time = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     time.unwrap_or_default().to_string()
@@ -303,11 +308,10 @@ fn not_running(mode: &Mode, observed: &Observed, pod: &Pod) -> Option<Problem> {
     waiting(condition_types::STARTING, format!("pod {pod} is starting"))
 }
 
-/// Describes the user's own Secrets that the pod mounts. Those that the operator creates are left
-/// out.
+/// Describes each user-provided Secret that the pod mounts. Secrets created by the operator are omitted.
 fn needed_secrets(mode: &Mode, pod: &Pod) -> Vec<String> {
     let managed_store = matches!(mode, Mode::Stateless(Stateless { store: Store::Managed(_), .. }));
-    let of_author = |volume: &&Volume| {
+    let is_user_provided = |volume: &&Volume| {
         (!managed_store && volume.name == build::STORE_URL_VOLUME)
             || build::AUTHOR_VOLUMES.contains(&volume.name.as_str())
     };
@@ -323,7 +327,7 @@ fn needed_secrets(mode: &Mode, pod: &Pod) -> Vec<String> {
     };
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     // Two listeners may use the same Secret.
-    volumes.filter(of_author).filter_map(text).collect::<BTreeSet<_>>().into_iter().collect()
+    volumes.filter(is_user_provided).filter_map(text).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 fn no_pod(room: &str, mode: &Mode, observed: &Observed) -> Problem {

@@ -1,4 +1,4 @@
-//! Names the objects of a room that could not be written. Pure.
+//! Reports the Kubernetes objects of a room that the operator could not write. Performs no I/O.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
@@ -8,17 +8,18 @@ use crate::{
     reason::ReasonAndMessage,
 };
 
-/// Adds the obstacles to what the nodes say. A room that lacks nothing for its clients stays ready.
+/// Updates `readiness` with the errors from writing the room's objects. The room stays ready unless an object
+/// that clients depend on has a permanent error.
 pub(super) fn amend(mut readiness: Readiness, obstacles: &[Obstacle], old: &[Condition]) -> Readiness {
-    let lasting: Vec<_> = lasting(obstacles).collect();
-    let Some(first) = lasting.first() else {
+    let permanent: Vec<_> = lasting(obstacles).collect();
+    let Some(first) = permanent.first() else {
         readiness.reconciling = passing(obstacles, old).or(readiness.reconciling);
         return readiness;
     };
     let reason =
         if first.cause == Cause::NameTaken { condition_types::NAME_TAKEN } else { condition_types::REFUSED };
-    let detail = ReasonAndMessage::new(reason, text(lasting.iter().copied()));
-    if lasting.iter().any(|obstacle| obstacle.part == Part::Chat) {
+    let detail = ReasonAndMessage::new(reason, text(permanent.iter().copied()));
+    if permanent.iter().any(|obstacle| obstacle.part == Part::Chat) {
         return Readiness::stalled(detail);
     }
     let stalled = match readiness.stalled {
@@ -28,26 +29,28 @@ pub(super) fn amend(mut readiness: Readiness, obstacles: &[Obstacle], old: &[Con
     Readiness { stalled: Some(stalled), reconciling: None, ..readiness }
 }
 
-/// What keeps backups from being taken until somebody acts.
+/// Describes the permanent write errors that prevent backups until an administrator intervenes, or returns
+/// `None` if there are none.
 pub(super) fn of_backups(obstacles: &[Obstacle]) -> Option<String> {
     Some(text(lasting(obstacles).filter(|obstacle| obstacle.part == Part::Backup)))
         .filter(|text| !text.is_empty())
 }
 
 fn lasting(obstacles: &[Obstacle]) -> impl Iterator<Item = &Obstacle> {
-    let may_pass = |object: &String| {
+    let failed_transiently = |object: &String| {
         obstacles.iter().any(|other| other.object == *object && matches!(other.cause, Cause::Failed(_)))
     };
     obstacles.iter().filter(move |obstacle| match &obstacle.cause {
         Cause::NameTaken | Cause::Rejected(_) => true,
         Cause::Failed(_) => false,
-        Cause::Needs(other) => !may_pass(other),
+        Cause::Needs(other) => !failed_transiently(other),
     })
 }
 
 fn passing(obstacles: &[Obstacle], old: &[Condition]) -> Option<ReasonAndMessage> {
     let first = obstacles.first()?;
-    // The text of an error may differ each time, and every new status starts another reconcile.
+    // Keep the previous message: the error text may differ on each attempt, and every status change triggers
+    // another reconcile.
     let known = condition_types::find(old, condition_types::RECONCILING)
         .filter(|old| old.reason == condition_types::WRITE_FAILED && old.message.starts_with(&first.object));
     let message = known.map_or_else(|| text(obstacles.iter()), |old| old.message.clone());

@@ -1,4 +1,5 @@
-//! Reports the backups of other rooms and histories that a backup or the restore has found in its folder. Pure.
+//! Reports backups of other rooms or other data IDs that a backup or restore Job found in the same location.
+//! Performs no I/O.
 
 use contract::backup::size_text;
 
@@ -8,17 +9,19 @@ use crate::{
     names,
 };
 
-/// The end of a message about a restore of the newest backup, which may be that of a room that had begun empty.
+/// Returns a message suffix that lists the other backups that a restore could have used, or an empty string.
+/// The restore picks the latest backup, which may belong to a room that started empty.
 pub(super) fn alternatives(others: &[OtherBackup]) -> String {
     sentence("That was the newest. The folder also has backups of other rooms or histories", others.iter())
 }
 
-/// The end of a message about the last backup, if its folder has backups of a room that this one does not continue.
+/// Returns a message suffix that lists the backups of earlier rooms with the same name. Returns an empty
+/// string if there are none, or if this room was restored from a backup.
 pub(super) fn predecessors(chat_room: &ChatRoom, last: Option<&LastBackup>) -> String {
     let restore = chat_room.status.as_ref().and_then(|status| status.restore.as_ref());
     let is_restored = restore.is_some_and(|result| result.restored);
     let own = format!("-{}", names::short_uid(chat_room.metadata.uid.as_deref().unwrap_or_default()));
-    // A room that has found retained volumes has the same data under another uid.
+    // A room that was recreated on retained volumes has the same data under a different UID.
     let data = last.and_then(|last| data_id(&last.name));
     let is_own = |name: &str| name.contains(&own) || (data.is_some() && data_id(name) == data);
     let others =

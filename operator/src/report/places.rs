@@ -1,4 +1,5 @@
-//! Whether the other nodes have places for the clients of one that is lost. Pure.
+//! Checks whether the remaining nodes have enough connection capacity for the clients of a failed node.
+//! Performs no I/O.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
@@ -8,11 +9,13 @@ use super::{
 };
 use crate::{reason::ReasonAndMessage, validate::Room};
 
-/// The condition stays until a twentieth of these places is free, so that it does not come and go with a few clients.
+/// Hysteresis of the `FailoverLimited` condition: it clears only once `capacity / HYSTERESIS_DIVISOR`
+/// connection slots are free. This keeps the condition from flapping.
 const FREE_PART: u64 = 20;
 
-/// Warns of a room with more clients than fit on its nodes when one of them is lost. Every client of a room of one
-/// node loses its connection with that node, and finds its place again afterwards.
+/// Returns the `FailoverLimited` condition if more clients are connected than the remaining nodes could
+/// accept after one node fails. Single-node rooms are exempt, because all their clients disconnect with the
+/// node and can reconnect when it is back.
 pub(super) fn failover_limited(
     room: &Room,
     is_autoscaled: bool,
@@ -29,7 +32,7 @@ pub(super) fn failover_limited(
         let scale = format!("scale chatroom {} --replicas={}", room.name, desired + 1);
         format!("add a node ({})", crate::reason::kubectl(&room.namespace, &scale))
     };
-    // Without the present number, which changes all the time.
+    // The message omits the current number of clients, which changes constantly.
     let message = format!(
         "more than {places} clients are connected, so some will be refused when one of the {desired} nodes is lost: \
          {remedy}, or raise spec.node.maxConnections, which is {per_node}"
@@ -39,7 +42,7 @@ pub(super) fn failover_limited(
         find(old, condition_types::FAILOVER_LIMITED).is_some_and(|before| before.message == message);
     let is_limited = match was_limited {
         false => connected > places,
-        // A node that is away has no clients, or none that are known.
+        // While a node is down, its clients are not counted, so the condition is kept.
         true => connected > places - places / FREE_PART || nodes.serving < desired,
     };
     is_limited.then(|| RoomCondition {

@@ -1,4 +1,4 @@
-//! Reports a lower retention of backups that has yet to take effect. Pure.
+//! Reports a lowered backup retention that has not taken effect yet. Performs no I/O.
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -14,6 +14,7 @@ pub(super) fn deadline(observed: &Observed) -> Option<Timestamp> {
     Some(retention::lowered(observed.backups.objects.cron_job.as_deref()?)?.deadline)
 }
 
+/// Returns the `RetentionHeld` condition while a lowered backup retention has not taken effect yet.
 pub(super) fn held(observed: &Observed) -> Option<RoomCondition> {
     let cron_job = observed.backups.objects.cron_job.as_deref()?;
     let Lowered { deadline, to: lowered_to, .. } = retention::lowered(cron_job)?;

@@ -1,4 +1,4 @@
-//! Reports a room whose identity provider lets in more people than its administrators may expect. Pure.
+//! Reports a room whose OIDC provider admits more users than its administrators may expect. Performs no I/O.
 
 use contract::{
     config::{IdentityProvider, NodeConfig},
@@ -12,7 +12,9 @@ use super::{
 };
 use crate::{apply::Obstacle, build, observe::Observed, reason::ReasonAndMessage};
 
-/// `level` is the feature level of the log, if nodes serve with it.
+/// Returns the `SignInUnrestricted` condition if the sign-in rules are not enforced, or if any user of the
+/// OIDC provider can get an account name derived from an email address. `level` is the log's feature level,
+/// or `None` if no node is serving.
 pub(super) fn unrestricted(
     result: ReconcileResult<'_>,
     observed: &Observed,
@@ -25,7 +27,7 @@ pub(super) fn unrestricted(
         {
             &room.config
         }
-        // The nodes do not get the rules of this spec.
+        // The nodes do not receive this spec's rules, so check the configuration that is deployed.
         _ => &build::read_config(observed.objects.config_map.as_deref()?)?,
     };
     let provider = config.accounts.oidc.as_ref()?;

@@ -1,4 +1,5 @@
-//! Reports split history: the part of each node, what moves, and what is missing. Pure.
+//! Reports on split history, where each node stores the history of only some shards: what each node stores,
+//! what is being copied, and what is missing. Performs no I/O.
 
 use contract::{
     history_size,

@@ -1,5 +1,5 @@
-//! Reasons why a change of members or a rollout of a stateful room waits, and losses that the
-//! operator cannot repair. Pure.
+//! Explains why a stateful room's membership change or rollout is waiting, and reports volume losses that the
+//! operator cannot repair. Performs no I/O.
 
 use contract::feature_level::AGREED_TOLERANCE;
 
@@ -17,7 +17,8 @@ use crate::{
     validate::Stateful,
 };
 
-/// Why the room cannot run without intervention.
+/// Returns the detail of the `Stalled` condition if the room's volumes are lost or hold data that does not
+/// belong together.
 pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
     let Bootstrap::VolumeFault(volume_fault) = &view.bootstrap else { return None };
     Some(match volume_fault {
@@ -75,14 +76,16 @@ pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<R
     })
 }
 
-/// Whether volumes with these clusters are left from an unsafe recovery of a room with split history.
+/// Returns whether one of `clusters` was abandoned by an unsafe recovery of a room with split history. The
+/// volumes of that cluster may hold history that no other node has.
 fn bring_history(view: &StatefulView<'_>, clusters: &[String]) -> bool {
     let is_split = view.stateful.splits_history || view.cluster.history_parts().next().is_some();
     is_split
         && view.stateful.unsafe_recovery.as_ref().is_some_and(|it| clusters.contains(&it.abandoned_cluster))
 }
 
-/// Why the room accepts no messages until a person decides how to recover it.
+/// Returns a `MajorityLost` reason if a shard has lost the disks of a majority of its voters. The room
+/// accepts no messages until an administrator decides how to recover it.
 pub(super) fn majority_lost(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
     let RecoveryCandidate { gone, unreachable, pod, member, cluster, loss } = view.recovery.as_ref()?;
     let first = match &unreachable[..] {
@@ -105,7 +108,8 @@ pub(super) fn majority_lost(view: &StatefulView<'_>, namespace: &str) -> Option<
     ))
 }
 
-/// Returns what still differs from the spec, even if clients are served already.
+/// Returns the detail of the `Reconciling` condition for a pending bootstrap, membership change, rollout or
+/// change of fault tolerance. The room may already be serving clients.
 pub(super) fn reconciling_reason(view: &StatefulView<'_>) -> Option<ReasonAndMessage> {
     let StatefulView { cluster, bootstrap, scale_plan, rollout, .. } = view;
     match bootstrap {
@@ -151,7 +155,7 @@ pub(super) fn reconciling_reason(view: &StatefulView<'_>) -> Option<ReasonAndMes
     }
 }
 
-/// Why the room does not have the tolerance of its spec yet.
+/// Returns the reason why the fault tolerance requested in the spec is not in effect yet, or `None` if it is.
 fn tolerance_pending(stateful: &Stateful, cluster: &ClusterView<'_>) -> Option<ReasonAndMessage> {
     let Stateful { tolerate, declared_tolerance, .. } = *stateful;
     if tolerate != declared_tolerance {

@@ -1,4 +1,4 @@
-//! Builds the status of a room. Pure.
+//! Builds the status of a room. Performs no I/O.
 
 use std::collections::BTreeSet;
 
@@ -41,11 +41,12 @@ const PROGRESS_DEADLINE: SignedDuration = SignedDuration::from_mins(10);
 pub enum ReconcileResult<'a> {
     /// The spec is invalid; nothing was written.
     Invalid(&'a [UserError]),
-    /// The plan was applied, as far as the API server accepted it.
+    /// The plan was applied, although the API server may have rejected some writes.
     Applied(&'a Room, &'a Outcome),
 }
 
-/// Builds the status, with the current connection counters.
+/// Builds a room's status from the observed state and the result of a reconcile. The connection counters are
+/// current; the caller rate-limits their updates.
 pub fn status(
     chat_room: &ChatRoom,
     observed: &Observed,
@@ -64,19 +65,11 @@ pub fn status(
         ReconcileResult::Invalid(_) => None,
         ReconcileResult::Applied(room, _) => HeldLevel::of(&room.config, feature_level),
     };
-    let readiness = readiness(&nodes, observed, view, result, now);
     let account_problems = AccountProblems::of(&chat_room.spec.chat.accounts, observed);
     let lockout = held_level.as_ref().and_then(HeldLevel::lockout);
-    let readiness = match lockout.or_else(|| account_problems.as_ref()?.lockout()) {
-        Some(lockout) if readiness.ready => Readiness::stalled(lockout),
-        _ => readiness,
-    };
-    let readiness = match result {
-        ReconcileResult::Invalid(_) => readiness,
-        ReconcileResult::Applied(_, outcome) => {
-            obstacles::amend(readiness, &outcome.obstacles, old_conditions)
-        }
-    };
+    let lockout = lockout.or_else(|| account_problems.as_ref()?.lockout());
+    let readiness = readiness(&nodes, observed, view, result, now);
+    let readiness = with_lockout_and_write_errors(readiness, lockout, result, old_conditions);
     let hibernation = Hibernation::of(chat_room, observed, now);
     let old_conditions = &*without_ended_rest(old_conditions, &readiness, hibernation.is_some());
     let (late, readiness) = match &hibernation {
@@ -86,59 +79,41 @@ pub fn status(
     let stalled = readiness.stalled.clone().or(late);
     let last_backup = backup::last(chat_room, observed, now);
     let lacks_volumes = hibernation.as_ref().is_some_and(Hibernation::lacks_volumes);
-    let (DataRecord { data, loss }, is_accepted) =
-        data_loss::record(chat_room, observed, view, (last_backup.as_ref(), lacks_volumes), now);
+    let (DataRecord { data, loss }, is_loss_accepted) =
+        data_loss::record(chat_room, observed, view, last_backup.as_ref(), lacks_volumes, now);
     let stalled = stalled.or_else(|| loss.as_ref().map(|_| data_loss::stalled()));
     let summary = summary(&readiness, stalled.as_ref(), result);
-    let message = match (&stalled, &readiness.reconciling) {
-        (Some(detail), _) | (None, Some(detail)) if readiness.ready => detail.message.clone(),
-        _ => readiness.detail.message.clone(),
-    };
+    let message = status_message(&readiness, stalled.as_ref());
     let rolled_out = rolled_out(&readiness, stalled.as_ref(), chat_room.spec.paused);
     let mut room_conditions = room_conditions(&readiness, stalled, chat_room.spec.replicas, view);
     room_conditions.push(rolled_out);
     room_conditions.extend(volumes::deleted(observed));
     let (bootstrap, cluster) =
-        if is_accepted { (None, None) } else { bootstrap_status(result, observed, view, old) };
+        if is_loss_accepted { (None, None) } else { bootstrap_status(result, observed, view, old) };
     room_conditions.extend(loss.as_ref().map(|loss| data_loss::condition(chat_room, loss)));
     room_conditions.extend(retention::held(observed));
     room_conditions.extend(store::reachable(mode, observed, now));
-    room_conditions.extend(autoscaler_conflict(
-        &name,
-        chat_room.spec.autoscaling.is_some(),
-        &observed.autoscalers,
-    ));
+    let is_autoscaled = chat_room.spec.autoscaling.is_some();
+    room_conditions.extend(autoscaler_conflict(&name, is_autoscaled, &observed.autoscalers));
     room_conditions.extend(held_level.map(|held| held.condition()));
-    room_conditions.extend(sign_in::unrestricted(
-        result,
-        observed,
-        feature_level.filter(|_| nodes.serving + nodes.unknown > 0),
-    ));
+    let serving_level = feature_level.filter(|_| nodes.serving + nodes.unknown > 0);
+    room_conditions.extend(sign_in::unrestricted(result, observed, serving_level));
     room_conditions.extend(account_problems.map(|problems| problems.condition()));
     if chat_room.spec.chat.accounts.secret_name.is_some() && nodes::with_state(observed).next().is_none() {
         room_conditions.extend(standing(old_conditions, condition_types::ACCOUNTS_INVALID));
     }
     let (pending_deletions, deletion_pending) = deletions::pending(chat_room, observed);
     room_conditions.extend(deletion_pending);
-    let (valid, outcome) = match result {
-        ReconcileResult::Invalid(_) => (None, None),
-        ReconcileResult::Applied(room, outcome) => (Some(room), Some(outcome)),
-    };
+    let (valid, outcome) = result.applied().unzip();
     let (history, history_limited) = super::history::report(chat_room, valid, view, observed);
     room_conditions.extend(history_limited);
     let restore = restore::result(chat_room, observed);
     room_conditions.extend(backup::backed_up(chat_room, observed, outcome, now));
     room_conditions.extend(backup::restored(chat_room, observed, restore.as_ref(), now));
-    if let ReconcileResult::Applied(room, _) = result {
-        let is_autoscaled = chat_room.spec.autoscaling.is_some();
+    if let Some(room) = valid {
         let desired = desired_nodes(room, observed);
-        room_conditions.extend(places::failover_limited(
-            room,
-            is_autoscaled,
-            desired,
-            &nodes,
-            old_conditions,
-        ));
+        let limited = places::failover_limited(room, is_autoscaled, desired, &nodes, old_conditions);
+        room_conditions.extend(limited);
     } else {
         room_conditions.extend(standing_warnings(old_conditions));
     }
@@ -151,13 +126,7 @@ pub fn status(
         summary,
         message,
         identity: observed.identity.clone(),
-        mode: Some(
-            match mode {
-                Mode::Stateful(_) => "stateful",
-                Mode::Stateless(_) => "stateless",
-            }
-            .into(),
-        ),
+        mode: Some(mode_name(mode).into()),
         replicas: i32::try_from(nodes.rows.len()).unwrap_or(i32::MAX) - nodes.stopping,
         terminating_replicas: nodes.stopping,
         selector: names::selector_text(&name),
@@ -187,39 +156,87 @@ pub fn status(
     }
 }
 
-/// The old conditions, without the `Ready` of a room that was stopped on purpose and starts now: its progress deadline
-/// counts from the last transition.
+impl<'a> ReconcileResult<'a> {
+    /// Returns the validated room and the outcome of applying its plan, or `None` if the spec is invalid.
+    fn applied(self) -> Option<(&'a Room, &'a Outcome)> {
+        match self {
+            Self::Invalid(_) => None,
+            Self::Applied(room, outcome) => Some((room, outcome)),
+        }
+    }
+}
+
+/// Marks a ready room as stalled if `lockout` says that no client can connect, then adds the errors from writing the
+/// room's objects.
+fn with_lockout_and_write_errors(
+    readiness: Readiness,
+    lockout: Option<ReasonAndMessage>,
+    result: ReconcileResult<'_>,
+    old_conditions: &[Condition],
+) -> Readiness {
+    let readiness = match lockout {
+        Some(lockout) if readiness.ready => Readiness::stalled(lockout),
+        _ => readiness,
+    };
+    match result.applied() {
+        Some((_, outcome)) => obstacles::amend(readiness, &outcome.obstacles, old_conditions),
+        None => readiness,
+    }
+}
+
+/// Returns `status.message`: the `Stalled` or `Reconciling` message of a ready room, and otherwise the `Ready` message.
+fn status_message(readiness: &Readiness, stalled: Option<&ReasonAndMessage>) -> String {
+    match stalled.or(readiness.reconciling.as_ref()) {
+        Some(detail) if readiness.ready => detail.message.clone(),
+        _ => readiness.detail.message.clone(),
+    }
+}
+
+fn mode_name(mode: &Mode) -> &'static str {
+    match mode {
+        Mode::Stateful(_) => "stateful",
+        Mode::Stateless(_) => "stateless",
+    }
+}
+
+/// Returns the `old` conditions, omitting `Ready` if the room was stopped intentionally and is starting
+/// again. This restarts the progress deadline, which counts from the last transition of `Ready`.
 fn without_ended_rest(old: &[Condition], readiness: &Readiness, hibernates: bool) -> Vec<Condition> {
-    let rests = [condition_types::SCALED_TO_ZERO, condition_types::PAUSED, condition_types::HIBERNATING];
+    let stop_reasons =
+        [condition_types::SCALED_TO_ZERO, condition_types::PAUSED, condition_types::HIBERNATING];
     let has_ended = |old: &Condition| {
         old.type_ == condition_types::READY
-            && rests.contains(&old.reason.as_str())
+            && stop_reasons.contains(&old.reason.as_str())
             && old.reason != readiness.detail.reason
             && !hibernates
     };
     old.iter().filter(|old| !has_ended(old)).cloned().collect()
 }
 
-/// The old condition of this type, for a warning whose evidence is missing.
+/// Returns the previous condition of the given type with status `True`, if there was one. Used to keep a
+/// warning that cannot be re-evaluated at the moment.
 fn standing(old: &[Condition], type_: &'static str) -> Option<RoomCondition> {
     let old = condition_types::find(old, type_)?;
     let detail = ReasonAndMessage::new(&old.reason, old.message.clone());
     Some(RoomCondition { type_, status: ConditionStatus::True, detail })
 }
 
-/// Warnings that follow from a valid spec. The nodes keep the last such spec, so an invalid one does not end them.
+/// Returns the previous warnings that were derived from a valid spec. They still apply while the spec is
+/// invalid, because the nodes keep running with the last valid spec.
 fn standing_warnings(old: &[Condition]) -> impl Iterator<Item = RoomCondition> {
     let types = [condition_types::SETTINGS_IGNORED, condition_types::FAILOVER_LIMITED];
     types.into_iter().filter_map(move |type_| standing(old, type_))
 }
 
-/// When a room that is not ready exceeds its progress deadline.
+/// Returns the time at which the room exceeds its progress deadline, or `None` if the room is ready or has no
+/// `Ready` condition.
 fn overdue_at(conditions: &[Condition]) -> Option<Timestamp> {
     let ready = condition_types::find(conditions, condition_types::READY)?;
     (ready.status != "True").then(|| ready.last_transition_time.0 + PROGRESS_DEADLINE)
 }
 
-/// When the status will change merely because time passes.
+/// Returns the next time at which a deadline or schedule changes the status without any other event, if there
+/// is one.
 pub fn next_status_change(
     status: &ChatRoomStatus,
     observed: &Observed,
@@ -243,7 +260,8 @@ pub fn next_status_change(
         .min()
 }
 
-/// Reports a room that has not been ready for too long.
+/// Returns a `ProgressDeadlineExceeded` reason if a reconciling room has not been ready for
+/// `PROGRESS_DEADLINE`.
 fn overdue(readiness: &Readiness, old: &[Condition], now: Timestamp) -> Option<ReasonAndMessage> {
     let late =
         !readiness.ready && readiness.reconciling.is_some() && overdue_at(old).is_some_and(|at| at <= now);
@@ -291,8 +309,8 @@ fn room_conditions(
     room_conditions
 }
 
-/// The condition that pipelines wait for. `Ready` stays true during a rollout, and `kubectl wait` cannot wait until
-/// `Reconciling` is absent.
+/// Builds the `RolledOut` condition, which deployment pipelines can wait for. They cannot use `Ready`, which
+/// stays true during a rollout, and `kubectl wait` cannot wait for `Reconciling` to be absent.
 fn rolled_out(readiness: &Readiness, stalled: Option<&ReasonAndMessage>, paused: bool) -> RoomCondition {
     let paused = paused.then(|| {
         ReasonAndMessage::new(
@@ -311,8 +329,8 @@ fn rolled_out(readiness: &Readiness, stalled: Option<&ReasonAndMessage>, paused:
     }
 }
 
-/// Returns the bootstrap section of a stateful room's status: unchanged, unless there is something
-/// new to record.
+/// Returns `status.bootstrap` and `status.cluster` of a stateful room. Both keep their previous values unless
+/// the plan has chosen a bootstrap member or adopted a cluster ID.
 fn bootstrap_status(
     result: ReconcileResult<'_>,
     observed: &Observed,
@@ -356,11 +374,15 @@ fn scaling_limited(spec_replicas: Option<i32>, stateful: &Stateful) -> Option<Ro
     })
 }
 
-/// Reports an autoscaler that works against the operator. One that is aimed at the room is right,
-/// unless the room has the built-in one as well.
-fn autoscaler_conflict(room: &str, has_own: bool, autoscalers: &[(String, String)]) -> Option<RoomCondition> {
+/// Returns the `AutoscalerConflict` condition if a HorizontalPodAutoscaler targets the room's workload
+/// directly, or targets the ChatRoom while `spec.autoscaling` is also set.
+fn autoscaler_conflict(
+    room: &str,
+    has_builtin_autoscaler: bool,
+    autoscalers: &[(String, String)],
+) -> Option<RoomCondition> {
     let of_room = |kind: &str| kind == ChatRoom::kind(&());
-    let (autoscaler, kind) = autoscalers.iter().find(|(_, kind)| has_own || !of_room(kind))?;
+    let (autoscaler, kind) = autoscalers.iter().find(|(_, kind)| has_builtin_autoscaler || !of_room(kind))?;
     let detail = if of_room(kind) {
         ReasonAndMessage::new(
             condition_types::TWO_AUTOSCALERS,
@@ -387,8 +409,8 @@ fn version(nodes: &Nodes) -> Option<String> {
     (!versions.is_empty()).then(|| versions.into_iter().collect::<Vec<_>>().join(", "))
 }
 
-/// Feature level of the log. It never decreases; while no node reports it, the last known one
-/// applies.
+/// Returns the feature level of the room's log. The level never decreases, so this is the maximum of the
+/// previous status and the nodes' reports.
 fn feature_level(observed: &Observed, old: Option<&ChatRoomStatus>) -> Option<u16> {
     let levels = observed.nodes.values().filter_map(|view| nodes::reported_status(Some(view)));
     let levels = levels.map(|status| status.feature_level).filter(|level| *level > 0);

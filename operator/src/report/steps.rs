@@ -1,29 +1,37 @@
-//! The words for each step of a plan: in the condition Reconciling while it takes effect, and in its event.
+//! User-facing text for each step of a plan: the `Reconciling` condition shown while the step takes effect,
+//! and the step's event.
 
 use super::{condition_types, nodes};
 use crate::plan::{RecreateReason, Step};
 
+/// Text that describes a plan step in the `Reconciling` condition and in a Kubernetes event.
 pub(super) struct Words {
-    /// Reason and message of the condition.
+    /// Reason of the `Reconciling` condition.
     pub(super) reason: &'static str,
+    /// Message of the `Reconciling` condition.
     pub(super) message: String,
-    /// Reason and action of the event.
-    pub(super) event: (&'static str, &'static str),
+    pub(super) event_reason: &'static str,
+    pub(super) event_action: &'static str,
+    /// Human-readable note of the Kubernetes event.
     pub(super) note: String,
 }
 
+/// Returns the condition and event text for `step`. `desired_nodes` appears only in the condition message of
+/// a scale-down.
 pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
     match step {
         Step::Bootstrap { pod, member, .. } => Words {
             reason: condition_types::BOOTSTRAPPING,
             message: format!("node {pod} is bootstrapping the room"),
-            event: ("FoundedRoom", "TellFounder"),
+            event_reason: "FoundedRoom",
+            event_action: "TellFounder",
             note: format!("bootstrapped the room on node {pod} (member {member})"),
         },
         Step::RemoveMember { member, name, because, .. } => Words {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!("node {name} is being removed from the room: {because}"),
-            event: ("RemovingMember", "RemoveMember"),
+            event_reason: "RemovingMember",
+            event_action: "RemoveMember",
             note: format!("started to remove node {name} (member {member}) from the room: {because}"),
         },
         Step::UnsafeRecovery { pod, request, loss, .. } => Words {
@@ -31,7 +39,8 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
             message: format!(
                 "unsafe recovery: node {pod} restarts and continues the room alone, with the data that it has"
             ),
-            event: ("RescuingRoom", "Rescue"),
+            event_reason: "RescuingRoom",
+            event_action: "Rescue",
             note: format!(
                 "started unsafe recovery on node {pod} (member {}), which abandons cluster {}. Data loss: {}",
                 request.member,
@@ -42,7 +51,8 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
         Step::RestartRemoved { target } => Words {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!("pod {} is being replaced, so that its node joins the room again", target.name),
-            event: ("RestartedRemovedNode", "DeletePod"),
+            event_reason: "RestartedRemovedNode",
+            event_action: "DeletePod",
             note: format!(
                 "deleted pod {}, so that its node joins the room again with an empty volume",
                 target.name
@@ -51,7 +61,8 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
         Step::DeleteClaim { target, because } => Words {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!("PersistentVolumeClaim {} is being deleted: {because}", target.name),
-            event: ("ReleasedVolume", "DeleteClaim"),
+            event_reason: "ReleasedVolume",
+            event_action: "DeleteClaim",
             note: format!("deleted PersistentVolumeClaim {}: {because}", target.name),
         },
         Step::MarkAdditional { target } => Words {
@@ -60,7 +71,8 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
                 "pod {} is marked as additional: it is removed when the other nodes are back",
                 target.name
             ),
-            event: ("MarkedAdditionalNode", "MarkAdditional"),
+            event_reason: "MarkedAdditionalNode",
+            event_action: "MarkAdditional",
             note: format!(
                 "marked pod {} as additional: it is removed when the other nodes are back",
                 target.name
@@ -69,7 +81,8 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
         Step::MarkRestored { target } => Words {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!("PersistentVolumeClaim {} is being marked as used by the room", target.name),
-            event: ("RestoredVolume", "MarkClaim"),
+            event_reason: "RestoredVolume",
+            event_action: "MarkClaim",
             note: format!(
                 "the room uses PersistentVolumeClaim {}, whose volume was restored from a backup",
                 target.name
@@ -78,7 +91,8 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
         Step::DeleteStuckPod { target, because } => Words {
             reason: condition_types::ROLLING,
             message: format!("pod {} is being replaced because it was stuck: {because}", target.name),
-            event: ("DeletedStuckPod", "DeletePod"),
+            event_reason: "DeletedStuckPod",
+            event_action: "DeletePod",
             note: format!("deleted stuck pod {}, which had an outdated spec: {because}", target.name),
         },
         Step::RestartNode { target } => Words {
@@ -87,7 +101,8 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
                 "pod {} is being restarted, so that its node reads the current configuration",
                 target.name
             ),
-            event: ("RestartedNode", "DeletePod"),
+            event_reason: "RestartedNode",
+            event_action: "DeletePod",
             note: format!("deleted pod {}, so that its node reads the current configuration", target.name),
         },
         Step::SetDeletionCosts { deletion_costs } => {
@@ -99,7 +114,8 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
                 message: format!(
                     "scaling down to {desired_nodes} nodes, starting with those that have the fewest clients"
                 ),
-                event: ("RankedNodes", "RankPods"),
+                event_reason: "RankedNodes",
+                event_action: "RankPods",
                 note: format!(
                     "nodes will be stopped in this order, those with the fewest clients first: {}",
                     order.join(", ")
@@ -109,7 +125,8 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
         Step::ExpandVolume { target, size } => Words {
             reason: condition_types::GROWING,
             message: format!("PersistentVolumeClaim {} is being expanded to {size}", target.name),
-            event: ("GrowingVolume", "GrowClaim"),
+            event_reason: "GrowingVolume",
+            event_action: "GrowClaim",
             note: format!("requested {size} for PersistentVolumeClaim {}", target.name),
         },
         Step::WithdrawExpansion { target, size } => Words {
@@ -118,7 +135,8 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
                 "the request of PersistentVolumeClaim {} is being lowered to {size}",
                 target.name
             ),
-            event: ("WithdrewGrowth", "GrowClaim"),
+            event_reason: "WithdrewGrowth",
+            event_action: "GrowClaim",
             note: format!("lowered the request of PersistentVolumeClaim {} to {size}", target.name),
         },
         Step::SetClaimOwners { claims, keep } => {
@@ -134,32 +152,34 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
                     "changing whether {} volumes are deleted together with the room",
                     claims.len()
                 ),
-                event: ("OwnedVolumes", "OwnClaims"),
+                event_reason: "OwnedVolumes",
+                event_action: "OwnClaims",
                 note: format!("from now on these volumes {what}: PersistentVolumeClaim {}", names.join(", ")),
             }
         }
         Step::ReplaceStatefulSet { target, because } => {
-            let name = &target.name;
-            let (reason, message, why) = match because {
-                RecreateReason::ClaimSize => (
-                    condition_types::GROWING,
-                    format!(
-                        "StatefulSet {name} is being recreated with the new size in its volume claim template; its pods keep running"
-                    ),
-                    "with the new size in its volume claim template".to_owned(),
-                ),
-                RecreateReason::OldTemplate { pod } => (
-                    condition_types::ROLLING,
-                    format!(
-                        "StatefulSet {name} is being recreated, so that pod {pod} gets the new template; the other pods keep running"
-                    ),
-                    format!(
-                        "with only the new pod template, as pod {pod} does not run with the previous one"
-                    ),
-                ),
-            };
-            let note = format!("deleted StatefulSet {name} but not its pods, to recreate it {why}");
-            Words { reason, message, event: ("ReplacingStatefulSet", "DeleteStatefulSet"), note }
+            describe_stateful_set_replacement(&target.name, because)
         }
     }
+}
+
+fn describe_stateful_set_replacement(name: &str, because: &RecreateReason) -> Words {
+    let (reason, message, why) = match because {
+        RecreateReason::ClaimSize => (
+            condition_types::GROWING,
+            format!(
+                "StatefulSet {name} is being recreated with the new size in its volume claim template; its pods keep running"
+            ),
+            "with the new size in its volume claim template".to_owned(),
+        ),
+        RecreateReason::OldTemplate { pod } => (
+            condition_types::ROLLING,
+            format!(
+                "StatefulSet {name} is being recreated, so that pod {pod} gets the new template; the other pods keep running"
+            ),
+            format!("with only the new pod template, as pod {pod} does not run with the previous one"),
+        ),
+    };
+    let note = format!("deleted StatefulSet {name} but not its pods, to recreate it {why}");
+    Words { reason, message, event_reason: "ReplacingStatefulSet", event_action: "DeleteStatefulSet", note }
 }

@@ -1,4 +1,5 @@
-//! Whether the nodes of a stateless room reach their store, according to the nodes. Pure.
+//! Reports whether the nodes of a stateless room can reach their store, based on the nodes' own reports.
+//! Performs no I/O.
 
 use contract::{
     process,
@@ -23,7 +24,7 @@ use crate::{
 /// certificate that does not match its key.
 const LISTENER_ERROR_PREFIX: &str = "chat-node: listeners.";
 
-/// Returns the condition StoreReachable of a stateless room.
+/// Returns the `StoreReachable` condition, or `None` for a stateful room.
 pub(super) fn reachable(mode: &Mode, observed: &Observed, now: Timestamp) -> Option<RoomCondition> {
     let Mode::Stateless(Stateless { store, .. }) = mode else { return None };
     let managed = matches!(store, Store::Managed(_));
@@ -68,26 +69,28 @@ fn node_status<'a>(observed: &'a Observed, pod: &Pod) -> Option<&'a NodeStatus> 
     nodes::reported_status(observed.nodes.get(pod.metadata.uid.as_deref()?))
 }
 
-/// Whether the node has opened its log. Before that, most of its status is empty.
+/// Returns whether the node has opened its log. Until then, most fields of its status are empty.
 pub(super) fn has_log(status: &NodeStatus) -> bool {
     !status.member.is_empty()
 }
 
-/// Why the node does not reach the store, as the node reports it.
+/// Returns the node's own explanation of why it cannot reach the store, or `None` if it reports no such
+/// problem.
 fn unreachable_reason(status: &NodeStatus) -> Option<String> {
     let waits = !has_log(status) && !has_no_reason(status);
     let is_refused = status.state == NodeState::ReadOnly && status.reason != contract::status::OUT_OF_MEMORY;
     (waits || is_refused).then(|| status.reason.clone())
 }
 
-/// Whether the node has not reported a reason yet. A node that is about to connect to its store
-/// reports that it is waiting, but not why.
+/// Returns whether the node's status contains no cause yet. A node that is about to connect to its store
+/// reports only a prefix such as "waiting for the store:".
 fn has_no_reason(status: &NodeStatus) -> bool {
     status.reason.is_empty() || status.reason.trim_end().ends_with(':')
 }
 
-/// Returns a node's exit message if it cannot use its store (or another part of its configuration)
-/// and has reported nothing better since its restart.
+/// Returns the exit message of a node that exited because of a bad store configuration (or any other
+/// configuration error outside the listeners). Returns `None` once the restarted node reports a more recent
+/// result.
 pub(super) fn rejection(observed: &Observed, pod: &Pod) -> Option<String> {
     if pods::is_ready(pod) || pods::exit_code(pod) != Some(process::BAD_CONFIGURATION.into()) {
         return None;
@@ -99,7 +102,8 @@ pub(super) fn rejection(observed: &Observed, pod: &Pod) -> Option<String> {
     (!text.contains(LISTENER_ERROR_PREFIX)).then_some(text)
 }
 
-/// Why the managed store is not running, as a suffix for a message.
+/// Returns a message suffix that explains why the operator-managed store is not running. The suffix is empty
+/// if the store is external or has no known problem.
 fn managed_store_problem(managed: bool, observed: &Observed, now: Timestamp) -> String {
     if !managed {
         return String::new();
@@ -126,12 +130,12 @@ fn managed_store_problem(managed: bool, observed: &Observed, now: Timestamp) -> 
     }
 }
 
-/// Returns the weakest durability that a node with an open log reports.
+/// Returns the weakest durability guarantee reported by any node that has opened its log.
 pub(super) fn observed_durability(observed: &Observed) -> Option<Durability> {
     weakest(observed).map(|status| Durability::from(status.durability))
 }
 
-/// Returns the status of the node that promises least.
+/// Returns the status of the node that reports the weakest durability guarantee.
 fn weakest(observed: &Observed) -> Option<&NodeStatus> {
     observed
         .nodes
@@ -141,14 +145,15 @@ fn weakest(observed: &Observed) -> Option<&NodeStatus> {
         .min_by_key(|status| (Durability::from(status.durability), status.durability_caveat.is_none()))
 }
 
-/// Whether the node acknowledges messages. Nodes that are not admitted yet, or were removed, do
-/// not.
+/// Returns whether the node takes part in acknowledging messages. Nodes that have not joined the room yet, or
+/// were removed from it, do not.
 fn takes_part(status: &NodeStatus) -> bool {
     let membership = status.cluster.as_ref().map(|cluster| cluster.membership);
     matches!(membership, None | Some(Membership::Member | Membership::Leaving))
 }
 
-/// Describes what the store can lose although it was acknowledged, and how to change that.
+/// Returns a warning that explains when the store can lose acknowledged messages and how to prevent that, or
+/// `None` if there is nothing to warn about.
 pub(super) fn durability_caveat(managed: bool, observed: &Observed) -> Option<String> {
     let status = weakest(observed)?;
     let lost = match Durability::from(status.durability) {
@@ -164,7 +169,7 @@ pub(super) fn durability_caveat(managed: bool, observed: &Observed) -> Option<St
     if managed {
         return Some(format!("{lost}: the store's settings were changed; delete its pod to restore them"));
     }
-    // Nodes of earlier versions do not say what to change; their stores are all of one kind.
+    // Older nodes report no remedy, but they support only one kind of store.
     let generic = || format!("{lost}: to keep them, set appendonly yes and appendfsync always in the store");
     Some(status.durability_caveat.clone().unwrap_or_else(generic))
 }

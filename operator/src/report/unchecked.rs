@@ -1,4 +1,5 @@
-//! The status of a room whose state the operator no longer checks: it promises nothing. Pure.
+//! Builds the status of a room whose state the operator cannot verify. Conditions that vouch for the room's
+//! health are set to `Unknown`. Performs no I/O.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -11,6 +12,8 @@ use crate::{
     reason::ReasonAndMessage,
 };
 
+/// Condition types that vouch for the room's state, and must not stay `True` when that state cannot be
+/// verified.
 const PROMISES: [&str; 5] = [
     condition_types::READY,
     condition_types::ROLLED_OUT,
@@ -32,8 +35,8 @@ pub fn deleting(room: &ChatRoom, now: Timestamp) -> ChatRoomStatus {
     withdraw_from(room, &ReasonAndMessage::new(condition_types::DELETING, message), now)
 }
 
-/// The status of a room that this operator cannot parse. The rest of `old` stays: nothing else remembers the room's
-/// cluster, its restore, or a loss of its data.
+/// Returns the status for a ChatRoom that this operator cannot deserialize. Unrelated fields of `old` are
+/// preserved, because they are the only record of the room's cluster ID, restore result and data loss.
 pub fn malformed(old: ChatRoomStatus, invalid: &InvalidObject, now: Timestamp) -> ChatRoomStatus {
     let message = format!(
         "this operator cannot read the ChatRoom: {}; upgrade the operator or correct the field",
@@ -56,7 +59,8 @@ pub fn malformed(old: ChatRoomStatus, invalid: &InvalidObject, now: Timestamp) -
 
 fn withdraw_from(room: &ChatRoom, why: &ReasonAndMessage, now: Timestamp) -> ChatRoomStatus {
     let status = room.status.clone().unwrap_or_default();
-    // The text of an error may differ each time, and every new status starts another reconcile.
+    // Keep the previous status: the error text may differ on each attempt, and every status change triggers
+    // another reconcile.
     if status.summary == why.reason {
         return status;
     }
@@ -77,7 +81,9 @@ fn withdraw(
     let withdrawn = PROMISES.into_iter().filter(is_withdrawn).map(unknown).collect();
     let withdrawn = condition_types::with_times(withdrawn, &status.conditions, generation, &Time(now));
     put_first(&mut status.conditions, withdrawn);
-    (status.summary, status.message, status.ready_replicas) = (why.reason.clone(), why.message.clone(), 0);
+    status.summary.clone_from(&why.reason);
+    status.message.clone_from(&why.message);
+    status.ready_replicas = 0;
     if let Some(guarantees) = &mut status.guarantees {
         guarantees.tolerates.now = None;
         guarantees.redundancy_lost_since.get_or_insert(Time(now));

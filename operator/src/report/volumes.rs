@@ -1,4 +1,5 @@
-//! The volumes of a room: their size, their expansion, and claims that were deleted. Pure.
+//! Reports on a room's volumes: their size, their expansion, and deleted PersistentVolumeClaims. Performs no
+//! I/O.
 
 use std::sync::Arc;
 
@@ -16,8 +17,11 @@ use crate::{
     validate::Room,
 };
 
-/// The least size that the spec may ask for. A request counts once it is fulfilled, so that a mistake can be taken
-/// back; and a volume may be larger than its request.
+/// Returns `status.volumeSize`, the smallest size that the spec may request, or `None` if the room has no
+/// PVCs.
+///
+/// Each PVC counts with the smaller of its request and its capacity: a mistaken request can be reverted until
+/// it is fulfilled, and a volume may be larger than requested. The largest PVC determines the result.
 pub(super) fn size(observed: &Observed) -> Option<String> {
     let milli = |size: &&Quantity| quantity::milli(&size.0);
     let fulfilled =
@@ -40,7 +44,7 @@ pub(super) fn expansion_rejected(room: &Room, outcome: &Outcome) -> Option<Reaso
     ))
 }
 
-/// Reports a volume that has yet to reach the size of the spec.
+/// Returns a `Reconciling` reason if a volume is still being expanded to the size in the spec.
 pub(super) fn expansion(room: &Room, observed: &Observed) -> Option<ReasonAndMessage> {
     let size = &room.volume()?.size;
     let mut used = observed.claims.iter().filter(|claim| storage::is_used(claim, &room.name, observed));
@@ -58,7 +62,8 @@ pub(super) fn expansion(room: &Room, observed: &Observed) -> Option<ReasonAndMes
     Some(ReasonAndMessage::new(condition_types::GROWING, message))
 }
 
-/// Says what to do about a claim without a volume. Kubernetes does not let such a claim request another size.
+/// Returns the status message for a PVC that is not bound yet. Kubernetes does not allow resizing an unbound
+/// PVC, so the message suggests deleting it if its request differs from `size`.
 pub(super) fn pending(claim: &PersistentVolumeClaim, size: &str, namespace: &str) -> String {
     let name = claim.name_any();
     let describe = kubectl(namespace, &format!("describe pvc {name}"));
@@ -72,7 +77,8 @@ pub(super) fn pending(claim: &PersistentVolumeClaim, size: &str, namespace: &str
     }
 }
 
-/// Warns of volumes that exist only as long as their pods.
+/// Returns the `VolumeDeleted` condition if a pod uses a deleted PVC, whose data is lost as soon as the pod
+/// stops.
 pub(super) fn deleted(observed: &Observed) -> Option<RoomCondition> {
     let claims: Vec<_> = observed
         .pods

@@ -1,4 +1,4 @@
-//! How long the last backup is young enough for the schedule, and why no newer one has come. Pure.
+//! Computes when the next backup is overdue, and explains why a deadline was missed. Performs no I/O.
 
 use contract::duration::Span;
 use jiff::{SignedDuration, Timestamp};
@@ -14,12 +14,14 @@ use crate::{
     report::condition_types,
 };
 
-/// Time in which Kubernetes creates the Job of a run.
+/// Time that Kubernetes is given to create a backup Job after its scheduled time.
 const JOB_STARTS_WITHIN: SignedDuration = SignedDuration::from_mins(1);
-/// A backup from just before a run counts for it: the clock of its pod may be behind.
+/// How long before a scheduled run a backup may be dated and still count for that run. The clock of the
+/// backup pod may be behind.
 const EARLY: SignedDuration = SignedDuration::from_secs(30);
 
-/// When a newer backup than `last` has to be there.
+/// Returns the time by which a backup newer than `last` must exist. While a backup Job is running, the Job's
+/// timeout is added unless the deadline was already missed.
 pub(super) fn deadline(
     chat_room: &ChatRoom,
     cron: &Cron,
@@ -33,14 +35,14 @@ pub(super) fn deadline(
         None => cron.after(cron_job?.creation_timestamp()?.0)?,
     };
     let status = cron_job.and_then(|cron_job| cron_job.status.as_ref());
-    // A run waits for the end of the one before.
+    // A scheduled run does not start until the previous run has finished.
     let ended = status.and_then(|status| Some(status.last_successful_time.as_ref()?.0));
     let start =
         run.max(ended.filter(|ended| *ended <= now + CLOCKS_DIFFER).unwrap_or(run)) + JOB_STARTS_WITHIN;
     let is_running = observed.backups.runs.iter().any(|run| !jobs::has_ended(&run.job))
         || status.is_some_and(|status| status.active.iter().flatten().next().is_some());
     let old = chat_room.status.as_ref()?;
-    // A Job that starts late is no backup yet.
+    // A Job that starts after the deadline was missed does not extend the deadline.
     let was_missed = old.last_backup.as_ref() == last
         && condition_types::find(&old.conditions, condition_types::BACKED_UP)
             .is_some_and(|old| old.status == "False");
@@ -53,7 +55,7 @@ fn is_from_the_future(backup: &LastBackup, now: Timestamp) -> bool {
     backup.taken_at.0 > now + CLOCKS_DIFFER
 }
 
-/// Why the deadline has passed although no Job has failed.
+/// Returns the reason why the backup deadline has passed even though no Job has failed.
 pub(super) fn why_missed(
     chat_room: &ChatRoom,
     last: Option<&LastBackup>,
@@ -93,7 +95,7 @@ pub(super) fn why_missed(
     overdue(condition_types::BACKUP_OVERDUE, &why)
 }
 
-/// Warns of a run that summer time skips, as a suffix for a message.
+/// Returns a message suffix that warns if a daylight saving time change will skip a scheduled backup.
 pub(super) fn summer_time_caveat(spec: &Backup, cron: &Cron, now: Timestamp) -> Option<String> {
     Some(format!(
         "; Kubernetes skips the run of {}, when summer time begins in {}: choose another hour in spec.backup.schedule, \

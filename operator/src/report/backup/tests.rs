@@ -1,4 +1,5 @@
-//! `BackedUp` while time passes, and its evidence does not come or goes away.
+//! Tests how the `BackedUp` condition changes over time when backup Jobs or their reports are late or
+//! missing.
 
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use crate::{
     },
 };
 
-/// A room that is backed up every night at 03:00 UTC, on 2027-01-15 at 08:00.
+/// Returns a room that is backed up every night at 03:00 UTC. The model's clock starts on 2027-01-15 at
+/// 08:00.
 fn scheduled() -> Model {
     let mut model = Model::new(stateless_room(1, &json!({"managed": {}})));
     let backup = json!({"to": {"volume": {"claimName": "backups"}}});
@@ -31,7 +33,7 @@ fn set(model: &mut Model, field: &str, value: Value) {
     model.settle();
 }
 
-/// Takes a backup with this time. Kubernetes deletes its Job afterwards.
+/// Simulates a successful backup dated `at`, followed by the deletion of its Job.
 fn take(model: &mut Model, at: Timestamp) {
     let report = json!({"stored": {"name": "good.tar.gz", "takenAt": at.to_string(), "bytes": 9}});
     model.run_backup("good", Some(exited(0, &report.to_string())), Some(("Complete", "CompletionsReached")));

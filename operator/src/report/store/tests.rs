@@ -29,7 +29,7 @@ fn started(mut model: Model) -> Model {
     model
 }
 
-/// Status, reason and message of a condition.
+/// Returns the status, reason and message of the room's condition of the given type.
 fn condition<'a>(model: &'a Model, type_: &str) -> (&'a str, &'a str, &'a str) {
     let condition = find(&model.status().conditions, type_).expect("the condition exists");
     (&condition.status, &condition.reason, &condition.message)
@@ -145,7 +145,7 @@ fn nodes_name_the_setting_to_change() {
     for text in [&model.status().message, condition(&model, "StoreReachable").2] {
         assert!(text.ends_with(&format!("; {caveat}")), "{text}");
     }
-    // The settings of a managed store are the operator's.
+    // The operator controls the settings of a managed store, so the node's advice does not apply.
     let mut model = started(managed());
     promises(&mut model, Durability::BestEffort, Some("set appendfsync always"));
     let message = condition(&model, "StoreReachable").2;
@@ -231,7 +231,7 @@ fn managed_store_pod_problem_is_reported() {
     );
 }
 
-/// The first node exited with that code and waits for its restart.
+/// Simulates that the first node exited with `code` and the message `text`, and is in `CrashLoopBackOff`.
 fn ended(model: &mut Model, code: i32, text: &str) {
     let pod = Arc::make_mut(&mut model.observed.pods[0]);
     pod.status = Some(
@@ -257,7 +257,7 @@ fn rejected_store_stalls_the_room() {
         assert!(found.2.contains("set maxmemory-policy noeviction"), "{}", found.2);
     }
     assert!(find(&model.status().conditions, condition_types::RECONCILING).is_none());
-    // After the restart it is about to connect again, which is no news.
+    // The restarted node is about to reconnect, which must not change the conditions.
     model.observed.pods[0] = {
         let mut pod = model.observed.pods[0].as_ref().clone();
         let container = &mut pod.status.as_mut().unwrap().container_statuses.as_mut().unwrap()[0];
@@ -275,7 +275,7 @@ fn rejected_store_stalls_the_room() {
     let reported = model.status().conditions.clone();
     model.reconcile();
     assert_eq!(model.status().conditions, reported);
-    // The result of that attempt counts.
+    // The result of the new connection attempt replaces the exit message.
     let reason = "waiting for the store: connection refused".to_owned();
     model
         .observed

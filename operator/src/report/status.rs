@@ -61,13 +61,10 @@ pub fn status(
     let mode = &chat_room.spec.mode;
     let nodes = nodes::summarize(&name, mode, observed, now);
     let feature_level = feature_level(observed, old);
-    let held_level = match result {
-        ReconcileResult::Invalid(_) => None,
-        ReconcileResult::Applied(room, _) => HeldLevel::of(&room.config, feature_level),
-    };
+    let (valid, outcome) = result.applied().unzip();
+    let held_level = valid.and_then(|room| HeldLevel::of(&room.config, feature_level));
     let account_problems = AccountProblems::of(&chat_room.spec.chat.accounts, observed);
-    let lockout = held_level.as_ref().and_then(HeldLevel::lockout);
-    let lockout = lockout.or_else(|| account_problems.as_ref()?.lockout());
+    let lockout = lockout_reason(held_level.as_ref(), account_problems.as_ref());
     let readiness = readiness(&nodes, observed, view, result, now);
     let readiness = with_lockout_and_write_errors(readiness, lockout, result, old_conditions);
     let hibernation = Hibernation::of(chat_room, observed, now);
@@ -76,12 +73,11 @@ pub fn status(
         Some(hibernation) => (None, hibernation.readiness(readiness)),
         None => (overdue(&readiness, old_conditions, now), readiness),
     };
-    let stalled = readiness.stalled.clone().or(late);
     let last_backup = backup::last(chat_room, observed, now);
     let lacks_volumes = hibernation.as_ref().is_some_and(Hibernation::lacks_volumes);
     let (DataRecord { data, loss }, is_loss_accepted) =
         data_loss::record(chat_room, observed, view, last_backup.as_ref(), lacks_volumes, now);
-    let stalled = stalled.or_else(|| loss.as_ref().map(|_| data_loss::stalled()));
+    let stalled = readiness.stalled.clone().or(late).or_else(|| loss.as_ref().map(|_| data_loss::stalled()));
     let summary = summary(&readiness, stalled.as_ref(), result);
     let message = status_message(&readiness, stalled.as_ref());
     let rolled_out = rolled_out(&readiness, stalled.as_ref(), chat_room.spec.paused);
@@ -98,13 +94,9 @@ pub fn status(
     room_conditions.extend(held_level.map(|held| held.condition()));
     let serving_level = feature_level.filter(|_| nodes.serving + nodes.unknown > 0);
     room_conditions.extend(sign_in::unrestricted(result, observed, serving_level));
-    room_conditions.extend(account_problems.map(|problems| problems.condition()));
-    if chat_room.spec.chat.accounts.secret_name.is_some() && nodes::with_state(observed).next().is_none() {
-        room_conditions.extend(standing(old_conditions, condition_types::ACCOUNTS_INVALID));
-    }
+    room_conditions.extend(accounts_invalid_condition(chat_room, observed, account_problems, old_conditions));
     let (pending_deletions, deletion_pending) = deletions::pending(chat_room, observed);
     room_conditions.extend(deletion_pending);
-    let (valid, outcome) = result.applied().unzip();
     let (history, history_limited) = super::history::report(chat_room, valid, view, observed);
     room_conditions.extend(history_limited);
     let restore = restore::result(chat_room, observed);
@@ -120,6 +112,7 @@ pub fn status(
     if let Some(hibernation) = &hibernation {
         hibernation.adjust(&mut room_conditions);
     }
+    let scaling_decision = || observed.scaling_decision.clone().or_else(|| old?.autoscaling.clone());
     ChatRoomStatus {
         observed_generation: generation,
         crd_revisions: old.map(|status| status.crd_revisions.clone()).unwrap_or_default(),
@@ -133,9 +126,7 @@ pub fn status(
         ready_replicas: nodes.serving,
         connections: nodes.rows.iter().map(|row| row.connections).fold(0, u32::saturating_add),
         counters_at: None,
-        autoscaling: chat_room.spec.autoscaling.as_ref().and_then(|_| {
-            observed.scaling_decision.clone().or_else(|| old.and_then(|status| status.autoscaling.clone()))
-        }),
+        autoscaling: if is_autoscaled { scaling_decision() } else { None },
         version: version(&nodes),
         feature_level,
         volume_size: volumes::size(observed),
@@ -190,6 +181,29 @@ fn status_message(readiness: &Readiness, stalled: Option<&ReasonAndMessage>) -> 
         Some(detail) if readiness.ready => detail.message.clone(),
         _ => readiness.detail.message.clone(),
     }
+}
+
+/// Returns the reason why no client can connect to a room that requires accounts, if there is one.
+fn lockout_reason(
+    pinned_level: Option<&HeldLevel>,
+    account_problems: Option<&AccountProblems<'_>>,
+) -> Option<ReasonAndMessage> {
+    pinned_level.and_then(HeldLevel::lockout).or_else(|| account_problems?.lockout())
+}
+
+/// Returns the `AccountsInvalid` condition, if it applies. While no node can report on the accounts Secret, the previous
+/// condition is kept.
+fn accounts_invalid_condition(
+    chat_room: &ChatRoom,
+    observed: &Observed,
+    problems: Option<AccountProblems<'_>>,
+    old_conditions: &[Condition],
+) -> Option<RoomCondition> {
+    let has_secret = chat_room.spec.chat.accounts.secret_name.is_some();
+    if has_secret && nodes::with_state(observed).next().is_none() {
+        return standing(old_conditions, condition_types::ACCOUNTS_INVALID);
+    }
+    problems.map(|problems| problems.condition())
 }
 
 fn mode_name(mode: &Mode) -> &'static str {

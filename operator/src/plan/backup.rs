@@ -18,7 +18,7 @@ use crate::{
     validate::Room,
 };
 
-/// Time in which Kubernetes ends a Job whose container has succeeded.
+/// Maximum time that Kubernetes is expected to take to complete a Job after its container has succeeded.
 const ENDS_WITHIN: SignedDuration = SignedDuration::from_mins(1);
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,20 +28,21 @@ pub struct BackupPlan {
     pub delete_service: Option<Target>,
     pub delete_network_policy: Option<Target>,
     pub delete_backup_job: Option<Target>,
-    /// Takes the place of `delete_backup_job`, since Kubernetes starts no run twice.
+    /// Job to create in place of `delete_backup_job`, because Kubernetes does not repeat a scheduled run.
     pub replacement_job: Option<Arc<Job>>,
     pub delete_restore_job: Option<Target>,
 }
 
-/// Whether the room must not get nodes yet. A restore that is no longer wanted may still be writing.
+/// Returns whether the room's chat nodes must not start yet because a restore is pending or running. A
+/// restore that was removed from the spec may still be writing data.
 pub fn holds_nodes(room: &Room, observed: &Observed) -> bool {
     let has_nodes = observed.objects.stateful_set.is_some() || observed.objects.deployment.is_some();
-    let writes = observed
+    let is_restore_running = observed
         .backups
         .restore
         .as_ref()
         .is_some_and(|run| !run.has_succeeded() && !jobs::has_ended(&run.job));
-    room.pending_restore.is_some() || (writes && !has_nodes && room.pending_history.is_none())
+    room.pending_restore.is_some() || (is_restore_running && !has_nodes && room.pending_history.is_none())
 }
 
 pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timestamp) -> BackupPlan {
@@ -51,46 +52,52 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
     // A missed backup starts as soon as the CronJob is resumed.
     let stays_suspended = room.backup.as_ref().is_some_and(|backup| backup.is_label_in_doubt)
         && cron_job.is_some_and(|found| found.spec.suspend == Some(true));
-    let has_nodes = replicas > 0
+    let can_back_up = replicas > 0
         && !stays_suspended
         && room.pending_history.is_none()
         && !holds_nodes(room, observed)
         && !hibernation::suspends_backups(room, observed, now);
-    let mut desired = build::backup::objects(room, has_nodes);
+    let mut desired = build::backup::objects(room, can_back_up);
     if hibernation::stops_pods(room, observed, now) {
-        (desired.restore_job, desired.restore_claim) = (None, None);
+        desired.restore_job = None;
+        desired.restore_claim = None;
     }
     let (found, mutations) = (&observed.backups.objects, &observed.mutations);
-    // The Job's pod would keep a volume that is to go.
-    let claim_goes = observed.claims.iter().any(|claim| restore::is_going(claim, Some(&room.owner.uid)));
-    // A Job cannot be changed. One that has succeeded stays until the status has its result.
+    // The restore Job's pod would block the deletion of a PVC that it mounts.
+    let is_deleting_claim =
+        observed.claims.iter().any(|claim| restore::is_going(claim, Some(&room.owner.uid)));
+    // Jobs are immutable, so an outdated Job is deleted. A successful Job is kept until its result is
+    // recorded in the status.
     let is_outdated = |job: &&Arc<Job>| match &desired.restore_job {
         Some(desired) => {
-            claim_goes
+            is_deleting_claim
                 || jobs::has_ended(job)
                 || build::template_hash(&job.metadata) != build::template_hash(&desired.metadata)
         }
         None => {
-            !(room.is_restore_unrecorded
-                && observed.backups.restore.as_ref().is_some_and(JobRun::has_succeeded))
+            let has_unrecorded_result = room.is_restore_unrecorded
+                && observed.backups.restore.as_ref().is_some_and(JobRun::has_succeeded);
+            !has_unrecorded_result
         }
     };
-    // The first nodes alone would take more history than their part.
+    // Restore the history only once all nodes are ready. Otherwise the first nodes would receive more than
+    // their share.
     let ready = observed.pods.iter().filter(|pod| pods::is_ready(pod)).count();
     let desired_nodes = room.spec_replicas.unwrap_or(replicas).max(1);
     let awaits_nodes =
         room.pending_history.is_some() && i32::try_from(ready).is_ok_and(|ready| ready < desired_nodes);
-    let may_restore = found.restore_job.is_none() && !claim_goes && !awaits_nodes;
+    let may_restore = found.restore_job.is_none() && !is_deleting_claim && !awaits_nodes;
     let stuck_run = observed.backups.runs.iter().find(|run| never_ends(run, room, now));
     let template = |cron_job: &CronJob| {
         cron_job.spec.job_template.metadata.as_ref().and_then(build::template_hash).map(str::to_owned)
     };
-    let current = found.cron_job.as_deref().filter(|found| {
+    let current_cron_job = found.cron_job.as_deref().filter(|found| {
         stuck_run.is_none()
             && replicas > 0
             && desired.cron_job.as_deref().and_then(template) == template(found)
     });
-    let replaced = observed.backups.runs.iter().find_map(|run| Some((run, replacement(run, current?)?)));
+    let replaced =
+        observed.backups.runs.iter().find_map(|run| Some((run, replacement(run, current_cron_job?)?)));
     BackupPlan {
         delete_cron_job: unwanted(desired.cron_job.as_ref(), found.cron_job.as_ref()),
         delete_service: unwanted(desired.service.as_ref(), found.service.as_ref()),
@@ -111,8 +118,8 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
     }
 }
 
-/// Whether a Job has its result, but a sidecar or a pod on a dead Kubernetes node keeps it running, and with it the
-/// CronJob from starting the next one.
+/// Returns whether a backup Job has a result but cannot finish, because of a sidecar or a pod on a dead
+/// Kubernetes node. A stuck Job prevents the CronJob from starting the next backup.
 fn never_ends(run: &JobRun, room: &Room, now: Timestamp) -> bool {
     let finished = run
         .pods
@@ -126,15 +133,18 @@ fn never_ends(run: &JobRun, room: &Room, now: Timestamp) -> bool {
     !jobs::has_ended(&run.job) && (lingers || is_lost)
 }
 
-/// A Job with the current spec for one with an earlier spec, which would hold up the schedule until its timeout. One
-/// that is at work may finish, if it writes to the right place.
+/// Returns a Job with the current spec to replace a backup Job with an outdated spec, which would otherwise
+/// block the schedule until its timeout.
+///
+/// Returns `None` if the Job is up to date, has finished, or is in its first attempt and writes to the
+/// current destination.
 fn replacement(run: &JobRun, cron_job: &CronJob) -> Option<Job> {
     let template = &cron_job.spec.job_template;
     let (old, new) = (&run.job.metadata, template.metadata.as_ref()?);
-    let is_at_work =
+    let may_finish =
         run.pods.iter().any(pods::is_in_first_run) && jobs::destination(old) == jobs::destination(new);
-    let is_over = jobs::has_ended(&run.job) || run.has_succeeded();
-    if build::template_hash(old)? == build::template_hash(new)? || is_at_work || is_over {
+    let has_finished = jobs::has_ended(&run.job) || run.has_succeeded();
+    if build::template_hash(old)? == build::template_hash(new)? || may_finish || has_finished {
         return None;
     }
     let owner = OwnerReference { block_owner_deletion: None, ..cron_job.controller_owner_ref(&())? };
@@ -147,6 +157,7 @@ fn replacement(run: &JobRun, cron_job: &CronJob) -> Option<Job> {
     Some(Job { metadata, spec: template.spec.clone(), status: None })
 }
 
+/// Returns the existing object as a deletion target if it is not desired and not already being deleted.
 fn unwanted<K: Resource>(desired: Option<&Arc<K>>, found: Option<&Arc<K>>) -> Option<Target> {
     let found = found.filter(|found| desired.is_none() && found.meta().deletion_timestamp.is_none())?;
     Some(Target::of(found.as_ref()))

@@ -1,8 +1,9 @@
-//! Bootstrap of a stateful room, which happens exactly once. The status records the chosen member
-//! before that member receives the request, so that no other member ever does.
+//! Bootstraps the Raft cluster of a stateful room, which happens exactly once. The chosen member is recorded
+//! in the status before it receives the request, so that no other member ever receives one.
 //!
-//! If the status was lost, the volumes identify the room. A room that was bootstrapped but has only
-//! empty volumes is not bootstrapped again: that would be another room under the same name.
+//! If the status was lost, the cluster ID is recovered from the volumes. A room that was bootstrapped but has
+//! only empty volumes is not bootstrapped again, because that would create a different room under the same
+//! name.
 
 use contract::status::Membership;
 use kube::ResourceExt;
@@ -16,31 +17,31 @@ use crate::{
     validate::Stateful,
 };
 
-/// Next step of the bootstrap.
+/// The next action in bootstrapping a stateful room's Raft cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Bootstrap {
-    /// The room is bootstrapped, or its state is unknown.
+    /// No action is needed, because the room is already bootstrapped or its state is not known yet.
     NothingToDo,
-    /// Record in the status that this member bootstraps the room.
+    /// Record in the room's status that `member` was chosen to bootstrap the cluster.
     Record { member: String },
-    /// Send the request to the recorded member.
+    /// Send the bootstrap request to the member that is recorded in the room's status.
     Request { pod: String, uid: String, member: String },
-    /// Record the ID of the room that the volumes hold.
+    /// Record in the room's status the ID of the existing cluster that was found on the volumes.
     Adopt { id: String },
-    /// The room cannot run.
+    /// The room cannot run because of a problem with its volumes.
     VolumeFault(VolumeFault),
 }
 
-/// Why a room cannot run with its volumes.
+/// A problem with a stateful room's volumes that prevents the room from running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VolumeFault {
-    /// The room was bootstrapped, and all its volumes are empty.
+    /// The room was bootstrapped earlier, but all of its volumes are empty.
     VolumesLost { id: String },
-    /// The member that was to bootstrap the room is gone together with its volume.
+    /// The member that was chosen to bootstrap the room was lost together with its volume.
     BootstrapMemberLost { member: String },
-    /// The volumes of these claims were restored from backups, which may be of different moments.
+    /// Several PVCs were restored from backups, which may have been taken at different times.
     SeveralRestored { claims: Vec<String> },
-    /// The volumes of these pods hold another room, or several.
+    /// The volumes of `pods` contain the data of a different Raft cluster, or of several clusters.
     VolumesMixed { ids: Vec<String>, pods: Vec<String> },
 }
 
@@ -79,7 +80,8 @@ pub(super) fn bootstrap(
     }
 }
 
-/// Returns the ID of the room that a node's volume holds.
+/// Returns the ID of the Raft cluster whose data is on a chat node's volume. Returns `None` if the node
+/// reports no cluster or was removed from it.
 fn held_cluster<'a>(node: &ClusterNode<'a>) -> Option<&'a str> {
     let cluster = node.cluster()?;
     (cluster.membership != Membership::Removed && !cluster.id.is_empty()).then_some(cluster.id.as_str())
@@ -94,8 +96,8 @@ fn record(nodes: &[ClusterNode<'_>], empty: impl Fn() -> bool) -> Bootstrap {
 }
 
 fn request(member: &str, nodes: &[ClusterNode<'_>], empty: impl Fn() -> bool) -> Bootstrap {
-    let meant = nodes.iter().find(|node| node.member() == Some(member) && node.has_empty_volume());
-    match meant {
+    let chosen = nodes.iter().find(|node| node.member() == Some(member) && node.has_empty_volume());
+    match chosen {
         Some(node) => Bootstrap::Request {
             pod: node.pod.name_any(),
             uid: node.pod.metadata.uid.clone().unwrap_or_default(),
@@ -108,14 +110,16 @@ fn request(member: &str, nodes: &[ClusterNode<'_>], empty: impl Fn() -> bool) ->
     }
 }
 
-/// Whether every node reports an empty volume or has no volume yet.
+/// Returns whether every chat node reports an empty volume or has no volume yet. At least one running node
+/// must report an empty volume.
 fn all_are_empty(cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     observed.objects.stateful_set.is_some()
         && cluster_view.nodes.iter().any(|node| node.has_empty_volume() && node.is_active())
         && !may_hold_cluster(cluster_view, observed)
 }
 
-/// Whether a volume may hold the room. The volume of an unreachable node may.
+/// Returns whether any volume may contain the data of a Raft cluster. The volume of an unreachable chat node
+/// is assumed to contain data.
 pub(super) fn may_hold_cluster(cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     let ClusterView { nodes, room, .. } = cluster_view;
     let replicas = membership::replicas(observed);
@@ -129,7 +133,8 @@ pub(super) fn may_hold_cluster(cluster_view: &ClusterView<'_>, observed: &Observ
     })
 }
 
-/// Whether a pod has a volume, or is about to get a restored one, which may take long.
+/// Returns whether a pod has a provisioned volume. A pending PVC counts if it is being restored from a
+/// backup, which can take a long time.
 pub(super) fn has_volume(pod: &str, observed: &Observed) -> bool {
     let claim = names::claim(pod);
     observed.claims.iter().any(|found| {

@@ -1,11 +1,10 @@
-//! Compares an existing object with the desired one, in spite of the defaults that the API server
-//! has added.
+//! Compares an existing object with the desired object, ignoring the defaults that the API server has added.
 //!
-//! It takes two checks: the hash of what was last applied shows values that are no longer desired,
-//! and a search for every desired value shows manual changes.
+//! Two checks are needed. A hash of the last applied object detects values that are no longer desired, and
+//! looking up every desired value detects manual changes.
 //!
-//! A policy may change what the operator applies. What it makes of an object is then compared with
-//! what it made of it at the last apply.
+//! An admission policy may mutate the objects that the operator applies. In that case, the stored object is
+//! compared with the result of the previous apply.
 
 use std::sync::Arc;
 
@@ -24,9 +23,11 @@ where
     object
 }
 
-/// Returns `None` if `stored` has everything that is in `desired`, which comes from
-/// [`with_applied_hash`]; otherwise a hash of what it has instead. As long as that is what the API
-/// server made of `desired` before, applying it again changes nothing.
+/// Returns a hash of the values in `stored` if they differ from `desired`, or `None` if `stored` contains
+/// every desired value. `desired` must come from [`with_applied_hash`].
+///
+/// If the hash is the same as after the previous apply, the API server caused the difference, and applying
+/// the object again would change nothing.
 pub fn mutation<K: Resource + serde::Serialize>(desired: &K, stored: &K) -> Option<String> {
     let applied = desired.annotations().get(names::APPLIED_ANNOTATION);
     let json = |object: &K| serde_json::to_value(object).expect("objects have string keys");
@@ -34,7 +35,7 @@ pub fn mutation<K: Resource + serde::Serialize>(desired: &K, stored: &K) -> Opti
     (!covers(&stored, &desired)).then(|| hash(&(applied, stored_values(&stored, &desired))))
 }
 
-/// Returns the stored value of everything that is in `desired`.
+/// Returns the parts of `stored` that correspond to the fields in `desired`.
 fn stored_values(stored: &Value, desired: &Value) -> Value {
     match (stored, desired) {
         (Value::Object(stored), Value::Object(desired)) => {
@@ -53,7 +54,7 @@ fn stored_values(stored: &Value, desired: &Value) -> Value {
     }
 }
 
-/// Whether `found` contains everything that is in `desired`.
+/// Returns whether `found` contains every value in `desired`, compared recursively.
 fn covers(found: &Value, desired: &Value) -> bool {
     match (found, desired) {
         (Value::Object(found), Value::Object(desired)) => desired
@@ -65,8 +66,9 @@ fn covers(found: &Value, desired: &Value) -> bool {
     }
 }
 
-/// Lists of named elements may have additional ones, such as an injected sidecar. Other lists must
-/// match element by element.
+/// Returns whether the list `found` contains every element of `desired`. Elements with a `name` are matched
+/// by name, so extra elements such as an injected sidecar are allowed. Other lists must match element by
+/// element.
 fn list_covers(found: &[Value], desired: &[Value]) -> bool {
     if are_named(desired) {
         return desired
@@ -84,7 +86,7 @@ fn name(value: &Value) -> Option<&str> {
     value.get("name")?.as_str()
 }
 
-/// Whether a value is empty. The API server drops such values.
+/// Returns whether a value is null, an empty object or an empty array. The API server drops such values.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,

@@ -1,6 +1,5 @@
-//! How a load balancer or node port passes connections on. If only the Kubernetes nodes with a pod
-//! of the room accept them, the nodes see the addresses of their clients, by which they limit and
-//! ban.
+//! Chooses the `externalTrafficPolicy` of the client Service. With `Local`, chat nodes see the real client
+//! addresses, which they need for limits and bans.
 
 use k8s_openapi::api::core::v1::Service;
 
@@ -9,8 +8,9 @@ use crate::{api::ServiceType, validate::Room};
 const LOCAL: &str = "Local";
 const CLUSTER: &str = "Cluster";
 
-/// Returns the external traffic policy of the client Service. A load balancer that exists keeps its
-/// own unless the spec has one: a change interrupts connections.
+/// Returns the external traffic policy of the client Service. Unless the spec sets a policy, a new load
+/// balancer gets `Local` and an existing load balancer keeps its policy, because a change interrupts
+/// connections.
 pub(super) fn traffic_policy(room: &Room, found: Option<&Service>) -> Option<String> {
     use crate::api::ExternalTrafficPolicy::{Cluster, Local};
     let spec = match room.service.external_traffic_policy {

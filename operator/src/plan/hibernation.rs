@@ -1,8 +1,9 @@
-//! Hibernation: the workloads of a room get no replicas, and everything else stays.
+//! Hibernation: scales a room's workloads to zero and keeps all other objects.
 //!
-//! All nodes stop at once and no member is removed, so for Raft it is an outage like any other. The write that
-//! takes the replicas also records their number on the workload. The rest of the plan reads that number
-//! instead, so a room wakes with a pod for every member, whatever became of its spec and status meanwhile.
+//! All nodes stop at once and no member is removed, so Raft sees an ordinary outage. The write that scales
+//! the workload to zero also records the previous replica count in an annotation. The rest of the plan uses
+//! that count, so the room wakes with a pod for every member even if its spec or status has changed in the
+//! meantime.
 
 use std::sync::Arc;
 
@@ -21,19 +22,19 @@ use crate::{
     validate::Room,
 };
 
-/// Time for which hibernation waits for the pod of a Job to start.
+/// Maximum time that hibernation waits for the pod of a new Job to start.
 const JOB_STARTS_WITHIN: SignedDuration = SignedDuration::from_mins(2);
 
-/// Why the pods of a room that is to hibernate keep running.
+/// The reason why a room that should hibernate cannot stop its pods yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// Somebody has deleted this claim, and its volume would go with its pod.
+    /// The named PVC is marked for deletion, so stopping its pod would delete the volume.
     DeletedClaim(String),
-    /// This Job is taking or restoring a backup.
+    /// The named Job is still taking or restoring a backup.
     Job(String),
 }
 
-/// A node that is to learn why it is stopped.
+/// A request that notifies a chat node that it is about to be stopped for hibernation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     pub pod: String,
@@ -41,18 +42,20 @@ pub struct Notice {
     pub request: HibernateRequest,
 }
 
+/// Returns what prevents the room from hibernating, or `None` if its pods can be stopped.
 pub fn obstacle(observed: &Observed, now: Timestamp) -> Option<Obstacle> {
     let mut all_pods = observed.pods.iter().chain(&observed.store_pods);
     if let Some(claim) = all_pods.find_map(|pod| storage::deleted_claim(pod, observed)) {
         return Some(Obstacle::DeletedClaim(claim.name_any()));
     }
-    // A backup that starts later wakes nothing.
+    // A backup that starts during hibernation does not wake the room.
     let backups = observed.backups.runs.iter().filter(|_| awake_replicas(observed).is_none());
     let run = backups.chain(&observed.backups.restore).find(|run| makes_progress(run, now))?;
     Some(Obstacle::Job(run.job.name_any()))
 }
 
-/// Whether a Job is likely to succeed. One that fails or cannot start must not keep a room awake.
+/// Returns whether a Job is unfinished and likely to succeed. A Job that is failing or cannot start must not
+/// prevent hibernation.
 fn makes_progress(run: &JobRun, now: Timestamp) -> bool {
     let is_over =
         run.has_succeeded() || jobs::is_failing(&run.job) || run.job.metadata.deletion_timestamp.is_some();
@@ -64,13 +67,14 @@ fn makes_progress(run: &JobRun, now: Timestamp) -> bool {
     !is_over && !fails && (runs || is_new)
 }
 
-/// Whether the room is to have no pods now.
+/// Returns whether the room's workloads should be scaled to zero. This is the case during hibernation, and
+/// while a waking StatefulSet waits for the current pod template.
 pub(super) fn stops_pods(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     if room.hibernated { obstacle(observed, now).is_none() } else { lacks_template(room, observed) }
 }
 
-/// Whether a StatefulSet that is to wake would create its pods from an outdated template. Without pods, it takes a
-/// new one at once, and no rollout is needed.
+/// Returns whether a hibernated StatefulSet would create its pods from an outdated template if it woke now.
+/// Updating the template before waking avoids a rollout.
 fn lacks_template(room: &Room, observed: &Observed) -> bool {
     let set = observed.objects.stateful_set.as_deref().filter(|_| awake_replicas(observed).is_some());
     set.is_some_and(|set| {
@@ -79,13 +83,14 @@ fn lacks_template(room: &Room, observed: &Observed) -> bool {
     })
 }
 
-/// Whether the CronJob must start no backup, since the room would wait for it, or have no node for it.
+/// Returns whether to suspend the backup CronJob for hibernation. A new backup would either delay hibernation
+/// or find no running chat node.
 pub(super) fn suspends_backups(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     let stays_awake = matches!(obstacle(observed, now), Some(Obstacle::DeletedClaim(_)));
     room.hibernated && !stays_awake
 }
 
-/// The replicas that the workload had before it hibernated; `None` while it is awake.
+/// Returns the replica count that the workload had before hibernation, or `None` if it is not hibernated.
 pub fn awake_replicas(observed: &Observed) -> Option<i32> {
     let Objects { stateful_set, deployment, .. } = &observed.objects;
     let workload =
@@ -93,13 +98,16 @@ pub fn awake_replicas(observed: &Observed) -> Option<i32> {
     workload.annotations.as_ref()?.get(names::AWAKE_REPLICAS_ANNOTATION)?.parse().ok()
 }
 
-/// Takes the replicas from the workloads that the room would have if it were awake.
+/// Scales the workloads in `desired` to zero, and records their previous replica count in an annotation. The
+/// managed store is scaled down only after the chat nodes have stopped.
 pub(super) fn stop_pods(room: &Room, desired: &mut Objects, observed: &Observed, now: Timestamp) {
     let found = &observed.objects;
     let has_workload = found.stateful_set.is_some() || found.deployment.is_some();
     if !has_workload && observed.pods.is_empty() && observed.claims.is_empty() {
-        // A room with a workload counts as begun, and could not be restored any more.
-        (desired.stateful_set, desired.deployment) = (None, None);
+        // Do not create a workload for a new room: it would count as started, and could no longer be
+        // restored from a backup.
+        desired.stateful_set = None;
+        desired.deployment = None;
     }
     let recorded = awake_replicas(observed);
     if let Some(set) = desired.stateful_set.as_mut().map(Arc::make_mut) {
@@ -122,8 +130,11 @@ fn record(workload: &mut impl Resource, replicas: i32) {
     workload.annotations_mut().insert(names::AWAKE_REPLICAS_ANNOTATION.into(), replicas.to_string());
 }
 
-/// Replicas that include every member. `planned` does so while the StatefulSet runs, but may include nodes that
-/// were never started. Otherwise any claim may be that of a member.
+/// Returns the replica count that the StatefulSet needs after hibernation to have a pod for every Raft
+/// member.
+///
+/// While the StatefulSet is running, `planned` covers every member, but is capped because it may include
+/// nodes that were never started. Otherwise, every existing PVC is assumed to belong to a member.
 fn replicas_for_all_members(room: &Room, planned: i32, observed: &Observed) -> i32 {
     let ordinals =
         observed.claims.iter().filter_map(|claim| names::claim_ordinal(&room.name, &claim.name_any()));
@@ -134,14 +145,15 @@ fn replicas_for_all_members(room: &Room, planned: i32, observed: &Observed) -> i
     }
 }
 
-/// The nodes that are about to be stopped.
+/// Returns a hibernation notice for each reachable chat node, or no notices if the workload is already
+/// hibernated.
 pub(super) fn notices(observed: &Observed) -> Vec<Notice> {
     if awake_replicas(observed).is_some() {
         return Vec::new();
     }
     let notice = |pod: &Arc<Pod>| {
         let uid = pod.uid()?;
-        // The grace period includes the delay before the node gets its signal.
+        // The grace period includes the delay before the node receives its termination signal.
         let within_seconds = u32::try_from(pod.spec.as_ref()?.termination_grace_period_seconds?).ok()?;
         matches!(observed.nodes.get(&uid)?, NodeView::Reported(_)).then(|| Notice {
             pod: pod.name_any(),

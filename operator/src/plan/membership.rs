@@ -1,8 +1,8 @@
-//! Number of nodes and members of a stateful room. To scale up, the StatefulSet gets more replicas,
-//! and the new nodes ask to join. To scale down, the member is removed first, and its pod is
-//! deleted once no node counts it as a member any more.
+//! Plans the replica count and the Raft membership of a stateful room. To scale up, the StatefulSet gets more
+//! replicas, and the new nodes ask to join. To scale down, the member is removed first, and its pod is
+//! deleted once no node lists it as a member.
 //!
-//! Members whose volume is empty, or whose Kubernetes node is gone, are removed too.
+//! Members whose volume is empty, or whose Kubernetes node is gone, are also removed.
 
 use std::cmp::Reverse;
 
@@ -21,30 +21,31 @@ use crate::{
     validate::Stateful,
 };
 
-/// Replicas of a stateful room, and its next change of members.
+/// The planned replica count of a stateful room, and its next Raft membership change.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScalePlan {
-    /// Replicas of the StatefulSet.
+    /// Replica count to set on the StatefulSet in this reconcile.
     pub replicas: i32,
-    /// Replicas after all changes of members are done.
+    /// Replica count that the StatefulSet will have once all membership changes are complete.
     pub target: i32,
     pub step: Option<Step>,
-    /// Reason why the current change of members has to wait.
+    /// The reason why the current membership change has to wait, if any.
     pub blocked_by: Option<String>,
-    /// Reason why the room cannot shrink. That may last, so nothing waits for it.
+    /// Explains why the room cannot scale down, if its history would not fit on the remaining nodes. This
+    /// state may persist, so it does not block other operations such as rollouts.
     pub lack_of_space: Option<String>,
-    /// Ordinals of pods that remain on a dead Kubernetes node, although others have taken their place. Nothing waits
-    /// for them.
+    /// Ordinals of pods that are stuck on a dead Kubernetes node and whose chat nodes have already been
+    /// replaced. No operation waits for these pods.
     pub written_off: Vec<i32>,
 }
 
-/// Number of nodes that a stateful room should have: the current number if `spec.replicas` is not
-/// set, and never fewer than its voters.
+/// Returns the number of chat nodes that a stateful room should have: `spec.replicas`, or the current count
+/// if that is not set. The result is at least `voters`.
 pub fn desired_replicas(spec_replicas: Option<i32>, voters: u16, observed: &Observed) -> i32 {
     spec_replicas.or_else(|| replicas(observed)).unwrap_or_default().max(i32::from(voters))
 }
 
-/// Current replicas of the StatefulSet; those that it had before, if it hibernates.
+/// Returns the StatefulSet's current replica count, or its count before hibernation if it is hibernated.
 pub fn replicas(observed: &Observed) -> Option<i32> {
     let set = observed.objects.stateful_set.as_deref()?;
     hibernation::awake_replicas(observed).or(set.spec.replicas)
@@ -63,16 +64,16 @@ pub(super) fn scale_plan(
     let planner = MembershipPlanner { stateful, observed, cluster_view, desired, target };
     let replicas = planner.replicas();
     let lack_of_space = planner.lack_of_space();
-    let (step, blocked_by) = planner.step(&lost, replicas, lack_of_space.is_none());
-    let is_written_off = |node: &&ClusterNode<'_>| {
+    let NextChange { step, blocked_by } = planner.step(&lost, replicas, lack_of_space.is_none());
+    let is_abandoned = |node: &&ClusterNode<'_>| {
         pods::is_lost(node.pod, now) && was_replaced(node, stateful, cluster_view, observed, now)
     };
-    let written_off = cluster_view.nodes.iter().filter(is_written_off).map(|node| node.ordinal).collect();
+    let written_off = cluster_view.nodes.iter().filter(is_abandoned).map(|node| node.ordinal).collect();
     ScalePlan { replicas, target, step, blocked_by, lack_of_space, written_off }
 }
 
-/// Members that are not alive and whose pods are bound to a Kubernetes node that is not available
-/// either.
+/// Returns the members that are not alive and whose pods have been unavailable for long enough to be
+/// replaced, for example because their Kubernetes node is down.
 fn lost<'a>(stateful: &Stateful, cluster_view: &ClusterView<'a>, now: Timestamp) -> Vec<&'a Member> {
     let is_lost = |member: &&Member| {
         let node = cluster_view.ordinal_of(member).and_then(|ordinal| cluster_view.node(ordinal));
@@ -81,14 +82,16 @@ fn lost<'a>(stateful: &Stateful, cluster_view: &ClusterView<'a>, now: Timestamp)
     cluster_view.members().iter().filter(is_lost).collect()
 }
 
-/// Whether the node has been unavailable long enough to be replaced.
+/// Returns whether a chat node has been unavailable for long enough to be replaced.
 fn is_replacement_due(node: &ClusterNode<'_>, stateful: &Stateful, now: Timestamp) -> bool {
     pods::replacement_due_at(node.pod, stateful.replace_after).is_some_and(|at| at <= now)
 }
 
-/// Replicas with which the room has the desired number of nodes, not counting those that are
-/// unavailable. At most `f` lost members are replaced: if more are lost, no new member can be
-/// admitted.
+/// Returns the replica count that gives the room `desired` available chat nodes, by adding a replica for each
+/// node that is being replaced or was replaced.
+///
+/// At most `stateful.tolerate` lost members are replaced. With more losses, the cluster cannot admit a new
+/// member.
 fn target(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
@@ -116,8 +119,8 @@ fn target(
     ordinal
 }
 
-/// Whether an unavailable node was removed from the room because another one has replaced it, or cannot
-/// join it with its volume. A node whose pod was never scheduled does not count.
+/// Returns whether a chat node is unavailable and not a Raft member, either because another node has replaced
+/// it or because it cannot join with its volume. A node whose pod was never scheduled does not count.
 fn was_replaced(
     node: &ClusterNode<'_>,
     stateful: &Stateful,
@@ -130,7 +133,7 @@ fn was_replaced(
     let claim = names::claim(&node.pod.name_any());
     let is_due = is_replacement_due(node, stateful, now);
     let is_unavailable = match observed.volume_hosts.get(&claim).map(|host| &host.state) {
-        // Its volume is left over from a larger room, and has nothing to wait for.
+        // The volume is left over from when the room was larger, so there is no reason to wait.
         Some(KubernetesNode::Tainted { .. } | KubernetesNode::Gone) => true,
         Some(KubernetesNode::Forbidden) => is_due,
         Some(KubernetesNode::Schedulable) | None => is_due && !node.is_active(),
@@ -138,13 +141,28 @@ fn was_replaced(
     cluster_view.directory.is_some() && !is_member() && is_unavailable
 }
 
+/// The next Raft membership change, and the reason why a change has to wait. Both can be set, since a
+/// cleanup step can run while a scale-down is blocked.
+#[derive(Default)]
+struct NextChange {
+    step: Option<Step>,
+    blocked_by: Option<String>,
+}
+
+impl NextChange {
+    fn blocked(reason: String) -> Self {
+        Self { step: None, blocked_by: Some(reason) }
+    }
+}
+
+/// Plans the replica count and the next Raft membership change of a stateful room.
 pub(super) struct MembershipPlanner<'a> {
     pub(super) stateful: &'a Stateful,
     pub(super) observed: &'a Observed,
     pub(super) cluster_view: &'a ClusterView<'a>,
-    /// Number of nodes that the room should have permanently.
+    /// Number of chat nodes that the room should have, not counting temporary replacements.
     pub(super) desired: i32,
-    /// `desired` plus the additional nodes that stand in for others.
+    /// Target replica count: `desired` plus the temporary replacements for unavailable nodes.
     target: i32,
 }
 
@@ -153,24 +171,29 @@ impl MembershipPlanner<'_> {
         self.stateful.cluster.as_deref()
     }
 
-    /// Replicas of the StatefulSet. They always cover every ordinal whose node may be a member, so
-    /// that a pod that was removed by hand comes back. A room that is restored first needs the node
-    /// whose volume it has, however few nodes it is to have later.
+    /// Returns the replica count to set on the StatefulSet.
+    ///
+    /// The count covers every ordinal that may belong to a Raft member, so that a manually removed pod is
+    /// recreated. It also covers the ordinal of a restored volume, even if the room later scales down below
+    /// that ordinal.
     fn replicas(&self) -> i32 {
         let nodes = &self.cluster_view.nodes;
         let after_last = nodes.iter().map(|node| node.ordinal + 1).max().unwrap_or_default();
         let present = replicas(self.observed).unwrap_or(after_last);
-        let named = self.cluster_view.referenced_ordinals(self.cluster());
+        let referenced = self.cluster_view.referenced_ordinals(self.cluster());
         let in_directory = || {
             let members = self.cluster_view.members().iter();
             members.filter_map(|member| self.cluster_view.ordinal_of(member)).collect()
         };
-        // Nodes that have not caught up may still list former members. That does not bring back a
-        // pod if the directory's leader knows better.
-        let back = if self.cluster_view.directory.is_some() { in_directory() } else { named.clone() };
-        let back = back.into_iter().filter(|&ordinal| ordinal < present || self.has_pod_or_claim(ordinal));
-        let held = if self.may_scale_down() {
-            named.into_iter().filter(|&ordinal| ordinal < present).max()
+        // Lagging nodes may still list former members. Prefer the membership that the directory shard's
+        // leader reports, so that the pods of former members are not recreated.
+        let member_ordinals =
+            if self.cluster_view.directory.is_some() { in_directory() } else { referenced.clone() };
+        let member_ordinals = member_ordinals
+            .into_iter()
+            .filter(|&ordinal| ordinal < present || self.has_pod_or_claim(ordinal));
+        let highest_kept = if self.may_scale_down() {
+            referenced.into_iter().filter(|&ordinal| ordinal < present).max()
         } else {
             Some(present - 1)
         };
@@ -179,40 +202,48 @@ impl MembershipPlanner<'_> {
         } else {
             Vec::new()
         };
-        back.chain(held).chain(restored).map(|ordinal| ordinal + 1).fold(self.target, i32::max)
+        member_ordinals
+            .chain(highest_kept)
+            .chain(restored)
+            .map(|ordinal| ordinal + 1)
+            .fold(self.target, i32::max)
     }
 
-    /// Whether the members are known: the directory's leader reports them, or the room is not
-    /// bootstrapped.
+    /// Returns whether the Raft membership is known well enough to scale down. Either the directory shard's
+    /// leader reports it or the room is not bootstrapped, and the operator is not still connecting to any
+    /// node.
     fn may_scale_down(&self) -> bool {
         let nodes = &self.cluster_view.nodes;
         let is_not_bootstrapped = self.cluster().is_none()
             && self.stateful.bootstrap_member.is_none()
             && !may_hold_cluster(self.cluster_view, self.observed);
-        !nodes.iter().any(|node| node.view == Some(&NodeView::Connecting))
-            && (is_not_bootstrapped || self.cluster_view.directory.is_some())
+        let is_connecting = nodes.iter().any(|node| node.view == Some(&NodeView::Connecting));
+        let is_membership_known = is_not_bootstrapped || self.cluster_view.directory.is_some();
+        !is_connecting && is_membership_known
     }
 
-    /// Whether a pod or a claim with that ordinal still exists.
+    /// Returns whether a pod or a PVC exists for the given StatefulSet ordinal.
     fn has_pod_or_claim(&self, ordinal: i32) -> bool {
         let claim = names::claim(&names::pod(&self.cluster_view.room, ordinal));
         self.cluster_view.node(ordinal).is_some()
             || self.observed.claims.iter().any(|found| found.name_any() == claim)
     }
 
-    fn step(&self, lost: &[&Member], replicas: i32, history_fits: bool) -> (Option<Step>, Option<String>) {
+    /// Returns the next membership change. Removing dead members takes priority over scaling down, which
+    /// takes priority over cleanup.
+    fn step(&self, lost: &[&Member], replicas: i32, history_fits: bool) -> NextChange {
         if self.cluster_view.directory.is_none() {
             let blocked_by = (replicas > self.target).then(|| {
                 "the members of the room are not known: the directory has no leader that a majority of its \
                  voters confirms"
                     .into()
             });
-            return (None, blocked_by);
+            return NextChange { step: None, blocked_by };
         }
-        let gone = self.gone().find(|member| self.is_dead(member));
-        let gone = gone.and_then(|member| self.remove_member(member, "its volume is gone"));
-        if let Some(step) = gone.or_else(|| self.replace(lost)) {
-            return (Some(step), None);
+        let without_volume = self.gone().find(|member| self.is_dead(member));
+        let removal = without_volume.and_then(|member| self.remove_member(member, "its volume is gone"));
+        if let Some(step) = removal.or_else(|| self.replace(lost)) {
+            return NextChange { step: Some(step), blocked_by: None };
         }
         if let Some(member) = self.gone().next() {
             let name = &member.name;
@@ -220,20 +251,20 @@ impl MembershipPlanner<'_> {
                 "the volume of node {name} is gone, and without it a shard has no majority of its voters. Restore the \
                  volume, or bring the other nodes back"
             );
-            return (None, Some(blocked_by));
+            return NextChange::blocked(blocked_by);
         }
-        let (step, blocked_by) = self.scale_down(history_fits);
+        let NextChange { step, blocked_by } = self.scale_down(history_fits);
         let step =
             step.or_else(|| self.restart_removed(replicas)).or_else(|| self.delete_unused_claim(replicas));
         match (step, self.stranded()) {
-            (None, Some(Ok(step))) => (Some(step), blocked_by),
-            (None, Some(Err(stranded))) => (None, Some(stranded)),
-            (step, _) => (step, blocked_by),
+            (None, Some(Ok(step))) => NextChange { step: Some(step), blocked_by },
+            (None, Some(Err(reason))) => NextChange::blocked(reason),
+            (step, _) => NextChange { step, blocked_by },
         }
     }
 
-    /// Members whose pods have come back with another volume, or are gone together with their
-    /// volumes.
+    /// Returns the members that have lost their volume: the pod has restarted with an empty volume, or
+    /// neither the pod nor its PVC exists any more.
     fn gone(&self) -> impl Iterator<Item = &Member> {
         let is_gone = |member: &&Member| {
             let Some(ordinal) = self.cluster_view.ordinal_of(member) else { return false };
@@ -249,28 +280,26 @@ impl MembershipPlanner<'_> {
             .filter(is_gone)
     }
 
-    /// Removes a member whose Kubernetes node is off, once another node has taken its place.
+    /// Returns a step that removes a member whose Kubernetes node is down, once a replacement node has
+    /// joined.
     fn replace(&self, lost: &[&Member]) -> Option<Step> {
         let member = lost.iter().find(|member| self.is_dead(member))?;
-        (self.alive_members() >= usize::from(self.stateful.voters()))
-            .then(|| {
-                self.remove_member(
-                    member,
-                    "its Kubernetes node is not answering, and another node has replaced it",
-                )
-            })
-            .flatten()
+        let has_replacement = self.alive_members() >= usize::from(self.stateful.voters());
+        if !has_replacement {
+            return None;
+        }
+        self.remove_member(member, "its Kubernetes node is not answering, and another node has replaced it")
     }
 
-    /// Whether a member is dead and can be removed: it is not alive, it is not leaving already, and
-    /// the room can spare it.
+    /// Returns whether a member is dead and can be removed: it is not alive, it is not already leaving, and
+    /// every shard keeps its quorum without it.
     fn is_dead(&self, member: &Member) -> bool {
         !self.cluster_view.is_alive(member)
             && !member.leaving
             && self.cluster_view.can_spare(&member.id, self.stateful)
     }
 
-    /// Number of members that are alive and not leaving.
+    /// Returns the number of members that are alive and not leaving.
     fn alive_members(&self) -> usize {
         self.cluster_view
             .members()
@@ -279,7 +308,7 @@ impl MembershipPlanner<'_> {
             .count()
     }
 
-    /// The members beyond the target, in the order in which they leave.
+    /// Returns the members that a scale-down must remove, highest ordinal first.
     fn surplus(&self) -> Vec<&Member> {
         let ordinal = |member: &&Member| self.cluster_view.ordinal_of(member);
         let mut surplus: Vec<_> = self
@@ -292,7 +321,8 @@ impl MembershipPlanner<'_> {
         surplus
     }
 
-    /// Before the first member leaves, the history has to fit on the last that stay.
+    /// Returns an explanation if the message history would not fit on the nodes that remain after a
+    /// scale-down. The final size of the room is checked before the first member is removed.
     fn lack_of_space(&self) -> Option<String> {
         let surplus = self.surplus();
         let next = *surplus.first()?;
@@ -301,60 +331,57 @@ impl MembershipPlanner<'_> {
         Some(format!("node {} cannot be removed: {why}", next.name))
     }
 
-    /// Removes the surplus member with the highest ordinal, if every shard has full redundancy
-    /// without it.
-    fn scale_down(&self, history_fits: bool) -> (Option<Step>, Option<String>) {
+    /// Plans the removal of the surplus member with the highest ordinal. The removal waits until every shard
+    /// is fully replicated without that member.
+    fn scale_down(&self, history_fits: bool) -> NextChange {
         let members = self.cluster_view.members();
         if let Some(member) = members.iter().find(|member| member.leaving) {
-            return (
-                None,
-                Some(format!(
-                    "node {} is leaving the room and handing its shards to other nodes{}",
-                    member.name,
-                    self.cluster_view
-                        .moving_history()
-                        .map(|moving| format!(": {moving}"))
-                        .unwrap_or_default()
-                )),
-            );
+            let progress =
+                self.cluster_view.moving_history().map(|moving| format!(": {moving}")).unwrap_or_default();
+            return NextChange::blocked(format!(
+                "node {} is leaving the room and handing its shards to other nodes{}",
+                member.name, progress
+            ));
         }
         if !history_fits {
-            return (None, None);
+            return NextChange::default();
         }
         let Some(&member) = self.surplus().first() else {
-            let first = self.cluster_view.nodes.iter().find(|node| node.ordinal >= self.target);
-            return (
-                None,
-                first.map(|node| {
-                    format!("pod {} is no longer needed and is about to be removed", node.pod.name_any())
-                }),
-            );
+            let surplus_node = self.cluster_view.nodes.iter().find(|node| node.ordinal >= self.target);
+            let blocked_by = surplus_node.map(|node| {
+                format!("pod {} is no longer needed and is about to be removed", node.pod.name_any())
+            });
+            return NextChange { step: None, blocked_by };
         };
-        let cannot_remove = |why: String| Some(format!("node {} cannot be removed yet: {why}", member.name));
+        let cannot_remove =
+            |why: String| NextChange::blocked(format!("node {} cannot be removed yet: {why}", member.name));
         let left = self.alive_members() - usize::from(self.cluster_view.is_alive(member));
         if left < usize::try_from(self.desired).unwrap_or_default() {
             let why = format!("only {left} of {} members would be left", self.desired);
-            return (None, cannot_remove(why));
+            return cannot_remove(why);
         }
         match self.cluster_view.redundancy_gap(self.stateful, Some(&member.id)) {
-            Some(why) => (None, cannot_remove(why)),
-            None => (self.remove_member(member, "the room needs fewer nodes now"), None),
+            Some(why) => cannot_remove(why),
+            None => {
+                let step = self.remove_member(member, "the room needs fewer nodes now");
+                NextChange { step, blocked_by: None }
+            }
         }
     }
 
     fn remove_member(&self, member: &Member, because: &str) -> Option<Step> {
-        let through = self.member_to_ask(&member.id)?;
+        let recipient = self.member_to_ask(&member.id)?;
         Some(Step::RemoveMember {
-            pod: through.pod.name_any(),
-            uid: through.pod.uid().unwrap_or_default(),
+            pod: recipient.pod.name_any(),
+            uid: recipient.pod.uid().unwrap_or_default(),
             member: member.id.clone(),
             name: member.name.clone(),
             because: because.into(),
         })
     }
 
-    /// Returns the node that receives the request: the directory's leader, unless it is the member
-    /// to remove. Any member accepts the request.
+    /// Returns the chat node to which a member removal request is sent. Any member other than `removed` can
+    /// handle the request, but the directory shard's leader is preferred.
     fn member_to_ask(&self, removed: &str) -> Option<&ClusterNode<'_>> {
         let is_member = |node: &&ClusterNode<'_>| {
             node.membership() == Some(Membership::Member) && node.member().is_some_and(|id| id != removed)
@@ -365,40 +392,43 @@ impl MembershipPlanner<'_> {
         nodes.iter().filter(is_member).find(leads).or_else(|| nodes.iter().find(is_member))
     }
 
-    /// Restarts a node that was removed but is desired again: it then has an empty volume and asks
-    /// to join.
+    /// Returns a step that restarts a chat node that was removed from the cluster but is needed again. The
+    /// node restarts with an empty volume and asks to join.
     fn restart_removed(&self, replicas: i32) -> Option<Step> {
         let node = self.cluster_view.nodes.iter().find(|node| {
-            let is_removed =
+            let is_unreferenced =
                 node.member().is_some_and(|id| !self.cluster_view.is_referenced(id, self.cluster()));
-            node.ordinal < replicas.min(self.target)
-                && node.is_active()
-                && node.membership() == Some(Membership::Removed)
-                && is_removed
+            let is_needed_again = node.ordinal < replicas.min(self.target);
+            let reports_removed = node.membership() == Some(Membership::Removed);
+            is_needed_again && node.is_active() && reports_removed && is_unreferenced
         })?;
         Some(Step::RestartRemoved { target: Target::of(node.pod) })
     }
 
-    /// Deletes the claim of an ordinal that is no longer used, unless volumes are retained.
+    /// Returns a step that deletes a PVC left over from a scale-down. Returns `None` if there is no such PVC,
+    /// or if the room retains its volumes.
     fn delete_unused_claim(&self, replicas: i32) -> Option<Step> {
         if self.stateful.volume.retain == Retain::Retain {
             return None;
         }
-        let named = self.cluster_view.referenced_ordinals(self.cluster());
-        let unused = |ordinal: &i32| {
-            *ordinal >= replicas
-                && *ordinal >= self::replicas(self.observed).unwrap_or(i32::MAX)
-                && self.cluster_view.node(*ordinal).is_none()
-                && !named.contains(ordinal)
+        let referenced = self.cluster_view.referenced_ordinals(self.cluster());
+        // Without a StatefulSet, every ordinal counts as in use.
+        let current = self::replicas(self.observed).unwrap_or(i32::MAX);
+        let is_unused = |ordinal: i32| {
+            let is_scaled_away = ordinal >= replicas && ordinal >= current;
+            let has_pod = self.cluster_view.node(ordinal).is_some();
+            let may_be_member = referenced.contains(&ordinal);
+            is_scaled_away && !has_pod && !may_be_member
         };
         let claim = self.observed.claims.iter().find(|claim| {
-            // The room owns an older claim only if it has found its own data there.
-            let is_of_earlier_room = claim.metadata.creation_timestamp < self.stateful.created
-                && claim.owner_references().is_empty();
-            claim.metadata.deletion_timestamp.is_none()
-                && !is_of_earlier_room
-                && names::claim_ordinal(&self.cluster_view.room, &claim.name_any())
-                    .is_some_and(|it| unused(&it))
+            // The room owns a PVC that is older than itself only if it has found its own data there.
+            let predates_room = claim.metadata.creation_timestamp < self.stateful.created;
+            let is_of_earlier_room = predates_room && claim.owner_references().is_empty();
+            let is_terminating = claim.metadata.deletion_timestamp.is_some();
+            if is_terminating || is_of_earlier_room {
+                return false;
+            }
+            names::claim_ordinal(&self.cluster_view.room, &claim.name_any()).is_some_and(is_unused)
         })?;
         let because = "no member uses it any more".into();
         Some(Step::DeleteClaim { target: Target::of(claim.as_ref()), because })

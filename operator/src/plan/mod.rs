@@ -1,11 +1,12 @@
-//! Third stage: plans the changes. Pure: the same room, observation and time give the same plan.
+//! Third stage of a reconcile: plans the changes. Planning is pure: the same room, observation and time
+//! produce the same plan.
 //!
-//! A plan writes an object only if it differs from the existing one, and takes at most one
-//! disruptive step.
+//! A plan writes an object only if it differs from the existing object, and contains at most one disruptive
+//! step.
 //!
-//! - Every room: whether an object differs (`difference.rs`), configuration reloads (`settings.rs`), the
-//!   Service's traffic policy (`exposure.rs`), moving clients (`rebalance.rs`), `backup.rs` with
-//!   `retention.rs`, `upgrade.rs`, `hibernation.rs`.
+//! - Every room: object comparison (`difference.rs`), configuration reloads (`settings.rs`), the Service's
+//!   traffic policy (`traffic_policy.rs`), moving clients (`rebalance.rs`), `backup.rs` with `retention.rs`,
+//!   `upgrade.rs`, `hibernation.rs`.
 //! - Stateless rooms: `scale.rs`.
 //! - Stateful rooms: `bootstrap.rs`, `membership.rs`, `rollout.rs`, `storage.rs`, `restored_volumes.rs`,
 //!   volumes on lost Kubernetes nodes (`stranded.rs`), `unsafe_recovery.rs`.
@@ -49,56 +50,58 @@ use bootstrap::Bootstrap;
 pub use rebalance::Relocation;
 pub use stateful_view::StatefulView;
 
-/// Changes that a room needs.
+/// The changes that one reconcile applies to a room.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     /// Whether to create the managed store's Secret if it is missing. The Secret is never read, so
     /// the operator tries to create it whenever a pod may be waiting for it.
     pub create_missing_secret: bool,
-    /// Whether to make the room the owner of the managed store's Secret, which the room adopts
-    /// together with the store.
+    /// Whether to make the room the owner of the managed store's Secret. This is needed when the room adopts
+    /// the store of an earlier room.
     pub adopt_secret: bool,
-    /// Changes of the Secrets with certificates.
+    /// The certificate Secrets to write, if any.
     pub certificates: Option<Certificates>,
-    /// The objects to write.
+    /// The Kubernetes objects to create or update.
     pub objects: Objects,
     pub backup: backup::BackupPlan,
-    /// NetworkPolicies that the room should not have any more.
+    /// NetworkPolicies to delete because the spec disables them.
     pub delete_network_policies: Vec<Target>,
-    /// Value to set in `spec.replicas`, if the room has none.
+    /// Default value to write to `spec.replicas`. `None` if that field is already set.
     pub default_replicas: Option<i32>,
     pub step: Option<Step>,
-    /// Claims that a GitOps tool might prune.
+    /// Annotations to add to PVCs so that GitOps tools do not prune them.
     pub protect_claims: Vec<ClaimAnnotations>,
-    /// A new copy of the [`data_record`] for the ConfigMap.
+    /// The room's ConfigMap and the serialized [`data_record`] (used to detect data loss) to store in it.
+    /// `None` if the stored copy is up to date or there is nothing to store.
     pub copy_data_record: Option<(Target, String)>,
-    /// Pods whose configuration file the kubelet is to refresh.
+    /// Pods to annotate so that the kubelet refreshes their mounted configuration file.
     pub refreshes: Vec<settings::Refresh>,
-    /// Clients that nodes are to send to other nodes.
+    /// Requests that ask chat nodes to move some of their clients to other nodes.
     pub relocations: Vec<Relocation>,
-    /// Nodes that are told of the hibernation before the objects are written.
+    /// Hibernation notices to send to the chat nodes before the objects are written.
     pub notices: Vec<hibernation::Notice>,
 }
 
-/// The Secrets with certificates. They are never read; the ConfigMap records which ones were
-/// applied last.
+/// How to write the room's certificate Secrets. The operator never reads Secrets, so the ConfigMap records a
+/// hash of the Secrets that were last applied.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Certificates {
-    /// Others were applied last: apply these.
+    /// Apply these Secrets, because they differ from the last applied version.
     Apply(Vec<Secret>),
-    /// These were applied last, but a pod may be waiting for them: create those that are missing.
+    /// Create these Secrets if they do not exist. They are unchanged, but a pod may be waiting to mount them.
     CreateMissing(Vec<Secret>),
 }
 
-/// A disruptive step. Each one names the exact object that it was decided for, so that a stale view
-/// does no harm.
+/// A disruptive action, such as deleting a pod. Each step identifies the exact object that it was planned
+/// for, so that acting on a stale cache is harmless.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Send the bootstrap request to the member that the status records.
+    /// Send the bootstrap request to the Raft member that is recorded in the room's status.
     Bootstrap { pod: String, uid: String, member: String },
-    /// Ask a node to remove a member from the room.
+    /// Ask the chat node in `pod` to remove `member` from the room's Raft membership.
     RemoveMember { pod: String, uid: String, member: String, name: String, because: String },
-    /// Ask a node to continue the room alone, because most disks of a shard are gone.
+    /// Ask a chat node to continue as the room's only member, because a shard has permanently lost its
+    /// quorum.
     UnsafeRecovery {
         pod: String,
         uid: String,
@@ -108,54 +111,55 @@ pub enum Step {
     /// Delete the pod of a node that was removed from the room but is desired again. The restarted
     /// node joins as a new member.
     RestartRemoved { target: Target },
-    /// Delete a claim that no member uses any more.
+    /// Delete a PVC that no Raft member uses any more.
     DeleteClaim { target: Target, because: String },
-    /// Label a pod that stands in for another one, so that it does not keep other pods off its
-    /// Kubernetes node.
+    /// Label a temporary replacement pod, so that it no longer prevents the room's other pods from being
+    /// scheduled on its Kubernetes node.
     MarkAdditional { target: Target },
-    /// Record on a claim with a restored volume that a member of the room uses it.
+    /// Annotate a PVC that was restored from a backup, to record that a Raft member has since used it.
     MarkRestored { target: Target },
     /// Delete a pod that has an outdated revision and cannot become ready, since it delays its own
     /// replacement.
     DeleteStuckPod { target: Target, because: String },
-    /// Restart a node, so that it reads its configuration: the number of node failures to tolerate, a
-    /// file that it has not taken over, or a template that Kubernetes does not roll out.
+    /// Delete a pod so that its chat node restarts with the current configuration. Used for a changed failure
+    /// tolerance, a configuration file that the node failed to reload, or a pod template that Kubernetes does
+    /// not roll out.
     RestartNode { target: Target },
-    /// Set deletion costs, by which Kubernetes decides which pods to stop first. The replicas are
-    /// lowered only after that.
+    /// Set the pod deletion costs that tell Kubernetes which pods to stop first. The replica count is lowered
+    /// only afterwards.
     SetDeletionCosts { deletion_costs: Vec<DeletionCost> },
-    /// Request a larger volume.
+    /// Raise the storage request of a PVC to `size`.
     ExpandVolume { target: Target, size: String },
-    /// Request less than before for a volume that has not grown.
+    /// Lower the storage request of a PVC to `size`, withdrawing an expansion that was not fulfilled.
     WithdrawExpansion { target: Target, size: String },
-    /// Set or remove the room as an owner of claims, which decides whether they are deleted with
-    /// it.
+    /// Update the owner references of PVCs, which decide whether the PVCs are deleted with the room. The room
+    /// is removed as an owner if `keep` is true, and added otherwise.
     SetClaimOwners { claims: Vec<ClaimOwners>, keep: bool },
-    /// Delete the StatefulSet without its pods, so that it can be recreated.
+    /// Delete the StatefulSet but orphan its pods, so that the StatefulSet can be recreated.
     ReplaceStatefulSet { target: Target, because: RecreateReason },
 }
 
-/// A claim and the owner references that it should have.
+/// A PVC and the owner references that it should have.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClaimOwners {
     pub claim: Target,
     pub owners: Vec<OwnerReference>,
 }
 
-/// A claim and the annotations to add to it.
+/// A PVC and the annotations to add to it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClaimAnnotations {
     pub claim: Target,
     pub missing: BTreeMap<String, String>,
 }
 
-/// Why a StatefulSet has to be recreated: this cannot be changed in place.
+/// The reason why a StatefulSet must be recreated instead of updated in place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecreateReason {
-    /// The size in its volume claim template.
+    /// The storage size in the volume claim template has changed, and that template is immutable.
     ClaimSize,
-    /// The previous pod template, from which pods are created until the rollout reaches them. This
-    /// pod does not run with it.
+    /// `pod` cannot become ready with the previous pod template, which the StatefulSet keeps using for pods
+    /// that the rollout has not reached.
     OldTemplate { pod: String },
 }
 
@@ -164,11 +168,11 @@ pub enum RecreateReason {
 pub struct DeletionCost {
     pub pod: Target,
     pub cost: i32,
-    /// When the cost was determined, in seconds since 1970.
+    /// Time at which the cost was computed, as a Unix timestamp in seconds.
     pub at: i64,
 }
 
-/// An object at a specific resource version.
+/// Reference to a Kubernetes object at a specific UID and resource version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     pub name: String,
@@ -187,17 +191,19 @@ impl Target {
     }
 }
 
-/// Replicas of a stateless room that specifies none and has no nodes yet.
+/// Default replica count of a new stateless room that does not set `spec.replicas`.
 const FIRST_REPLICAS: i32 = 1;
 
-/// Plans the changes of a room. `view` is the view of a stateful room.
+/// Plans the changes that bring a room closer to its spec. `view` is `None` for a stateless room.
 pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, now: Timestamp) -> Plan {
     let set_claim_owners = storage::set_claim_owners(room, view, observed, now);
     let protect_claims = storage::unprotected_claims(room, observed, now);
     let changed_record =
         room.data_record.clone().filter(|text| Some(text) != data_record::copy_in(&observed.objects));
     let copy_data_record = observed.objects.config_map.as_deref().map(Target::of).zip(changed_record);
-    if room.paused || !observed.terminating.is_empty() || view.is_some_and(StatefulView::must_not_start) {
+    let is_on_hold =
+        room.paused || !observed.terminating.is_empty() || view.is_some_and(StatefulView::must_not_start);
+    if is_on_hold {
         // Volumes that are to be retained must be safe even if the room is deleted now.
         let step = set_claim_owners.filter(|step| matches!(step, Step::SetClaimOwners { keep: true, .. }));
         return Plan { step, protect_claims, copy_data_record, ..Plan::default() };
@@ -234,29 +240,30 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     };
     let mut desired = build::objects(room, &build_inputs);
     if backup::holds_nodes(room, observed) {
-        (desired.stateful_set, desired.deployment) = (None, None);
+        desired.stateful_set = None;
+        desired.deployment = None;
     }
     if observed.store_pods.iter().any(|pod| storage::deleted_claim(pod, observed).is_some()) {
-        // A new template would restart the store, and its volume would go with the pod.
+        // A new template would restart the store, and its deleted PVC would disappear with the pod.
         desired.store_stateful_set = None;
     }
     let stops_pods = hibernation::stops_pods(room, observed, now);
     if stops_pods {
         hibernation::stop_pods(room, &mut desired, observed, now);
     }
-    let first = room.stateful().map_or(FIRST_REPLICAS, |stateful| i32::from(stateful.voters()));
-    // Steps that bring the room forward come first: a rejected volume expansion must not block
-    // them.
-    let (before, after) = match room.shape {
+    let initial_replicas = room.stateful().map_or(FIRST_REPLICAS, |stateful| i32::from(stateful.voters()));
+    // Bootstrap and membership changes take priority over storage steps, so that a rejected volume expansion
+    // cannot block them.
+    let (before_storage, after_storage) = match room.shape {
         Shape::Stateful(_) => (step, None),
         Shape::Stateless(_) => (None, step),
     };
-    // Members, pods and volumes stay as they are until the workload has its replicas again.
+    // Leave members, pods and volumes unchanged until the workload has woken from hibernation.
     let is_awake = !stops_pods && hibernation::awake_replicas(observed).is_none();
     let while_awake = rollout::step(view, observed, now)
-        .or(before)
+        .or(before_storage)
         .or_else(|| storage::step(room, observed))
-        .or(after)
+        .or(after_storage)
         .or_else(|| settings::restart(view, observed, now));
     let step = set_claim_owners.or(while_awake.filter(|_| is_awake));
     let relocations = if step.is_none() && is_awake {
@@ -271,10 +278,9 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         objects: changes(desired, &observed.objects, &observed.mutations),
         backup: backup::plan(room, observed, replicas, now),
         delete_network_policies: unwanted_network_policies(room, &observed.objects),
-        default_replicas: room
-            .spec_replicas
-            .is_none()
-            .then(|| membership::replicas(observed).or_else(|| scale::replicas(observed)).unwrap_or(first)),
+        default_replicas: room.spec_replicas.is_none().then(|| {
+            membership::replicas(observed).or_else(|| scale::replicas(observed)).unwrap_or(initial_replicas)
+        }),
         step,
         protect_claims,
         copy_data_record,
@@ -284,7 +290,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     }
 }
 
-/// Replicas, partition of the rollout, and the step that scaling needs.
+/// The planned replica count and rollout partition of a room's workload, and the next scaling step.
 struct Size {
     replicas: i32,
     partition: i32,
@@ -310,8 +316,8 @@ fn stateful_size(room: &Room, view: &StatefulView<'_>, observed: &Observed) -> S
     }
 }
 
-/// Whether the managed store gets a CPU limit: from the moment on at which a quota demands one. Without a need, a limit
-/// could exceed what a LimitRange allows.
+/// Returns whether to set a CPU limit on the managed store. The limit is added once a ResourceQuota requires
+/// it, and then stays. It is not set by default because it could exceed what a LimitRange allows.
 fn limits_store_cpu(room: &Room, observed: &Observed) -> bool {
     let is_demanded = |why: &String| why.contains("must specify") && why.contains("limits.cpu");
     observed.refused_pods.get(&names::store(&room.name)).is_some_and(is_demanded)
@@ -326,7 +332,7 @@ fn node_waits_for_volumes(observed: &Observed) -> bool {
     observed.pods.iter().any(|pod| pods::waits_for_volumes(pod))
 }
 
-/// Whether a pod is waiting, or is about to wait, for the store's Secret.
+/// Returns whether a pod is waiting, or is about to wait, for the managed store's Secret.
 fn secret_may_be_missing(room: &Room, observed: &Observed) -> bool {
     let pod_waits = || {
         node_waits_for_volumes(observed) || observed.store_pods.iter().any(|pod| pods::waits_for_volumes(pod))
@@ -334,7 +340,8 @@ fn secret_may_be_missing(room: &Room, observed: &Observed) -> bool {
     room.managed_store().is_some() && (observed.objects.store_stateful_set.is_none() || pod_waits())
 }
 
-/// Whether the store's Secret may be that of an earlier room: without an owner, or about to be deleted with it.
+/// Returns whether the room should take ownership of the managed store's Secret. A Secret left by an earlier
+/// room may have no owner, or may be about to be deleted with that room.
 fn adopts_secret(room: &Room, observed: &Observed) -> bool {
     match &observed.objects.store_stateful_set {
         Some(store) => store.owner_references().is_empty(),
@@ -350,7 +357,7 @@ fn unwanted_network_policies(room: &Room, found: &Objects) -> Vec<Target> {
     found.filter(is_unwanted).map(|policy| Target::of(policy.as_ref())).collect()
 }
 
-/// Returns the objects that have to be written.
+/// Returns the desired objects that are missing from the cluster or differ from the existing objects.
 fn changes(desired: Objects, found: &Objects, mutations: &Mutations) -> Objects {
     let Objects {
         service_account,
@@ -380,8 +387,8 @@ fn changes(desired: Objects, found: &Objects, mutations: &Mutations) -> Objects 
     }
 }
 
-/// Returns the object to write, if it differs from the existing one. An object that is being
-/// deleted has to disappear first.
+/// Returns the desired object if it must be created or updated. Returns `None` if the existing object is up
+/// to date or is still being deleted.
 fn change<K>(desired: Option<Arc<K>>, mutations: &Mutations, found: Option<&Arc<K>>) -> Option<Arc<K>>
 where
     K: Resource<DynamicType = ()> + Clone + serde::Serialize,
@@ -395,7 +402,7 @@ where
     (mutations.get(&object_key(desired.as_ref())) != Some(&mutation)).then_some(desired)
 }
 
-/// Kind and name of an object, by which [`Mutations`] list it.
+/// Returns the key of an object in [`Mutations`], which consists of its kind and name.
 pub fn object_key<K: Resource<DynamicType = ()>>(object: &K) -> String {
     format!("{} {}", K::kind(&()), object.name_any())
 }

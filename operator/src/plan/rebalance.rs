@@ -1,6 +1,6 @@
-//! Evenness of a room: nodes that have more than their share of clients send some to the others,
-//! above all after a new node became ready. Kubernetes only spreads new connections, and those of a
-//! chat last for hours.
+//! Rebalances clients across chat nodes. Nodes with more than their share of clients move some to other
+//! nodes, typically after a new node becomes ready. Kubernetes balances only new connections, and chat
+//! connections last for hours.
 
 use std::collections::BTreeSet;
 
@@ -14,24 +14,25 @@ use kube::ResourceExt;
 
 use crate::{names, nodes::NodeView, observe::Observed, pods, validate::Room};
 
-/// Labels in which Kubernetes names the revision of a pod's template.
+/// Pod labels in which Deployments and StatefulSets record the revision of the pod template.
 const REVISION_LABELS: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
 
-/// Time until every Kubernetes node sends new connections to a pod that is ready.
+/// Time allowed for all Kubernetes nodes to start routing connections to a newly ready pod.
 const ROUTED_AFTER: SignedDuration = SignedDuration::from_secs(2);
 
-/// Clients that a node is to send to other nodes.
+/// A request that asks one chat node to move some of its clients to other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relocation {
     pub pod: String,
     pub uid: String,
     pub request: MoveClientsRequest,
-    /// Whether the clients would already find all nodes.
+    /// Whether the request can be sent now, because every pod has been ready for long enough to receive the
+    /// reconnecting clients.
     pub is_due: bool,
 }
 
-/// The nodes that have to send clients away. Empty while the room changes its nodes: they might be the
-/// next to go.
+/// Returns a relocation request for each chat node that has too many clients. Returns no requests during
+/// scaling or a rollout, because clients could be moved to a node that is about to stop.
 pub(super) fn relocations(
     room: &Room,
     observed: &Observed,
@@ -41,7 +42,7 @@ pub(super) fn relocations(
     let service = names::client_service(&room.name);
     let is_present = |pod: &&Pod| !pods::is_lost(pod, now) && pods::unschedulable_since(pod).is_none();
     let pods: Vec<&Pod> = observed.pods.iter().map(AsRef::as_ref).filter(is_present).collect();
-    // An absent pod keeps its place in a StatefulSet, but not in a Deployment.
+    // A lost or unschedulable pod counts toward the replicas of a StatefulSet, but not of a Deployment.
     let counted = if room.stateful().is_some() { observed.pods.len() } else { pods.len() };
     let is_settled = usize::try_from(replicas) == Ok(counted) && has_one_revision(&pods);
     if room.rebalance_rate == 0 || !is_settled {
@@ -50,7 +51,7 @@ pub(super) fn relocations(
     let statuses: Option<Vec<&NodeStatus>> =
         pods.iter().map(|pod| serving(&service, pod, observed)).collect();
     let Some(statuses) = statuses else { return Vec::new() };
-    // A node moves no clients while those of a lost one return.
+    // A node moves no clients while the clients of a lost node are reconnecting.
     let clients: Option<Vec<u32>> = statuses.iter().map(|status| status.movable).collect();
     let Some(clients) = clients else { return Vec::new() };
     let loads = statuses.iter().map(|status| (status.connections, status.is_overrun));
@@ -78,7 +79,7 @@ fn has_one_revision(pods: &[&Pod]) -> bool {
     pods.iter().map(|pod| revision(pod)).collect::<BTreeSet<_>>().len() == 1
 }
 
-/// The status of a node that serves, and gets clients from the Service.
+/// Returns the status of a pod's chat node if the node is serving and the Service routes clients to it.
 fn serving<'a>(service: &str, pod: &Pod, observed: &'a Observed) -> Option<&'a NodeStatus> {
     if !pods::is_ready(pod) || pod.metadata.deletion_timestamp.is_some() || !observed.routes_to(service, pod)
     {
@@ -110,7 +111,8 @@ mod tests {
         validate(&chat_room, &Observed::default(), &testing::defaults()).unwrap()
     }
 
-    /// Ready pods of one revision with these numbers of clients.
+    /// Returns an observation with one ready pod for each client count in `clients`, all at the same
+    /// revision.
     fn nodes(clients: &[u32]) -> Observed {
         let mut observed = Observed::default();
         for (n, movable) in clients.iter().enumerate() {
@@ -126,7 +128,7 @@ mod tests {
         observed
     }
 
-    /// Long after the pods became ready.
+    /// Returns a time long after the test pods became ready.
     fn now() -> Timestamp {
         Timestamp::UNIX_EPOCH + SignedDuration::from_hours(24)
     }

@@ -1,8 +1,8 @@
-//! Volumes that were restored from a backup. A room starts with at most one of them.
+//! Handles volumes that were restored from a backup. A room may start with at most one restored volume.
 //!
-//! Copies of several volumes are rarely of one moment. A member that is set back has forgotten its
-//! votes and what it acknowledged, so members of different moments can elect a leader that lacks
-//! acknowledged messages, or disagree about an entry without noticing it.
+//! Copies of several volumes are rarely taken at the same instant. A member whose volume is rolled back has
+//! forgotten its votes and acknowledgements. Members restored to different times could therefore elect a
+//! leader that is missing acknowledged messages, or silently disagree about an entry.
 
 use std::sync::Arc;
 
@@ -12,15 +12,15 @@ use kube::ResourceExt;
 use super::{Step, Target};
 use crate::{cluster_view::ClusterView, names, observe::Observed, validate::Stateful};
 
-/// Whether the claim's volume was created from a snapshot or another volume, or by a backup tool.
+/// Returns whether a PVC was created from a snapshot, cloned from another volume, or restored by Velero.
 pub(super) fn is_copy(claim: &PersistentVolumeClaim) -> bool {
     claim.spec.as_ref().is_some_and(|spec| spec.data_source.is_some() || spec.data_source_ref.is_some())
         || claim.labels().contains_key(names::VELERO_RESTORE_LABEL)
 }
 
-/// The claims with restored volumes that no member of the room has used since.
+/// Returns the PVCs that were restored from a backup and that no Raft member has used since.
 fn unused(observed: &Observed) -> impl Iterator<Item = &Arc<PersistentVolumeClaim>> {
-    // A backup tool copies the annotation to the new claim, but not the uid.
+    // A backup tool copies the annotation to the new PVC, but the new PVC has a different UID.
     let is_used = |claim: &PersistentVolumeClaim| {
         claim
             .annotations()
@@ -30,21 +30,22 @@ fn unused(observed: &Observed) -> impl Iterator<Item = &Arc<PersistentVolumeClai
     observed.claims.iter().filter(move |claim| is_copy(claim) && !is_used(claim))
 }
 
-/// Ordinals of the nodes whose volumes were restored.
+/// Returns the StatefulSet ordinals of the restored PVCs that no Raft member has used yet.
 pub(super) fn ordinals(room: &str, observed: &Observed) -> Vec<i32> {
     unused(observed).filter_map(|claim| names::claim_ordinal(room, &claim.name_any())).collect()
 }
 
-/// Names of the restored claims with which the room must not start, because there are several.
+/// Returns the names of the restored PVCs if the room is about to start with more than one, which is unsafe.
+/// Returns `None` otherwise.
 pub(super) fn conflicting(observed: &Observed) -> Option<Vec<String>> {
     let set = observed.objects.stateful_set.as_ref();
-    let starts = observed.pods.is_empty() && set.is_none_or(|set| set.spec.replicas == Some(0));
+    let is_starting = observed.pods.is_empty() && set.is_none_or(|set| set.spec.replicas == Some(0));
     let claims: Vec<_> = unused(observed).map(|claim| claim.name_any()).collect();
-    (starts && claims.len() > 1).then_some(claims)
+    (is_starting && claims.len() > 1).then_some(claims)
 }
 
-/// Records on a claim that its node has become a member with the volume: then the room may start
-/// again with this claim and others.
+/// Returns a step that marks a restored PVC as used once its chat node is a Raft member. A marked PVC no
+/// longer counts as restored, so the room can later restart with it and other PVCs.
 pub(super) fn step(stateful: &Stateful, cluster_view: &ClusterView<'_>, observed: &Observed) -> Option<Step> {
     if !cluster_view.is_led(stateful) {
         return None;

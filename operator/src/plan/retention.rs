@@ -1,6 +1,8 @@
-//! Delays a lower `keep` or `keepFor`, so that a line that is missing from the spec for a moment deletes no backup.
+//! Delays a reduction of `keep` or `keepFor`, so that briefly dropping one of these fields from the spec does
+//! not delete backups.
 //!
-//! The CronJob has the retention in force, and the deadline. So deleting it applies the spec at once.
+//! The effective retention and the deadline are stored in the CronJob, so deleting the CronJob applies the
+//! spec immediately.
 
 use contract::duration::Span;
 use jiff::Timestamp;
@@ -13,7 +15,8 @@ use crate::{
     validate::Backup,
 };
 
-/// Returns the backups as the CronJob is to take them.
+/// Returns the backup settings to use for the CronJob. If `wanted` reduces the retention, the CronJob's
+/// current retention is kept until the grace period expires.
 pub(super) fn in_force(wanted: &Backup, found: Option<&CronJob>, now: Timestamp) -> Backup {
     let mut backup = wanted.clone();
     let Some(found) = found else { return backup };
@@ -25,7 +28,8 @@ pub(super) fn in_force(wanted: &Backup, found: Option<&CronJob>, now: Timestamp)
     let keep_for_text =
         wanted.keep_for.map_or_else(|| "no keepFor".to_owned(), |span| format!("keepFor {span}"));
     let lowered_to = format!("keep {} and {keep_for_text}", wanted.spec.keep);
-    // Each new value waits for the whole period. A longer period extends that, and a shorter one may be a typo.
+    // Each new value waits for the full grace period. Lengthening the period extends the deadline. Shortening
+    // it has no effect, because the shorter value may be a typo.
     let earlier = lowered(found).filter(|earlier| earlier.to == lowered_to);
     let (since, deadline) = earlier.map_or((now, now), |earlier| (earlier.since, earlier.deadline));
     let deadline = deadline.max(since + wanted.grace_period.as_duration());
@@ -37,14 +41,15 @@ pub(super) fn in_force(wanted: &Backup, found: Option<&CronJob>, now: Timestamp)
     backup
 }
 
-/// A lower retention that has yet to take effect.
+/// A reduction of the backup retention that is waiting for its grace period to expire.
 pub struct Lowered<'a> {
     pub deadline: Timestamp,
     since: Timestamp,
-    /// The retention in words.
+    /// Human-readable description of the reduced retention, such as "keep 14 and no keepFor".
     pub to: &'a str,
 }
 
+/// Parses the pending retention reduction from the CronJob's annotation, if there is one.
 pub fn lowered(cron_job: &CronJob) -> Option<Lowered<'_>> {
     let mut parts = cron_job.annotations().get(names::LOWERED_RETENTION_ANNOTATION)?.splitn(3, ' ');
     Some(Lowered {

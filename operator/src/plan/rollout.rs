@@ -1,13 +1,13 @@
-//! Rollout of a stateful room. The StatefulSet controller replaces pods from the highest ordinal
-//! down to its `partition`, which the operator lowers one pod at a time. A pod that can never
-//! become ready must not block the rollout.
+//! Plans the rollout of a stateful room. The StatefulSet controller replaces pods from the highest ordinal
+//! down to its `partition`, which the operator lowers one pod at a time. A pod that can never become ready
+//! must not block the rollout.
 //!
-//! A lost pod below the partition is recreated from the previous template, so a bad template
-//! affects only the pod where it was tried. If the previous template does not run any more either,
-//! the StatefulSet is recreated around its pods, and then has only the new template.
+//! A lost pod below the partition is recreated from the previous template, so a bad template affects only the
+//! pod where it was tried. If the previous template no longer works either, the StatefulSet is recreated
+//! without deleting its pods, and then has only the new template.
 //!
-//! The controller waits for ever for a pod on a dead Kubernetes node. Once another node has taken its
-//! place, the operator deletes each pod in its turn itself.
+//! The controller waits forever for a pod on a dead Kubernetes node. Once that pod's chat node has been
+//! replaced, the operator deletes the remaining pods itself, one at a time.
 
 use std::sync::Arc;
 
@@ -27,12 +27,15 @@ use crate::{
     validate::Stateful,
 };
 
-/// Deletes a stuck pod that has an outdated revision: it serves no clients, and some versions of
-/// the StatefulSet controller wait for it before they replace it. Fixing the spec is then enough to
-/// recover from a bad image. Deployments do not need this.
+/// Returns a step that unblocks a stalled StatefulSet rollout, if one is needed. Deployments do not need
+/// this.
+///
+/// The usual step deletes an unready pod with an outdated revision. That pod serves no clients, and some
+/// versions of the StatefulSet controller wait for it instead of replacing it. Fixing the spec is then enough
+/// to recover from a bad image.
 pub(super) fn step(view: Option<&StatefulView<'_>>, observed: &Observed, now: Timestamp) -> Option<Step> {
     let Observed { objects, store_pods, .. } = observed;
-    let of_nodes = || {
+    let for_chat_nodes = || {
         let StatefulView { stateful, cluster: cluster_view, .. } = view?;
         let set = objects.stateful_set.as_deref()?;
         let may_delete = |pod: &Pod, expected: &str| {
@@ -44,10 +47,12 @@ pub(super) fn step(view: Option<&StatefulView<'_>>, observed: &Observed, now: Ti
             .or_else(|| drop_old_template(set, cluster_view, now).filter(|_| can_recreate(&observed.pods)))
             .or_else(|| pass_lost_pod(set, view?))
     };
-    let of_store = || replace_stuck(objects.store_stateful_set.as_deref()?, store_pods, |_, _| true, now);
-    of_nodes().or_else(of_store)
+    let for_store = || replace_stuck(objects.store_stateful_set.as_deref()?, store_pods, |_, _| true, now);
+    for_chat_nodes().or_else(for_store)
 }
 
+/// Returns a step that deletes the first pod that is both outdated and past its readiness deadline.
+/// `may_delete` receives the pod and the revision that would replace it, and can veto the deletion.
 fn replace_stuck(
     set: &StatefulSet,
     pods: &[Arc<Pod>],
@@ -60,17 +65,19 @@ fn replace_stuck(
     let stuck = pods.iter().find(|pod| {
         let ordinal = names::ordinal(&set.name_any(), &pod.name_any());
         let expected = ordinal.and_then(|ordinal| expected_revision(set, ordinal));
-        pod.metadata.deletion_timestamp.is_none()
-            && pods::is_past_ready_deadline(pod, now)
-            && expected.is_some_and(|expected| is_outdated(pod, expected) && may_delete(pod, expected))
+        let is_terminating = pod.metadata.deletion_timestamp.is_some();
+        if is_terminating || !pods::is_past_ready_deadline(pod, now) {
+            return false;
+        }
+        expected.is_some_and(|expected| is_outdated(pod, expected) && may_delete(pod, expected))
     })?;
     let because =
         pods::problem(stuck).map_or_else(|| "it is not ready".into(), |problem| problem.detail.message);
     Some(Step::DeleteStuckPod { target: Target::of(stuck.as_ref()), because })
 }
 
-/// Recreates the StatefulSet if a pod does not run with the previous template and the rollout
-/// cannot reach it, because the first pod in the way waits for it.
+/// Returns a step that recreates the StatefulSet to resolve a rollout deadlock: a pod cannot become ready
+/// with the previous template, and a pod with a higher ordinal cannot be updated until that pod is ready.
 fn drop_old_template(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Timestamp) -> Option<Step> {
     let update = set.status.as_ref()?.update_revision.as_deref()?;
     if set.metadata.deletion_timestamp.is_some() || !is_observed(set) || is_rolled_out(set) {
@@ -79,36 +86,44 @@ fn drop_old_template(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Tim
     let mut outdated =
         cluster_view.nodes.iter().filter(|node| node.is_active() && is_outdated(node.pod, update));
     let stuck = outdated.clone().find(|node| pods::is_past_ready_deadline(node.pod, now))?;
-    let waits = outdated.any(|node| node.ordinal > stuck.ordinal && pods::is_ready(node.pod));
+    let is_deadlocked = outdated.any(|node| node.ordinal > stuck.ordinal && pods::is_ready(node.pod));
     let because = RecreateReason::OldTemplate { pod: stuck.pod.name_any() };
-    (waits && is_known_good(cluster_view, update))
+    (is_deadlocked && is_known_good(cluster_view, update))
         .then(|| Step::ReplaceStatefulSet { target: Target::of(set), because })
 }
 
-/// Does what the StatefulSet controller would do if it did not wait for a pod that is written off.
+/// Returns a step that deletes the next pod of a rollout on behalf of the StatefulSet controller, which is
+/// stuck waiting for a pod on a dead Kubernetes node.
 fn pass_lost_pod(set: &StatefulSet, view: &StatefulView<'_>) -> Option<Step> {
     let Rollout::Next { ordinal } = view.rollout else { return None };
-    // Only with this partition does the pod come back with the new template.
-    let is_its_turn =
+    // The pod is recreated from the new template only if the partition includes it.
+    let gets_new_template =
         is_observed(set) && partition(set) <= ordinal && set.metadata.deletion_timestamp.is_none();
-    let node =
-        view.cluster.node(ordinal).filter(|_| is_its_turn && !view.scale_plan.written_off.is_empty())?;
+    let has_abandoned_pod = !view.scale_plan.written_off.is_empty();
+    if !gets_new_template || !has_abandoned_pod {
+        return None;
+    }
+    let node = view.cluster.node(ordinal)?;
     Some(Step::RestartNode { target: Target::of(node.pod) })
 }
 
-/// Whether a new StatefulSet would get all pods. It adopts none that is being stopped, and as long as that one has the
-/// name, creates no pod with a higher ordinal: on a dead Kubernetes node, for ever.
+/// Returns whether the StatefulSet can be recreated safely, which requires that no pod is terminating.
+///
+/// A new StatefulSet does not adopt a terminating pod, and creates no pod with a higher ordinal while that
+/// pod exists. On a dead Kubernetes node, the pod never disappears.
 pub(super) fn can_recreate(pods: &[Arc<Pod>]) -> bool {
     pods.iter().all(|pod| pod.metadata.deletion_timestamp.is_none())
 }
 
-/// Whether the StatefulSet controller creates all pods from the same template.
+/// Returns whether the StatefulSet's rollout is complete, so that all pods are created from the same
+/// template.
 pub fn is_rolled_out(set: &StatefulSet) -> bool {
     is_observed(set)
         && set.status.as_ref().is_some_and(|status| status.current_revision == status.update_revision)
 }
 
-/// Whether all pods are ready with the newest template, except those on dead Kubernetes nodes.
+/// Returns whether the rollout is complete except for at least one pod on a dead Kubernetes node. All other
+/// pods must be ready and have the latest template.
 pub(super) fn lacks_only_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>], now: Timestamp) -> bool {
     let Some(update) = set.status.as_ref().and_then(|status| status.update_revision.as_deref()) else {
         return false;
@@ -120,20 +135,22 @@ pub(super) fn lacks_only_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>], now: Ti
         && others.iter().all(|pod| pods::is_ready(pod) && !is_outdated(pod, update))
 }
 
-/// Whether stuck nodes may get this template: a node runs with it, or none has tried it yet. Pods
-/// that cannot be scheduled say nothing about the template.
+/// Returns whether stuck pods may be moved to the template `revision`: either a chat node runs successfully
+/// with it, or no pod has tried it yet. Unschedulable pods are ignored, because they say nothing about the
+/// template.
 fn is_known_good(cluster_view: &ClusterView<'_>, revision: &str) -> bool {
     let has_tried =
         |node: &&ClusterNode<'_>| node.is_active() && pods::unschedulable_since(node.pod).is_none();
-    let mut with = cluster_view
+    let mut on_revision = cluster_view
         .nodes
         .iter()
         .filter(|node| has_tried(node) && !is_outdated(node.pod, revision))
         .peekable();
-    with.peek().is_none() || with.any(|node| node.member().is_some())
+    on_revision.peek().is_none() || on_revision.any(|node| node.member().is_some())
 }
 
-/// Whether a shard may lose its majority without this node, even though the node serves no clients.
+/// Returns whether a shard could lose its quorum without this chat node. A node can be a live voter even if
+/// it serves no clients.
 fn is_needed(node: &ClusterNode<'_>, stateful: &Stateful, cluster_view: &ClusterView<'_>) -> bool {
     node.member().is_some_and(|id| {
         cluster_view.member(id).is_some_and(|member| cluster_view.is_alive(member))
@@ -141,19 +158,19 @@ fn is_needed(node: &ClusterNode<'_>, stateful: &Stateful, cluster_view: &Cluster
     })
 }
 
-/// The revision from which the StatefulSet controller creates the pod with that ordinal.
+/// Returns the revision from which the StatefulSet controller would create the pod with the given ordinal.
 fn expected_revision(set: &StatefulSet, ordinal: i32) -> Option<&str> {
     let status = set.status.as_ref()?;
     let revision = if ordinal < partition(set) { &status.current_revision } else { &status.update_revision };
     revision.as_deref()
 }
 
-/// Whether the status refers to the current spec.
+/// Returns whether the StatefulSet controller has observed the latest generation of the spec.
 pub(super) fn is_observed(set: &StatefulSet) -> bool {
     set.status.as_ref().is_some_and(|status| status.observed_generation >= set.metadata.generation)
 }
 
-/// Whether a pod was created from another revision.
+/// Returns whether a pod was created from a revision other than `revision`.
 pub fn is_outdated(pod: &Pod, revision: &str) -> bool {
     pod.labels().get(names::REVISION_LABEL).is_some_and(|own| own != revision)
 }
@@ -163,26 +180,28 @@ pub fn partition(set: &StatefulSet) -> i32 {
     strategy.and_then(|strategy| strategy.rolling_update.as_ref()?.partition).unwrap_or_default()
 }
 
-/// State of a rollout.
+/// Progress of the rolling update of a stateful room's pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rollout {
-    /// All pods have the same template. A new template does not change any of them by itself.
+    /// All pods have the current template. The partition is raised, so that a template change does not
+    /// replace any pod until the operator allows it.
     Complete,
-    /// The same but for pods that are written off, because of which Kubernetes still has the previous template.
+    /// All pods have the current template, except for abandoned pods on dead Kubernetes nodes. Because of
+    /// those pods, Kubernetes still considers the rollout unfinished.
     CompleteButLost,
     /// Kubernetes has not reported yet which revision the pods should have.
     Unknown,
     /// The pod with this ordinal is being replaced.
     Replacing { ordinal: i32 },
-    /// The pod with this ordinal is next, and nothing blocks it. If that changes before Kubernetes
-    /// replaces the pod, the permission is withdrawn.
+    /// The pod with this ordinal may be replaced next. The permission is withdrawn if something blocks the
+    /// rollout before Kubernetes replaces the pod.
     Next { ordinal: i32 },
-    /// The pod with this ordinal is next, but something blocks it.
+    /// The pod with this ordinal is next, but must wait for the reason given in `blocked_by`.
     Blocked { ordinal: i32, blocked_by: String },
 }
 
-/// Partition of the StatefulSet for the template with that hash. A template that no pod was created
-/// from yet does not affect any pod.
+/// Returns the rolling update partition to set on the StatefulSet. `template` is the hash of the desired pod
+/// template. A new template starts with the partition at `replicas`, so that it affects no pod yet.
 pub(super) fn next_partition(
     set: Option<&StatefulSet>,
     template: &str,
@@ -190,11 +209,10 @@ pub(super) fn next_partition(
     rollout: &Rollout,
 ) -> i32 {
     let Some(set) = set else { return replicas };
-    // New nodes start with the template that the other nodes run with.
+    // New nodes start with the template that the existing nodes use.
     let grows = set.spec.replicas.is_some_and(|before| before < replicas);
-    if build::template_hash(&set.metadata) != Some(template)
-        || (grows && *rollout != Rollout::CompleteButLost)
-    {
+    let is_new_template = build::template_hash(&set.metadata) != Some(template);
+    if is_new_template || (grows && *rollout != Rollout::CompleteButLost) {
         return replicas;
     }
     match rollout {
@@ -207,7 +225,8 @@ pub(super) fn next_partition(
     }
 }
 
-/// Determines the state of the rollout. A change of members takes precedence over it.
+/// Determines the state of a stateful room's rollout. Raft membership changes take precedence over the
+/// rollout.
 pub(super) fn rollout(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
@@ -218,7 +237,7 @@ pub(super) fn rollout(
     let Some(set) = observed.objects.stateful_set.as_deref() else { return Rollout::Complete };
     let Some(status) = set.status.as_ref().filter(|_| is_observed(set)) else { return Rollout::Unknown };
     let Some(update) = status.update_revision.as_deref() else { return Rollout::Unknown };
-    // A pod that stops before its turn comes back from the previous template. Its turn comes later.
+    // A pod below the partition that stops is recreated from the previous template, and is updated later.
     let is_next = |node: &&ClusterNode<'_>| {
         (node.is_active() || node.ordinal >= partition(set))
             && !scale_plan.written_off.contains(&node.ordinal)
@@ -229,11 +248,11 @@ pub(super) fn rollout(
         // Below the partition, pods are created from the previous revision until the controller has
         // seen all pods with the new one.
         let done = status.current_revision.as_deref() == Some(update);
-        let is_whole = || {
+        let is_healthy = || {
             blocked_by(stateful, cluster_view, set.spec.replicas.unwrap_or_default(), scale_plan).is_none()
         };
-        let is_passed = !scale_plan.written_off.is_empty() && (partition(set) == 0 || is_whole());
-        return match (done, is_passed) {
+        let skips_lost_pods = !scale_plan.written_off.is_empty() && (partition(set) == 0 || is_healthy());
+        return match (done, skips_lost_pods) {
             (true, _) => Rollout::Complete,
             (false, true) => Rollout::CompleteButLost,
             (false, false) => Rollout::Unknown,
@@ -255,17 +274,18 @@ pub(super) fn rollout(
         return Rollout::Blocked { ordinal, blocked_by };
     }
     let replicas = set.spec.replicas.unwrap_or_default();
-    let alone = replicas == 1;
+    let is_single_node = replicas == 1;
     let is_stuck = pods::is_past_ready_deadline(node.pod, now)
         && !is_needed(node, stateful, cluster_view)
         && is_known_good(cluster_view, update);
-    let change_of_members = match (&scale_plan.step, &scale_plan.blocked_by) {
+    let membership_change = match (&scale_plan.step, &scale_plan.blocked_by) {
         (Some(_), _) => Some("the members of the room are changing".to_owned()),
         (None, blocked_by) => blocked_by.clone(),
     };
-    let blocked_by = change_of_members.or_else(|| {
+    let blocked_by = membership_change.or_else(|| {
         let why = blocked_by(stateful, cluster_view, replicas, scale_plan)?;
-        // Kubernetes creates it from the template of before the loss, and the StatefulSet cannot be recreated.
+        // Kubernetes creates a stuck pod from the template that was current before the loss, and the
+        // StatefulSet cannot be recreated while the abandoned pod exists.
         let is_stuck =
             |node: &ClusterNode<'_>| node.is_active() && pods::is_past_ready_deadline(node.pod, now);
         let lost = scale_plan.written_off.first().filter(|_| cluster_view.nodes.iter().any(is_stuck));
@@ -278,20 +298,22 @@ pub(super) fn rollout(
         Some(why + &lost.map(remedy).unwrap_or_default())
     });
     match blocked_by {
-        Some(blocked_by) if !alone && !is_stuck => Rollout::Blocked { ordinal, blocked_by },
+        Some(blocked_by) if !is_single_node && !is_stuck => Rollout::Blocked { ordinal, blocked_by },
         _ => Rollout::Next { ordinal },
     }
 }
 
-/// Restarts a node if none has read how many node failures the room has to tolerate. That happens if the
-/// number is changed and changed back at once: only nodes that have left had read the first change, and
-/// the others have the template of the last one already. Nodes that follow their file need no restart.
+/// Returns a step that restarts one chat node if no running node has read the current `nodeFailures` setting.
+/// Nodes that reload their configuration file need no restart.
+///
+/// This happens when the setting is changed and immediately reverted: only nodes that have since left read
+/// the first change, and the remaining pods already have the final template.
 pub(super) fn spread_tolerance(view: &StatefulView<'_>, observed: &Observed) -> Option<Step> {
     let StatefulView { stateful, cluster, .. } = view;
     let agreed = cluster.directory?.tolerate?;
-    let follows_file =
+    let reloads_config =
         |node: &NodeView| matches!(node, NodeView::Reported(status) if status.config_revision.is_some());
-    if agreed == stateful.tolerate || observed.nodes.values().any(follows_file) {
+    if agreed == stateful.tolerate || observed.nodes.values().any(reloads_config) {
         return None;
     }
     let config = build::read_config(observed.objects.config_map.as_deref()?)?;
@@ -308,18 +330,22 @@ pub(super) fn spread_tolerance(view: &StatefulView<'_>, observed: &Observed) -> 
     Some(Step::RestartNode { target: Target::of(last.pod) })
 }
 
-/// Whether a node may be restarted outside of a rollout.
+/// Returns whether a chat node can be restarted outside of a rollout. No rollout may be in progress, no
+/// membership change may be waiting, and a room with several nodes must be fully replicated.
 pub(super) fn can_restart(view: &StatefulView<'_>, observed: &Observed) -> bool {
     let StatefulView { stateful, cluster, scale_plan, rollout, .. } = view;
     let Some(replicas) = observed.objects.stateful_set.as_ref().and_then(|set| set.spec.replicas) else {
         return false;
     };
-    matches!(rollout, Rollout::Complete | Rollout::CompleteButLost)
-        && scale_plan.blocked_by.is_none()
-        && (replicas == 1 || blocked_by(stateful, cluster, replicas, scale_plan).is_none())
+    let is_rollout_complete = matches!(rollout, Rollout::Complete | Rollout::CompleteButLost);
+    if !is_rollout_complete || scale_plan.blocked_by.is_some() {
+        return false;
+    }
+    replicas == 1 || blocked_by(stateful, cluster, replicas, scale_plan).is_none()
 }
 
-/// Why the room cannot spare a node at the moment.
+/// Returns the reason why no chat node may be restarted right now, or `None` if all nodes are ready members
+/// and every shard is fully replicated.
 fn blocked_by(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,

@@ -1,6 +1,6 @@
-//! Number of nodes of a stateless room. To scale up, the Deployment gets more replicas. Before it
-//! is scaled down, deletion costs on the pods make Kubernetes stop the nodes with the fewest
-//! clients first.
+//! Plans the replica count of a stateless room. To scale up, the Deployment gets more replicas. Before a
+//! scale-down, the operator sets pod deletion costs so that Kubernetes first stops the nodes with the fewest
+//! clients.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -14,20 +14,20 @@ use crate::{
     validate::{Room, Shape},
 };
 
-/// How long a deletion cost is valid: long enough for it to reach the Kubernetes controllers and to
-/// come back to the operator.
+/// Time for which a pod deletion cost stays valid. It is long enough for the annotation to reach the
+/// Kubernetes controllers and the operator's cache.
 const DELETION_COST_VALID_SECONDS: i64 = 30;
 
-/// Replicas, and the step that has to come before they are lowered.
+/// The planned replica count of a stateless room, and any step that must precede a scale-down.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Scaling {
-    /// Replicas of the Deployment.
+    /// Replica count to set on the Deployment in this reconcile.
     pub replicas: i32,
     pub step: Option<Step>,
 }
 
-/// Number of nodes that a stateless room should have; the current number if `spec.replicas` is not
-/// set.
+/// Returns the number of chat nodes that a stateless room should have: `spec.replicas`, or the current count
+/// if that is not set.
 pub fn desired_replicas(spec_replicas: Option<i32>, observed: &Observed) -> i32 {
     spec_replicas.or_else(|| replicas(observed)).unwrap_or(super::FIRST_REPLICAS)
 }
@@ -43,9 +43,9 @@ pub(super) fn scaling(room: &Room, observed: &Observed, now: Timestamp) -> Scali
         .map(AsRef::as_ref)
         .filter(|pod| pod.metadata.deletion_timestamp.is_none())
         .collect();
-    // If all pods go, or there is only one, there is nothing to choose.
-    let choice = desired > 0 && pods.len() > 1;
-    if !choice || pods.iter().all(|pod| has_deletion_cost(pod, now)) {
+    // Deletion costs are irrelevant if all pods are removed, or if there is only one pod.
+    let needs_ranking = desired > 0 && pods.len() > 1;
+    if !needs_ranking || pods.iter().all(|pod| has_deletion_cost(pod, now)) {
         return as_desired;
     }
     let views: Vec<_> = pods.iter().map(|pod| observed.nodes.get(&pod.uid().unwrap_or_default())).collect();
@@ -55,22 +55,21 @@ pub(super) fn scaling(room: &Room, observed: &Observed, now: Timestamp) -> Scali
     let deletion_costs = pods
         .into_iter()
         .zip(views)
-        // Pods that already have a valid cost are skipped: the others may only be late in the
-        // cache.
+        // Skip pods that already have a valid cost. The remaining pods may only be stale in the cache.
         .filter(|(pod, _)| !has_deletion_cost(pod, now))
         .map(|(pod, view)| DeletionCost { pod: Target::of(pod), cost: cost(view), at: now.as_second() })
         .collect();
     Scaling { replicas: present, step: Some(Step::SetDeletionCosts { deletion_costs }) }
 }
 
-/// Current replicas of the Deployment; those that it had before, if it hibernates.
+/// Returns the Deployment's current replica count, or its count before hibernation if it is hibernated.
 pub fn replicas(observed: &Observed) -> Option<i32> {
     let deployment = observed.objects.deployment.as_deref()?;
     hibernation::awake_replicas(observed).or(deployment.spec.replicas)
 }
 
-/// Number of clients that would have to move. It is unknown for an unreachable node, which
-/// Kubernetes stops first if it is not ready.
+/// Returns the deletion cost of a pod, which is its number of connected clients. An unreachable node gets the
+/// maximum cost, but Kubernetes still stops it first if its pod is not ready.
 fn cost(view: Option<&NodeView>) -> i32 {
     match view {
         Some(NodeView::Reported(status)) => i32::try_from(status.connections).unwrap_or(i32::MAX),

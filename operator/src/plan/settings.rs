@@ -1,5 +1,5 @@
-//! Revision of the nodes' configuration, and how it reaches running nodes. A room's log accepts only
-//! settings with a higher revision than its own.
+//! Assigns revisions to the chat nodes' configuration, and makes running nodes load it. A room's log accepts
+//! only settings whose revision is higher than its current revision.
 
 use std::time::Duration;
 
@@ -12,22 +12,25 @@ use super::{StatefulView, Step, Target, rollout, storage};
 use crate::{build, names, nodes::NodeView, observe::Observed, pods, validate::Room};
 
 pub const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// Time after a configuration change during which the kubelet is repeatedly prompted to refresh the file.
 const REFRESH_FOR: Duration = Duration::from_secs(30);
-/// Twice the time that the kubelet needs for a refresh by itself.
+/// Time after which a chat node that has not loaded a new configuration is restarted. This is twice the time
+/// that the kubelet needs to refresh a mounted ConfigMap on its own.
 const RESTART_AFTER: Duration = Duration::from_secs(180);
 
-/// A pod that is annotated with a time, in seconds since 1970.
+/// A request to annotate a pod with the Unix time `at` (in seconds), which makes the kubelet refresh the
+/// pod's mounted configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refresh {
     pub pod: Target,
     pub at: u64,
 }
 
-/// Returns the revision of the room's settings: the current one, or a higher one if the settings
-/// have changed.
+/// Returns the revision of the room's settings: the current revision, or a higher one if the settings have
+/// changed.
 ///
-/// It is a time in seconds, not the generation: a room that is deleted and recreated on its
-/// retained volumes starts with generation 1 again, and its nodes would ignore the settings.
+/// Revisions are Unix timestamps in seconds. The object's generation would not work: a room that is recreated
+/// on its retained volumes starts at generation 1 again, so its nodes would ignore the settings.
 pub(super) fn revision(room: &Room, config_map: Option<&ConfigMap>, now: Timestamp) -> u64 {
     let stored = config_map.and_then(build::read_config);
     let now = u64::try_from(now.as_second()).unwrap_or_default();
@@ -38,7 +41,8 @@ pub(super) fn revision(room: &Room, config_map: Option<&ConfigMap>, now: Timesta
     }
 }
 
-/// Returns the pods whose nodes could take over the configuration in the ConfigMap, and have not yet.
+/// Returns the pods whose chat nodes support live reloads but have not loaded the latest configuration yet.
+/// Each pod is paired with the latest revision.
 pub fn behind(observed: &Observed) -> impl Iterator<Item = (&Pod, u64)> {
     let stored = observed.objects.config_map.as_deref().and_then(build::read_config);
     let revision = stored.and_then(|config| config.revision).unwrap_or_default();
@@ -50,8 +54,10 @@ pub fn behind(observed: &Observed) -> impl Iterator<Item = (&Pod, u64)> {
     })
 }
 
-/// Returns the pods whose files the kubelet is to refresh now. By itself it takes over a minute, but it does so at once
-/// when a pod changes. It may not know the new ConfigMap yet, so that is repeated for a while.
+/// Returns the pods to annotate so that the kubelet refreshes their configuration file.
+///
+/// The kubelet takes over a minute on its own, but refreshes immediately when a pod changes. It may not have
+/// seen the new ConfigMap yet, so the annotation is updated repeatedly for a short time.
 pub(super) fn refreshes(observed: &Observed, now: Timestamp) -> Vec<Refresh> {
     let now = u64::try_from(now.as_second()).unwrap_or_default();
     let refresh = |(pod, revision): (&Pod, u64)| {
@@ -65,12 +71,12 @@ pub(super) fn refreshes(observed: &Observed, now: Timestamp) -> Vec<Refresh> {
     behind(observed).filter_map(refresh).collect()
 }
 
-/// Restarts a node that does not take over its file. It may have started with a change that was taken back since, so no
-/// rollout replaces it.
+/// Returns a step that restarts a chat node that has failed to reload its configuration in time. The node may
+/// have started with a change that was later reverted, in which case no rollout would replace it.
 pub(super) fn restart(view: Option<&StatefulView<'_>>, observed: &Observed, now: Timestamp) -> Option<Step> {
     let (pod, revision) = behind(observed).next()?;
     let is_overdue = u64::try_from(now.as_second()).ok()? >= revision + RESTART_AFTER.as_secs();
-    let can_spare = match view {
+    let is_restart_safe = match view {
         Some(view) => rollout::can_restart(view, observed) && storage::deleted_claim(pod, observed).is_none(),
         None => {
             let serves = |pod: &Pod| pods::is_ready(pod) && pod.metadata.deletion_timestamp.is_none();
@@ -78,5 +84,5 @@ pub(super) fn restart(view: Option<&StatefulView<'_>>, observed: &Observed, now:
                 && observed.pods.iter().all(|pod| serves(pod) || pods::is_lost(pod, now))
         }
     };
-    (is_overdue && can_spare).then(|| Step::RestartNode { target: Target::of(pod) })
+    (is_overdue && is_restart_safe).then(|| Step::RestartNode { target: Target::of(pod) })
 }

@@ -1,5 +1,5 @@
-//! View of a stateful room, derived from the observation once in each reconcile. The plan acts on
-//! it, and the status reports it.
+//! The state of a stateful room, derived from the observation once per reconcile. Both the plan and the
+//! status are based on it.
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -17,21 +17,21 @@ use crate::{
     validate::Stateful,
 };
 
-/// State of a stateful room, and what is next.
+/// The observed Raft state of a stateful room, and the next bootstrap, scaling and rollout actions.
 #[derive(Clone, Debug)]
 pub struct StatefulView<'a> {
     pub stateful: Stateful,
     pub cluster: ClusterView<'a>,
     pub bootstrap: Bootstrap,
-    /// The node from which the room can be recovered, if most disks of a shard are gone.
+    /// The chat node to use for an unsafe recovery, if a shard has permanently lost its quorum.
     pub recovery: Option<RecoveryCandidate>,
     pub scale_plan: ScalePlan,
     pub rollout: Rollout,
 }
 
 impl<'a> StatefulView<'a> {
-    /// Returns the view of a stateful room; `None` for a stateless one. The rest of the spec may be
-    /// invalid.
+    /// Builds the view of a stateful room, or returns `None` for a stateless room. This works even if
+    /// unrelated parts of the spec are invalid.
     pub fn of(chat_room: &ChatRoom, observed: &'a Observed, now: Timestamp) -> Option<Self> {
         let stateful = Stateful::of(chat_room, observed)?;
         let cluster = cluster_view(&chat_room.name_any(), stateful.cluster.as_deref(), observed);
@@ -46,7 +46,7 @@ impl<'a> StatefulView<'a> {
         })
     }
 
-    /// Whether the room must not get any nodes, since they would start from inconsistent volumes.
+    /// Returns whether no chat node may start, because several volumes were restored and may be inconsistent.
     pub(super) fn must_not_start(&self) -> bool {
         matches!(self.bootstrap, Bootstrap::VolumeFault(VolumeFault::SeveralRestored { .. }))
     }

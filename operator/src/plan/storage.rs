@@ -1,7 +1,8 @@
-//! Expansion of volumes, and whether they are deleted with the room. Kubernetes does not allow
-//! changes to the claim template of a StatefulSet. So the claims are expanded first, one after the
-//! other, so that a size that is too large affects only one. Then the StatefulSet is deleted without
-//! its pods, recreated with the new template, and adopts the pods.
+//! Plans volume expansion, and decides whether volumes are deleted with the room.
+//!
+//! The volume claim template of a StatefulSet is immutable. The PVCs are therefore expanded first, one at a
+//! time, so that an excessive size affects only one PVC. The StatefulSet is then deleted without its pods and
+//! recreated with the new template, and adopts the pods.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,23 +16,28 @@ use kube::ResourceExt;
 use super::{ClaimAnnotations, ClaimOwners, RecreateReason, StatefulView, Step, Target, rollout};
 use crate::{api::Retain, names, observe::Observed, quantity, validate::Room};
 
-/// Time for which a new claim is left to the scheduler. After it, the pod probably cannot be placed.
+/// Time for which the operator avoids writing to a new PVC while the scheduler places its pod. After this
+/// time, the pod is probably unschedulable.
 const SCHEDULED_WITHIN: SignedDuration = SignedDuration::from_secs(30);
 
-/// Whether the scheduler may be about to write the claim. Another write would make it drop its choice for the pod and
-/// place the next pod as if there were none: two nodes could end up on one Kubernetes node, and their volumes with them.
+/// Returns whether the scheduler may be about to update a new PVC.
+///
+/// A conflicting write would make the scheduler discard its placement and ignore it when placing the next
+/// pod. Two chat nodes and their volumes could then end up on the same Kubernetes node.
 pub fn awaits_scheduler(claim: &PersistentVolumeClaim, now: Timestamp) -> bool {
     let is_placed =
         capacity(claim).is_some() || claim.annotations().contains_key(names::SELECTED_NODE_ANNOTATION);
     !is_placed && claim.metadata.creation_timestamp.as_ref().is_some_and(|at| now < at.0 + SCHEDULED_WITHIN)
 }
 
-/// Volume size for the claim template. It stays the same as long as the StatefulSet exists.
+/// Returns the storage size for the StatefulSet's volume claim template. The template is immutable, so an
+/// existing StatefulSet keeps its size.
 pub(super) fn template_size(room: &Room, observed: &Observed) -> Option<Quantity> {
     let volume = room.volume()?;
     Some(existing_template_size(observed).cloned().unwrap_or_else(|| volume.size.clone()))
 }
 
+/// Returns the next step toward the volume size in the spec, if any.
 pub(super) fn step(room: &Room, observed: &Observed) -> Option<Step> {
     let volume = room.volume()?;
     let desired = quantity::milli(&volume.size.0)?;
@@ -60,30 +66,37 @@ pub(super) fn step(room: &Room, observed: &Observed) -> Option<Step> {
         .then(|| Step::ReplaceStatefulSet { target: Target::of(set), because: RecreateReason::ClaimSize })
 }
 
-/// Whether a claim requests the size of the spec, or more, and its volume has yet to get there.
+/// Returns whether a PVC is still being expanded: it requests at least `size`, but its capacity is smaller
+/// than `size`.
 pub fn is_growing(claim: &PersistentVolumeClaim, size: &Quantity) -> bool {
     let milli = |size: &Quantity| quantity::milli(&size.0);
-    let has = capacity(claim).and_then(milli);
-    has.is_some() && has < milli(size) && requested(claim).and_then(milli) >= milli(size)
+    let current = capacity(claim).and_then(milli);
+    current.is_some() && current < milli(size) && requested(claim).and_then(milli) >= milli(size)
 }
 
-/// Lowers a request of the operator that was not fulfilled, and that the spec no longer asks for.
+/// Returns a step that lowers a PVC's storage request, if the operator requested an expansion that was not
+/// fulfilled and that the spec no longer asks for.
 fn withdrawal(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<Step> {
     const MEBIBYTE: i128 = 1_000 << 20;
     let own = claim.annotations().get(names::REQUESTED_SIZE_ANNOTATION)?;
     let request = requested(claim).filter(|request| quantity::same(&request.0, own))?;
-    let has = quantity::milli(&capacity(claim)?.0)?;
-    // Kubernetes lowers a request only to more than the volume has.
-    let size =
-        if quantity::milli(&size.0)? > has { size.0.clone() } else { format!("{}Mi", has / MEBIBYTE + 1) };
+    let current = quantity::milli(&capacity(claim)?.0)?;
+    // Kubernetes allows lowering a request only to a size above the current capacity.
+    let size = if quantity::milli(&size.0)? > current {
+        size.0.clone()
+    } else {
+        format!("{}Mi", current / MEBIBYTE + 1)
+    };
     (quantity::milli(&size)? < quantity::milli(&request.0)?)
         .then(|| Step::WithdrawExpansion { target: Target::of(claim), size })
 }
 
-/// Returns the claims that lack annotations against pruning, each with those. The claim template cannot carry them: it
-/// must stay the same for operators of all versions.
+/// Returns the PVCs that are missing annotations against GitOps pruning, with the annotations to add. The
+/// volume claim template cannot carry these annotations, because it must be identical across operator
+/// versions.
 ///
-/// The claim of a managed store also gets the identity under which a later room finds the data.
+/// The PVC of a managed store is also annotated with the room's identity, so that a recreated room can find
+/// its data.
 pub(super) fn unprotected_claims(room: &Room, observed: &Observed, now: Timestamp) -> Vec<ClaimAnnotations> {
     let unprotected = |claim: &Arc<PersistentVolumeClaim>| {
         let is_of_store = claim.name_any() == names::store_claim(&room.name);
@@ -97,16 +110,18 @@ pub(super) fn unprotected_claims(room: &Room, observed: &Observed, now: Timestam
     observed.all_claims().filter(|claim| !awaits_scheduler(claim, now)).filter_map(unprotected).collect()
 }
 
-/// Returns the claim of a running pod if somebody has deleted it. Kubernetes keeps the volume until the pod stops.
+/// Returns the PVC of a running pod if that PVC is marked for deletion. Kubernetes keeps the volume until the
+/// pod stops.
 pub fn deleted_claim<'a>(pod: &Pod, observed: &'a Observed) -> Option<&'a PersistentVolumeClaim> {
     let name = names::claim(&pod.name_any());
     let claim = observed.all_claims().find(|claim| claim.metadata.name.as_ref() == Some(&name))?;
-    let runs =
+    let is_running =
         pod.metadata.deletion_timestamp.is_none() && pod.status.as_ref()?.phase.as_deref() == Some("Running");
-    (runs && claim.metadata.deletion_timestamp.is_some()).then_some(claim)
+    (is_running && claim.metadata.deletion_timestamp.is_some()).then_some(claim)
 }
 
-/// Makes the room an owner of the volumes that are to be deleted with it, and of no others.
+/// Returns a step that updates the owner references of the room's PVCs to match the retention policy. The
+/// room owns only the PVCs that should be deleted with it.
 pub(super) fn set_claim_owners(
     room: &Room,
     view: Option<&StatefulView<'_>>,
@@ -132,15 +147,15 @@ pub(super) fn set_claim_owners(
     (!claims.is_empty()).then_some(Step::SetClaimOwners { claims, keep })
 }
 
-/// Whether a volume holds this room or nothing. Data that an earlier room of the same name left
-/// there must not be deleted.
+/// Returns whether a volume is empty or contains this room's data. Data left by an earlier room with the same
+/// name must not be deleted.
 fn holds_room(claim: &PersistentVolumeClaim, room: &Room, view: Option<&StatefulView<'_>>) -> bool {
     let Some(view) = view else {
         return claim.annotations().get(names::IDENTITY_ANNOTATION).is_none_or(|of| *of == room.identity);
     };
-    if claim.metadata.creation_timestamp.is_some()
-        && claim.metadata.creation_timestamp >= view.stateful.created
-    {
+    let created = &claim.metadata.creation_timestamp;
+    let is_created_for_room = created.is_some() && *created >= view.stateful.created;
+    if is_created_for_room {
         return true;
     }
     let cluster = view.stateful.cluster.as_deref();
@@ -149,17 +164,17 @@ fn holds_room(claim: &PersistentVolumeClaim, room: &Room, view: Option<&Stateful
         .iter()
         .filter(|node| claim.metadata.name == Some(names::claim(&node.pod.name_any())))
         .any(|node| {
-            node.has_empty_volume()
-                || node.cluster().is_some_and(|reported| Some(reported.id.as_str()) == cluster)
+            let has_own_data = node.cluster().is_some_and(|reported| Some(reported.id.as_str()) == cluster);
+            node.has_empty_volume() || has_own_data
         })
 }
 
-/// Size that a claim requests.
+/// Returns the storage size that a PVC requests.
 pub fn requested(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
     claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")
 }
 
-/// Size of a claim's volume; `None` while it has none.
+/// Returns the actual capacity of a PVC, or `None` if it has no volume yet.
 pub fn capacity(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
     claim.status.as_ref()?.capacity.as_ref()?.get("storage")
 }
@@ -170,14 +185,14 @@ fn existing_template_size(observed: &Observed) -> Option<&Quantity> {
     requested(template)
 }
 
-/// Whether a pod of the room uses the claim. The expansion of a volume that is not mounted, or is on
-/// a dead Kubernetes node, would never finish.
+/// Returns whether a PVC is used by the restore Job or by a chat node pod that is not terminating. Expanding
+/// a volume that is not mounted, or is on a dead Kubernetes node, would never finish.
 pub fn is_used(claim: &PersistentVolumeClaim, room: &str, observed: &Observed) -> bool {
-    let of = |pod: &Arc<Pod>| claim.metadata.name == Some(names::claim(&pod.name_any()));
-    let of_room = |pod: &&Arc<Pod>| {
+    let mounts_claim = |pod: &Arc<Pod>| claim.metadata.name == Some(names::claim(&pod.name_any()));
+    let is_active_node = |pod: &&Arc<Pod>| {
         names::ordinal(room, &pod.name_any()).is_some() && pod.metadata.deletion_timestamp.is_none()
     };
-    let is_restored =
+    let is_restore_target =
         observed.backups.restore.is_some() && claim.name_any() == names::claim(&names::pod(room, 0));
-    is_restored || observed.pods.iter().filter(of_room).any(of)
+    is_restore_target || observed.pods.iter().filter(is_active_node).any(mounts_claim)
 }

@@ -1,10 +1,10 @@
-//! Nodes that cannot be scheduled because their volumes are on Kubernetes nodes that accept no
-//! pods.
+//! Handles stranded chat nodes, whose pods cannot be scheduled because their volumes are on Kubernetes nodes
+//! that accept no pods.
 //!
-//! If such a Kubernetes node is gone for good and no node counts the member any more, its claim can
-//! be deleted: the pod then gets an empty volume elsewhere, and the node joins as a new member.
-//! "Gone for good" means that the Node object is deleted or tainted as out of service. Kubernetes
-//! itself removes the pods that are bound to such a node.
+//! If the Kubernetes node is permanently gone and no chat node lists the member any more, the PVC can be
+//! deleted. The pod then gets an empty volume elsewhere and joins as a new member. "Permanently gone" means
+//! that the Node object is deleted or tainted as out of service. Kubernetes itself removes the pods that are
+//! bound to that node.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
@@ -20,19 +20,20 @@ use crate::{
 };
 
 impl MembershipPlanner<'_> {
-    /// Returns the step for the first stranded node, or what that node is waiting for; `None` if
-    /// there is no such node.
+    /// Handles chat nodes whose pods cannot be scheduled because their volume is on an unavailable Kubernetes
+    /// node. Returns `Ok` with the next step, `Err` with a message if an administrator must act, or `None` if
+    /// there is nothing to do.
     pub(super) fn stranded(&self) -> Option<Result<Step, String>> {
         let all = self.cluster_view.nodes.iter().filter_map(|node| {
             let claim = self.claim_without_place(node.pod)?;
             self.resolve_stranded(node, claim, self.observed.volume_hosts.get(&claim.name_any())?)
         });
-        // Nodes that the operator can help come first.
+        // Prefer nodes that the operator can fix by itself.
         let (steps, blocked_by): (Vec<_>, Vec<_>) = all.partition(Result::is_ok);
         steps.into_iter().chain(blocked_by).next()
     }
 
-    /// Returns the claim of a pod that cannot be scheduled.
+    /// Returns the PVC of a pod if the pod is unschedulable and the PVC is not being deleted.
     fn claim_without_place(&self, pod: &Pod) -> Option<&PersistentVolumeClaim> {
         pods::unschedulable_since(pod)?;
         let name = names::claim(&pod.name_any());
@@ -66,7 +67,7 @@ impl MembershipPlanner<'_> {
             KubernetesNode::Gone | KubernetesNode::Forbidden => {}
         }
         if !self.cluster_view.is_removed(node.ordinal, self.stateful.cluster.as_deref()) {
-            // Another node has to take its place first.
+            // Wait until another node has replaced this member.
             return None;
         }
         if let Some(additional) = self.unmarked_additional() {
@@ -93,9 +94,10 @@ impl MembershipPlanner<'_> {
         })
     }
 
-    /// Returns an additional pod that does not have its label yet and so keeps returning pods off
-    /// its Kubernetes node. Two of them might then share another Kubernetes node, while this one
-    /// becomes empty when the additional pod is removed.
+    /// Returns a temporary replacement pod that is not yet labelled as such.
+    ///
+    /// Without the label, the pod keeps returning pods off its Kubernetes node. Two of those pods might then
+    /// share a Kubernetes node, while the replacement's Kubernetes node ends up empty.
     fn unmarked_additional(&self) -> Option<&Pod> {
         let nodes =
             self.cluster_view.nodes.iter().filter(|node| node.ordinal >= self.desired && node.is_active());

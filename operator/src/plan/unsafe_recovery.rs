@@ -1,11 +1,11 @@
-//! Unsafe recovery of a stateful room that has lost most disks of a shard and cannot recover by
-//! itself.
+//! Unsafe recovery of a stateful room in which a shard has lost so many disks that it cannot regain its
+//! quorum.
 //!
-//! This module finds the node with the most complete data, and what the room would lose if it
-//! continued with that node alone. It sends the request once a person has annotated the room.
+//! This module finds the chat node with the most complete data, and what the room would lose by continuing
+//! with that node alone. The request is sent only after an administrator has annotated the room.
 //!
-//! The nodes decide which of them has the most data, since they see each other's logs, and reject a
-//! request to any other.
+//! The chat nodes decide which of them has the most data, since they can see each other's logs. All other
+//! nodes reject the request.
 
 use contract::status::{Cluster, Member, QuorumLoss};
 use kube::ResourceExt;
@@ -18,23 +18,25 @@ use crate::{
     validate::Stateful,
 };
 
-/// The node from which the room can be recovered.
+/// The chat node from which a room can be recovered after a permanent loss of quorum, with details of the
+/// loss.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryCandidate {
-    /// Names of the nodes whose disks are gone.
+    /// Names of the chat nodes that have lost their disks.
     pub gone: Vec<String>,
     /// Names of the nodes that are unreachable but may still have their disks.
     pub unreachable: Vec<String>,
-    /// Pod of the node with the most complete data, and its member ID.
+    /// Name of the pod whose chat node has the most complete data.
     pub pod: String,
+    /// Raft member ID of the chat node in `pod`.
     pub member: String,
-    /// ID of the cluster that the recovery abandons.
+    /// ID of the old Raft cluster, which the recovery replaces with a new cluster.
     pub cluster: String,
     pub loss: QuorumLoss,
 }
 
-/// Returns a candidate if most disks of a shard are gone beyond doubt. Unreachable nodes may come
-/// back with their disks.
+/// Returns the chat node to recover from, if at least half of a shard's voters have definitely lost their
+/// disks. Unreachable nodes do not count, because they may return with their disks.
 pub(super) fn recovery_candidate(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
@@ -42,19 +44,20 @@ pub(super) fn recovery_candidate(
 ) -> Option<RecoveryCandidate> {
     let cluster = stateful.cluster.clone()?;
     let nodes = &cluster_view.nodes;
-    let best = |node: &&ClusterNode<'_>| loss(node, &cluster).is_some_and(|loss| loss.better.is_empty());
-    let node = nodes.iter().find(best)?;
+    let has_most_data =
+        |node: &&ClusterNode<'_>| loss(node, &cluster).is_some_and(|loss| loss.better.is_empty());
+    let node = nodes.iter().find(has_most_data)?;
     let reported = node.cluster()?;
     let is_gone = |id: &&String| {
         let member = reported.members.iter().find(|member| member.id == **id);
         member.is_some_and(|member| has_lost_disk(member, cluster_view, observed))
     };
-    let is_lost = |voters: &Vec<String>| 2 * voters.iter().filter(is_gone).count() >= voters.len();
-    if !reported.groups.iter().any(|group| is_lost(&group.voters)) {
+    let has_lost_quorum = |voters: &Vec<String>| 2 * voters.iter().filter(is_gone).count() >= voters.len();
+    if !reported.groups.iter().any(|group| has_lost_quorum(&group.voters)) {
         return None;
     }
-    let is_heard = |member: &&Member| nodes.iter().any(|node| node.member() == Some(member.id.as_str()));
-    let silent = reported.members.iter().filter(|member| !is_heard(member));
+    let is_reporting = |member: &&Member| nodes.iter().any(|node| node.member() == Some(member.id.as_str()));
+    let silent = reported.members.iter().filter(|member| !is_reporting(member));
     let (gone, unreachable): (Vec<_>, Vec<_>) = silent.partition(|member| is_gone(&&member.id));
     let names = |members: Vec<&Member>| members.into_iter().map(|member| member.name.clone()).collect();
     Some(RecoveryCandidate {
@@ -67,8 +70,10 @@ pub(super) fn recovery_candidate(
     })
 }
 
-/// Sends the request to the node that a person has chosen. Never while all shards have a leader: a
-/// node that is merely cut off from the others would abandon a working room.
+/// Returns a step that sends the unsafe recovery request to the chat node that an administrator has chosen.
+///
+/// The request is never sent while all shards have a leader, because a node that is merely partitioned would
+/// abandon a working cluster.
 pub(super) fn step(stateful: &Stateful, cluster_view: &ClusterView<'_>, observed: &Observed) -> Option<Step> {
     let request = stateful.unsafe_recovery.as_ref()?;
     let cluster = stateful.cluster.as_ref().filter(|cluster| **cluster == request.abandoned_cluster)?;
@@ -85,22 +90,25 @@ pub(super) fn step(stateful: &Stateful, cluster_view: &ClusterView<'_>, observed
     })
 }
 
-/// Whether most voters of every shard answer, or are starting with their volumes. The first node of a room that
-/// wakes has no quorum either, and an annotation may be left from an outage that ended by itself.
+/// Returns whether every shard is expected to regain its quorum, because a majority of its voters are
+/// responding or are starting with their volumes.
+///
+/// This prevents a needless recovery: the first node to wake from hibernation also has no quorum, and the
+/// recovery annotation may be left over from an outage that resolved itself.
 fn regains_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
-    let returns = |member: &Member| {
+    let is_available = |member: &Member| {
         let node = cluster_view.ordinal_of(member).and_then(|ordinal| cluster_view.node(ordinal));
         if let Some(id) = node.and_then(ClusterNode::member) {
             return id == member.id;
         }
-        let starts = |node: &ClusterNode<'_>| {
+        let is_starting = |node: &ClusterNode<'_>| {
             node.is_active() && pods::is_starting(node.pod) && pods::problem(node.pod).is_none()
         };
-        has_volume(&member.name, observed) && node.is_none_or(starts)
+        has_volume(&member.name, observed) && node.is_none_or(is_starting)
     };
     reported.groups.iter().all(|group| {
         let voters = reported.members.iter().filter(|member| group.voters.contains(&member.id));
-        2 * voters.filter(|member| returns(member)).count() > group.voters.len()
+        2 * voters.filter(|member| is_available(member)).count() > group.voters.len()
     })
 }
 
@@ -110,16 +118,17 @@ pub(super) fn recovered_cluster(stateful: &Stateful, nodes: &[ClusterNode<'_>]) 
     let request = stateful.unsafe_recovery.as_ref()?;
     let node = nodes.iter().find(|node| node.member() == Some(request.member.as_str()))?;
     let id = &node.cluster()?.id;
-    let is_meant = stateful.cluster.as_ref().is_none_or(|cluster| *cluster == request.abandoned_cluster);
-    (is_meant && !id.is_empty() && *id != request.abandoned_cluster).then(|| id.clone())
+    let request_applies =
+        stateful.cluster.as_ref().is_none_or(|cluster| *cluster == request.abandoned_cluster);
+    (request_applies && !id.is_empty() && *id != request.abandoned_cluster).then(|| id.clone())
 }
 
 fn loss<'a>(node: &ClusterNode<'a>, cluster: &str) -> Option<&'a QuorumLoss> {
     node.cluster().filter(|reported| reported.id == cluster)?.loss.as_deref()
 }
 
-/// Whether a member's disk is gone: its node has come back as another member, or neither pod nor
-/// volume is left.
+/// Returns whether a member has lost its disk: either its pod has restarted with an empty volume and a new
+/// member ID, or neither its pod nor its volume exists.
 fn has_lost_disk(member: &Member, cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     let ordinal = cluster_view.ordinal_of(member);
     match ordinal.and_then(|ordinal| cluster_view.node(ordinal)) {

@@ -1,5 +1,5 @@
-//! Tells rollouts that a new operator causes from those that a change of the spec causes. The first
-//! wait for their turn; see [`Upgrades`](crate::upgrades::Upgrades).
+//! Distinguishes rollouts caused by an operator upgrade from rollouts caused by a spec change. Upgrade
+//! rollouts run one room at a time; see [`Upgrades`](crate::upgrades::Upgrades).
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -7,12 +7,14 @@ use k8s_openapi::api::apps::v1::Deployment;
 use super::{hibernation, rollout};
 use crate::{build, names, observe::Observed, validate::Room};
 
-/// A new template that the pods get although the spec of the room has not changed, and nobody asked for a restart.
+/// State of a pod template change that was caused by an operator upgrade, rather than by a spec change or a
+/// requested restart.
 #[derive(Clone, Copy, PartialEq)]
 enum Upgrade {
-    /// The workload does not have the template yet.
+    /// The new pod template has not been written to the workload yet.
     Planned,
-    /// The workload has the template. It is marked until its template changes again.
+    /// The new pod template has been written to the workload. An annotation marks it as an upgrade until the
+    /// template changes again.
     Written,
 }
 
@@ -30,12 +32,14 @@ impl Upgrade {
     }
 }
 
-/// Whether a new operator changes the pod template, and not the room's spec.
+/// Returns whether the latest pod template change was caused by an operator upgrade rather than by the room's
+/// spec.
 pub(super) fn is_upgrade(room: &Room, observed: &Observed) -> bool {
     Upgrade::of(room, observed).is_some()
 }
 
-/// Whether such a rollout is not complete. A room that hibernates needs none.
+/// Returns whether the room has an unfinished rollout that was caused by an operator upgrade. A hibernating
+/// room needs no rollout.
 pub fn is_pending(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     if hibernation::stops_pods(room, observed, now) {
         return false;
@@ -54,7 +58,8 @@ pub fn is_pending(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     }
 }
 
-/// Whether all pods of the Deployment have its template and are available, and no others are left.
+/// Returns whether a Deployment is fully rolled out: all replicas are updated and available, and no old pods
+/// remain.
 pub(super) fn is_available(deployment: &Deployment) -> bool {
     let replicas = deployment.spec.replicas;
     deployment.status.as_ref().is_some_and(|status| {

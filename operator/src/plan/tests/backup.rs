@@ -44,7 +44,7 @@ pub(super) fn condition(model: &Model, type_: &str) -> String {
     crate::testing::condition(model.status(), type_)
 }
 
-/// A backup from the last hour.
+/// Returns a finished backup pod that reports a backup taken at the given minute of the previous hour.
 fn stored(minute: u8) -> Option<Pod> {
     let report = json!({"stored": {"name": format!("{minute}.tar.gz"), "takenAt": format!("2027-01-15T07:{minute}:00Z"), "bytes": 9}});
     Some(exited(0, &report.to_string()))
@@ -158,7 +158,7 @@ fn nodes_start_only_after_the_restore() {
         assert_eq!(condition(&model, RESTORED), "True Complete: the room began with the backup 24.tar.gz");
         assert_eq!(model.observed.backups.objects, Default::default());
 
-        // Not again, whatever happens.
+        // The restore never runs a second time, even if the workload is lost and the spec changes.
         (model.observed.objects.stateful_set, model.observed.objects.deployment) = (None, None);
         model.edit(|spec| spec.restore.as_mut().unwrap().backup = Some("25.tar.gz".into()));
         model.reconcile();

@@ -1,4 +1,4 @@
-//! Encrypted backups, the optional restore, and backups of other rooms in a folder.
+//! Tests for encrypted backups, optional restores, and backup locations that contain other rooms' backups.
 
 use serde_json::{Value, json};
 

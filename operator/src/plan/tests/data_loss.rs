@@ -1,4 +1,4 @@
-//! A room that has lost its data never looks like a new one.
+//! Tests that a room that has lost its data is never mistaken for a new room.
 
 use jiff::SignedDuration;
 use kube::ResourceExt;
@@ -21,7 +21,7 @@ fn with_managed_store() -> Model {
     backed_up(stateless_room(2, &json!({"managed": {}})))
 }
 
-/// Lets a backup succeed, whose name begins with its day.
+/// Simulates a successful backup Job. The first two characters of `name` give the day of the month.
 fn end_backup(model: &mut Model, name: &str) {
     let report =
         json!({"stored": {"name": name, "takenAt": format!("2026-12-{}T03:00:00Z", &name[..2]), "bytes": 9}});
@@ -38,7 +38,7 @@ fn is_lost(model: &Model) -> bool {
     find(&model.status().conditions, DATA_LOST).is_some()
 }
 
-/// Runs the command of the condition.
+/// Accepts the data loss by setting the annotation that the `DataLost` condition suggests.
 fn accept(model: &mut Model) {
     let message = condition(model, DATA_LOST);
     let annotation = message.split(' ').find(|word| word.starts_with("chatroom.dev/accept")).expect(&message);
@@ -188,7 +188,7 @@ fn store_that_goes_back_by_weeks_is_a_loss_and_its_backups_stay() {
     assert!(!is_lost(&model));
 }
 
-/// As an older operator or CRD does.
+/// Removes the data loss tracking from the status, as an older operator or CRD would.
 fn erase_record(model: &mut Model) {
     let status = model.room.status.as_mut().unwrap();
     (status.data, status.data_loss) = (None, None);

@@ -1,4 +1,4 @@
-//! Deletions that wait for their grace period, and entries of accounts that the nodes cannot use.
+//! Tests for deletions that wait for their grace period, and for invalid managed account entries.
 
 use contract::{
     deletion::{DeletionId, DeletionKind, PendingDeletion, PendingDeletions},
@@ -21,7 +21,7 @@ pub(super) fn serving() -> Model {
     model
 }
 
-/// Reconciles once after every node has changed its status in this way.
+/// Applies `change` to the status that each chat node reports, then reconciles once.
 pub(super) fn report(model: &mut Model, change: impl Fn(&mut NodeStatus)) {
     for view in model.observed.nodes.values_mut() {
         let NodeView::Reported(status) = view else { panic!("a node is silent") };
@@ -66,7 +66,7 @@ fn the_status_lists_deadlines_and_its_command_reaches_the_nodes() {
     let message = &condition(&model, condition_types::DELETION_PENDING).unwrap().message;
     assert!(message.contains("\"olga\" is not the id of a deletion"), "{message}");
 
-    // Earlier versions would refuse the key.
+    // Earlier versions would reject the configuration key.
     report(&mut model, |status| status.pending_deletions = None);
     model.reconcile();
     assert_eq!((confirmed(&model), condition(&model, condition_types::DELETION_PENDING)), (vec![], None));

@@ -1,4 +1,4 @@
-//! Rooms that hibernate and wake. `stateful/histories.rs` does so at random moments.
+//! Tests for hibernating and waking rooms. `stateful/histories.rs` also hibernates rooms at random points.
 
 use std::sync::Arc;
 
@@ -42,7 +42,8 @@ fn asleep(room: ChatRoom) -> Model {
     model
 }
 
-/// kstatus takes an object without `Ready`, `Reconciling` and `Stalled` for current.
+/// Asserts that the room is fully hibernated. `Ready`, `Reconciling` and `Stalled` must be absent, so that
+/// kstatus reports the room as `Current`.
 fn assert_asleep(model: &mut Model) {
     assert_eq!(condition(model, "Hibernated"), "True Hibernated", "{:#?}", model.status());
     for absent in ["Ready", "Reconciling", "Stalled", "ScalingLimited"] {
@@ -59,7 +60,7 @@ fn wake(model: &mut Model, nodes: i32) {
     assert_eq!(condition(model, "Hibernated"), "");
 }
 
-/// Status and reason; empty if the condition is absent.
+/// Returns the status and reason of a condition, or an empty string if the condition is absent.
 fn condition(model: &Model, type_: &str) -> String {
     let found = find(&model.status().conditions, type_);
     found.map(|found| format!("{} {}", found.status, found.reason)).unwrap_or_default()
@@ -160,7 +161,7 @@ fn writes_of_autoscalers_wake_nothing_and_start_no_extra_pod_later() {
     }
 }
 
-/// With only the first node, whose volume is empty, a second room would be bootstrapped.
+/// Waking only the first node, whose volume is empty, would bootstrap a second cluster.
 #[test]
 fn smaller_room_without_status_and_first_volume_wakes_with_all_members() {
     for loses_stateful_set in [false, true] {
@@ -294,7 +295,7 @@ fn running_backup_ends_first_and_no_other_starts_until_the_room_wakes() {
         set_hibernated(&mut model, true);
         assert_eq!((model.status().ready_replicas, is_suspended(&model)), (3, Some(true)));
         assert_eq!(condition(&model, "Reconciling"), "True Hibernating");
-        // A failed attempt keeps nothing awake, and a backup by hand wakes nothing.
+        // A failed attempt does not prevent hibernation, and a manual backup does not wake the room.
         model.observed.backups.runs[0].pods = vec![exited(1, "the volume is full")];
         model.settle();
         model.run_backup("by-hand", Some(running()), None);

@@ -20,7 +20,8 @@ fn rooms() -> [Model; 2] {
     })
 }
 
-/// Stateful nodes also have certificates for connections between each other.
+/// Returns the certificate Secrets that the room should have. Stateful rooms have an additional Secret for
+/// peer connections.
 fn secrets(model: &Model) -> Vec<String> {
     let peers = matches!(model.room.spec.mode, Mode::Stateful(_)).then_some("Secret lounge-peers-roomuid");
     ["Secret lounge-control-roomuid"].into_iter().chain(peers).map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! Restarts that a person requests with an annotation.
+//! Tests for restarts that an administrator requests with an annotation.
 
 use kube::ResourceExt;
 

@@ -1,4 +1,4 @@
-//! What the operator and the garbage collector delete, and that no mistake of a minute makes them.
+//! Tests for what the operator and the garbage collector delete. A briefly wrong spec must not delete data.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::{
     testing::{Model, NOW, small_room, stateful_room, stateless_room},
 };
 
-/// The value of a flag of the pods that take backups.
+/// Returns the value of a command-line flag in the backup CronJob's pod template.
 pub(super) fn backup_flag(model: &Model, flag: &str) -> Option<String> {
     let cron_job = json!(model.observed.backups.objects.cron_job);
     let args = cron_job.pointer("/spec/jobTemplate/spec/template/spec/containers/0/args")?.as_array()?;
@@ -48,7 +48,7 @@ fn lower_retention_takes_effect_after_the_grace_period() {
     let mut model = backed_up(small_room());
     set_retention(&mut model, 30, Some("90d"));
     assert_eq!(retention(&model), "30 90d");
-    // Both lines are lost, and come back.
+    // Both fields are dropped from the spec, and then restored.
     set_retention(&mut model, 14, None);
     assert_eq!(retention(&model), "30 90d");
     assert!(condition(&model, RETENTION_HELD).contains("keep 14 and no keepFor"));
@@ -99,7 +99,7 @@ fn store_claim(model: &Model) -> &Arc<PersistentVolumeClaim> {
     model.observed.store_claim.as_ref().unwrap()
 }
 
-/// A new room of the same name, which finds nothing but the store's claim.
+/// Returns a model of a recreated room with the same name. Only the store's PVC remains from `earlier`.
 fn pruned_and_created_again(earlier: &Model, managed: &Value) -> Model {
     let mut model = Model::new(stateless_room(1, &json!({"managed": managed})));
     model.room.metadata.uid = Some("another-uid".into());
@@ -184,7 +184,7 @@ fn lost_mode_block_deletes_no_volume() {
     stateful(&mut model, |stateful| stateful.storage.retain = Retain::Delete);
     model.settle();
     let cluster = model.status().cluster.clone();
-    // As the chart fills it in.
+    // Use the defaults that the Helm chart fills in.
     let smallest = small_room().spec;
     model.edit(|spec| (spec.mode, spec.replicas) = (smallest.mode, Some(1)));
     model.settle();

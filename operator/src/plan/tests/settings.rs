@@ -1,4 +1,4 @@
-//! Changes of the spec that running nodes take over, and those that replace them.
+//! Tests for which spec changes are reloaded by running nodes, and which changes restart the nodes.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use crate::{
     testing::Model,
 };
 
-/// Lets the nodes report what those of today's version do.
+/// Makes the simulated chat nodes report their configuration revision, as the current version does.
 fn with_current_nodes(mut model: Model) -> Model {
     model.config_revisions = Some(Default::default());
     model.settle();

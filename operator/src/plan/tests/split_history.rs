@@ -1,4 +1,4 @@
-//! Rooms with split history. Each test says what the nodes store.
+//! Tests for rooms with split history. Each test specifies which shards each node stores.
 
 use contract::{
     history_size::MIB,
@@ -28,7 +28,8 @@ fn split_room(nodes: i32) -> Model {
     model
 }
 
-/// One word for each node, with a letter for each shard of 200 MiB: `W`hole, `C`opying or `-`.
+/// Sets the history that each simulated node stores. `nodes` has one word per node and one letter per 200 MiB
+/// shard: `W` for the whole history, `C` for a copy in progress, or `-` for none.
 fn store(model: &mut Model, free_mib: u64, nodes: &str) {
     for (ordinal, letters) in nodes.split(' ').enumerate() {
         let of = |(shard, letter)| match letter {

@@ -100,7 +100,7 @@ fn a_room_with_more_clients_than_the_other_nodes_have_places_for_is_warned() {
     let events = events::of_status(None, model.status());
     let event = events.iter().find(|event| event.reason == condition_types::TOO_MANY_CLIENTS).unwrap();
     assert!(matches!(event.type_, kube::runtime::events::EventType::Warning));
-    // A few clients less do not end it, nor the loss of which it warns.
+    // The warning persists after a small drop in clients, and after the node loss that it warns about.
     assert_eq!(warning(&mut model, &[900, 900, 150]), Some(message.clone()));
     model.lose_pod(0);
     assert_eq!(warning(&mut model, &[1_000, 500]), Some(message));
@@ -204,7 +204,7 @@ fn lost_store_secret_is_recreated() {
     assert_eq!(model.status().summary, "Serving");
 }
 
-/// Actions of users, and accidents.
+/// A user action or failure that the property test applies to the simulated room.
 #[derive(Clone, Debug)]
 enum Event {
     Replicas(Option<i32>),
@@ -285,8 +285,8 @@ fn apply_event(model: &mut Model, event: &Event) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// After any sequence of events, the room settles with the desired number of serving nodes. The
-    /// model panics if pods are to be removed before they are ranked.
+    /// After any sequence of events, the room settles with the desired number of serving nodes. The model
+    /// panics if a scale-down starts before the pods have deletion costs.
     #[test]
     fn every_stateless_history_converges(
         events in proptest::collection::vec(event(), 0..30),

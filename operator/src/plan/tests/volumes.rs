@@ -1,4 +1,4 @@
-//! New claims, and mistakes with volumes: a size that is too large, and a claim that is deleted.
+//! Tests for new PVCs, and for mistakes with volumes: an excessive size and a deleted PVC.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ fn new_claims_are_written_after_the_scheduler_or_if_it_does_not_come() {
         (claim.status, claim.metadata.annotations, claim.metadata.owner_references) = (None, None, None);
         claim.metadata.creation_timestamp = Some(Time(model.now));
     }
-    // Whether each is protected against pruning, and whether it is owned.
+    // Returns, for each PVC, whether it is protected against pruning and whether it has an owner.
     let written = |model: &mut Model| {
         model.reconcile();
         let claims = model.observed.claims.iter();

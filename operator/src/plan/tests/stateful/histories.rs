@@ -1,8 +1,8 @@
-//! Random sequences of user actions and accidents.
+//! Property tests that apply random sequences of user actions and failures.
 
 use super::*;
 
-/// Actions of users, and accidents.
+/// A user action or failure that the property tests apply to the simulated room.
 #[derive(Clone, Debug)]
 enum Event {
     Replicas(Option<i32>),
@@ -28,7 +28,7 @@ enum Event {
     HandScale(i32),
     Kubernetes,
     Reconcile,
-    /// `Reconcile` and `Kubernetes` in turn, that many times.
+    /// Alternates `Reconcile` and `Kubernetes` the given number of times.
     Rounds(u8),
     Later,
 }
@@ -134,7 +134,7 @@ fn apply_event(model: &mut Model, event: &Event, gibibytes: &mut u8) {
     }
 }
 
-/// Edits the StatefulSet by hand.
+/// Simulates a manual edit of the StatefulSet.
 fn edit_set(model: &mut Model, change: impl FnOnce(&mut k8s_openapi::api::apps::v1::StatefulSet)) {
     if let Some(set) = &model.observed.objects.stateful_set {
         let mut set = set.as_ref().clone();
@@ -165,7 +165,8 @@ fn run_and_settle(model: &mut Model, events: &[Event], spec_replicas: i32, failu
 proptest! {
     #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Any disks may be lost, as long as one is left.
+    /// Following the instructions in the status recovers the room from any loss of disks, as long as one disk
+    /// remains.
     #[test]
     fn following_the_reported_remedy_restores_the_room(
         mut lost in proptest::collection::btree_set(0..7_i32, 1..7),
@@ -223,8 +224,8 @@ proptest! {
         prop_assert_eq!(status.guarantees.as_ref().unwrap().tolerates.declared, i32::from(failures));
     }
 
-    /// A room hibernates at any moment of any history, and anything happens while it sleeps. The operator touches no
-    /// claim and no member, and the room wakes as the same cluster.
+    /// A room can hibernate after any sequence of events, and further events may occur during hibernation.
+    /// The operator changes no PVC and no member, and the room wakes as the same cluster.
     #[test]
     fn every_stateful_history_can_hibernate_and_wake(
         before in proptest::collection::vec(event(), 0..25),
@@ -277,9 +278,9 @@ proptest! {
         prop_assert!(founded.is_empty() || founded == clusters(&model));
     }
 
-    /// After any sequence of events, a Kubernetes node that the room can spare is lost for good.
-    /// Then every node becomes a member again, and no other member is left. The model panics if a
-    /// volume is deleted while its member is still one, or may return to it.
+    /// After any sequence of events, the room recovers from the permanent loss of a Kubernetes node that it
+    /// can tolerate. Every chat node becomes a member again, and no stale member remains. The model panics if
+    /// a volume is deleted while its member still belongs to the cluster or may return.
     #[test]
     fn permanently_lost_kubernetes_node_is_fully_replaced(
         events in proptest::collection::vec(event(), 0..20),
@@ -311,8 +312,8 @@ proptest! {
     }
 }
 
-/// The operator may remove a healthy member before it hears that the Kubernetes node of another one
-/// is down. The chat nodes keep the majority that they need.
+/// The operator may remove a healthy member before it learns that another member's Kubernetes node is down.
+/// The chat nodes must still keep their quorum.
 #[test]
 fn room_shrinks_although_a_kubernetes_node_has_just_failed() {
     let mut model = started_with(3, 1);
@@ -327,7 +328,7 @@ fn room_shrinks_although_a_kubernetes_node_has_just_failed() {
     assert_eq!((status.summary.as_str(), members(&model).len()), ("Serving", 1), "{status:#?}");
 }
 
-/// The last voter of a shard may be the node that has to go.
+/// Scaling down must work even if the node to remove is the only voter of a shard.
 #[test]
 fn room_shrinks_to_one_node_after_its_tolerance_fell() {
     let mut model = started_with(1, 0);
@@ -340,7 +341,8 @@ fn room_shrinks_to_one_node_after_its_tolerance_fell() {
     assert_eq!((status.summary.as_str(), members(&model).len()), ("Serving", 1), "{status:#?}");
 }
 
-/// The leader still counts the lost one, until it misses its heartbeats.
+/// No member is removed while another member has no pod, even though the leader considers that member alive
+/// until it misses its heartbeats.
 #[test]
 fn member_stays_while_another_one_has_no_pod() {
     let mut model = Model::new(stateful_room(1, 0));

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::TypedLocalObjectReference;
 
 use super::*;
 
-/// Deletes the room with everything but the volumes of these nodes.
+/// Simulates deleting the room and all its objects, except for the volumes with the given ordinals.
 fn delete_all_but(model: &mut Model, ordinals: &[i32]) {
     model.room.status = None;
     model.observed.objects = crate::build::Objects::default();
@@ -20,7 +20,7 @@ fn delete_all_but(model: &mut Model, ordinals: &[i32]) {
     }
 }
 
-/// Makes every claim one that was created from a snapshot.
+/// Marks every PVC as created from a VolumeSnapshot.
 fn create_from_snapshots(model: &mut Model) {
     for claim in &mut model.observed.claims {
         let spec = Arc::make_mut(claim).spec.as_mut().unwrap();
@@ -29,7 +29,7 @@ fn create_from_snapshots(model: &mut Model) {
     }
 }
 
-/// Orders the recovery with the command that the room reports.
+/// Requests an unsafe recovery by setting the annotation that the `Stalled` condition suggests.
 fn follow_advice(model: &mut Model) {
     assert_eq!(reason(model, condition_types::STALLED), Some(condition_types::MAJORITY_LOST));
     let text = message(model, condition_types::STALLED);
@@ -39,7 +39,7 @@ fn follow_advice(model: &mut Model) {
 
 #[test]
 fn room_continues_from_one_restored_volume() {
-    // The last one belongs to a node that the restored room does not want for long.
+    // Ordinal 4 is above the restored room's replica count, so its node is removed after the recovery.
     for ordinal in [0, 2, 4] {
         let mut model = started(5);
         delete_all_but(&mut model, &[ordinal]);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Number of voters of each shard.
+/// Returns the number of voters in each shard.
 fn voters(model: &Model) -> Vec<usize> {
     model.cluster.groups.iter().map(|group| group.voters.len()).collect()
 }

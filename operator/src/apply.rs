@@ -1,10 +1,10 @@
-//! Fourth stage: carries out the plan in a fixed order: objects, then the default replicas, then
-//! the step.
+//! Fourth stage of a reconcile: applies the plan in a fixed order. It writes the room's objects, then the
+//! default replicas, and then executes the plan's step.
 //!
-//! An object that cannot be written stops only those that would not be safe without it (`obstacle.rs`).
+//! A failed write blocks only the objects that would be unsafe without the failed object (see `obstacle.rs`).
 //!
-//! Only NetworkPolicies and the objects for backups are deleted when the spec asks for none. All other
-//! kinds of objects that a room has depend only on immutable fields of its spec.
+//! Only NetworkPolicies and backup objects are deleted when the spec no longer requires them. Whether a room
+//! has any other kind of object depends only on immutable fields of its spec.
 
 mod backup;
 mod hibernation;
@@ -38,7 +38,8 @@ use crate::{
     nodes::NodeRequest,
     observe::{Caches, Observed},
     plan::{
-        ClaimAnnotations, ClaimOwners, DeletionCost, Plan, Relocation, Step, Target, difference, object_key,
+        Certificates, ClaimAnnotations, ClaimOwners, DeletionCost, Plan, Relocation, Step, Target,
+        backup::BackupPlan, difference, hibernation::Notice, object_key,
     },
     validate::Room,
 };
@@ -50,38 +51,41 @@ pub use obstacle::{Cause, Obstacle, Part};
 /// Result of applying a plan.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outcome {
-    /// Objects that were written, in order.
+    /// Kind and name of each object that was written, in the order of the writes.
     pub written: Vec<String>,
-    /// Whether the chat nodes' StatefulSet or Deployment was written. Its observed status then
-    /// describes the older version.
+    /// Whether the chat nodes' StatefulSet or Deployment was written. If so, its observed status describes
+    /// the previous version.
     pub workload_written: bool,
-    /// Whether the nodes' ConfigMap was written. The observed nodes then have the older one.
+    /// Whether the chat nodes' ConfigMap was written. If so, the observed chat nodes still have the previous
+    /// configuration.
     pub config_written: bool,
     /// Whether the managed store's StatefulSet was written.
     pub store_written: bool,
-    /// The step of the plan, if it was carried out.
+    /// The plan's step, or `None` if there was no step or it was not executed.
     pub step_taken: Option<Step>,
-    /// Whether the step was a request that the node had already accepted before.
+    /// Whether the step was a request that the chat node had already accepted earlier.
     pub is_duplicate_request: bool,
-    /// Objects that could not be written.
+    /// Objects that could not be written, each with the cause.
     pub obstacles: Vec<Obstacle>,
     /// A PersistentVolumeClaim whose expansion the API server rejected.
     pub volume_expansion_rejected: Option<Rejection>,
-    /// Whether clients are being moved between the nodes.
+    /// Whether clients are being moved between chat nodes to balance the load.
     pub is_rebalancing: bool,
-    /// A request that a node rejected or did not receive.
+    /// A request that a chat node rejected or did not receive.
     pub rejected_request: Option<Rejection>,
 }
 
-/// A rejected object with the API server's message, or a node with its reason for refusing the
-/// request.
+/// A write that the API server rejected, or a request that a chat node rejected, with the error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
     pub object: String,
     pub message: String,
 }
 
-/// Applies a plan. `observed` is what it was made for. Returns what was done, and the first error that may pass.
+/// Applies a plan that was computed from `observed`.
+///
+/// Returns what was done, and an error if the reconcile must be retried: the first transient error, or an
+/// internal error.
 pub async fn apply(
     client: &Client,
     caches: &Caches,
@@ -106,102 +110,51 @@ pub async fn apply(
         relocations,
         notices,
     } = plan;
-    let Objects {
-        service_account,
-        mut config_map,
-        client_service,
-        network_policy,
-        stateful_set,
-        peer_service,
-        deployment,
-        disruption_budget,
-        store_service,
-        store_network_policy,
-        store_stateful_set,
-    } = objects;
-    let (namespace, found) = (&room.namespace, &observed.objects);
-    let (foreign, outcome) = (observed.foreign_objects.as_slice(), Outcome::default());
-    let mut writer = Writer { client, caches, metrics, chat_room, namespace, foreign, outcome, error: None };
-    let uncertified = writer.certificates(room, certificates).await;
-    if let Some(config_map) = config_map.as_mut().filter(|_| uncertified != MissingCertificates::default()) {
-        // It must not claim that the Secrets were written.
-        Arc::make_mut(config_map).annotations_mut().remove(names::CONTROL_ANNOTATION);
-    }
-    let account = writer.write(Part::Chat, service_account, found.service_account.as_deref(), None).await;
-    let config = writer.write(Part::Chat, config_map, found.config_map.as_deref(), None).await;
-    for target in &delete_network_policies {
-        writer.delete::<NetworkPolicy>("NetworkPolicy", target, DeleteParams::default()).await;
-    }
-    let policy = writer.write(Part::Chat, network_policy, found.network_policy.as_deref(), None).await;
-    let store_policy =
-        writer.write(Part::Chat, store_network_policy, found.store_network_policy.as_deref(), None).await;
-    if let Some(store) = room.managed_store().filter(|_| create_missing_secret) {
-        match password() {
-            Ok(password) => {
-                writer.create_missing_secret(Part::Chat, &build::store_secret(room, store, &password)).await;
-            }
-            Err(bug) => writer.error = Some(bug),
-        }
-    }
-    let mut unadopted = None;
-    if let Some(store) = room.managed_store().filter(|_| adopt_secret)
-        && !writer.adopt_secret(&store.secret, &room.owner).await
-    {
-        // Only a store without an owner has its Secret adopted.
-        unadopted = Some(format!("Secret {}", store.secret));
-    }
-    let store_service = writer.write(Part::Chat, store_service, found.store_service.as_deref(), None).await;
-    // No first pod starts without its NetworkPolicy. Pods that run gain nothing from being left alone.
-    let store_needs = account
-        .missing()
-        .or(store_policy.missing().filter(|_| observed.store_pods.is_empty()))
-        .or(unadopted.as_deref());
-    let store =
-        writer.write(Part::Chat, store_stateful_set, found.store_stateful_set.as_deref(), store_needs).await;
-    let peers = writer.write(Part::Chat, peer_service, found.peer_service.as_deref(), None).await;
-    writer.write(Part::Chat, client_service, found.client_service.as_deref(), None).await;
-    writer.write(Part::Upkeep, disruption_budget, found.disruption_budget.as_deref(), None).await;
-    // A foreign Service in the place of the store's would get the password.
-    let log_needs = account.missing().or(config.behind()).or(store_service.missing());
-    let nodes_need = log_needs
-        .or(uncertified.of_nodes.as_deref())
-        .or(peers.missing())
-        .or(policy.missing().filter(|_| observed.pods.is_empty()));
-    if nodes_need.is_none() {
-        writer.announce_hibernation(&notices).await;
-    }
-    let stateful_set =
-        writer.write(Part::Chat, stateful_set, found.stateful_set.as_deref(), nodes_need).await;
-    let deployment = writer.write(Part::Chat, deployment, found.deployment.as_deref(), nodes_need).await;
-    writer.outcome.config_written = config == Written::Changed;
-    writer.outcome.store_written = store == Written::Changed;
-    writer.outcome.workload_written = stateful_set == Written::Changed || deployment == Written::Changed;
-    let backups_need = account.missing().or(uncertified.of_backups.as_deref());
-    writer.backup(backup, &observed.backups.objects, backups_need, log_needs).await;
+    let mut writer = Writer {
+        client,
+        caches,
+        metrics,
+        chat_room,
+        namespace: &room.namespace,
+        foreign: &observed.foreign_objects,
+        outcome: Outcome::default(),
+        error: None,
+    };
+    let changes = ObjectChanges {
+        create_missing_secret,
+        adopt_secret,
+        certificates,
+        objects,
+        backup,
+        delete_network_policies,
+        notices,
+    };
+    let can_replace_pods = writer.write_objects(room, observed, changes).await;
     if let Some(replicas) = default_replicas {
         writer.set_default_replicas(chat_room, replicas).await;
     }
-    let can_replace_pods = nodes_need.or(stateful_set.behind()).or(deployment.behind()).is_none();
     if let Some(step) = step.filter(|step| can_replace_pods || needs_no_new_pod(step)) {
         writer.step(step).await;
     }
-    // After the step, which may depend on the resource version of a claim.
+    // These patches come after the step, whose precondition may be the resource version of a PVC.
     for ClaimAnnotations { claim, missing } in &protect_claims {
         writer.annotate_claim(claim, serde_json::json!(missing)).await;
     }
     if let Some((config_map, record)) = &copy_data_record {
-        let mark = serde_json::json!({"annotations": {names::DATA_RECORD_ANNOTATION: record}});
-        writer.mark::<ConfigMap>("ConfigMap", config_map, mark).await;
+        let metadata = serde_json::json!({"annotations": {names::DATA_RECORD_ANNOTATION: record}});
+        writer.mark::<ConfigMap>("ConfigMap", config_map, metadata).await;
     }
     for refresh in &refreshes {
-        let mark = serde_json::json!({"annotations": {names::REFRESHED_ANNOTATION: refresh.at.to_string()}});
-        writer.mark::<Pod>("Pod", &refresh.pod, mark).await;
+        let metadata =
+            serde_json::json!({"annotations": {names::REFRESHED_ANNOTATION: refresh.at.to_string()}});
+        writer.mark::<Pod>("Pod", &refresh.pod, metadata).await;
     }
     writer.move_clients(&relocations).await;
     (writer.outcome, writer.error)
 }
 
-/// Whether a step is safe while the nodes' StatefulSet or Deployment cannot be made as the spec says.
+/// Returns whether a step can run without creating a pod. Only these steps are safe while the chat nodes'
+/// StatefulSet or Deployment cannot be updated to match the spec.
 fn needs_no_new_pod(step: &Step) -> bool {
     matches!(
         step,
@@ -214,9 +167,10 @@ fn needs_no_new_pod(step: &Step) -> bool {
     )
 }
 
-/// Writes `spec.replicas` through `/scale`, as autoscalers do. Returns false if another client changed
-/// the room first, perhaps its replicas: that change triggers the next reconcile. Nor is anything
-/// written through an older CRD.
+/// Writes `spec.replicas` through the `/scale` subresource, as an external autoscaler would.
+///
+/// Returns `false` without writing if the CRD is older than the operator, or if another client modified the
+/// room first. That modification may have changed the replicas, and triggers another reconcile.
 pub async fn write_scale(
     client: &Client,
     metrics: &Metrics,
@@ -249,13 +203,26 @@ pub async fn write_scale(
     }
 }
 
+/// The part of a [`Plan`] that creates, updates or deletes the room's objects.
+struct ObjectChanges {
+    create_missing_secret: bool,
+    adopt_secret: bool,
+    certificates: Option<Certificates>,
+    objects: Objects,
+    backup: BackupPlan,
+    delete_network_policies: Vec<Target>,
+    notices: Vec<Notice>,
+}
+
+/// Performs the API writes of one reconcile and collects their results.
 struct Writer<'a> {
     client: &'a Client,
     caches: &'a Caches,
     metrics: &'a Metrics,
     chat_room: &'a ChatRoom,
     namespace: &'a str,
-    /// See [`Observed::foreign_objects`].
+    /// Objects that have a name the room needs but do not belong to the room. See
+    /// [`Observed::foreign_objects`].
     foreign: &'a [String],
     outcome: Outcome,
     error: Option<Error>,
@@ -266,13 +233,105 @@ impl Writer<'_> {
         Api::namespaced(self.client.clone(), self.namespace)
     }
 
-    /// Applies an object if it has to be written, unless it `needs` another one first.
+    /// Writes the room's objects in dependency order.
+    ///
+    /// Returns whether pods may be replaced, which requires that the chat nodes' StatefulSet or Deployment is up
+    /// to date and that none of its dependencies is blocked.
+    async fn write_objects(&mut self, room: &Room, observed: &Observed, changes: ObjectChanges) -> bool {
+        let Objects {
+            service_account,
+            mut config_map,
+            client_service,
+            network_policy,
+            stateful_set,
+            peer_service,
+            deployment,
+            disruption_budget,
+            store_service,
+            store_network_policy,
+            store_stateful_set,
+        } = changes.objects;
+        let found = &observed.objects;
+
+        let missing_certificates = self.certificates(room, changes.certificates).await;
+        if missing_certificates != MissingCertificates::default()
+            && let Some(config_map) = &mut config_map
+        {
+            // The annotation would record that the Secrets were written.
+            Arc::make_mut(config_map).annotations_mut().remove(names::CONTROL_ANNOTATION);
+        }
+        let account = self.write(Part::Chat, service_account, found.service_account.as_deref(), None).await;
+        let config = self.write(Part::Chat, config_map, found.config_map.as_deref(), None).await;
+        for target in &changes.delete_network_policies {
+            self.delete::<NetworkPolicy>("NetworkPolicy", target, DeleteParams::default()).await;
+        }
+        let policy = self.write(Part::Chat, network_policy, found.network_policy.as_deref(), None).await;
+        let store_policy =
+            self.write(Part::Chat, store_network_policy, found.store_network_policy.as_deref(), None).await;
+
+        if let Some(store) = room.managed_store()
+            && changes.create_missing_secret
+        {
+            match password() {
+                Ok(password) => {
+                    self.create_missing_secret(Part::Chat, &build::store_secret(room, store, &password))
+                        .await;
+                }
+                Err(bug) => self.error = Some(bug),
+            }
+        }
+        let mut unadopted_secret = None;
+        if let Some(store) = room.managed_store()
+            && changes.adopt_secret
+            && !self.adopt_secret(&store.secret, &room.owner).await
+        {
+            // The Secret is adopted only while the store has no owner, so the store's write must wait.
+            unadopted_secret = Some(format!("Secret {}", store.secret));
+        }
+        let store_service = self.write(Part::Chat, store_service, found.store_service.as_deref(), None).await;
+        // The first pod must not start without its NetworkPolicy. Once pods run, blocking updates protects nothing.
+        let store_blocker = account
+            .missing()
+            .or(store_policy.missing().filter(|_| observed.store_pods.is_empty()))
+            .or(unadopted_secret.as_deref());
+        let store = self
+            .write(Part::Chat, store_stateful_set, found.store_stateful_set.as_deref(), store_blocker)
+            .await;
+
+        let peers = self.write(Part::Chat, peer_service, found.peer_service.as_deref(), None).await;
+        self.write(Part::Chat, client_service, found.client_service.as_deref(), None).await;
+        self.write(Part::Upkeep, disruption_budget, found.disruption_budget.as_deref(), None).await;
+        // A foreign Service with the name of the store's Service would receive the store's password.
+        let log_blocker = account.missing().or(config.behind()).or(store_service.missing());
+        let nodes_blocker = log_blocker
+            .or(missing_certificates.of_nodes.as_deref())
+            .or(peers.missing())
+            .or(policy.missing().filter(|_| observed.pods.is_empty()));
+        if nodes_blocker.is_none() {
+            self.announce_hibernation(&changes.notices).await;
+        }
+        let stateful_set =
+            self.write(Part::Chat, stateful_set, found.stateful_set.as_deref(), nodes_blocker).await;
+        let deployment = self.write(Part::Chat, deployment, found.deployment.as_deref(), nodes_blocker).await;
+        self.outcome.config_written = config == Written::Changed;
+        self.outcome.store_written = store == Written::Changed;
+        self.outcome.workload_written = stateful_set == Written::Changed || deployment == Written::Changed;
+
+        let backup_blocker = account.missing().or(missing_certificates.of_backups.as_deref());
+        self.backup(changes.backup, &observed.backups.objects, backup_blocker, log_blocker).await;
+        nodes_blocker.or(stateful_set.behind()).or(deployment.behind()).is_none()
+    }
+
+    /// Writes `change`, if there is one, with server-side apply. `found` is the object's observed version.
+    ///
+    /// Records an obstacle instead of writing if a foreign object has the name, or if `blocked_by` names a
+    /// dependency that could not be written.
     async fn write<K>(
         &mut self,
         part: Part,
         change: Option<Arc<K>>,
         found: Option<&K>,
-        needs: Option<&str>,
+        blocked_by: Option<&str>,
     ) -> Written
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -288,7 +347,7 @@ impl Writer<'_> {
             self.outcome.obstacles.push(Obstacle { object: foreign, part, cause: Cause::NameTaken });
             return unwritten;
         }
-        if let Some(other) = needs {
+        if let Some(other) = blocked_by {
             self.outcome.obstacles.push(Obstacle {
                 object: key,
                 part,
@@ -316,7 +375,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Records a write that failed.
+    /// Records a failed write as an obstacle. Unless the API server rejected the object, also stores the
+    /// error so that the reconcile is retried.
     fn fail(&mut self, part: Part, kind: &str, name: &str, error: kube::Error) {
         let cause = match (rejection(&error), &error) {
             (Some(message), _) => Cause::Rejected(message),
@@ -329,8 +389,10 @@ impl Writer<'_> {
         self.outcome.obstacles.push(Obstacle { object: format!("{kind} {name}"), part, cause });
     }
 
-    /// Returns whether a change of an existing object took effect. If the object has changed or is gone, the watch
-    /// triggers a reconcile of what exists now.
+    /// Returns whether a write to an existing object succeeded, and records the failure otherwise.
+    ///
+    /// 404 and 409 responses are not recorded: the object was deleted or modified, so the watch triggers
+    /// another reconcile.
     fn is_done<T>(&mut self, kind: &str, target: &Target, result: kube::Result<T>) -> bool {
         match result {
             Ok(_) => return true,
@@ -340,7 +402,8 @@ impl Writer<'_> {
         false
     }
 
-    /// Writes the default replicas to a room that has none: `/scale` cannot be read without them.
+    /// Sets the default replicas on a room without `spec.replicas`, because `/scale` cannot be read without
+    /// that field.
     async fn set_default_replicas(&mut self, chat_room: &ChatRoom, replicas: i32) {
         let name = chat_room.name_any();
         match write_scale(self.client, self.metrics, chat_room, replicas).await {
@@ -394,14 +457,15 @@ impl Writer<'_> {
         }
     }
 
-    /// Asks nodes to send clients to other nodes. If that fails, a later reconcile repeats it.
+    /// Asks overloaded chat nodes to move clients to other chat nodes. A later reconcile retries failed
+    /// requests.
     async fn move_clients(&mut self, relocations: &[Relocation]) {
         let Some(first) = relocations.first() else { return };
         self.outcome.is_rebalancing = true;
         if !first.is_due || !self.caches.node_monitor.may_move_clients(&first.uid) {
             return;
         }
-        // All at once, since each was told what the others keep.
+        // Send the requests concurrently, because each request assumes how many clients the other nodes keep.
         join_all(relocations.iter().map(async |Relocation { pod, uid, request, is_due: _ }| {
             match self.caches.node_monitor.request(uid, NodeRequest::MoveClients(request)).await {
                 Ok(_) => {
@@ -413,8 +477,8 @@ impl Writer<'_> {
         .await;
     }
 
-    /// Sends a request to a node. Returns whether the node accepted it. A failure is reported, and
-    /// the request is sent again later.
+    /// Sends a request to a chat node and returns whether the node accepted it. A failure is recorded in the
+    /// outcome, and a later reconcile retries the request.
     async fn request(&mut self, pod: &str, uid: &str, request: NodeRequest<'_>) -> bool {
         match self.caches.node_monitor.request(uid, request).await {
             Ok(is_new) => {
@@ -428,8 +492,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Deletes an object, but only at the version for which the step was planned. Returns whether
-    /// it was deleted.
+    /// Deletes an object if it still has the UID and resource version in `target`. Returns whether the object
+    /// was deleted.
     async fn delete<K>(&mut self, kind: &str, target: &Target, params: DeleteParams) -> bool
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -457,12 +521,12 @@ impl Writer<'_> {
         changed
     }
 
-    /// Sets the owners of PersistentVolumeClaims. Returns whether any claim was changed.
+    /// Sets the owner references of PersistentVolumeClaims. Returns whether any PVC was changed.
     async fn set_claim_owners(&mut self, claims: &[ClaimOwners]) -> bool {
         let mut changed = false;
         for ClaimOwners { claim, owners } in claims {
-            // The patch replaces all owners, and another client may have changed them since: hence
-            // the resource version.
+            // The patch replaces all owner references, so the resource version guards against concurrent
+            // changes by other clients.
             let owners =
                 serde_json::json!({"ownerReferences": owners, "resourceVersion": claim.resource_version});
             changed |= self.mark::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, owners).await;
@@ -470,9 +534,10 @@ impl Writer<'_> {
         changed
     }
 
-    /// Patches the metadata of an object. Returns whether the object still exists. The resource
-    /// version is not checked unless `metadata` names it: a pod's status changes often, and it
-    /// remains the same pod.
+    /// Merge-patches the metadata of an object and returns whether the patch succeeded.
+    ///
+    /// The resource version is checked only if `metadata` contains it, because a pod's frequent status
+    /// updates would cause needless conflicts.
     async fn mark<K>(&mut self, kind: &str, target: &Target, mut metadata: serde_json::Value) -> bool
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -491,8 +556,11 @@ impl Writer<'_> {
         self.mark::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, metadata).await
     }
 
-    /// Lowers the request of a claim. Kubernetes before 1.32 refuses that: then the request stays, and is not tried
-    /// again.
+    /// Cancels a volume expansion by lowering the PVC's storage request to `size`. Returns whether that
+    /// succeeded.
+    ///
+    /// Kubernetes before 1.32 rejects the change. In that case the larger request stays, and the operator
+    /// does not retry.
     async fn withdraw_expansion(&mut self, target: &Target, size: &str) -> bool {
         let is_withdrawn = self.expand_volume(target, size).await;
         if let Some(Rejection { object, message }) = self.outcome.volume_expansion_rejected.take() {
@@ -524,7 +592,7 @@ impl Writer<'_> {
     }
 }
 
-/// Returns 256 random bits as hexadecimal digits.
+/// Generates a password of 256 random bits, encoded as hexadecimal digits.
 fn password() -> Result<String, Error> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes)

@@ -1,6 +1,6 @@
-//! Runs the built-in autoscaler. Once a second it decides for each room with `spec.autoscaling`, and
-//! writes the number of nodes as any other autoscaler does: through `/scale`. The decisions
-//! themselves are made by the crate `autoscaler`.
+//! Runs the built-in autoscaler. Once per second it evaluates each room that has `spec.autoscaling`, and
+//! writes the replicas through `/scale` like any other autoscaler. The scaling algorithm is in the
+//! `autoscaler` crate.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,12 +30,16 @@ use crate::{
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// What an objective needs changes with each client at the edge of a node, and a dry run never gets that node.
+/// Minimum interval between dry-run decisions for a room with an objective (`spec.autoscaling.objective`).
+///
+/// A dry run never adds the recommended node, so near a capacity threshold the recommendation would change
+/// with every client.
 const DRY_RUN_INTERVAL: Duration = Duration::from_secs(60);
-/// Keeps a load that comes and goes from moving split history back and forth.
+/// Time after a scale-up during which a room with split history is not scaled down. This keeps a fluctuating
+/// load from moving history back and forth between chat nodes.
 const SPLIT_STAYS_LARGE_FOR: Duration = Duration::from_mins(30);
 
-/// The autoscalers of all rooms that have one.
+/// Autoscaler state of every autoscaled room, keyed by `namespace/name`.
 #[derive(Debug, Default)]
 pub struct Autoscalers(Mutex<BTreeMap<String, State>>);
 
@@ -46,18 +50,19 @@ struct State {
 }
 
 impl Autoscalers {
-    /// The last decision for a room since this operator started to lead.
+    /// Returns the latest scaling decision for a room, or `None` if there has been none since this operator
+    /// became the leader.
     pub fn last(&self, room: &str) -> Option<ScalingDecision> {
         self.lock().get(room)?.last.clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, State>> {
-        // Every change is complete after one statement.
+        // Poisoning is harmless, because every update is a single statement.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Scales rooms until it is dropped.
+/// Runs the autoscaling loop for all rooms until the future is dropped.
 pub async fn run(context: &Context) -> Infallible {
     let start = Instant::now();
     let mut ticks = interval(INTERVAL);
@@ -79,7 +84,7 @@ pub async fn run(context: &Context) -> Infallible {
     }
 }
 
-/// The room, if the built-in autoscaler is responsible for its size.
+/// Returns the room if the built-in autoscaler currently controls its replicas.
 fn scaled_room(stored: &StoredRoom) -> Option<&ChatRoom> {
     let room = stored.0.as_ref().ok()?;
     let is_scaled = room.spec.autoscaling.is_some()
@@ -124,13 +129,13 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
     if !dry_run {
         match write_scale(&context.client, &context.metrics, room, to).await {
             Ok(true) => {}
-            // The cache does not show the last change yet, or somebody else has changed the room.
+            // The cache is stale, or another client has modified the room.
             Ok(false) => return,
             Err(error) => return tracing::warn!(room = key, %error, "cannot scale the room"),
         }
     }
-    let would = if dry_run { "would scale" } else { "scaled" };
-    let note = format!("{would} from {replicas} to {to} nodes: {}", decision.reason);
+    let verb = if dry_run { "would scale" } else { "scaled" };
+    let note = format!("{verb} from {replicas} to {to} nodes: {}", decision.reason);
     tracing::info!(room = key, "{note}");
     let decision =
         ScalingDecision { at: Time(Timestamp::now()), from: replicas, to, reason: decision.reason };
@@ -142,8 +147,9 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
     events::publish(&context.client, room, vec![event]).await;
 }
 
-/// Whether the room has split history, and has grown a short time ago. The status has the `last` decision of an earlier
-/// operator.
+/// Returns whether the room has split history and was scaled up too recently to be scaled down.
+///
+/// If `last` is `None`, uses the decision that a previous operator process recorded in the status.
 fn stays_large(room: &ChatRoom, last: Option<&ScalingDecision>, now: Timestamp) -> bool {
     let last = last.or_else(|| room.status.as_ref()?.autoscaling.as_ref());
     matches!(&room.spec.mode, Mode::Stateful(stateful) if stateful.split_history)
@@ -152,7 +158,7 @@ fn stays_large(room: &ChatRoom, last: Option<&ScalingDecision>, now: Timestamp) 
         })
 }
 
-/// The load of a node, as it reports it.
+/// Extracts the autoscaler's load metrics from a chat node's status report.
 pub fn load(status: &NodeStatus) -> Load {
     Load {
         connections: status.connections,
@@ -164,7 +170,7 @@ pub fn load(status: &NodeStatus) -> Load {
     }
 }
 
-/// Number of nodes that the room can lose without losing its log.
+/// Returns the number of chat nodes that the room can lose without losing its log.
 fn tolerated(spec: &ChatRoomSpec) -> u32 {
     match &spec.mode {
         Mode::Stateful(stateful) => stateful.tolerate.node_failures.into(),
@@ -172,12 +178,14 @@ fn tolerated(spec: &ChatRoomSpec) -> u32 {
     }
 }
 
-/// The smallest size of a room, whatever its load is.
+/// Returns the minimum number of chat nodes regardless of load: `2f + 1` for a room that tolerates `f` node
+/// failures.
 pub fn required_nodes(spec: &ChatRoomSpec) -> u32 {
     2 * tolerated(spec) + 1
 }
 
-/// The policy of a room; `None` if it has no autoscaler, or its spec is invalid.
+/// Builds the autoscaling policy from a room's spec. Returns `None` if autoscaling is disabled or its
+/// settings are invalid.
 pub fn policy(spec: &ChatRoomSpec) -> Option<Policy> {
     let api::Autoscaling {
         min_replicas,
@@ -226,17 +234,20 @@ pub fn policy(spec: &ChatRoomSpec) -> Option<Policy> {
     })
 }
 
-/// The policy as it is at this time.
+/// Raises the policy's minimum replicas to the minimum that is scheduled for `now`, capped at the policy's
+/// maximum.
 pub fn scheduled(mut policy: Policy, spec: &ChatRoomSpec, now: Timestamp) -> Policy {
     let schedule = spec.autoscaling.as_ref().map_or(&[][..], |autoscaling| &autoscaling.schedule);
-    // Validation reports invalid ones.
+    // An invalid schedule is ignored here, because validation reports it.
     let minimum = Schedule::of(schedule).map_or(0, |schedule| schedule.minimum(now));
     policy.min = policy.min.max(minimum).min(policy.max);
     policy
 }
 
-/// Whether clients can use the room, and the operator has nothing to do for it. A pod that is lost, or waits for its
-/// Kubernetes node, may stay for weeks while another one stands in for it.
+/// Returns whether the room is Ready and the operator has no changes in progress for it.
+///
+/// Lost and unschedulable pods are ignored, because they can remain for weeks while replacement pods serve
+/// the clients.
 pub(crate) fn is_well(room: &ChatRoom) -> bool {
     let Some(status) = &room.status else { return false };
     let if_true = |type_| {

@@ -1,5 +1,6 @@
-//! Exponential backoff with jitter, and a count of each room's consecutive failures. The chat node
-//! has its own, because the two programs share nothing but the interface in `contract`.
+//! Exponential backoff with jitter, and a count of each room's consecutive failures.
+//!
+//! The chat node has a separate implementation, because the two binaries share only the `contract` crate.
 
 use std::{
     collections::BTreeMap,
@@ -7,41 +8,43 @@ use std::{
     time::Duration,
 };
 
-/// Delays that double from `first` to `last`.
+/// Exponential backoff whose delay starts at `initial` and doubles up to `max`.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     pub first: Duration,
     pub last: Duration,
 }
 
-/// Delays while the operator cannot work without the API server.
+/// Backoff for API server requests that must succeed before the operator can continue, such as those at
+/// startup.
 pub const API_SERVER: Backoff = Backoff { first: Duration::from_secs(1), last: Duration::from_secs(10) };
 
 impl Backoff {
-    /// Returns the delay after a failure that `failures` others preceded: between half of the
-    /// nominal delay and all of it.
+    /// Returns the retry delay, given the number of earlier consecutive `failures`. Jitter scales the delay
+    /// to between 50 % and 100 % of its nominal value.
     pub fn delay(self, failures: u32) -> Duration {
         let nominal = self.first.saturating_mul(1 << failures.min(20)).min(self.last);
         nominal.mul_f64(0.5 + random_fraction() / 2.0)
     }
 }
 
-/// Lengthens a delay by up to a tenth, so that rooms that were reconciled together spread out.
+/// Adds up to 10 % of random jitter to a delay, so that rooms that were reconciled together spread out over
+/// time.
 pub fn with_jitter(delay: Duration) -> Duration {
     delay.mul_f64(1.0 + random_fraction() / 10.0)
 }
 
 fn random_fraction() -> f64 {
-    // Without random numbers there is no jitter, which is no reason to fail.
+    // If the random source fails, continue without jitter.
     f64::from(getrandom::u32().unwrap_or_default()) / f64::from(u32::MAX)
 }
 
-/// Number of consecutive failures of each room.
+/// Number of consecutive failed reconciles of each room.
 #[derive(Debug, Default)]
 pub struct Failures(Mutex<BTreeMap<String, u32>>);
 
 impl Failures {
-    /// Counts a failure and returns how many preceded it.
+    /// Records a failure for the room `key` and returns the number of consecutive failures before this one.
     pub fn count_failure(&self, key: &str) -> u32 {
         let mut failures = self.lock();
         let count = failures.entry(key.to_owned()).or_default();

@@ -23,60 +23,60 @@ pub struct Cli {
 enum Command {
     /// Run the operator (the default without a subcommand).
     Run(Box<RunOptions>),
-    /// Generate the CRDs, RBAC rules, plain install manifests, example rooms and configuration reference of
-    /// the repository.
+    /// Generate the repository's CRDs, RBAC rules, install manifests, example rooms and configuration
+    /// reference.
     Generate(GenerateOptions),
 }
 
 /// Options for running the operator.
 #[derive(Clone, Debug, Args)]
 pub struct RunOptions {
-    /// Image of the chat nodes of rooms that set no `spec.node.image`.
+    /// Chat node image for rooms that do not set `spec.node.image`.
     #[arg(long, env = "DEFAULT_NODE_IMAGE", value_name = "IMAGE")]
     pub default_node_image: Option<String>,
-    /// Image of the stores that the operator runs for rooms with `store.managed`. It needs
-    /// `redis-server` in its PATH, as the images of Valkey and Redis have it.
+    /// Image of the store that the operator runs for rooms with `store.managed`. It must have `redis-server`
+    /// in its PATH, as the Valkey and Redis images do.
     #[arg(long, env = "STORE_IMAGE", value_name = "IMAGE", default_value = names::STORE_IMAGE, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub store_image: String,
-    /// Image with `chatctl`, which runs ChatExperiments: the operator's own. Without it, experiments are
-    /// not run.
+    /// Image that runs ChatExperiments. It must contain `chatctl`, as the operator's own image does. If
+    /// unset, experiments are not run.
     #[arg(long, env = "EXPERIMENT_IMAGE", value_name = "IMAGE")]
     pub experiment_image: Option<String>,
-    /// Role that lets the pods of experiments create rooms: a ClusterRole, or a Role in each watched
+    /// Name of the role that allows experiment pods to create rooms: a ClusterRole, or a Role in each watched
     /// namespace.
     #[arg(long, env = "EXPERIMENT_ROLE", value_name = "NAME", default_value = names::EXPERIMENT_ROLE)]
     pub experiment_role: String,
-    /// Time between the rollouts of two rooms after an upgrade of the operator, such as 5m. Rooms are
-    /// updated one after the other; changes of a room's own spec do not wait.
+    /// Pause between the rollouts of two rooms after an operator upgrade, such as 5m. Rooms are updated one
+    /// at a time. Changes to a room's own spec are not delayed.
     #[arg(long, env = "ROLLOUT_PAUSE", value_name = "DURATION", default_value = "0s")]
     pub rollout_pause: Span,
-    /// Highest feature level of the logs of all rooms that set no `spec.node.featureLevel`. It keeps a
-    /// rollback to an earlier version possible.
+    /// Maximum feature level (log format version) for rooms that do not set `spec.node.featureLevel`. Set it
+    /// to keep a rollback to an earlier version possible.
     #[arg(long, env = "FEATURE_LEVEL", value_name = "LEVEL", value_parser = clap::value_parser!(u16).range(1..))]
     pub feature_level: Option<u16>,
-    /// Secret with which the pods of all rooms pull their images, in the namespace of each room. Can
-    /// be given several times.
+    /// Image pull Secret for the pods of all rooms. It must exist in each room's namespace. Can be repeated.
     #[arg(long = "image-pull-secret", env = "IMAGE_PULL_SECRETS", value_name = "NAME", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub image_pull_secrets: Vec<String>,
-    /// Whether the cluster assigns the user that a pod runs as. If not, the rooms' pods run as user
-    /// 65532. Default: true on OpenShift, otherwise false.
+    /// Whether the cluster assigns the user ID that a pod runs as. If false, the rooms' pods run as
+    /// user 65532. Default: true on OpenShift, otherwise false.
     #[arg(long, env = "CLUSTER_ASSIGNS_USERS", value_name = "BOOL")]
     pub cluster_assigns_users: Option<bool>,
-    /// Watch only this namespace. Can be given several times. Default: all namespaces.
+    /// Watch only this namespace. Can be repeated. Default: all namespaces.
     #[arg(long = "watch-namespace", env = "WATCH_NAMESPACE", value_name = "NAMESPACE", value_delimiter = ',', value_parser = namespace_name)]
     pub watch_namespaces: Vec<String>,
-    /// Namespace of the operator itself. The rooms' NetworkPolicies admit its pods.
+    /// Namespace in which the operator runs. The rooms' NetworkPolicies allow traffic from the operator's
+    /// pods there.
     #[arg(long, env = "POD_NAMESPACE", default_value = "chatroom-system")]
     pub namespace: String,
-    /// Name of this installation in its namespace. Its replicas elect one leader. A second
-    /// installation that watches the same rooms does not manage them, and reports that it is not
-    /// ready.
+    /// Name of this operator installation, unique in its namespace. The replicas of an installation elect one
+    /// leader. A second installation that watches the same rooms does not manage them, and reports that it is
+    /// not ready.
     #[arg(long, env = "INSTALLATION", default_value = names::OPERATOR)]
     pub installation: String,
     /// Name of this replica in the leader election.
     #[arg(long, env = "POD_NAME", default_value = "chatroom-operator-outside")]
     pub identity: String,
-    /// Address that serves probes and metrics. The default stands for all IPv4 and IPv6 addresses.
+    /// Address on which to serve probes and metrics. The default listens on all IPv4 and IPv6 addresses.
     #[arg(long, env = "LISTEN", default_value = "[::]:8080")]
     pub listen: SocketAddr,
     /// Log level (error, warn, info, debug or trace), or a filter such as
@@ -94,7 +94,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Options for generating files.
+/// Options of the `generate` subcommand.
 #[derive(Clone, Debug, Args)]
 pub struct GenerateOptions {
     /// Root of the repository.
@@ -105,7 +105,8 @@ pub struct GenerateOptions {
     pub check: bool,
 }
 
-/// Parses the name of a namespace. Spaces around the commas of a list are ignored.
+/// Parses and validates a namespace name. Surrounding whitespace is trimmed, so a list may have spaces after
+/// its commas.
 fn namespace_name(text: &str) -> Result<String, String> {
     let name = text.trim();
     let is_label = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';

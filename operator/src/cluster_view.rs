@@ -1,9 +1,8 @@
-//! Combines the reports of a stateful room's nodes: who votes in and leads each shard, and what is
-//! missing. Pure.
+//! Combines the status reports of a stateful room's chat nodes into one view of its Raft groups: the voters
+//! and the leader of each shard, and any missing redundancy. This module does no I/O.
 //!
-//! The report of a single node may be outdated. The report of a shard's leader counts while a
-//! majority of the shard's voters names that leader in that term: no other leader can have been
-//! elected meanwhile.
+//! A single node's report may be stale. A leader's report is therefore trusted only while a majority of the
+//! shard's voters report the same leader and term, which rules out that another leader has been elected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +14,10 @@ use crate::{names, nodes::NodeView, observe::Observed, validate::Stateful};
 
 mod history;
 
-/// Number of the directory, the shard with the sessions and the nodes themselves.
+/// Shard number of the directory shard, which stores the client sessions and the list of chat nodes.
 pub const DIRECTORY: u16 = 0;
 
-/// A pod of the room and the last known state of its node.
+/// A pod of the room, with the last known state of the chat node that runs in it.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterNode<'a> {
     pub ordinal: i32,
@@ -42,18 +41,19 @@ impl<'a> ClusterNode<'a> {
         Some(self.cluster()?.membership)
     }
 
-    /// Returns the member id of the node, if it has opened its log.
+    /// Returns the chat node's Raft member ID, or `None` if the node has not reported or has not opened its
+    /// log yet.
     pub fn member(&self) -> Option<&'a str> {
         self.status().map(|status| status.member.as_str()).filter(|member| !member.is_empty())
     }
 
-    /// Whether Kubernetes is not about to delete the pod.
+    /// Returns whether the pod is not terminating.
     pub fn is_active(&self) -> bool {
         self.pod.metadata.deletion_timestamp.is_none()
     }
 
-    /// Whether the node reports that its volume is empty. A node that has not opened its log yet
-    /// names no member id and does not know.
+    /// Returns whether the chat node reports that its volume is empty. Returns `false` until the node has
+    /// opened its log, because it cannot know before that.
     pub fn has_empty_volume(&self) -> bool {
         let has_empty_volume =
             |cluster: &Cluster| cluster.membership == Membership::Waiting && cluster.id.is_empty();
@@ -61,7 +61,7 @@ impl<'a> ClusterNode<'a> {
     }
 }
 
-/// Returns the nodes of the room in the order of their ordinals.
+/// Returns the room's chat nodes, sorted by StatefulSet ordinal.
 fn nodes<'a>(room: &str, observed: &'a Observed) -> Vec<ClusterNode<'a>> {
     let node = |pod: &'a std::sync::Arc<Pod>| {
         let view = pod.uid().and_then(|uid| observed.nodes.get(&uid));
@@ -72,21 +72,22 @@ fn nodes<'a>(room: &str, observed: &'a Observed) -> Vec<ClusterNode<'a>> {
     nodes
 }
 
-/// Combined view of the nodes of one room.
+/// The Raft state of a stateful room, combined from the reports of its chat nodes.
 #[derive(Clone, Debug)]
 pub struct ClusterView<'a> {
     pub nodes: Vec<ClusterNode<'a>>,
-    /// Report of the directory's leader, which knows the members. `None` while no leader is
-    /// confirmed by a majority.
+    /// Report from the leader of the directory shard, which has the authoritative member list. `None` while
+    /// no leader is confirmed by a majority.
     pub directory: Option<&'a Cluster>,
-    /// Each shard as its leader reports it, if a majority confirms that leader.
+    /// Raft group of each shard as reported by its leader, keyed by shard number. Shards without a
+    /// majority-confirmed leader are omitted.
     groups: BTreeMap<u16, &'a Group>,
     /// Name of the room.
     pub room: String,
 }
 
-/// Combines the reports of all nodes that take part in the cluster. Nodes whose volumes hold
-/// another cluster, and removed nodes, are ignored.
+/// Combines the reports of all chat nodes that participate in the Raft cluster with ID `cluster`. Removed
+/// nodes and nodes whose volume belongs to another cluster are ignored.
 pub fn cluster_view<'a>(room: &str, cluster: Option<&str>, observed: &'a Observed) -> ClusterView<'a> {
     let nodes = nodes(room, observed);
     let reports: Vec<(&str, &Cluster)> =
@@ -107,7 +108,7 @@ pub fn cluster_view<'a>(room: &str, cluster: Option<&str>, observed: &'a Observe
     ClusterView { nodes, directory, groups, room: room.to_owned() }
 }
 
-/// Returns the report of a node on the cluster with that id, if the node takes part in it.
+/// Returns a chat node's cluster report if the node participates in the Raft cluster with the given ID.
 fn reported_cluster<'a>(node: &ClusterNode<'a>, id: Option<&str>) -> Option<&'a Cluster> {
     let reported = node.cluster()?;
     let takes_part = match reported.membership {
@@ -141,8 +142,8 @@ impl<'a> ClusterView<'a> {
         names::ordinal(&self.room, &member.name)
     }
 
-    /// Returns the ordinals of all members that any participating node names, and of the
-    /// participating nodes themselves.
+    /// Returns the ordinals of all chat nodes that participate in the Raft cluster, and of all members that
+    /// those nodes list.
     pub fn referenced_ordinals(&self, cluster: Option<&str>) -> BTreeSet<i32> {
         let reported =
             self.nodes.iter().filter_map(|node| Some((node.ordinal, reported_cluster(node, cluster)?)));
@@ -154,9 +155,10 @@ impl<'a> ClusterView<'a> {
             .collect()
     }
 
-    /// Whether the member with that ordinal has left the cluster: no participating node names it,
-    /// every voter and learner is known to be another member, and the directory has a confirmed
-    /// leader.
+    /// Returns whether the member with this ordinal has left the Raft cluster.
+    ///
+    /// That requires that the directory shard has a confirmed leader, that no participating node lists the
+    /// member, and that every voter and learner is a known member.
     pub fn is_removed(&self, ordinal: i32, cluster: Option<&str>) -> bool {
         let reported = || self.nodes.iter().filter_map(|node| reported_cluster(node, cluster));
         let mut voters_and_learners = reported()
@@ -167,7 +169,7 @@ impl<'a> ClusterView<'a> {
             && voters_and_learners.all(|replica| self.member(replica).is_some())
     }
 
-    /// Whether any participating node still names this member as a member, voter or learner.
+    /// Returns whether any node in the Raft cluster still lists `id` as a member, voter or learner.
     pub fn is_referenced(&self, id: &str, cluster: Option<&str>) -> bool {
         self.nodes.iter().filter_map(|node| reported_cluster(node, cluster)).any(|reported| {
             reported.members.iter().any(|member| member.id == id)
@@ -178,7 +180,7 @@ impl<'a> ClusterView<'a> {
         })
     }
 
-    /// Whether every shard has a leader that a majority of its voters confirms.
+    /// Returns whether every shard has a leader that is confirmed by a majority of its voters.
     pub fn is_led(&self, stateful: &Stateful) -> bool {
         self.first_without_leader(stateful).is_none()
     }
@@ -187,8 +189,9 @@ impl<'a> ClusterView<'a> {
         (DIRECTORY..=stateful.shards).find(|shard| !self.groups.contains_key(shard))
     }
 
-    /// Describes what keeps a shard from full redundancy; `None` if nothing does. The member
-    /// `ignored` does not count, because it is about to be removed.
+    /// Describes why a shard is not fully replicated, or returns `None` if all shards are.
+    ///
+    /// `ignored` is the ID of a member that is about to be removed, whose health is not checked.
     pub fn redundancy_gap(&self, stateful: &Stateful, ignored: Option<&str>) -> Option<String> {
         if let Some(shard) = self.first_without_leader(stateful) {
             return Some(format!(
@@ -196,15 +199,15 @@ impl<'a> ClusterView<'a> {
                 shard_name(shard)
             ));
         }
-        let counts = |id: &str| Some(id) != ignored;
-        let dead = self.members().iter().find(|member| counts(&member.id) && !self.is_alive(member));
+        let is_checked = |id: &str| Some(id) != ignored;
+        let dead = self.members().iter().find(|member| is_checked(&member.id) && !self.is_alive(member));
         if let Some(member) = dead {
             return Some(format!("the directory's leader receives no heartbeats from node {}", member.name));
         }
-        // The leader notices it only after some seconds.
+        // The leader takes a few seconds to notice that a pod is gone.
         let has_no_pod =
             |member: &&Member| self.ordinal_of(member).is_some_and(|ordinal| self.node(ordinal).is_none());
-        if let Some(member) = self.members().iter().filter(|member| counts(&member.id)).find(has_no_pod) {
+        if let Some(member) = self.members().iter().filter(|member| is_checked(&member.id)).find(has_no_pod) {
             return Some(format!("node {} has no pod at the moment", member.name));
         }
         self.groups.values().find_map(|group| {
@@ -216,20 +219,22 @@ impl<'a> ClusterView<'a> {
             if let Some(id) = self.voter_without_history(group) {
                 return Some(format!("node {} has not copied the history of {name} yet", self.name_of(id)));
             }
-            let behind = group.voters.iter().find(|id| counts(id) && !self.is_current(group, id))?;
+            let behind = group.voters.iter().find(|id| is_checked(id) && !self.is_current(group, id))?;
             Some(format!("node {} has not caught up with {name} yet", self.name_of(behind)))
         })
     }
 
-    /// Number of voters that each shard should have by now. If the spec has raised the tolerance, the
-    /// room agrees on that only after the first node has restarted with the new configuration.
+    /// Returns the number of voters that each shard should currently have.
+    ///
+    /// If the spec raises the number of tolerated failures, the cluster adopts the new value only after the
+    /// first chat node has restarted with the new configuration.
     fn expected_voters(&self, stateful: &Stateful) -> usize {
         let agreed = self.directory.and_then(|directory| directory.tolerate);
         2 * usize::from(agreed.unwrap_or(stateful.tolerate).min(stateful.tolerate)) + 1
     }
 
-    /// Returns how many hosts may fail at once, whichever they are, so that every shard still has a
-    /// majority of up-to-date voters, and its history. Returns `None` while a shard has no such majority.
+    /// Returns how many arbitrary hosts can fail at once while every shard keeps a quorum of up-to-date
+    /// voters and a copy of its history. Returns `None` if a shard already has no such quorum.
     pub fn tolerated_failures(&self, stateful: &Stateful) -> Option<i32> {
         if !self.is_led(stateful) {
             return None;
@@ -256,25 +261,27 @@ impl<'a> ClusterView<'a> {
         Some(survived?.min(self.hosts_with_history(group).saturating_sub(1).try_into().unwrap_or(i32::MAX)))
     }
 
-    /// Whether every shard keeps a majority of up-to-date voters without this dead member.
+    /// Returns whether every shard keeps a quorum of up-to-date voters without the dead member `id`.
     pub fn can_spare(&self, id: &str, stateful: &Stateful) -> bool {
         self.is_led(stateful)
             && self.groups.values().filter(|group| group.voters.iter().any(|voter| voter == id)).all(
                 |group| {
                     let others = group.voters.iter().filter(|voter| *voter != id);
-                    let good = others.filter(|voter| self.is_current(group, voter)).count();
-                    2 * good > group.voters.len()
+                    let caught_up = others.filter(|voter| self.is_current(group, voter)).count();
+                    2 * caught_up > group.voters.len()
                 },
             )
     }
 
-    /// Whether a voter is alive and up to date. A leader is always up to date.
+    /// Returns whether a voter is alive and has caught up with the group's log. The leader always counts as
+    /// caught up.
     fn is_current(&self, group: &Group, id: &str) -> bool {
         (group.leader == id || group.current.iter().any(|current| current == id))
             && self.member(id).is_some_and(|member| self.is_alive(member))
     }
 
-    /// Whether the directory's leader receives heartbeats from a member, or is that member.
+    /// Returns whether a member is alive: it either leads the directory shard or its heartbeats reach that
+    /// leader.
     pub fn is_alive(&self, member: &Member) -> bool {
         member.alive || self.leader(DIRECTORY) == Some(member.id.as_str())
     }
@@ -290,7 +297,7 @@ impl<'a> ClusterView<'a> {
         self.member(id).map_or(id, |member| member.name.as_str())
     }
 
-    /// Returns the member id of a shard's leader.
+    /// Returns the member ID of a shard's leader, or `None` if no leader is confirmed by a majority.
     pub fn leader(&self, shard: u16) -> Option<&'a str> {
         self.groups.get(&shard).map(|group| group.leader.as_str())
     }

@@ -1,5 +1,5 @@
-//! Compatibility tests: compare the interfaces of earlier releases with today's operator. The
-//! samples are in `dev/released`.
+//! Compatibility tests that compare the operator's interfaces with those of earlier releases. The samples of
+//! each release are in `dev/released`.
 
 mod commands;
 mod names;

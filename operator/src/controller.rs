@@ -38,33 +38,35 @@ use crate::{
 /// Interval at which every room is reconciled again, because a watch can fail silently.
 const RESYNC: Duration = Duration::from_secs(300);
 const RETRY: Backoff = Backoff { first: Duration::from_millis(500), last: Duration::from_secs(120) };
-/// Requeue delay while the first status of a node is outstanding. The status itself triggers a
-/// reconcile; the delay covers a lost trigger.
+/// Requeue delay while waiting for a chat node's first status report. The report itself triggers a reconcile,
+/// so this delay is only a fallback for a lost trigger.
 const REQUEUE_FIRST_STATUS: Duration = Duration::from_secs(5);
-/// Requeue delay while foreign objects have names that the room needs.
+/// Requeue delay while a name that the room needs is taken by an object that does not belong to the room.
 const REQUEUE_FOREIGN_OBJECTS: Duration = Duration::from_secs(15);
 /// Requeue delay while a pod waits for a Kubernetes node. Kubernetes nodes are not watched, so a
 /// change of their taints triggers no reconcile.
 const REQUEUE_KUBERNETES_NODES: Duration = Duration::from_secs(15);
-/// Requeue delay while Kubernetes creates no pods or no Job of a backup, or rejects a write. Events and quotas
-/// are not watched.
+/// Requeue delay while Kubernetes fails to create pods or a backup Job, or rejects a write. Polling is needed
+/// because events and quotas are not watched.
 const REQUEUE_REFUSED_PODS: Duration = Duration::from_secs(15);
-/// Requeue delay while a new claim is left to the scheduler, which may never write it.
+/// Requeue delay while a new PVC waits for the scheduler. The scheduler may never update the PVC, so a watch
+/// event is not guaranteed.
 const REQUEUE_NEW_CLAIMS: Duration = Duration::from_secs(15);
-/// Requeue delay while a backup is taken or restored. The pods that do so are not watched.
+/// Requeue delay while a backup or restore Job is running. Polling is needed because the Job's pods are not
+/// watched.
 const REQUEUE_JOBS: Duration = Duration::from_secs(5);
-/// Requeue delay after a node rejected a request, which is then sent again.
+/// Delay before retrying a request that a chat node rejected.
 const REQUEUE_REJECTED_REQUEST: Duration = Duration::from_secs(5);
-/// Requeue delay while clients are moved between the nodes. Those that a load balancer sent back move
-/// again.
+/// Requeue delay while clients are being rebalanced between chat nodes. Clients that a load balancer routes
+/// back to the same node must be moved again.
 const REQUEUE_REBALANCING: Duration = Duration::from_secs(1);
-/// Requeue delay after a bug in the operator. A bug does not go away by itself, but what triggered
-/// it may.
+/// Requeue delay after an internal error. The bug persists, but the state that triggered it may change.
 const REQUEUE_BUG: Duration = Duration::from_secs(600);
-/// Failed reconciles in a row after which the status of a room counts as unknown: about ten seconds.
+/// Number of consecutive failed reconciles after which a room's status is set to unknown. With the retry
+/// backoff, this takes about ten seconds.
 const TOLERATED_FAILURES: u32 = 5;
 
-/// Dependencies of every reconcile.
+/// Shared state and clients that are passed to every reconcile.
 pub struct Context {
     pub client: Client,
     pub caches: Caches,
@@ -73,18 +75,19 @@ pub struct Context {
     pub failures: Failures,
     pub skipped_rooms: SkippedRooms,
     pub autoscalers: Autoscalers,
-    /// Rooms of all scopes that this process leads.
+    /// The rooms that this process manages, across all watch scopes for which it is the leader.
     pub managed_rooms: Arc<ManagedRooms>,
-    /// Turns of all rooms in `managed_rooms`.
+    /// Queue that rolls out the managed rooms one at a time after an operator upgrade.
     pub upgrades: Arc<Upgrades>,
 }
 
-/// Rooms that another operator manages. They are remembered so that each is reported only once.
+/// Rooms that are skipped because another operator manages them. The set ensures that each room is reported
+/// only once.
 #[derive(Debug, Default)]
 pub struct SkippedRooms(Mutex<BTreeSet<String>>);
 
 impl SkippedRooms {
-    /// Returns whether the room was not in the set before.
+    /// Adds a room and returns whether it was newly inserted.
     fn insert(&self, key: &str) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.to_owned())
     }
@@ -130,7 +133,7 @@ async fn reconcile_stored(stored: Arc<StoredRoom>, context: &Context) -> Result<
     }
 }
 
-/// Leaves a room to the operator that manages it, and reports that once.
+/// Skips a room that another operator manages. Logs a warning and publishes an event the first time.
 async fn skip_room(room: &StoredRoom, other: &OtherOperator, context: &Context) -> Action {
     let OtherOperator { why, abandoned_in } = other;
     let key = room_key(room);
@@ -159,13 +162,15 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     let status_after = |result| status(chat_room, &observed, stateful_view, result, now);
     let mut was_accepted = true;
     let mut is_rebalancing = false;
-    let (mut failure, mut has_obstacles) = (None, false);
+    let mut failure = None;
+    let mut has_obstacles = false;
     let status = match validated {
         Err(errors) => status_after(ReconcileResult::Invalid(&errors)),
         Ok(room) => {
             let plan = plan(&room, &observed, stateful_view, now);
             let (outcome, error) = apply(client, caches, metrics, chat_room, &room, &observed, plan).await;
-            (failure, has_obstacles) = (error, !outcome.obstacles.is_empty());
+            failure = error;
+            has_obstacles = !outcome.obstacles.is_empty();
             was_accepted = outcome.rejected_request.is_none();
             is_rebalancing = outcome.is_rebalancing;
             events::publish(client, chat_room, events::of_outcome(&outcome)).await;
@@ -173,8 +178,8 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         }
     };
     if observed.nodes.values().any(|view| *view == NodeView::Connecting) {
-        // The operator or a pod has just started. A room status without the node's status would be
-        // outdated within a second.
+        // The operator or a pod has just started. A room status written without that chat node's report would
+        // be stale within a second.
         return failure.map_or(Ok(Action::requeue(REQUEUE_FIRST_STATUS)), Err);
     }
     let status_change = next_status_change(&status, &observed, stateful_view, now);
@@ -193,10 +198,10 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     let is_new = |claim: &Arc<_>| storage::awaits_scheduler(claim, now);
     let new_claims = observed.all_claims().any(is_new).then_some(REQUEUE_NEW_CLAIMS);
     let jobs = observed.backups.is_running().then_some(REQUEUE_JOBS);
-    let again = (!was_accepted).then_some(REQUEUE_REJECTED_REQUEST);
+    let rejected_request = (!was_accepted).then_some(REQUEUE_REJECTED_REQUEST);
     let rebalancing = is_rebalancing.then_some(REQUEUE_REBALANCING);
     let refresh = settings::behind(&observed).next().map(|_| settings::REFRESH_INTERVAL);
-    let turn = wait.map(|wait| backoff::with_jitter(wait.requeue));
+    let upgrade_wait = wait.map(|wait| backoff::with_jitter(wait.requeue));
     let soon = [
         requeue_after,
         foreign_objects,
@@ -204,8 +209,8 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         refused_pods,
         new_claims,
         jobs,
-        turn,
-        again,
+        upgrade_wait,
+        rejected_request,
         rebalancing,
         refresh,
     ]
@@ -215,7 +220,8 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     Ok(Action::requeue(requeue_delay(soon, status_change, now)))
 }
 
-/// Withdraws the status of a room whose objects keep failing to be read. Returns that error.
+/// Handles a failure to read a room's objects, and returns `error`. Sets the room's status to unknown if the
+/// failure is persistent or an internal error.
 async fn report_unreadable(room: &ChatRoom, error: Error, context: &Context) -> Result<Action, Error> {
     if matches!(error, Error::Bug(_)) || context.failures.of(&room_key(room)) >= TOLERATED_FAILURES {
         let now = Timestamp::now();
@@ -225,8 +231,11 @@ async fn report_unreadable(room: &ChatRoom, error: Error, context: &Context) -> 
     Err(error)
 }
 
-/// Returns what a room has to wait for, if a new operator changes its pods. A room that is not Ready
-/// does not wait: it has nothing to lose. A paused one is not changed at all.
+/// Requests a rollout slot if an operator upgrade changes the room's pods. Returns why the room must wait, or
+/// `None` if it may proceed.
+///
+/// A room that is not Ready never waits, because a rollout cannot make it less available. A paused room is
+/// not changed, so it needs no slot.
 fn wait_for_turn(chat_room: &ChatRoom, room: &Room, observed: &Observed, context: &Context) -> Option<Wait> {
     let key = room_key(chat_room);
     if room.paused || !upgrade::is_pending(room, observed, Timestamp::now()) {
@@ -241,16 +250,15 @@ fn wait_for_turn(chat_room: &ChatRoom, room: &Room, observed: &Observed, context
     context.upgrades.request(&key, Instant::now(), |room| context.managed_rooms.contains(room))
 }
 
-/// Requeue delay: the earliest of `soon`, the time when the status changes by itself, and the
-/// regular resync.
+/// Returns the requeue delay: the minimum of `soon`, the time until `status_change`, and the resync interval.
 fn requeue_delay(soon: Option<Duration>, status_change: Option<Timestamp>, now: Timestamp) -> Duration {
     let until_status_change = status_change.map(|at| at.duration_since(now).unsigned_abs());
     let regular = backoff::with_jitter(RESYNC);
     [soon, until_status_change].into_iter().flatten().fold(regular, Duration::min)
 }
 
-/// Reports a stored room that this operator cannot parse, for example because its CRD is
-/// newer. Nothing but the status of the room is changed.
+/// Reports in the status that a room cannot be deserialized, for example because the CRD is newer than the
+/// operator. Nothing else is modified.
 async fn report_malformed(invalid: &InvalidObject, context: &Context) -> Result<Action, Error> {
     let unreadable: StoredRoom = kube::core::DeserializeGuard(Err(invalid.clone()));
     let Some(stored) = outdated_crds::read(&context.client, &unreadable).await? else {
@@ -265,7 +273,7 @@ async fn report_malformed(invalid: &InvalidObject, context: &Context) -> Result<
     Ok(Action::await_change())
 }
 
-/// Decides when to retry after an error.
+/// Records a failed reconcile and returns when to retry it.
 pub fn after_error(room: &StoredRoom, error: &Error, context: &Context) -> Action {
     let failures = context.failures.count_failure(&room_key(room));
     match error {

@@ -1,13 +1,13 @@
-//! Decides when the change of a live counter is worth a status update: if it changed by a tenth,
-//! and not too often.
+//! Limits status updates caused by live counters. A counter is rewritten only if it has changed by at least
+//! 10 %, and only after a minimum interval.
 
 use std::time::Duration;
 
 /// Minimum time between two updates of the counters in a room's status.
 pub const REWRITE_AFTER: Duration = Duration::from_secs(30);
 
-/// Whether a counter changed by at least a tenth of its reported value. Every change from zero
-/// counts.
+/// Returns whether a counter differs from its last reported value by at least 10 %. Any change from zero is
+/// significant.
 pub fn is_significant_change(reported: u32, now: u32) -> bool {
     u64::from(reported.abs_diff(now)) * 10 >= u64::from(reported.max(1)) && reported != now
 }

@@ -1,7 +1,8 @@
-//! The times at which Kubernetes starts the Jobs of a CronJob. Pure.
+//! Computes when Kubernetes starts the Jobs of a CronJob. This module does no I/O.
 //!
-//! Its dialect differs from that of other crons: Sunday is only 0, `*/2` counts as a restriction of the day, there is
-//! `@every`, and a time that the clocks skip is not made up for.
+//! The Kubernetes dialect differs from other cron implementations: Sunday is only 0, `*/2` in a day field is
+//! not treated as a wildcard, `@every` is supported, and runs skipped by a daylight saving time change are
+//! not made up.
 
 use jiff::{
     SignedDuration, Timestamp, ToSpan,
@@ -12,9 +13,10 @@ use k8s_openapi::api::batch::v1::CronJob;
 
 use crate::schedule::time_zone;
 
-/// Kubernetes looks no further ahead.
+/// Number of years to search for the next run. Kubernetes uses the same limit.
 const SEARCHED_YEARS: i16 = 5;
-/// Jobs are named by their minute, so no two start within one.
+/// Minimum interval of an `@every` schedule. Job names are derived from the scheduled minute, so at most one
+/// Job starts per minute.
 const SHORTEST_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
@@ -22,7 +24,7 @@ const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
 #[derive(Clone, Debug)]
 pub enum Cron {
-    /// Counted from the previous run.
+    /// An `@every` schedule: a fixed interval, measured from the previous run.
     Every(SignedDuration),
     Calendar(Calendar),
 }
@@ -37,7 +39,7 @@ pub struct Calendar {
     zone: TimeZone,
 }
 
-/// The values that a field allows.
+/// The set of values that one field of a cron expression matches.
 #[derive(Clone, Debug, Default)]
 struct Values {
     listed: Vec<i8>,
@@ -45,7 +47,8 @@ struct Values {
 }
 
 impl Cron {
-    /// An error begins with the field at fault: `schedule` or `timeZone`.
+    /// Parses a cron schedule and its time zone name. An error message starts with the name of the invalid
+    /// field: `schedule` or `timeZone`.
     pub fn parse(schedule: &str, zone: &str) -> Result<Self, String> {
         let zone = time_zone(zone).map_err(|problem| format!("timeZone: {problem}"))?;
         Self::in_zone(schedule.trim(), zone).map_err(|problem| format!("schedule: {problem}"))
@@ -79,7 +82,7 @@ impl Cron {
         }))
     }
 
-    /// The first run after that time; `None` if the schedule never comes.
+    /// Returns the first run after `time`, or `None` if the schedule never fires.
     pub fn after(&self, time: Timestamp) -> Option<Timestamp> {
         match self {
             Self::Every(interval) => Timestamp::from_second(time.as_second() + interval.as_secs()).ok(),
@@ -92,7 +95,8 @@ impl Cron {
         }
     }
 
-    /// The first run within a year that is lost because clocks are put forward, unless another follows within an hour.
+    /// Returns the first run in the next year that is skipped because daylight saving time starts. Skipped
+    /// runs are ignored if another run follows within an hour of the change.
     pub fn skipped(&self, now: Timestamp) -> Option<DateTime> {
         let Self::Calendar(calendar) = self else { return None };
         let (zone, second) = (&calendar.zone, SignedDuration::from_secs(1));
@@ -108,13 +112,14 @@ impl Cron {
     }
 }
 
-/// The first run of a CronJob that has no Job yet. It may be in the past.
+/// Returns the earliest scheduled run for which the CronJob has not created a Job yet. The time may be in the
+/// past.
 pub fn pending_run(cron_job: &CronJob) -> Option<Timestamp> {
     let (cron, last) = active(cron_job)?;
     cron.after(last)
 }
 
-/// The first run of a CronJob in the future.
+/// Returns the CronJob's first scheduled run after `now`.
 pub fn next_run(cron_job: &CronJob, now: Timestamp) -> Option<Timestamp> {
     let (cron, last) = active(cron_job)?;
     match cron {
@@ -126,7 +131,8 @@ pub fn next_run(cron_job: &CronJob, now: Timestamp) -> Option<Timestamp> {
     }
 }
 
-/// The schedule of a CronJob that is not suspended, and the time from which Kubernetes counts.
+/// Returns a CronJob's schedule and the time from which its next run is computed: the last scheduled run, or
+/// else its creation. Returns `None` if the CronJob is suspended or its schedule cannot be parsed.
 fn active(cron_job: &CronJob) -> Option<(Cron, Timestamp)> {
     let spec = Some(&cron_job.spec).filter(|spec| spec.suspend != Some(true))?;
     let scheduled = cron_job.status.as_ref().and_then(|status| status.last_schedule_time.as_ref());
@@ -201,7 +207,7 @@ impl Values {
     }
 }
 
-/// Parses a duration of Go, such as `1.5h` or `1h30m`, to whole seconds.
+/// Parses a Go duration, such as `1.5h` or `1h30m`, and truncates it to whole seconds.
 fn interval(text: &str) -> Option<SignedDuration> {
     let is_numeric = |letter: char| letter.is_ascii_digit() || letter == '.';
     let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);

@@ -1,7 +1,8 @@
-//! The operator's memory of a room's data, and of its loss. Pure.
+//! The persistent record of which data a room has and whether that data was lost. This module does no I/O.
 //!
-//! It is in the status. An older operator or CRD erases that, so the ConfigMap of a stateless room has a copy, in an
-//! annotation that no operator applies. A stateful room needs none: every version keeps `status.cluster`.
+//! The record is stored in the room's status. An older operator or CRD erases those fields, so a stateless
+//! room keeps a copy in an annotation on its ConfigMap, which is not part of any operator's server-side
+//! apply. A stateful room needs no copy, because every version preserves `status.cluster`.
 
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
@@ -29,17 +30,19 @@ impl DataRecord {
         Some(Self { data: status.data.clone(), loss: status.data_loss.clone() })
     }
 
-    /// The identity under which the room's own data is stored.
+    /// Returns the room identity under which the room's data is stored. After a data loss, this is the
+    /// identity of the lost data.
     pub fn identity(self) -> Option<String> {
         self.loss.map(|loss| loss.data).or(self.data)?.identity
     }
 }
 
-/// The annotation that the ConfigMap should have.
+/// Returns the desired value of the ConfigMap annotation that holds a copy of the data record. Returns `None`
+/// for a stateful room, or if the status has no record.
 pub fn wanted_copy(room: &ChatRoom) -> Option<String> {
     let Mode::Stateless(_) = room.spec.mode else { return None };
     let mut record = DataRecord::in_status(room)?;
-    // The ID says enough, and never changes.
+    // The data ID is sufficient and, unlike `events`, never changes.
     record.data.iter_mut().filter(|data| data.id.is_some()).for_each(|data| data.events = None);
     serde_json::to_string(&record).ok()
 }

@@ -1,8 +1,8 @@
-//! Errors of a reconcile, and how they affect the next one.
+//! Reconcile errors, classified by how they are retried.
 //!
-//! Mistakes of users are not errors here: they become conditions and wait for a change of the spec.
+//! An invalid spec is not an error here. It is reported in a condition until the user changes the spec.
 
-/// Error that ended a reconcile early.
+/// An error that aborts a reconcile.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A request to the API server failed. It is retried with exponential backoff.
@@ -33,7 +33,7 @@ impl Error {
         }
     }
 
-    /// Returns the value of the metric's `outcome` label.
+    /// Returns the value of the `outcome` label in the reconcile metric.
     pub fn class(&self) -> &'static str {
         match self {
             Self::Transient { .. } => "transient",
@@ -42,8 +42,8 @@ impl Error {
     }
 }
 
-/// Returns the API server's message if it rejected an object and would reject it again, until the
-/// author of the spec fixes it. Returns `None` for errors that may pass by themselves.
+/// Returns the API server's message if it rejected an object permanently (400, 403 or 422), so that a user
+/// has to fix the cause. Returns `None` for errors that may be transient.
 pub fn rejection(error: &kube::Error) -> Option<String> {
     match error {
         kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => Some(status.message.clone()),
@@ -51,7 +51,7 @@ pub fn rejection(error: &kube::Error) -> Option<String> {
     }
 }
 
-/// Returns the text of an error and of those causes that it does not name itself.
+/// Formats an error followed by its chain of sources, omitting sources whose text is already included.
 pub fn with_causes(error: impl std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string);
     causes.fold(

@@ -19,15 +19,16 @@ use crate::{metrics::Metrics, watch_scope::WatchScope};
 
 /// Interval at which the main runtime records a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// Time without a heartbeat after which the operator counts as hung.
+/// Time without a heartbeat after which the liveness probe fails.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// State that the probes report.
+/// State behind the liveness and readiness probes.
 pub struct Health {
     start: Instant,
     /// Milliseconds from `start` to the last heartbeat.
     heartbeat_ms: AtomicU64,
-    /// Why the operator cannot manage the rooms of each scope; `None` if it can.
+    /// Readiness of each watch scope: `None` if ready, or the reason why the operator cannot manage the
+    /// scope's rooms.
     scopes: Mutex<BTreeMap<WatchScope, Option<String>>>,
 }
 
@@ -38,12 +39,12 @@ impl Default for Health {
 }
 
 impl Health {
-    /// Records that the operator manages a scope, or is on standby for it.
+    /// Marks a watch scope as ready: the operator is either its leader or on standby.
     pub fn ready(&self, scope: &WatchScope) {
         self.lock().insert(scope.clone(), None);
     }
 
-    /// Records why the operator cannot manage a scope, and logs a reason that is new.
+    /// Marks a watch scope as not ready, and logs the reason if it has changed.
     pub fn not_ready(&self, scope: &WatchScope, why: String) {
         let mut scopes = self.lock();
         if scopes.get(scope).and_then(Option::as_ref) != Some(&why) {
@@ -56,7 +57,7 @@ impl Health {
         self.scopes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records heartbeats for as long as it is polled.
+    /// Records a liveness heartbeat at a fixed interval for as long as the future is polled.
     pub async fn heartbeat(&self) -> ! {
         loop {
             self.beat_at(Instant::now());
@@ -83,8 +84,9 @@ impl Health {
         (StatusCode::OK, "ok\n".into())
     }
 
-    /// The operator is ready if it can manage any scope: a namespace that is missing must not stop
-    /// the rollout of an operator that manages others.
+    /// Returns the response to the readiness probe. The operator is ready if at least one watch scope is
+    /// ready, so that a missing namespace does not block the rollout of an operator that also manages other
+    /// namespaces.
     fn readyz(&self) -> (StatusCode, String) {
         let scopes = self.lock();
         let reasons: String = scopes.values().flatten().map(|why| format!("{why}\n")).collect();
@@ -98,7 +100,7 @@ impl Health {
     }
 }
 
-/// Starts the server thread, which runs until the process exits.
+/// Starts the thread that serves probes and metrics over HTTP until the process exits.
 pub fn serve(address: SocketAddr, health: Arc<Health>, metrics: Metrics) -> anyhow::Result<()> {
     let listener = bind(address).with_context(|| {
         format!("cannot listen on {address} for probes and metrics: choose another address with --listen")
@@ -120,7 +122,8 @@ pub fn serve(address: SocketAddr, health: Arc<Health>, metrics: Metrics) -> anyh
     Ok(())
 }
 
-/// Binds the address. `[::]` includes IPv4, and means only IPv4 where the kernel has no IPv6.
+/// Binds a TCP listener. `[::]` accepts both IPv6 and IPv4, and falls back to `0.0.0.0` if the kernel has no
+/// IPv6 support.
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::bind(address).or_else(|error| {
         let ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()));

@@ -1,4 +1,4 @@
-//! Evaluates the status of a Job. Pure.
+//! Helpers that interpret the status of a Job.
 
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -8,10 +8,11 @@ use k8s_openapi::{
 
 use crate::names;
 
-/// Label with the uid of its Job, which Kubernetes gives a pod.
+/// Label that Kubernetes sets on a Job's pods. Its value is the Job's UID.
 pub const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
 
-/// Where a Job of this metadata stores its backup. Those of earlier operators do not say.
+/// Returns the backup destination from a Job's annotations. Returns `None` for Jobs created by older operator
+/// versions, which do not set the annotation.
 pub fn destination(job: &ObjectMeta) -> Option<&String> {
     job.annotations.as_ref()?.get(names::DESTINATION_ANNOTATION)
 }
@@ -28,13 +29,13 @@ pub fn ended_at(job: &Job) -> Option<Timestamp> {
     Some(end(job)?.last_transition_time.as_ref()?.0)
 }
 
-/// Why a Job has failed, if it has.
+/// Returns the message or reason of the Job's `Failed` condition, or `None` if the Job has not failed.
 pub fn failure(job: &Job) -> Option<String> {
     let failed = condition(job, "Failed")?;
     Some(failed.message.clone().or_else(|| failed.reason.clone()).unwrap_or_default())
 }
 
-/// Whether a Job has failed, or will have when its pods are gone.
+/// Returns whether a Job has failed, or will be marked as failed once its pods have terminated.
 pub fn is_failing(job: &Job) -> bool {
     failing(job).is_some()
 }

@@ -15,17 +15,18 @@ use tokio::time::timeout;
 
 use crate::{backoff, cli::RunOptions, health::Health, names, watch_scope::WatchScope};
 
-/// Duration of the Lease, which is also how long a crashed leader delays its successor.
+/// Duration of the Lease in seconds. This is also how long a standby waits to take over from a crashed
+/// leader.
 const LEASE_SECONDS: u64 = 15;
-/// Time before the expiry of the Lease at which it is renewed.
+/// Number of seconds before its expiry at which the Lease is renewed.
 const GRACE_SECONDS: u64 = 5;
-/// Timeout of requests about the Lease, so that they end before the Lease expires.
+/// Timeout for Lease requests. It is short enough that a request fails before the Lease expires.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which a standby replica checks whether the Lease was released.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Candidate in the leader election of one scope. All operators that watch the same rooms compete
-/// for the same Lease, so that no two of them write the same objects.
+/// A candidate in the leader election for one watch scope. All operators that watch the same rooms compete
+/// for the same Lease, so only one of them writes those rooms' objects.
 pub struct Candidate {
     client: Client,
     scope: WatchScope,
@@ -33,7 +34,7 @@ pub struct Candidate {
     identity: Identity,
 }
 
-/// The Lease that belongs to a scope.
+/// Namespace and name of the Lease for a watch scope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct LeaseName {
     namespace: String,
@@ -59,7 +60,7 @@ impl fmt::Display for LeaseName {
     }
 }
 
-/// Identity of a holder as the Lease stores it: `namespace/installation/pod`.
+/// Identity of a Lease holder, stored in the Lease as `namespace/installation/pod`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Identity {
     installation: String,
@@ -67,7 +68,7 @@ struct Identity {
 }
 
 impl Identity {
-    /// Whether `holder` is a replica of the same installation.
+    /// Returns whether `holder` is a replica of the same operator installation.
     fn is_replica(&self, holder: &str) -> bool {
         holder.rsplit_once('/').is_some_and(|(installation, _)| installation == self.installation)
     }
@@ -79,13 +80,16 @@ impl fmt::Display for Identity {
     }
 }
 
-/// The last change of the Lease that a candidate has seen, and when. The times in a Lease are those of its holder's
-/// clock, which may be seconds behind.
+/// The Lease's latest observed resource version, and the local time at which that version was first seen.
+///
+/// Expiry is measured locally, because the timestamps in a Lease come from the holder's clock, which may be
+/// seconds behind.
 #[derive(Default)]
 struct LastChange(Option<(Option<String>, Instant)>);
 
 impl LastChange {
-    /// Whether the Lease has had this resource version for its whole duration.
+    /// Records the observed resource version, and returns whether it has been unchanged for the full Lease
+    /// duration.
     fn has_expired(&mut self, version: Option<String>, now: Instant) -> bool {
         let unchanged = self.0.take().filter(|(seen, _)| *seen == version);
         let (_, since) = self.0.insert(unchanged.unwrap_or((version, now)));
@@ -93,11 +97,11 @@ impl LastChange {
     }
 }
 
-/// The held Lease. Leadership lasts until [`Leadership::lost`] returns.
+/// Handle to an acquired Lease. Leadership lasts until [`Leadership::lost`] returns.
 pub struct Leadership(LeaseManager);
 
-/// Returns a client for Leases, which fails fast: with kube's own retries, a request about a Lease
-/// could outlast the Lease.
+/// Creates a client for Lease requests, with short timeouts and no retries. With kube's default retries, a
+/// request could take longer than the Lease duration.
 pub fn lease_client(config: &Config) -> Result<Client, kube::Error> {
     let mut config = config.clone();
     config.default_retry = false;
@@ -122,12 +126,14 @@ impl Candidate {
         }
     }
 
-    /// Waits for leadership. A standby replica of the leader's installation is ready. An operator
-    /// that cannot reach the Lease is not ready, nor is one whose rooms another installation
-    /// already manages.
+    /// Waits until this candidate becomes the leader, and updates the readiness in `health` meanwhile.
+    ///
+    /// A standby replica of the leader's installation is ready. The operator is not ready if it cannot access
+    /// the Lease, or if another installation holds the Lease.
     pub async fn campaign(&self, health: &Health) -> Leadership {
         tracing::info!(lease = %self.lease, identity = %self.identity, "waiting for leadership");
-        let (mut failures, mut last_change) = (0, LastChange::default());
+        let mut failures = 0;
+        let mut last_change = LastChange::default();
         loop {
             match self.try_campaign(&mut last_change).await {
                 Ok(CampaignResult::Leading(leadership)) => {
@@ -171,7 +177,8 @@ impl Candidate {
         }
     }
 
-    /// Returns the Lease, and creates it if it is missing. Applying it takes only the permission for this one name.
+    /// Returns the Lease, creating it if it is missing. It is created with server-side apply, because RBAC
+    /// can restrict that to a single object name.
     async fn read_lease(&self) -> Result<Lease, kube::Error> {
         let leases = Api::<Lease>::namespaced(self.client.clone(), &self.lease.namespace);
         if let Some(lease) = leases.get_opt(self.lease.name).await? {
@@ -217,9 +224,9 @@ impl Candidate {
 /// Result of one attempt to acquire the Lease.
 enum CampaignResult {
     Leading(Box<Leadership>),
-    /// Another replica of this installation leads, or nobody does yet.
+    /// Another replica of this installation is the leader, or there is no leader yet.
     Standby,
-    /// A replica of another installation leads.
+    /// A replica of another operator installation is the leader.
     OtherInstallation {
         holder: String,
     },
@@ -239,7 +246,7 @@ impl Leadership {
         }
     }
 
-    /// Releases the Lease, so that the successor need not wait for its expiry.
+    /// Releases the Lease, so that the next leader does not have to wait for it to expire.
     pub async fn resign(self) {
         if let Err(error) = self.0.release().await {
             tracing::warn!(%error, "the Lease could not be released; it expires in {LEASE_SECONDS} s");

@@ -1,26 +1,27 @@
 //! Kubernetes operator for ChatRoom resources.
 //!
-//! A reconcile has five stages: [`observe`] (the only reader) → [`validate`] → [`plan`] (both pure)
-//! → [`apply`] → [`report`]. [`build`] builds the Kubernetes objects. The operator does not know
-//! the chat protocol.
+//! A reconcile has five stages: [`observe`] (the only stage that reads from the cluster) → [`validate`] →
+//! [`plan`] (both pure) → [`apply`] → [`report`]. [`build`] builds the Kubernetes objects. The operator does not
+//! depend on the chat protocol.
 //!
-//! [`controller`] runs these stages; [`autoscaling`] sets the number of nodes of rooms that ask for
-//! it, and [`experiments`] compares rooms that scale in different ways. [`nodes`] follows the status of
+//! [`controller`] runs these stages. [`autoscaling`] sets the replicas of rooms that enable the built-in
+//! autoscaler, and [`experiments`] compares rooms that scale in different ways. [`nodes`] monitors the status of
 //! every chat node over TLS, with certificates from [`node_tls`], and [`cluster_view`] combines the
-//! reports of a stateful room's nodes. [`generate`] writes the CRDs, manifests and RBAC rules from the
-//! same code.
+//! reports of a stateful room's chat nodes. [`generate`] derives the CRDs, manifests and RBAC rules from the
+//! operator's code.
 //!
 //! The tests in `plan` run random sequences of user actions and failures against the model of
-//! Kubernetes in `testing`, and check that the room settles after each.
+//! Kubernetes in `testing`, and check that the room converges after each sequence.
 //!
-//! Beside the stages:
+//! Supporting modules:
 //! - The process: flags (`cli.rs`), startup (`run.rs`), leader election (`lease.rs`), probes (`health.rs`),
-//!   `metrics.rs`, retries (`backoff.rs`), the stop for an older CRD (`outdated_crds.rs`).
-//! - Decisions across rooms and time: turns in an upgrade (`upgrades.rs`), sizes by the time of the week
-//!   (`schedule.rs`), how often changing numbers reach the status (`counters.rs`).
-//! - The memory of a room's data and of its loss (`data_record.rs`).
-//! - Kubernetes: labels and names (`names.rs`), why a pod is stuck (`pods.rs`), `jobs.rs`, the times of a
-//!   CronJob (`cron.rs`), `quantity.rs`.
+//!   metrics (`metrics.rs`), retries (`backoff.rs`), and blocking writes while a CRD is outdated
+//!   (`outdated_crds.rs`).
+//! - Scheduling: updating one room at a time after an operator upgrade (`upgrades.rs`), scheduled minimum
+//!   replicas (`schedule.rs`), and rate limits for counters in the status (`counters.rs`).
+//! - The record that is used to detect data loss (`data_record.rs`).
+//! - Kubernetes helpers: labels and names (`names.rs`), pod status (`pods.rs`), Job status (`jobs.rs`), CronJob
+//!   schedules (`cron.rs`), and resource quantities (`quantity.rs`).
 
 pub mod api;
 pub mod apply;

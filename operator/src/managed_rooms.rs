@@ -1,5 +1,5 @@
-//! The rooms that this process manages at the moment, in all scopes that it leads. Metrics and the
-//! turns after an upgrade concern all of them together.
+//! The rooms that this process currently manages, across all watch scopes for which it is the leader. Metrics
+//! and the rollout queue for operator upgrades need this combined view.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use crate::{
     watch_scope::WatchScope,
 };
 
-/// Caches of the scopes that this process leads.
+/// The room caches of all watch scopes for which this process is the leader.
 #[derive(Default)]
 pub struct ManagedRooms(Mutex<BTreeMap<WatchScope, ScopeCaches>>);
 
@@ -23,14 +23,16 @@ struct ScopeCaches {
     node_monitor: Arc<NodeMonitor>,
 }
 
-/// Leadership of one scope. Dropping it removes the scope's rooms and stops monitoring their nodes.
+/// Guard that keeps a watch scope registered in [`ManagedRooms`]. Dropping it removes the scope's rooms and
+/// stops monitoring their chat nodes.
 pub struct ManagedScope {
     managed_rooms: Arc<ManagedRooms>,
     scope: WatchScope,
 }
 
 impl ManagedRooms {
-    /// Adds the rooms of a scope that this process has started to lead.
+    /// Registers the rooms of a watch scope for which this process has become the leader. They stay
+    /// registered until the returned guard is dropped.
     pub fn add(
         self: &Arc<Self>,
         scope: &WatchScope,
@@ -41,12 +43,12 @@ impl ManagedRooms {
         ManagedScope { managed_rooms: Arc::clone(self), scope: scope.clone() }
     }
 
-    /// Whether a room with that [`crate::names::room_key`] exists and is managed by this process.
+    /// Returns whether this process manages a room with the given [`crate::names::room_key`].
     pub fn contains(&self, key: &str) -> bool {
         self.lock().values().any(|caches| observe::has_room(&caches.rooms, key))
     }
 
-    /// Returns all rooms, as they are stored.
+    /// Returns all managed rooms from the caches, including rooms that could not be deserialized.
     pub fn rooms(&self) -> Vec<Arc<StoredRoom>> {
         self.lock().values().flat_map(|caches| caches.rooms.state()).collect()
     }
@@ -56,13 +58,13 @@ impl ManagedRooms {
         self.lock().values().map(|caches| caches.node_monitor.len()).sum()
     }
 
-    /// Returns the number of connections of each room, by namespace and name. Rooms with a silent node are
-    /// left out.
+    /// Returns the number of client connections of each room, keyed by namespace and name. Rooms with an
+    /// unresponsive chat node are omitted.
     pub fn connections(&self) -> BTreeMap<(String, String), u32> {
         self.lock().values().flat_map(|caches| caches.node_monitor.connections()).collect()
     }
 
-    /// Whether this process leads no scope.
+    /// Returns `true` if this process is not the leader of any watch scope.
     pub fn is_empty(&self) -> bool {
         self.lock().is_empty()
     }
@@ -74,7 +76,8 @@ impl ManagedRooms {
 
 impl Drop for ManagedScope {
     fn drop(&mut self) {
-        // The monitoring tasks refer to their monitor, so it would never be dropped by itself.
+        // The monitoring tasks hold references to the monitor, so it must be cleared explicitly to be
+        // dropped.
         if let Some(caches) = self.managed_rooms.lock().remove(&self.scope) {
             caches.node_monitor.clear();
         }

@@ -21,7 +21,7 @@ use crate::{
     outdated_crds::OutdatedCrds, report::condition_types,
 };
 
-/// Cheap to clone; all clones share the same values.
+/// The operator's Prometheus metrics. Clones are cheap and share the same values.
 #[derive(Clone)]
 pub struct Metrics {
     registry: Arc<Registry>,
@@ -32,7 +32,7 @@ pub struct Metrics {
     status_times: StatusTimes,
 }
 
-/// When the status of each room was last found to be current, by [`room_key`].
+/// Time at which each room's status was last confirmed to be up to date, keyed by [`room_key`].
 type StatusTimes = Arc<Mutex<BTreeMap<String, Timestamp>>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -45,12 +45,13 @@ struct KindLabel {
     kind: String,
 }
 
-/// Buckets in seconds, from a reconcile that changes nothing to one that waits for a slow API
-/// server.
+/// Histogram buckets for the reconcile duration, in seconds. They range from a no-op reconcile to one that
+/// waits for a slow API server.
 const RECONCILE_BUCKETS: [f64; 11] = [0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 2.0, 10.0];
 
 impl Metrics {
-    /// Creates the metrics of an operator that manages these rooms.
+    /// Creates and registers the operator's metrics. Per-room metrics are read from `managed_rooms` at each
+    /// scrape.
     pub fn new(managed_rooms: Arc<ManagedRooms>) -> Self {
         let mut registry = Registry::default();
         let status_times = StatusTimes::default();
@@ -74,11 +75,11 @@ impl Metrics {
         }
     }
 
-    /// Records that the status of a room describes it as it is now.
+    /// Records that the room's status was confirmed to be up to date at `now`.
     pub fn record_status(&self, room: String, now: Timestamp) {
         let mut times = self.status_times.lock().unwrap_or_else(PoisonError::into_inner);
         if times.insert(room, now).is_none() {
-            // Deleted rooms are forgotten as new ones come.
+            // Prune the entries of deleted rooms whenever a new room is added.
             times.retain(|_, at| now.duration_since(*at).as_hours() < 1);
         }
     }
@@ -88,7 +89,7 @@ impl Metrics {
         self.reconcile_seconds.observe(took.as_secs_f64());
     }
 
-    /// Counts a write, whether it succeeds or not.
+    /// Counts a write of the given object kind to the API server, whether or not it succeeds.
     pub fn count_write(&self, kind: &str) {
         self.writes.get_or_create(&KindLabel { kind: kind.into() }).inc();
     }
@@ -102,7 +103,8 @@ impl Metrics {
     }
 }
 
-/// Reads the metrics of the rooms from the caches at each scrape, so that none outlives its room.
+/// Collects per-room metrics from the caches at each scrape, so that the series of a deleted room disappear
+/// with it.
 struct RoomCollector(Arc<ManagedRooms>, StatusTimes);
 
 impl fmt::Debug for RoomCollector {
@@ -192,7 +194,8 @@ fn status_of(stored: &StoredRoom) -> Option<&ChatRoomStatus> {
     stored.0.as_ref().ok()?.status.as_ref()
 }
 
-/// Whether a room is known to have no clients.
+/// Returns whether the room is hibernated or scaled to zero and has no chat nodes left, so that it cannot
+/// have clients.
 fn is_stopped(status: &ChatRoomStatus) -> bool {
     let ready = condition_types::find(&status.conditions, condition_types::READY);
     let hibernated = condition_types::find(&status.conditions, condition_types::HIBERNATED);
@@ -220,7 +223,8 @@ fn encode_conditions(encoder: &mut DescriptorEncoder<'_>, rooms: &[Arc<StoredRoo
     Ok(())
 }
 
-/// Encodes a gauge for each room whose status has a value for it.
+/// Encodes a gauge with one series per room, computed from the room's status. Rooms for which `value` returns
+/// `None` are skipped.
 fn encode_of_status(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,

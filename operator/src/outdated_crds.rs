@@ -1,6 +1,7 @@
-//! Keeps the operator from changing an object, or what belongs to it, while its CRD is older than the operator.
+//! Prevents the operator from modifying a custom resource, or the objects that it owns, while the installed
+//! CRD is older than the operator.
 //!
-//! The object itself shows that: see [`Revised`].
+//! An outdated CRD is detected from the custom resource itself: see [`Revised`].
 
 use std::{
     collections::BTreeMap,
@@ -30,33 +31,36 @@ use crate::{
     report::events,
 };
 
-/// Interval at which an object is read again. A new CRD changes no object, so no watch need report it.
+/// Interval at which an object with an outdated CRD is checked again. Upgrading a CRD modifies no objects, so
+/// it may not produce a watch event.
 const RECHECK: Duration = Duration::from_secs(20);
-/// Time without a finding after which a CRD no longer counts as outdated: its objects are gone, or led elsewhere.
+/// Time after the last detection at which a CRD is no longer considered outdated. By then its objects have
+/// been deleted or are managed by another leader.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(120);
-/// Interval at which an object gets the event again, since events expire.
+/// Interval at which the `CrdOutdated` event is published again for an object, because events expire.
 const REPORTED_EVERY: Duration = Duration::from_mins(30);
 
-/// The CRDs that were found to be older than the operator, by name. Clones share them.
+/// The CRDs that were detected to be older than the operator, keyed by name. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct OutdatedCrds(Arc<Mutex<BTreeMap<&'static str, Finding>>>);
 
 #[derive(Debug)]
 struct Finding {
     last_seen: Instant,
-    /// When each object got its event.
+    /// Time at which the `CrdOutdated` event was last published for each object, keyed by `namespace/name`.
     reported: BTreeMap<String, Instant>,
 }
 
 impl OutdatedCrds {
-    /// Runs `reconcile` with the object as a current CRD shows it, or not at all.
+    /// Runs `reconcile` only if the object's CRD is up to date, re-reading the object if the cached copy may
+    /// have pruned fields. Otherwise reports the outdated CRD and requeues the object.
     pub async fn guard<K: Revised, F: Future<Output = Result<Action, Error>>>(
         &self,
         client: &Client,
         cached: Arc<DeserializeGuard<K>>,
         reconcile: impl FnOnce(Arc<DeserializeGuard<K>>) -> F,
     ) -> Result<Action, Error> {
-        // A cache keeps an object as the CRD of its time has shown it.
+        // A cached object reflects the CRD that was installed when the object was cached.
         let object =
             if cached.0.as_ref().is_ok_and(K::is_complete) && !self.contains(K::crd_name()) {
                 Arc::clone(&cached)
@@ -122,7 +126,8 @@ impl OutdatedCrds {
     }
 }
 
-/// Reads an object from the API server, whether this operator can parse it or not.
+/// Reads an object from the API server as untyped JSON, so that it succeeds even if the operator cannot
+/// deserialize the object. Returns `None` if the object does not exist.
 pub async fn read<K: Revised>(
     client: &Client,
     object: &DeserializeGuard<K>,
@@ -130,12 +135,13 @@ pub async fn read<K: Revised>(
     let (name, namespace) = (object.name_any(), object.namespace().unwrap_or_default());
     let api =
         Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &ApiResource::erase::<K>(&()));
-    // The operator has no permission to get.
+    // Use `list`, because the operator's RBAC rules do not include `get`.
     let found = api.list(&ListParams::default().fields(&format!("metadata.name={name}"))).await;
     Ok(found.map_err(|source| Error::read(&K::kind(&()), &name, source))?.items.pop())
 }
 
-/// Whether the CRD is current at this moment. For a write that cannot name the revision.
+/// Checks with the API server whether the ChatRoom CRD is up to date. Used before writes, such as to
+/// `/scale`, that cannot include the CRD revision as a guard.
 pub async fn is_current(client: &Client, room: &ChatRoom) -> Result<bool, Error> {
     let stored = read(client, &DeserializeGuard(Ok(room.clone()))).await?;
     Ok(stored.is_some_and(|stored| !stored.data["status"][CRD_REVISIONS][ChatRoom::revision()].is_null()))
@@ -163,7 +169,8 @@ mod tests {
     use super::*;
     use crate::{metrics::Metrics, observe::StoredRoom, testing::small_room};
 
-    /// The room that the API server shows, and the bodies of the writes that it got.
+    /// State of the mock API server: the room that it serves, and the bodies of the writes that it has
+    /// received.
     type Served = Arc<Mutex<(Value, Vec<String>)>>;
 
     async fn api_server(served: Served) -> Client {
@@ -197,7 +204,7 @@ mod tests {
         let crds = &metrics.outdated_crds;
         let is_reported = || metrics.text().contains(r#"crd_outdated{crd="chatrooms.chatroom.dev"} 1"#);
 
-        // The first cache does not know of the rollback yet, and its write is rejected.
+        // The cached room predates the CRD rollback, so the reconcile runs and its write is rejected.
         served.lock().unwrap().0 = pruned.clone();
         let rejected = |_| async {
             let message =
@@ -215,7 +222,7 @@ mod tests {
         let writes = served.lock().unwrap().1.clone();
         assert!(writes.len() == 1 && writes[0].contains("CrdOutdated"), "{writes:?}");
 
-        // Nor does this one know of the upgrade.
+        // The cached room predates the CRD upgrade, so it must be read again.
         served.lock().unwrap().0 = whole;
         let reconcile = |room: Arc<StoredRoom>| async move {
             assert!(room.0.as_ref().unwrap().spec.backup.is_some());

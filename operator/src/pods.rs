@@ -1,4 +1,4 @@
-//! Evaluates the status of a pod: whether it is ready or stuck, and what it waits for. Pure.
+//! Helpers that interpret a pod's status: whether the pod is ready or stuck, and what it is waiting for.
 
 use k8s_openapi::{
     api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodCondition},
@@ -11,11 +11,12 @@ use crate::{
     reason::{ReasonAndMessage, kubectl},
 };
 
-/// Time after the end of a pod's grace period by which a working kubelet has long removed the pod.
+/// Time after the end of its termination grace period at which a pod is considered lost. A healthy kubelet
+/// removes the pod well before that.
 const AFTER_GRACE: SignedDuration = SignedDuration::from_secs(20);
 
-/// Reason for all phases of a crash loop: the container exits, waits for its restart, or runs
-/// again.
+/// Reason reported for every phase of a crash loop: the container has exited, is waiting to restart, or is
+/// running again.
 const CRASHED: &str = "Crashed";
 
 pub const UNSCHEDULABLE: &str = "Unschedulable";
@@ -23,14 +24,14 @@ pub const UNSCHEDULABLE: &str = "Unschedulable";
 /// A problem that keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The reason as Kubernetes names it, such as ImagePullBackOff.
+    /// The reason, such as `ImagePullBackOff`, and a message for the user.
     pub detail: ReasonAndMessage,
-    /// Whether the problem never passes by itself.
+    /// Whether the problem persists until a user intervenes.
     pub is_permanent: bool,
 }
 
 impl Problem {
-    /// A problem that may pass by itself.
+    /// Creates a problem that may resolve without user intervention.
     pub fn temporary(reason: &str, message: impl Into<String>) -> Self {
         Self { detail: ReasonAndMessage::new(reason, message), is_permanent: false }
     }
@@ -40,26 +41,26 @@ pub fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|condition| condition.status == "True")
 }
 
-/// Whether the pod will never run again, as after an eviction. A Deployment replaces such a pod, and leaves the object
-/// until somebody deletes it.
+/// Returns whether the pod is in a terminal phase (`Failed` or `Succeeded`), for example after an eviction. A
+/// Deployment replaces such a pod but does not delete the Pod object.
 pub fn has_ended(pod: &Pod) -> bool {
     matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Failed" | "Succeeded"))
 }
 
-/// Returns since when the pod has been ready.
+/// Returns the time at which the pod became ready, or `None` if it is not ready.
 pub fn ready_since(pod: &Pod) -> Option<Timestamp> {
     let ready = condition(pod, "Ready").filter(|condition| condition.status == "True")?;
     ready.last_transition_time.as_ref().map(|time| time.0)
 }
 
-/// Whether the kubelet's last report says that a container is not ready yet. A pod whose Kubernetes
-/// node is gone is neither starting nor ready.
+/// Returns whether the pod is not ready and the kubelet has not reported all containers as ready. A
+/// previously ready pod whose Kubernetes node is gone is neither starting nor ready.
 pub fn is_starting(pod: &Pod) -> bool {
     !is_ready(pod) && condition(pod, "ContainersReady").is_none_or(|condition| condition.status != "True")
 }
 
-/// Whether the pod is scheduled, but none of its containers has started: its volumes may be
-/// missing, for example because a Secret does not exist.
+/// Returns whether the pod is scheduled but none of its containers has started. This suggests that a volume
+/// cannot be mounted, for example because a Secret is missing.
 pub fn waits_for_volumes(pod: &Pod) -> bool {
     let started = |status: &ContainerStatus| {
         let waiting = status.state.as_ref().and_then(|state| state.waiting.as_ref());
@@ -72,7 +73,7 @@ pub fn waits_for_volumes(pod: &Pod) -> bool {
         && !all_containers(pod).any(started)
 }
 
-/// Returns the exit code of a container that waits for its restart or has been restarted.
+/// Returns the most recent exit code of the first container that has terminated or been restarted.
 pub fn exit_code(pod: &Pod) -> Option<i32> {
     containers(pod).find_map(|status| {
         let now = status.state.as_ref().and_then(|state| state.terminated.as_ref());
@@ -81,21 +82,21 @@ pub fn exit_code(pod: &Pod) -> Option<i32> {
     })
 }
 
-/// Returns how the container `chat-node` ended last.
+/// Returns the most recent termination state of the `chat-node` container, or `None` if it has never exited.
 pub fn last_exit(pod: &Pod) -> Option<&ContainerStateTerminated> {
     let status = containers(pod).find(|status| status.name == names::NODE_CONTAINER)?;
     [&status.state, &status.last_state].into_iter().find_map(|state| state.as_ref()?.terminated.as_ref())
 }
 
-/// Whether the container `chat-node` runs for the first time.
+/// Returns whether the `chat-node` container is running and has never been restarted.
 pub fn is_in_first_run(pod: &Pod) -> bool {
     let runs = |status: &ContainerStatus| status.state.as_ref().is_some_and(|state| state.running.is_some());
     last_exit(pod).is_none()
         && containers(pod).any(|status| status.name == names::NODE_CONTAINER && runs(status))
 }
 
-/// Returns when a terminating pod counts as lost with its Kubernetes node: some time after the end
-/// of its grace period.
+/// Returns the time at which a terminating pod is considered lost along with its Kubernetes node: shortly
+/// after its grace period ends. Returns `None` if the pod is not terminating.
 pub fn lost_at(pod: &Pod) -> Option<Timestamp> {
     pod.metadata.deletion_timestamp.as_ref().map(|end| end.0 + AFTER_GRACE)
 }
@@ -104,8 +105,8 @@ pub fn is_lost(pod: &Pod, now: Timestamp) -> bool {
     lost_at(pod).is_some_and(|at| at <= now)
 }
 
-/// Returns when a node whose member is dead is to be replaced: some time after Kubernetes decided
-/// to delete its pod, or found no place for it.
+/// Returns the time at which the pod of a dead Raft member should be replaced: `replace_after` after its
+/// deletion was requested or it became unschedulable. Returns `None` if neither has happened.
 pub fn replacement_due_at(pod: &Pod, replace_after: SignedDuration) -> Option<Timestamp> {
     let deletion_requested = pod.metadata.deletion_timestamp.as_ref().map(|end| {
         end.0 - SignedDuration::from_secs(pod.metadata.deletion_grace_period_seconds.unwrap_or_default())
@@ -115,7 +116,7 @@ pub fn replacement_due_at(pod: &Pod, replace_after: SignedDuration) -> Option<Ti
         .and_then(|since| since.checked_add(replace_after).ok())
 }
 
-/// Returns since when the scheduler has found no Kubernetes node for the pod.
+/// Returns the time at which the pod became unschedulable, or `None` if it is not unschedulable.
 pub fn unschedulable_since(pod: &Pod) -> Option<Timestamp> {
     let scheduled = condition(pod, "PodScheduled").filter(|condition| {
         condition.status == "False" && condition.reason.as_deref() == Some(UNSCHEDULABLE)
@@ -123,7 +124,8 @@ pub fn unschedulable_since(pod: &Pod) -> Option<Timestamp> {
     scheduled.last_transition_time.as_ref().map(|time| time.0)
 }
 
-/// Returns why a container of the pod does not run, if it will not run for a while.
+/// Returns the problem that keeps one of the pod's containers from running, such as an image pull failure or
+/// a crash loop.
 pub fn stuck(pod: &Pod) -> Option<Problem> {
     let name = pod.name_any();
     let image = |status: &ContainerStatus| {
@@ -173,11 +175,11 @@ pub fn stuck(pod: &Pod) -> Option<Problem> {
     })
 }
 
-/// How long a pod may take to become ready, the first time or again.
+/// Maximum time that a pod may take to become ready, after its creation or after losing readiness.
 const READY_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
-/// Returns when a pod that is not ready counts as failed: at once if its containers are known not
-/// to run.
+/// Returns the time at which an unready pod is considered failed, or `None` if the pod is ready. There is no
+/// waiting period if a container is known to be stuck.
 pub fn ready_deadline(pod: &Pod) -> Option<Timestamp> {
     if is_ready(pod) {
         return None;
@@ -195,7 +197,7 @@ pub fn is_past_ready_deadline(pod: &Pod, now: Timestamp) -> bool {
     ready_deadline(pod).is_some_and(|at| at <= now)
 }
 
-/// Returns what to do about an image that cannot be pulled. `detail` is the error of the registry.
+/// Returns advice for fixing an image pull failure. `detail` is the registry's error message.
 fn image_remedy(status: &ContainerStatus, detail: &str) -> &'static str {
     const WANTS_LOGIN: [&str; 6] = ["401", "403", "authentic", "authoriz", "credentials", "denied"];
     let detail = detail.to_ascii_lowercase();
@@ -210,7 +212,7 @@ fn image_remedy(status: &ContainerStatus, detail: &str) -> &'static str {
     }
 }
 
-/// Returns how the previous run of a restarted container ended, if it failed.
+/// Returns a crash problem if the previous run of a restarted container exited with a non-zero code.
 pub fn previous_exit(pod: &Pod) -> Option<Problem> {
     containers(pod).find_map(|status| {
         let ended = status.last_state.as_ref()?.terminated.as_ref()?;
@@ -218,21 +220,22 @@ pub fn previous_exit(pod: &Pod) -> Option<Problem> {
     })
 }
 
-/// Returns the problem that keeps a pod from becoming ready.
+/// Returns the container or scheduling problem that keeps a pod from becoming ready, if there is one.
 pub fn problem(pod: &Pod) -> Option<Problem> {
     if let Some(stuck) = stuck(pod) {
         return Some(stuck);
     }
     let name = pod.name_any();
     let scheduled = condition(pod, "PodScheduled")?;
-    // Other reasons (SchedulerError) concern a single attempt, and the next one follows at once.
+    // Other reasons, such as `SchedulerError`, affect a single attempt, which the scheduler retries
+    // immediately.
     (scheduled.status == "False" && scheduled.reason.as_deref() == Some(UNSCHEDULABLE)).then(|| {
         let why = scheduled.message.as_deref().unwrap_or("the scheduler gives no reason");
         Problem::temporary(UNSCHEDULABLE, format!("pod {name} cannot be scheduled: {why}"))
     })
 }
 
-/// Describes how a container that keeps crashing exited last.
+/// Describes the last exit of a crashing container and suggests what to do about it.
 fn crash_message(pod: &Pod, status: &ContainerStatus) -> String {
     let (pod, namespace) = (pod.name_any(), pod.namespace().unwrap_or_default());
     let is_own = [names::NODE_CONTAINER, names::STORE_CONTAINER].contains(&status.name.as_str());
@@ -267,7 +270,7 @@ fn last_line(text: &str) -> String {
     line.chars().take(300).collect()
 }
 
-/// Status of the containers that others may add as well: sidecars and those that run first.
+/// Returns the statuses of the pod's init containers and regular containers, including injected sidecars.
 fn all_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     let init = pod.status.iter().flat_map(|status| status.init_container_statuses.iter().flatten());
     init.chain(containers(pod))

@@ -1,11 +1,12 @@
-//! Parses Kubernetes quantities (`1Gi`, `500m`) in order to compare them.
+//! Parses Kubernetes quantities (`1Gi`, `500m`) so that they can be compared.
 //!
-//! Own code, because `kube_quantity` would tie the operator to its version of `k8s-openapi`.
+//! The `kube_quantity` crate is not used, because it would tie the operator to that crate's version of
+//! `k8s-openapi`.
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-/// Returns the quantity in thousandths of its unit, rounded up. Returns `None` if the text is not a
-/// quantity, or larger than any real one.
+/// Parses a quantity into thousandths of its unit, rounded up. Returns `None` if the text is not a valid
+/// quantity or is unrealistically large.
 pub fn milli(text: &str) -> Option<i128> {
     let digits = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
     let (number, suffix) = text.split_at(digits);
@@ -21,7 +22,7 @@ pub fn milli(text: &str) -> Option<i128> {
     Some(dividend.div_euclid(divisor) + i128::from(dividend.rem_euclid(divisor) != 0))
 }
 
-/// Returns an amount of CPU in thousandths of a core; `None` if it is no quantity, or less than one.
+/// Converts a CPU quantity to millicores. Returns `None` if the quantity is invalid, zero or too large.
 pub fn millicores(cpu: &IntOrString) -> Option<u32> {
     let text = match cpu {
         IntOrString::Int(cores) => cores.to_string(),
@@ -30,7 +31,7 @@ pub fn millicores(cpu: &IntOrString) -> Option<u32> {
     u32::try_from(milli(&text)?).ok().filter(|millicores| *millicores > 0)
 }
 
-/// Whether two texts mean the same quantity.
+/// Returns whether two strings represent the same quantity, such as `1Gi` and `1024Mi`.
 pub fn same(a: &str, b: &str) -> bool {
     a == b || matches!((milli(a), milli(b)), (Some(a), Some(b)) if a == b)
 }
@@ -60,7 +61,8 @@ fn scale(suffix: &str) -> Option<(i128, i128)> {
     })
 }
 
-/// Lowers requests that exceed their limits, which Kubernetes would refuse. For requests that no user has written.
+/// Caps each resource request at its limit, because Kubernetes rejects a request that exceeds the limit.
+/// Intended for default requests, not for values that a user has set.
 pub fn lower_requests_to_limits(resources: &mut k8s_openapi::api::core::v1::ResourceRequirements) {
     for (name, request) in resources.requests.iter_mut().flatten() {
         let limit = resources.limits.as_ref().and_then(|limits| limits.get(name));
@@ -72,7 +74,7 @@ pub fn lower_requests_to_limits(resources: &mut k8s_openapi::api::core::v1::Reso
     }
 }
 
-/// A size in bytes.
+/// Parses a quantity into a number of bytes. Returns `None` if it is invalid or too large.
 pub fn bytes(text: &str) -> Option<u64> {
     u64::try_from(milli(text)? / 1000).ok()
 }

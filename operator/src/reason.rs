@@ -1,11 +1,11 @@
-//! Explanation of a state: a reason for programs and a message for people.
+//! A machine-readable reason paired with a human-readable message.
 
-/// Reason and message, as conditions and events have them.
+/// The reason and message of a Kubernetes condition or event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReasonAndMessage {
-    /// One word in CamelCase.
+    /// Machine-readable identifier in CamelCase, such as `ImagePullBackOff`.
     pub reason: String,
-    /// Names the object, the cause, and the remedy if it is known.
+    /// Human-readable description of the affected object, the cause and, if known, the fix.
     pub message: String,
 }
 
@@ -15,7 +15,8 @@ impl ReasonAndMessage {
     }
 }
 
-/// A command about objects of a namespace, for a message. The reader's context may have another namespace.
+/// Formats a `kubectl` command for use in a message. It always includes `--namespace`, because the user's
+/// current context may have a different namespace.
 pub fn kubectl(namespace: &str, arguments: &str) -> String {
     format!("`kubectl {arguments} --namespace {namespace}`")
 }

@@ -1,9 +1,10 @@
-//! Decides whether a room is still to be restored. Pure.
+//! Decides whether a room still has to be restored from a backup. This module does no I/O.
 //!
-//! A room is restored once, before it has a node. The status records the result, so that nothing is ever restored over
-//! a room that has begun.
+//! A room is restored once, before its first chat node starts. The status records the result, so a restore
+//! never overwrites a room that has already run.
 //!
-//! With split history, the first Job leaves the history out. A second one of the same name sends it to the running nodes.
+//! With split history, the first Job restores everything except the history. A second Job with the same name
+//! then sends the history to the running chat nodes.
 
 use contract::backup::Report;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -16,7 +17,8 @@ use crate::{
     observe::{JobRun, Observed},
 };
 
-/// The result of `spec.restore`; `None` while that is open, or if the room never had one.
+/// Returns the result of the restore requested by `spec.restore`. Returns `None` if the restore is still
+/// pending or was never requested.
 pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult> {
     if let Some(recorded) = chat_room.status.as_ref().and_then(|status| status.restore.clone()) {
         let has_sent = |run: &JobRun| Stage::of(&run.job) == Stage::History && run.has_succeeded();
@@ -37,27 +39,31 @@ pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult
                 history_pending: Stage::of(&run.job) == Stage::WithoutHistory,
                 ..restored
             }),
-            // Somebody has deleted the pod. An optional restore runs again, to tell whether there is a backup, and
-            // so does one whose history has to come from the same backup.
+            // The Job's pod was deleted, so its report is lost. An optional restore runs again to find out
+            // whether a backup exists. A restore without history also runs again, because the history must
+            // come from the same backup.
             Some(Report::Stored { .. }) | None => {
                 (!spec.optional && Stage::of(&run.job) != Stage::WithoutHistory).then_some(restored)
             }
         },
-        // What is left of a deleted room says nothing about this one.
+        // Leftover objects of a deleted room with the same name do not show that this room has run.
         _ if !observed.terminating.is_empty() => None,
         _ => has_begun(chat_room, observed).then_some(had_data),
     }
 }
 
-/// The backup whose history is still to be sent, by its name: the folder may have a newer one by now.
+/// Returns the restore settings for the Job that sends the history to the running chat nodes, or `None` if no
+/// history is pending.
+///
+/// The backup is pinned by name, because the backup location may contain a newer backup by now.
 pub fn pending_history(chat_room: &ChatRoom, observed: &Observed) -> Option<Restore> {
-    // Until the status has the result of the first Job, that one must stay.
+    // The first Job must be kept until its result is recorded in the status.
     chat_room.status.as_ref()?.restore.as_ref()?;
     let result = result(chat_room, observed).filter(|result| result.history_pending)?;
     Some(Restore { backup: result.backup, ..chat_room.spec.restore.clone()? })
 }
 
-/// Whether the spec names a backup, and the status has no final result yet.
+/// Returns whether the spec requests a restore whose final result is not yet recorded in the status.
 pub fn is_unrecorded(chat_room: &ChatRoom) -> bool {
     chat_room.spec.restore.is_some()
         && chat_room
@@ -66,7 +72,10 @@ pub fn is_unrecorded(chat_room: &ChatRoom) -> bool {
             .is_none_or(|status| status.restore.as_ref().is_none_or(|it| it.history_pending))
 }
 
-/// Whether the room has had nodes. The Job itself looks at a store, and at the first volume if it is the only one.
+/// Returns whether the room has ever had chat nodes.
+///
+/// Existing data in a shared store, or on the first volume if there is no other, is not considered here: the
+/// restore Job checks for that itself.
 fn has_begun(chat_room: &ChatRoom, observed: &Observed) -> bool {
     let first = names::claim(&names::pod(&chat_room.name_any(), 0));
     let mut claims = observed.claims.iter().filter(|claim| !is_going(claim, chat_room.uid().as_deref()));
@@ -79,7 +88,8 @@ fn has_begun(chat_room: &ChatRoom, observed: &Observed) -> bool {
         || claims.any(|claim| claim.name_any() != first)
 }
 
-/// Whether a claim is being deleted, or is about to be, since it belongs to an earlier room of the same name.
+/// Returns whether a PVC is being deleted, or will be garbage-collected because it is owned by an earlier
+/// room with the same name.
 pub fn is_going(claim: &PersistentVolumeClaim, room_uid: Option<&str>) -> bool {
     let mut owners = claim.owner_references().iter();
     claim.metadata.deletion_timestamp.is_some()

@@ -1,5 +1,5 @@
-//! Runs the operator: probes, and for each scope the wait for the CRD, the leader election and the
-//! leader's controller.
+//! Runs the operator. It starts the probe server, and then for each watch scope waits for the CRD, joins the
+//! leader election, and runs the controller while it is the leader.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -27,7 +27,7 @@ use crate::{
     watch_scope::WatchScope,
 };
 
-/// The state that the scopes of one operator share.
+/// Process-wide state shared by all watch scopes of the operator.
 pub struct Operator {
     pub client: Client,
     pub lease_client: Client,
@@ -73,7 +73,8 @@ async fn operate(
     let mut config = Config::infer()
         .await
         .context("no configuration for a Kubernetes API server: set KUBECONFIG, or run in a pod")?;
-    // A watch without changes ends after 290 s. Whatever is silent for longer has lost its API server.
+    // An idle watch is closed after 290 s, so a longer silence means that the connection to the API server is
+    // dead.
     config.read_timeout = Some(Duration::from_secs(295));
     let scopes = WatchScope::of(&options.watch_namespaces);
     let operator = Arc::new(Operator {
@@ -90,8 +91,8 @@ async fn operate(
     Ok(())
 }
 
-/// Manages the rooms of one scope whenever this operator holds its Lease, until `shutdown`
-/// resolves. A scope that fails does not affect the others.
+/// Manages the rooms of one watch scope whenever this operator holds the scope's Lease, until `shutdown`
+/// resolves. A failure in one scope does not affect other scopes.
 async fn manage(operator: Arc<Operator>, scope: WatchScope, mut shutdown: Shared<BoxFuture<'static, ()>>) {
     let Operator { lease_client, options, health, .. } = operator.as_ref();
     tokio::select! {
@@ -122,8 +123,9 @@ async fn manage(operator: Arc<Operator>, scope: WatchScope, mut shutdown: Shared
     }
 }
 
-/// Waits until ChatRooms can be listed. Readiness reports the cause meanwhile. The client must have
-/// short timeouts: an API server that lost its power never answers.
+/// Waits until ChatRooms can be listed, and reports each failure through the readiness probe.
+///
+/// `client` must have short timeouts, because an API server that has lost power never responds.
 async fn wait_for_crd(client: &Client, scope: &WatchScope, health: &Health) {
     let rooms = scope.api::<ChatRoom>(client);
     let mut failures = 0;

@@ -1,4 +1,4 @@
-//! Runs the controller of one scope while this operator leads it.
+//! Runs the controller for one watch scope while this operator is the scope's leader.
 
 use std::sync::Arc;
 
@@ -24,10 +24,11 @@ use crate::{
     watch_scope::WatchScope,
 };
 
-/// Number of rooms that are reconciled concurrently.
+/// Maximum number of rooms that are reconciled concurrently.
 const CONCURRENCY: u16 = 16;
 
-/// Runs the controller until `stopped` resolves, then until all running reconciles have finished.
+/// Runs the room controller, the autoscaler and the experiment controller until `stopped` resolves, then
+/// waits for running reconciles to finish.
 pub async fn lead(
     operator: &Operator,
     scope: &WatchScope,
@@ -73,7 +74,7 @@ pub async fn lead(
     let queue = stream::select(watches, triggers.map(Ok))
         .map_ok(controller::ReconcileRequest::from)
         .take_until(stopped.clone());
-    let (scaling, comparing) = (Arc::clone(&context), Arc::clone(&context));
+    let (autoscaling_context, experiments_context) = (Arc::clone(&context), Arc::clone(&context));
     let reconciles = runtime::applier(
         |room, context| reconcile(room, context).boxed(),
         |room, error, context| after_error(&room, error, &context),
@@ -89,13 +90,13 @@ pub async fn lead(
     let experiments = async {
         if let Some(image) = options.experiment_image.clone().filter(|image| !image.is_empty()) {
             let runner = Runner { image, role: options.experiment_role.clone() };
-            experiments::run(comparing, scope, runner, stopped.clone()).await;
+            experiments::run(experiments_context, scope, runner, stopped.clone()).await;
         }
     };
     let autoscaling = async {
         tokio::select! {
             () = stopped.clone() => {}
-            never = autoscaling::run(&scaling) => match never {}
+            never = autoscaling::run(&autoscaling_context) => match never {}
         }
     };
     tokio::join!(reconciles, autoscaling, experiments);
@@ -120,15 +121,15 @@ where
     }
 }
 
-/// Whether IPv6 is the first address family of the cluster: Services then have IPv6 addresses unless
-/// they ask for others.
+/// Returns whether IPv6 is the cluster's primary IP family, in which case Services get IPv6 addresses by
+/// default.
 fn cluster_prefers_ipv6() -> bool {
     let host = std::env::var("KUBERNETES_SERVICE_HOST").unwrap_or_default();
     host.trim_matches(['[', ']']).parse::<std::net::Ipv6Addr>().is_ok()
 }
 
-/// Whether the cluster assigns the users that pods run as. OpenShift does, and refuses pods that
-/// choose their own.
+/// Returns whether the cluster assigns the user IDs that pods run as. OpenShift does, and rejects pods that
+/// set their own user ID.
 async fn cluster_assigns_users(client: &Client, options: &RunOptions) -> bool {
     if let Some(assigns) = options.cluster_assigns_users {
         return assigns;
@@ -137,7 +138,8 @@ async fn cluster_assigns_users(client: &Client, options: &RunOptions) -> bool {
     loop {
         match client.list_api_groups().await {
             Ok(found) => return found.groups.iter().any(|group| group.name == names::OPENSHIFT_GROUP),
-            // Any user may ask OpenShift, so this is another cluster, whose administrator allows less.
+            // OpenShift lets every user list API groups, so this must be a different, more restricted
+            // cluster.
             Err(kube::Error::Api(refused)) if matches!(refused.code, 401 | 403) => {
                 tracing::info!(
                     why = refused.message,
@@ -152,8 +154,8 @@ async fn cluster_assigns_users(client: &Client, options: &RunOptions) -> bool {
     }
 }
 
-/// Loads the master key of all control ports. Retries until that succeeds; readiness reports the
-/// error meanwhile.
+/// Loads or creates the master key from which the control ports' TLS keys are derived. Retries until it
+/// succeeds, and reports each failure through the readiness probe.
 async fn load_master_key(
     client: &Client,
     options: &RunOptions,

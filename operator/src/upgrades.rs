@@ -1,8 +1,8 @@
-//! Lets rooms take turns when a new operator changes the pods of all of them. A new version that does
-//! not work then harms one room, and the people in the others notice nothing.
+//! Rolls out one room at a time when an operator upgrade changes the pods of all rooms. A broken version then
+//! affects only one room, and users of the other rooms notice nothing.
 //!
-//! A change of a room's own spec does not wait. The turns are kept in memory: after a restart of the
-//! operator, any room may go on.
+//! Changes to a room's own spec are not queued. The queue is kept in memory, so any room may go next after
+//! the operator restarts.
 
 use std::{
     collections::BTreeSet,
@@ -10,11 +10,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Requeue delay of a waiting room for each room that waits.
+/// Requeue delay per waiting room. A waiting room's delay is this value multiplied by the number of waiting
+/// rooms.
 const REQUEUE_PER_ROOM: Duration = Duration::from_secs(2);
 const REQUEUE: std::ops::RangeInclusive<Duration> = Duration::from_secs(4)..=Duration::from_secs(60);
 
-/// Turns of all rooms.
+/// Queue that lets only one room at a time roll out its pods after an operator upgrade.
 #[derive(Debug)]
 pub struct Upgrades {
     /// Time between the end of one room's rollout and the start of the next.
@@ -25,16 +26,16 @@ pub struct Upgrades {
 #[derive(Debug, Default)]
 struct Turns {
     current: Option<String>,
-    /// When the next room may start.
+    /// Earliest time at which the next room may start its rollout.
     next_at: Option<Instant>,
     waiting: BTreeSet<String>,
 }
 
-/// Reason why a room waits, and for how long.
+/// The reason why a room's rollout has to wait, and when to check again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
     pub reason: String,
-    /// When to ask again.
+    /// Delay after which the room should request the rollout slot again.
     pub requeue: Duration,
 }
 
@@ -43,8 +44,10 @@ impl Upgrades {
         Self { pause, turns: Mutex::default() }
     }
 
-    /// Asks for the turn of a room whose pods a new operator changes. Returns what the room has to
-    /// wait for, if it is not its turn. `exists` tells whether a room still exists.
+    /// Requests the single rollout slot for `room`. Returns `None` if the room may roll out, or the reason
+    /// why it must wait.
+    ///
+    /// `exists` returns whether a room still exists, and is used to drop deleted rooms from the queue.
     pub fn request(&self, room: &str, now: Instant, exists: impl Fn(&str) -> bool) -> Option<Wait> {
         let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         let turns = &mut *turns;
@@ -69,7 +72,8 @@ impl Upgrades {
         Some(Wait { reason, requeue })
     }
 
-    /// Records that a room needs no turn, or not any more.
+    /// Removes a room from the queue because it has no pending rollout. If the room held the rollout slot,
+    /// releases the slot and starts the pause before the next room.
     pub fn finish(&self, room: &str, now: Instant) {
         let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         turns.waiting.remove(room);

@@ -1,4 +1,5 @@
-//! Scopes of leader election: one Lease covers the rooms of one namespace, or those of all.
+//! Watch scopes, the units of leader election: one Lease covers the rooms of either one namespace or all
+//! namespaces.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -6,7 +7,7 @@ use kube::{Api, Client, Resource, core::NamespaceResourceScope};
 
 use crate::error::with_causes;
 
-/// The rooms that one Lease covers.
+/// The set of rooms that one leader election Lease covers: one namespace, or all namespaces.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WatchScope {
     AllNamespaces,
@@ -14,7 +15,7 @@ pub enum WatchScope {
 }
 
 impl WatchScope {
-    /// Returns the scopes of an operator that watches these namespaces, or all if there are none.
+    /// Returns one scope per namespace, or the single cluster-wide scope if `namespaces` is empty.
     pub fn of(namespaces: &[String]) -> BTreeSet<Self> {
         if namespaces.is_empty() {
             return [Self::AllNamespaces].into();
@@ -22,7 +23,7 @@ impl WatchScope {
         namespaces.iter().cloned().map(Self::Namespace).collect()
     }
 
-    /// Returns the objects of one kind in this scope.
+    /// Returns an [`Api`] for objects of kind `K` in this scope.
     pub fn api<K>(&self, client: &Client) -> Api<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -33,7 +34,8 @@ impl WatchScope {
         }
     }
 
-    /// Describes a failed request, with the remedy if the namespace is missing or forbidden.
+    /// Formats an error message for a failed request. If the namespace is missing or access is forbidden, the
+    /// message explains how to fix that.
     pub fn describe_failure(&self, what: &str, error: &kube::Error) -> String {
         match (self, error) {
             (Self::Namespace(namespace), kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {

@@ -11,13 +11,16 @@ use super::{Part, Writer};
 use crate::{build::backup::BackupObjects, plan::backup::BackupPlan};
 
 impl Writer<'_> {
-    /// `backups_need` and `restore_needs` are objects of the room that these pods lack.
+    /// Applies the backup plan: deletes obsolete backup and restore objects, then writes the desired ones.
+    ///
+    /// `backup_blocker` and `restore_blocker` each name a dependency of the backup or restore pods that could
+    /// not be written.
     pub(super) async fn backup(
         &mut self,
         plan: BackupPlan,
         found: &BackupObjects,
-        backups_need: Option<&str>,
-        restore_needs: Option<&str>,
+        backup_blocker: Option<&str>,
+        restore_blocker: Option<&str>,
     ) {
         let BackupPlan {
             write,
@@ -37,25 +40,27 @@ impl Writer<'_> {
         if let Some(target) = &delete_network_policy {
             self.delete::<NetworkPolicy>("NetworkPolicy", target, DeleteParams::default()).await;
         }
-        // The deletion comes first: it frees the quota, and fails if the Job has changed since it was read.
+        // Delete the old Job first. That frees its quota, and fails if the Job has changed since it was read.
         if let Some(target) = &delete_backup_job
             && self.delete::<Job>("Job", target, DeleteParams::background()).await
         {
             self.write(Part::Backup, replacement_job, None, None).await;
         }
         if let Some(target) = &delete_restore_job {
-            // The Job stays until its pod is gone, so that neither the next one nor a node writes beside it.
+            // Foreground deletion keeps the Job until its pod is gone, so that neither the next Job nor a
+            // chat node writes concurrently with that pod.
             self.delete::<Job>("Job", target, DeleteParams::foreground()).await;
         }
         let BackupObjects { cron_job, service, network_policy, restore_job, restore_claim } = write;
         let policy = self.write(Part::Backup, network_policy, found.network_policy.as_deref(), None).await;
         let service = self.write(Part::Backup, service, found.service.as_deref(), None).await;
         let claim = self.write(Part::Chat, restore_claim, None, None).await;
-        self.write(Part::Chat, restore_job, None, restore_needs.or(policy.missing()).or(claim.missing()))
+        self.write(Part::Chat, restore_job, None, restore_blocker.or(policy.missing()).or(claim.missing()))
             .await;
-        // A CronJob that exists starts its pods anyway, and must remain able to be suspended.
+        // An existing CronJob is never blocked: it starts pods regardless, and it must remain possible to
+        // suspend it.
         let needs =
-            backups_need.or(policy.missing()).or(service.missing()).filter(|_| found.cron_job.is_none());
+            backup_blocker.or(policy.missing()).or(service.missing()).filter(|_| found.cron_job.is_none());
         self.write(Part::Backup, cron_job, found.cron_job.as_deref(), needs).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Tells nodes that they are about to be stopped for hibernation.
+//! Notifies chat nodes that they are about to be stopped for hibernation.
 
 use futures::future::join_all;
 
@@ -6,7 +6,8 @@ use super::Writer;
 use crate::{nodes::NodeRequest, plan::hibernation::Notice};
 
 impl Writer<'_> {
-    /// A node that misses this, or is too old to know the request, stops as for a rollout.
+    /// Notifies chat nodes that their room is about to hibernate. A node that misses the request, or is too
+    /// old to support it, shuts down as it would for a rollout.
     pub(super) async fn announce_hibernation(&self, notices: &[Notice]) {
         join_all(notices.iter().map(async |Notice { pod, uid, request }| {
             if let Err(error) = self.caches.node_monitor.request(uid, NodeRequest::Hibernate(request)).await {

@@ -1,36 +1,38 @@
-//! Why an object of a room was not written, and what the room lacks without it.
+//! Types that describe why an object of a room could not be written, and which functionality that affects.
 
 use std::fmt;
 
 use crate::validate::UserError;
 
+/// An object that could not be written, with the cause and the affected functionality.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// Kind and name.
+    /// Kind and name of the object, such as `Service lounge`.
     pub object: String,
     pub part: Part,
     pub cause: Cause,
 }
 
-/// What an object is for.
+/// The functionality of a room that depends on an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Clients are not served as the spec says without it.
+    /// The object is required to serve clients as specified.
     Chat,
     Backup,
-    /// Clients do not notice that it is missing: a PodDisruptionBudget, a mark on a pod.
+    /// The object supports operations only, such as a PodDisruptionBudget or a pod annotation. Clients do not
+    /// notice if it is missing.
     Upkeep,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A foreign object has the name.
+    /// The name is taken by an object that does not belong to the room.
     NameTaken,
-    /// The API server has rejected it, and will do so again.
+    /// The API server rejected the object with this message, and a retry would be rejected too.
     Rejected(String),
-    /// An error that may pass.
+    /// The write failed with this error, which may be transient.
     Failed(String),
-    /// It would not be safe without this other object.
+    /// The write was skipped because it is unsafe without the named dependency, which could not be written.
     Needs(String),
 }
 
@@ -46,19 +48,19 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// An object after the attempt to write it.
+/// The state of an object after an attempt to write it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Written {
-    /// It is as it should be, or is not needed.
+    /// The object is already up to date, or is not needed.
     Unchanged,
     Changed,
-    /// An earlier version of this object is there.
+    /// The named object was not written, and its previous version still exists.
     Outdated(String),
     Missing(String),
 }
 
 impl Written {
-    /// The object, if it does not exist.
+    /// Returns the object's kind and name if it was not written and does not exist.
     pub(super) fn missing(&self) -> Option<&str> {
         match self {
             Self::Missing(object) => Some(object),
@@ -66,7 +68,7 @@ impl Written {
         }
     }
 
-    /// The object, if it is not as the spec says.
+    /// Returns the object's kind and name if it was not written, and is therefore missing or outdated.
     pub(super) fn behind(&self) -> Option<&str> {
         match self {
             Self::Missing(object) | Self::Outdated(object) => Some(object),

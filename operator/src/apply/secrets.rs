@@ -9,7 +9,7 @@ use kube::{
 use super::{Part, Writer};
 use crate::{names, plan::Certificates, validate::Room};
 
-/// Secrets with certificates that could not be applied.
+/// The certificate Secrets that could not be applied, for the chat nodes and for the backup Jobs.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct MissingCertificates {
     pub(super) of_nodes: Option<String>,
@@ -22,26 +22,28 @@ impl Writer<'_> {
         room: &Room,
         plan: Option<Certificates>,
     ) -> MissingCertificates {
-        let of_backups = names::backup_secret(&room.name, &room.identity);
-        let part = |secret: &Secret| if secret.name_any() == of_backups { Part::Backup } else { Part::Chat };
+        let backup_secret_name = names::backup_secret(&room.name, &room.identity);
+        let part =
+            |secret: &Secret| if secret.name_any() == backup_secret_name { Part::Backup } else { Part::Chat };
         let mut missing = MissingCertificates::default();
         match plan {
             Some(Certificates::Apply(secrets)) => {
                 let before = self.outcome.written.len();
                 for secret in &secrets {
                     if !self.apply_secret(part(secret), secret).await {
-                        let is_of_backups = part(secret) == Part::Backup;
+                        let is_backup_secret = part(secret) == Part::Backup;
                         let slot =
-                            if is_of_backups { &mut missing.of_backups } else { &mut missing.of_nodes };
+                            if is_backup_secret { &mut missing.of_backups } else { &mut missing.of_nodes };
                         *slot = Some(format!("Secret {}", secret.name_any()));
                     }
                 }
                 if missing != MissingCertificates::default() {
-                    // The others are applied again with every attempt, which is no event.
+                    // The other Secrets are applied again on every retry, which should not produce an event.
                     self.outcome.written.truncate(before);
                 }
             }
-            // A failure holds nothing back: a quota that is used up also refuses a Secret that exists.
+            // A failure here blocks nothing, because an exhausted quota also rejects the creation of a Secret
+            // that already exists.
             Some(Certificates::CreateMissing(secrets)) => {
                 for secret in &secrets {
                     self.create_missing_secret(part(secret), secret).await;
@@ -52,7 +54,7 @@ impl Writer<'_> {
         missing
     }
 
-    /// Returns whether the API server accepted the Secret.
+    /// Writes a Secret with server-side apply, and returns whether the API server accepted it.
     async fn apply_secret(&mut self, part: Part, secret: &Secret) -> bool {
         let name = secret.name_any();
         self.metrics.count_write("Secret");
@@ -69,7 +71,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Creates a Secret unless there is one of that name, which is then not changed.
+    /// Creates a Secret if it does not exist. An existing Secret with the same name is left unchanged.
     pub(super) async fn create_missing_secret(&mut self, part: Part, secret: &Secret) {
         let name = secret.name_any();
         let params = PostParams { field_manager: Some(names::OPERATOR.into()), ..PostParams::default() };
@@ -81,7 +83,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Makes the room the owner of an existing Secret. Returns whether nothing remains to be done.
+    /// Makes the room the owner of an existing Secret. Returns `true` if the Secret was adopted or does not
+    /// exist, and `false` if the write failed.
     pub(super) async fn adopt_secret(&mut self, name: &str, owner: &OwnerReference) -> bool {
         let patch = Patch::Merge(serde_json::json!({"metadata": {"ownerReferences": [owner]}}));
         let params = PatchParams { field_manager: Some(names::OPERATOR.into()), ..PatchParams::default() };

@@ -1,4 +1,4 @@
-//! The operator under a name that says what it is, for those who install it into their PATH.
+//! The operator binary under a descriptive name, for users who install it into their `PATH`.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,5 @@
-//! Split history in the reports of the nodes: where each shard's history is, what moves, and what would fit.
+//! Interprets the chat nodes' reports on split history: which members store each shard's history, which
+//! copies are in progress, and whether the history fits on the volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,8 @@ impl<'a> ClusterView<'a> {
         self.node_of(id)?.cluster()?.history.as_deref()
     }
 
-    /// The members that report a part of the history, in the order of their ordinals.
+    /// Returns each member that reports stored history, together with that report, ordered by StatefulSet
+    /// ordinal.
     pub fn history_parts(&self) -> impl Iterator<Item = (&'a Member, &'a StoredHistory)> {
         self.nodes
             .iter()
@@ -32,8 +34,10 @@ impl<'a> ClusterView<'a> {
         self.stored_by(id).is_some_and(|stored| stored.shard(shard).extent != HistoryExtent::Whole)
     }
 
-    /// The members that are alive and have all history of a shard. One that is starting or does not answer the operator
-    /// has it if it is a voter, and the leader has it.
+    /// Returns the live members that store the complete history of a shard.
+    ///
+    /// A member that is still starting or unreachable is assumed to have the history if it is a voter and the
+    /// shard's leader has the history.
     fn holders(&self, group: &'a Group) -> impl Iterator<Item = &'a Member> {
         self.members().iter().filter(move |member| {
             let status = self.node_of(&member.id).and_then(ClusterNode::status);
@@ -47,13 +51,14 @@ impl<'a> ClusterView<'a> {
         self.holders(group).map(|member| &member.host).collect::<BTreeSet<_>>().len()
     }
 
-    /// A voter that has yet to copy the history, as after a restore. Nothing waits for history that no member has.
+    /// Returns a voter that has not copied the shard's history yet, for example after a restore. Returns
+    /// `None` if no member has the history, because there is then nothing to copy.
     pub(super) fn voter_without_history(&self, group: &'a Group) -> Option<&'a String> {
         let voter = group.voters.iter().find(|id| self.lacks_history(id, group.shard))?;
         self.holders(group).next().map(|_| voter)
     }
 
-    /// The shards that have a leader, and whose older history no member has.
+    /// Returns the shards that have a leader but whose older history is not stored on any live member.
     pub fn missing_history(&self) -> Vec<u16> {
         let is_missing = |group: &&&'a Group| {
             self.directory.is_some()
@@ -63,7 +68,8 @@ impl<'a> ClusterView<'a> {
         self.groups.values().filter(is_missing).map(|group| group.shard).collect()
     }
 
-    /// Whether a shard has too few voters with its history. Their pods are ready while they copy it.
+    /// Returns whether any shard has too few voters that store its history. Pod readiness does not show this,
+    /// because pods are ready while they copy history.
     pub fn awaits_history(&self, stateful: &Stateful) -> bool {
         self.history_parts().next().is_some()
             && self.groups.values().any(|group| {
@@ -72,14 +78,15 @@ impl<'a> ClusterView<'a> {
             })
     }
 
-    /// These shards, each with the size of its history.
+    /// Pairs each shard with the size of its history in bytes, using the largest size that any member
+    /// reports.
     pub fn sized(&self, shards: impl IntoIterator<Item = u16>) -> Vec<(u16, u64)> {
         let size =
             |shard| self.history_parts().map(|(_, stored)| stored.shard(shard).bytes).max().unwrap_or(0);
         shards.into_iter().map(|shard| (shard, size(shard))).collect()
     }
 
-    /// Describes the copies that are under way; `None` if there are none.
+    /// Describes the history copies that are in progress, or returns `None` if there are none.
     pub fn moving_history(&self) -> Option<String> {
         let describe = |(member, stored): (&Member, &StoredHistory)| {
             let shards =
@@ -95,7 +102,8 @@ impl<'a> ClusterView<'a> {
         (!copies.is_empty()).then(|| copies.join("; "))
     }
 
-    /// Why the history would not fit on the other members; `None` if it would.
+    /// Checks whether the history would fit on the remaining members if `leaving` were removed. Returns a
+    /// message for the user if it would not fit, and `None` otherwise.
     pub fn lack_of_space_without(&self, leaving: &[&Member], stateful: &Stateful) -> Option<String> {
         let staying = self.members().iter().filter(|member| !leaving.contains(member));
         let candidates: BTreeMap<_, _> = staying
@@ -118,7 +126,8 @@ impl<'a> ClusterView<'a> {
         ))
     }
 
-    /// The size that the volumes need if each member stores these shards; `None` if they are large enough.
+    /// Returns the volume size that is required if each member stores the shards given by `shards_of`.
+    /// Returns `None` if the current volumes are large enough.
     pub fn needed_size(
         &self,
         stateful: &Stateful,

@@ -9,7 +9,7 @@ use crate::{
     testing::{pod, serving_node, stateful_room},
 };
 
-/// A healthy room with two shards besides its directory, whose nodes are on the given hosts.
+/// A healthy room with the directory shard and two channel shards, whose chat nodes run on the given hosts.
 struct Fixture {
     observed: Observed,
     stateful: Stateful,
@@ -67,7 +67,7 @@ impl Fixture {
         fixture
     }
 
-    /// Changes the report of a node.
+    /// Modifies the cluster report of the chat node with ordinal `at`.
     fn edit_report(&mut self, at: usize, change: impl FnOnce(&mut Cluster)) {
         let Some(NodeView::Reported(status)) = self.observed.nodes.get_mut(&format!("lounge-{at}-uid"))
         else {

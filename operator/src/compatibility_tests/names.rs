@@ -1,5 +1,5 @@
-//! Compatibility of the names that people, scripts and dashboards rely on: metrics, conditions,
-//! events, labels.
+//! Compatibility of the names that users, scripts and dashboards rely on: metrics, conditions, events and
+//! labels.
 
 use std::{
     collections::BTreeSet,
@@ -20,8 +20,8 @@ fn metrics_of_every_release_keep_their_names_types_and_labels() {
     released::check("metrics/operator.txt", &name_lists::metrics(&metrics.text()), name_lists::removed);
 }
 
-/// There is no list of condition types, reasons, events and labels, and a run would show few of
-/// them. So this test searches the sources for them, whichever file they are in now.
+/// Checks that released condition types, reasons, events and labels still appear as string literals in the
+/// sources. There is no central list of them, and running the operator would produce only a few.
 #[test]
 fn conditions_events_labels_and_annotations_of_every_release_keep_their_names() {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -50,12 +50,12 @@ fn conditions_events_labels_and_annotations_of_every_release_keep_their_names() 
     }
 }
 
-/// Whether a literal is written like a reason in Kubernetes: `VolumePending`.
+/// Returns whether a string literal looks like a Kubernetes reason, such as `VolumePending`.
 fn is_reason(word: &str) -> bool {
     word.starts_with(|first: char| first.is_ascii_uppercase()) && word.chars().all(char::is_alphanumeric)
 }
 
-/// Returns the source files under a path, without those of tests.
+/// Returns the source files under `path`, excluding test code.
 fn files(path: &Path) -> Vec<PathBuf> {
     if path.is_file() {
         return vec![path.to_owned()];

@@ -1,4 +1,4 @@
-//! Compatibility of rooms: today's operator accepts the rooms of every release and builds the same
+//! Compatibility of rooms: the current operator accepts the rooms of every release, and builds the same
 //! objects for them as that release did.
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
@@ -53,7 +53,7 @@ fn rooms_of_every_release_are_still_built_as_they_were() {
     }
 }
 
-/// Stores today's examples as samples of this version, if samples are being written.
+/// Saves the current example manifests as this version's samples, if the test run is recording samples.
 fn keep_examples(release: &Release) {
     for (path, text) in generate::files().unwrap() {
         if let Some(name) = path.to_str().and_then(|path| path.strip_prefix("manifests/examples/")) {
@@ -130,8 +130,8 @@ fn without_values(mut secret: Secret) -> Secret {
     secret
 }
 
-/// Lists what others rely on, or what Kubernetes does not allow to change: names, labels,
-/// selectors, ports, keys.
+/// Lists the properties of the objects that users rely on or that Kubernetes treats as immutable: names,
+/// labels, selectors, ports and keys.
 fn facts(objects: &[Value]) -> String {
     const WITH_VALUE: [&str; 11] = [
         "metadata.labels.",
@@ -146,7 +146,7 @@ fn facts(objects: &[Value]) -> String {
         "spec.template.spec.containers[].name",
         "spec.volumeClaimTemplates[].metadata.name",
     ];
-    /// Keys whose values are left out, because they are hashes or secret.
+    /// Path prefixes whose values are omitted, because they are hashes or secrets.
     const WITHOUT: [&str; 4] =
         ["data.", "metadata.annotations.", "spec.template.metadata.annotations.", "stringData."];
     let mut facts = String::new();

@@ -1,4 +1,4 @@
-//! Whole reconciles against an API server that refuses some of their requests.
+//! Tests of complete reconciles against a mock API server that rejects selected requests.
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -40,7 +40,8 @@ fn fail(server: &ApiServer, request: &str, code: u16) {
     server.store().failures.insert(request.into(), code);
 }
 
-/// Each object of a room, with the objects that must not be made without it.
+/// Returns the test cases: a room mode, an object, and the objects that must not be created without that
+/// object.
 fn dependencies() -> Vec<(Value, &'static str, Vec<&'static str>)> {
     vec![
         (stateful(), "poddisruptionbudgets/lounge", vec![]),
@@ -59,7 +60,8 @@ fn dependencies() -> Vec<(Value, &'static str, Vec<&'static str>)> {
     ]
 }
 
-/// The objects that a room lacks, compared with one that met no obstacle.
+/// Returns the objects that are missing from `server`, compared with a room that was reconciled without
+/// failures.
 async fn missing(server: &ApiServer, mode: &Value) -> Vec<String> {
     let whole = backed_up(mode);
     whole.reconcile().await.unwrap();
@@ -173,7 +175,7 @@ async fn stateful_set_is_deleted_only_if_it_can_be_made_again() {
         let rolled_out =
             json!({"replicas": 1, "observedGeneration": 1, "currentRevision": "a", "updateRevision": "a"});
         server.edit(NODES, |set| set["status"] = rolled_out);
-        // The size in its claim template cannot be changed in place.
+        // The size in a StatefulSet's volume claim template cannot be changed in place.
         server.edit_room(|room| room["spec"]["mode"]["stateful"]["storage"]["size"] = "9Gi".into());
         obstruct(&server);
         server.reconcile().await.unwrap();
@@ -196,7 +198,7 @@ async fn restore_does_not_start_without_its_network_policy() {
     );
 }
 
-/// A room whose status says that all is well.
+/// Returns an API server with a room whose status is Ready.
 fn serving() -> ApiServer {
     let mut model = Model::new(room(json!({"replicas": 1, "mode": stateless()})));
     model.settle();
@@ -262,7 +264,7 @@ async fn spec_that_cannot_be_parsed_erases_no_record() {
     for (type_, expected) in [(READY, "False"), (STALLED, "True"), ("StoreReachable", "Unknown")] {
         assert!(condition(&status, type_).starts_with(&format!("{expected} InvalidSpec")), "{status:#?}");
     }
-    // Each write starts another reconcile.
+    // The status must not be written again, because each write triggers another reconcile.
     fail(&server, "PATCH chatrooms/lounge/status", 500);
     server.reconcile().await.unwrap();
 }
@@ -315,7 +317,7 @@ async fn job_that_a_quota_refuses_is_named() {
     }
 }
 
-/// Adds a Job of the CronJob, whose container has this state.
+/// Adds a Job owned by the backup CronJob, with a pod whose container is in the given state.
 fn start_job(server: &ApiServer, state: &Value) {
     let cron_job = server.get(CRON_JOB).unwrap();
     let mut job = cron_job["spec"]["jobTemplate"].clone();

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{DurationText, shared_schemas};
 
-/// The longest `scaleUpAfter` and `scaleDownAfter`.
+/// Upper limit for `scaleUpAfter`, `scaleDownAfter` and `lookAhead`.
 pub const MAX_SCALING_DELAY: Span = Span::from_secs(3600);
 
-/// The bounds of `objective.waitingPercent`.
+/// Valid range of `objective.waitingPercent`.
 pub const WAITING_PERCENT: std::ops::RangeInclusive<f64> = 0.001..=50.0;
 
-/// The built-in autoscaler: it sets `spec.replicas` from the load that the nodes report every
-/// second. Use no other autoscaler for the same room.
+/// Settings of the built-in autoscaler, which sets `spec.replicas` from the load that the nodes report every
+/// second. Do not use another autoscaler for the same room.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -28,7 +28,7 @@ pub const WAITING_PERCENT: std::ops::RangeInclusive<f64> = 0.001..=50.0;
     }
 ]))]
 pub struct Autoscaling {
-    /// Minimum number of nodes. A stateful room always has as many as `tolerate` requires.
+    /// Minimum number of nodes. A stateful room never has fewer nodes than `tolerate` requires.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 10_000))]
     pub min_replicas: u32,
@@ -37,8 +37,8 @@ pub struct Autoscaling {
     #[schemars(range(min = 1, max = 10_000))]
     pub max_replicas: u32,
 
-    /// What the clients get. The autoscaler finds the spare capacity for it by itself, for nodes that accept
-    /// `node.maxConnections`. With targets too, the larger number of nodes counts.
+    /// Service level objective. The autoscaler derives the required headroom from it, assuming
+    /// `node.maxConnections` per node. If per-node targets are also set, the larger node count is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objective: Option<ScalingObjective>,
 
@@ -53,76 +53,77 @@ pub struct Autoscaling {
     #[schemars(range(min = 1, max = 1_000_000_000))]
     pub deliveries_per_node: Option<u32>,
 
-    /// Target for the average CPU usage per node, such as 500m. Choose clearly more than an idle node uses:
-    /// that part does not shrink with more nodes.
+    /// Target average CPU usage per node, such as 500m. Set it well above a node's idle usage, which adding
+    /// nodes does not reduce.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "shared_schemas::quantity")]
     pub cpu_per_node: Option<IntOrString>,
 
-    /// Latency limit: the room scales up while most nodes take longer than this to process client input (99th
-    /// percentile), because they are busy or get no CPU. It never scales down, so set a target too.
+    /// Latency limit in milliseconds. The room scales up while most nodes exceed it when processing client
+    /// input (99th percentile), because they are busy or starved of CPU. This limit never triggers a
+    /// scale-down, so also set a target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 60_000))]
     pub max_delay_milliseconds: Option<u32>,
 
-    /// Predictive scaling: scale up for the load that is forecast this far ahead, such as 1m; at most 1h.
-    /// Choose the time that a new node needs until it serves. A forecast is used only while earlier ones were
-    /// right.
+    /// Forecast horizon for predictive scaling, such as 1m; at most 1h. The room scales up for the load
+    /// forecast this far ahead, so set it to a node's startup time. Forecasts are used only while earlier
+    /// ones were accurate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub look_ahead: Option<DurationText>,
 
-    /// Scheduled scaling: times of the week with a higher minimum than `minReplicas`.
+    /// Weekly time windows with a higher minimum than `minReplicas`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 50))]
     pub schedule: Vec<ScheduledMinimum>,
 
-    /// Spare capacity for the next clients, in percent of the load.
+    /// Spare capacity for new clients, as a percentage of the load.
     #[serde(default)]
     #[schemars(range(max = 1_000))]
     pub headroom_percent: u32,
 
-    /// How long more nodes must have been needed before the room scales up, such as 30s; at most 1h.
-    #[serde(default = "at_once")]
+    /// How long the load must require more nodes before the room scales up, such as 30s; at most 1h.
+    #[serde(default = "zero_duration")]
     pub scale_up_after: DurationText,
 
-    /// How long fewer nodes must have been enough before the room scales down, such as 5m; at most 1h.
+    /// How long the load must allow fewer nodes before the room scales down, such as 5m; at most 1h.
     #[serde(default = "five_minutes")]
     pub scale_down_after: DurationText,
 
-    /// While true, decisions are only written to status.autoscaling, and the room keeps its size.
+    /// If true, scaling decisions are reported in status.autoscaling but not applied.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// What a room promises its clients. `headroomPercent`, `lookAhead`, `scaleUpAfter` and `scaleDownAfter` are
-/// settings of targets, and do not apply to it.
+/// Service level objective for the autoscaler. `headroomPercent`, `lookAhead`, `scaleUpAfter` and
+/// `scaleDownAfter` apply only to per-node targets, not to the objective.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScalingObjective {
-    /// Part of their time that clients may spend without a place, in percent, such as 0.1.
+    /// Maximum percentage of time that clients may spend waiting for a connection slot, such as 0.1.
     #[schemars(range(min = *WAITING_PERCENT.start(), max = *WAITING_PERCENT.end()))]
     pub waiting_percent: f64,
 
-    /// So many nodes may be lost, and the others still have places for all clients. By default those that a stateful
-    /// room tolerates, and 0 in a stateless one.
+    /// Number of nodes that may fail while the rest still have capacity for all clients. Defaults to the
+    /// number that a stateful room tolerates, and to 0 in a stateless room.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 100))]
     pub node_failures: Option<u32>,
 }
 
-/// A minimum number of nodes for a part of the day.
+/// A minimum number of nodes that applies during a recurring time window.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScheduledMinimum {
-    /// Time of day at which it begins, such as 18:30.
+    /// Time of day at which the window starts, such as 18:30.
     #[schemars(regex(pattern = r"^([01][0-9]|2[0-3]):[0-5][0-9]$"))]
     pub from: String,
 
-    /// Time of day at which it ends. If that is not after `from`, it is on the next day.
+    /// Time of day at which the window ends. If it is not later than `from`, the window ends on the next day.
     #[schemars(regex(pattern = r"^([01][0-9]|2[0-3]):[0-5][0-9]$"))]
     pub to: String,
 
-    /// Days on which it begins. By default every day.
+    /// Days of the week on which the window starts. Defaults to every day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 7))]
     pub days: Vec<Day>,
@@ -132,7 +133,7 @@ pub struct ScheduledMinimum {
     #[schemars(length(min = 1, max = 50))]
     pub time_zone: String,
 
-    /// Minimum number of nodes in this time. `maxReplicas` still applies.
+    /// Minimum number of nodes during the window. `maxReplicas` still applies.
     #[schemars(range(min = 1, max = 10_000))]
     pub min_replicas: u32,
 }
@@ -156,7 +157,7 @@ fn one() -> u32 {
     1
 }
 
-fn at_once() -> DurationText {
+fn zero_duration() -> DurationText {
     DurationText("0s".into())
 }
 
@@ -164,15 +165,16 @@ fn five_minutes() -> DurationText {
     DurationText("5m".into())
 }
 
-/// The last decision of the built-in autoscaler that changed the number of nodes, or would have.
+/// The latest decision of the built-in autoscaler that changed the number of nodes, or would have in a dry
+/// run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScalingDecision {
     pub at: Time,
-    /// Number of nodes before.
+    /// Number of nodes before the decision.
     pub from: i32,
-    /// Number of nodes that the load needs.
+    /// Number of nodes that the load requires.
     pub to: i32,
-    /// Why, in one line.
+    /// One-line explanation of the decision.
     pub reason: String,
 }

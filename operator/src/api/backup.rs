@@ -10,17 +10,18 @@ use serde::{Deserialize, Serialize};
 
 use super::{CaSource, DurationText, Resources, SecretSource};
 
-/// Scheduled online backups. They are stored in the folder NAMESPACE/ROOM of the destination. The condition
-/// BackedUp is true while the last good one is as young as the schedule demands. A change restarts no node.
+/// Settings for scheduled online backups, which are stored under NAMESPACE/ROOM at the destination. The
+/// BackedUp condition is true while the last successful backup is recent enough for the schedule. Changes do
+/// not restart the nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Backup {
-    /// Where the backups are stored: exactly one of the keys.
+    /// Destination of the backups. Exactly one field must be set.
     pub to: BackupPlace,
 
     /// Cron schedule, as in a CronJob: minute, hour, day of the month, month, day of the week; or @hourly,
     /// @daily, @weekly.
-    #[serde(default = "every_night")]
+    #[serde(default = "default_schedule")]
     #[schemars(length(min = 1, max = 200))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": r"self.matches('^\\s*(@.+|\\S+(\\s+\\S+){4})\\s*$')",
@@ -33,29 +34,30 @@ pub struct Backup {
     #[schemars(length(min = 1, max = 100))]
     pub time_zone: String,
 
-    /// While true, no scheduled backup starts.
+    /// If true, no scheduled backups are started.
     #[serde(default)]
     pub suspend: bool,
 
-    /// Number of backups to keep. A lower number, like a shorter keepFor, takes effect after
-    /// chat.deletionGracePeriod. Backups of an earlier room of the same name, or of lost data, are never deleted.
-    #[serde(default = "two_weeks")]
+    /// Number of backups to retain. Lowering this or keepFor takes effect after chat.deletionGracePeriod.
+    /// Backups of lost data, or of an earlier room with the same name, are never deleted.
+    #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 100_000))]
     pub keep: u32,
 
-    /// Backups that are younger than this, such as 30d, are kept as well.
+    /// Backups younger than this duration, such as 30d, are retained even if they exceed `keep`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_for: Option<DurationText>,
 
-    /// Encrypts the backups to public keys, so that the room cannot read them. If omitted, they are not encrypted.
+    /// Encrypts backups with public keys, so that the room itself cannot read them. If omitted, backups are
+    /// not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<BackupEncryption>,
 
-    /// Time limit for a backup. Until then, one that fails is tried again.
-    #[serde(default = "an_hour")]
+    /// Timeout for a backup. A failed backup is retried until the timeout expires.
+    #[serde(default = "default_timeout")]
     pub timeout: DurationText,
 
-    /// CPU and memory of the pod that takes a backup. If omitted, it has the limits of a node.
+    /// CPU and memory of the backup pod. Defaults to the limits of a chat node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 }
@@ -63,36 +65,39 @@ pub struct Backup {
 /// Encryption of backups with age (https://age-encryption.org).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-// On the object, since the API server repeats a string that breaks a rule.
+// The rule is on the object instead of the field, because the API server echoes a string that violates a
+// rule, which would leak the private key.
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "self.recipients.all(key, !key.matches('(?i)AGE-SECRET-KEY-|AGE-PLUGIN-|PRIVATE KEY-----'))",
     "message": "recipients has a private key, which the room must not get: write its public key (age1...), which `age-keygen -y KEY_FILE` prints"
 }]))]
 pub struct BackupEncryption {
-    /// Public keys, such as age1..., as `age-keygen -y` prints them. The private key of each opens a backup.
+    /// Public keys, such as age1..., as printed by `age-keygen -y`. Any of the matching private keys can
+    /// decrypt a backup.
     #[schemars(length(min = 1, max = 20), inner(length(max = 4096)))]
     pub recipients: Vec<String>,
 }
 
-/// The backup that a new room is restored from. It may come from a room of any mode with the same number of
-/// shards. A room that has data is never changed: the condition Restored says what happened.
+/// Selects the backup from which a new room is restored. The source room may use any mode, but must have the
+/// same number of shards. A room that already has data is never modified. The Restored condition reports the
+/// outcome.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Restore {
-    /// Where the backup is, as in `backup.to` of its room: exactly one of the keys.
+    /// Location of the backup, as in `backup.to` of the source room. Exactly one field must be set.
     pub from: BackupPlace,
 
-    /// Namespace of the room that was backed up. If omitted, that of this room.
+    /// Namespace of the room that was backed up. Defaults to this room's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 63), regex(pattern = LABEL))]
+    #[schemars(length(max = 63), regex(pattern = DNS_LABEL_PATTERN))]
     pub namespace: Option<String>,
 
-    /// Name of the room that was backed up. If omitted, that of this room.
+    /// Name of the room that was backed up. Defaults to this room's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 63), regex(pattern = LABEL))]
+    #[schemars(length(max = 63), regex(pattern = DNS_LABEL_PATTERN))]
     pub room: Option<String>,
 
-    /// Name of the backup, as in `status.lastBackup.name` of its room. If omitted, the newest one.
+    /// Name of the backup, as in `status.lastBackup.name` of the source room. Defaults to the latest backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 200))]
     #[schemars(extend("x-kubernetes-validations" = [{
@@ -101,35 +106,35 @@ pub struct Restore {
     }]))]
     pub backup: Option<String>,
 
-    /// If true, the room starts empty if the folder of its backups is empty. Any error still holds the room back, and a
-    /// backup that is named must exist.
+    /// If true, the room starts empty when the backup directory is empty. Errors still block startup, and an
+    /// explicitly named backup must exist.
     #[serde(default)]
     pub optional: bool,
 
-    /// The private key for an encrypted backup: a file of `age-keygen`, with one key or more. Only the pod that restores
-    /// the backup gets it, and the Secret need not exist until then.
+    /// Source of the private key for an encrypted backup: an `age-keygen` file with one or more keys. Only
+    /// the restore pod receives it, and the Secret need not exist before the restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub private_key_from: Option<SecretSource>,
 
-    /// CPU and memory of the pod that restores the backup. If omitted, it has the limits of a node.
+    /// CPU and memory of the restore pod. Defaults to the limits of a chat node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 }
 
-const LABEL: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
+const DNS_LABEL_PATTERN: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
 
-/// A location of backups.
+/// A location where backups are stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum BackupPlace {
     /// A bucket in S3 or in S3-compatible object storage.
     S3(S3Bucket),
-    /// A volume that you provide.
+    /// An existing PersistentVolumeClaim.
     Volume(BackupVolume),
 }
 
 impl BackupPlace {
-    /// Names the place, without the way in which it is reached.
+    /// Returns a human-readable description of the location, without credentials or other access settings.
     pub fn describe(&self) -> String {
         match self {
             Self::Volume(volume) => format!("PersistentVolumeClaim {}", volume.claim_name),
@@ -142,14 +147,14 @@ impl BackupPlace {
 }
 
 impl S3Bucket {
-    /// The bucket with the prefix.
+    /// Returns the `s3://` URL of the bucket, including the prefix.
     pub fn url(&self) -> String {
         let prefix = self.prefix.iter().flat_map(|prefix| prefix.split('/')).filter(|part| !part.is_empty());
         prefix.fold(format!("{S3_SCHEME}{}", self.bucket), |url, part| format!("{url}/{part}"))
     }
 }
 
-/// An S3 bucket.
+/// Location and access settings of an S3 bucket for backups.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -165,7 +170,7 @@ pub struct S3Bucket {
     }]))]
     pub bucket: String,
 
-    /// Folder in the bucket, such as backups/chat.
+    /// Key prefix within the bucket, such as backups/chat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     #[schemars(extend("x-kubernetes-validations" = [{
@@ -183,25 +188,26 @@ pub struct S3Bucket {
     }]))]
     pub endpoint: Option<String>,
 
-    /// Region of the bucket. If omitted, that of an EKS cluster with a ServiceAccount's role, otherwise us-east-1,
-    /// which most other servers accept.
+    /// Region of the bucket. Defaults to the EKS cluster's region when a ServiceAccount role is used, and
+    /// otherwise to us-east-1, which most S3-compatible servers accept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub region: Option<String>,
 
-    /// Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become environment variables,
-    /// so it may also have HTTPS_PROXY, for example. The nodes never get it.
+    /// Name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become
+    /// environment variables, so it can also set HTTPS_PROXY, for example. It is never exposed to the chat
+    /// nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// ServiceAccount that has a role with access to the bucket (IRSA or EKS Pod Identity).
+    /// Name of a ServiceAccount whose IAM role can access the bucket (IRSA or EKS Pod Identity).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// URL of STS, where IRSA gets its credentials. If omitted, that of the bucket's region, which a private cluster
-    /// in another region may not reach.
+    /// URL of the STS endpoint from which IRSA obtains credentials. Defaults to the endpoint in the bucket's
+    /// region, which a private cluster in another region may be unable to reach.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     #[schemars(extend("x-kubernetes-validations" = [{
@@ -210,8 +216,8 @@ pub struct S3Bucket {
     }]))]
     pub sts_endpoint: Option<String>,
 
-    /// CA certificates that verify the server's certificate, in addition to the public CAs; or the server's own, if
-    /// it is self-signed.
+    /// Source of CA certificates that are trusted in addition to the public CAs. For a self-signed server,
+    /// use the server's certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_from: Option<CaSource>,
 }
@@ -225,46 +231,46 @@ pub struct BackupVolume {
     pub claim_name: String,
 }
 
-/// The newest backup that was verified and stored.
+/// The latest backup that was verified and stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LastBackup {
-    /// Name of the file, for `spec.restore.backup`.
+    /// File name of the backup, for use in `spec.restore.backup`.
     pub name: String,
 
-    /// Point in time that the backup contains.
+    /// Point in time that the backup captures.
     pub taken_at: Time,
 
-    /// Size of the file.
+    /// Size of the backup file in bytes.
     pub bytes: u64,
 
-    /// The Job that took it.
+    /// Name of the Job that took the backup.
     pub job: String,
 
-    /// The bucket or the volume that has it.
+    /// Bucket or volume in which the backup is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub destination: Option<String>,
 
-    /// Why expired backups could not be deleted.
+    /// Reason why expired backups could not be deleted, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_deleted: Option<String>,
 
-    /// The newest backup of each other room or history in its folder.
+    /// Latest backup of each other room or data set found in the same directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<OtherBackup>,
 }
 
-/// A backup of another room or history.
+/// A backup in the same directory that belongs to a different room, or to different data of this room.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OtherBackup {
-    /// Name of the file, for `spec.restore.backup`.
+    /// File name of the backup, for use in `spec.restore.backup`.
     pub name: String,
 
-    /// Point in time that the backup contains.
+    /// Point in time that the backup captures.
     pub taken_at: Time,
 
-    /// Size of the file.
+    /// Size of the backup file in bytes.
     pub bytes: u64,
 }
 
@@ -277,31 +283,32 @@ impl OtherBackup {
     }
 }
 
-/// Result of `spec.restore`. Once this is present, no other backup is restored any more.
+/// Outcome of `spec.restore`. Once it is set, no further backup is restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreResult {
-    /// Whether the room was restored from a backup. If not, it had data already, or there was no backup.
+    /// Whether the room was restored from a backup. False if the room already had data or no backup existed.
     pub restored: bool,
 
-    /// Name of that backup.
+    /// Name of the restored backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
 
-    /// If that backup was chosen for being the newest: the newest of each other room or history in its folder.
+    /// Latest backup of each other room or data set in the same directory. Set only if the restore defaulted
+    /// to the latest backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<OtherBackup>,
 
-    /// Whether the room began empty, because the restore is optional and the folder was empty.
+    /// Whether the room started empty because the restore is optional and the backup directory was empty.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub began_empty: bool,
 
-    /// Whether the history of that backup has yet to be sent to the nodes, in a room with splitHistory.
+    /// Whether the restored message history has yet to be sent to the nodes. Applies only with splitHistory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub history_pending: bool,
 }
 
-fn every_night() -> String {
+fn default_schedule() -> String {
     "0 3 * * *".into()
 }
 
@@ -309,10 +316,10 @@ fn utc() -> String {
     "Etc/UTC".into()
 }
 
-fn two_weeks() -> u32 {
+fn default_keep() -> u32 {
     14
 }
 
-fn an_hour() -> DurationText {
+fn default_timeout() -> DurationText {
     Span::from_secs(3600).into()
 }

@@ -16,11 +16,12 @@ use super::{CaSource, DurationText, SecretSource};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Chat {
-    /// Message of the day; it may have several lines.
+    /// Message of the day. May span several lines.
     #[schemars(length(max = 8192))]
     pub motd: String,
 
-    /// Contact of the room's administrators, such as chat@example.org. The command ADMIN shows it.
+    /// Contact information for the room's administrators, such as chat@example.org. Shown by the ADMIN
+    /// command.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 300))]
     #[schemars(extend("x-kubernetes-validations" = [{
@@ -29,23 +30,24 @@ pub struct Chat {
     }]))]
     pub contact: Option<String>,
 
-    /// Channels that exist even when nobody is in them, and keep their history.
+    /// Permanent channels, which exist and retain their history even when they have no members.
     #[schemars(length(max = 1000))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub channels: Vec<DeclaredChannel>,
 
-    /// Accounts: names that belong to people, who sign in with a password.
+    /// Settings for user accounts and sign-in.
     pub accounts: Accounts,
 
     /// Whether users see cloaked hosts instead of each other's IP addresses. Server operators see both. A
     /// change applies to new connections.
     pub hide_addresses: bool,
 
-    /// How much history is kept.
+    /// Retention limits for message history.
     pub history: HistorySettings<DurationText>,
 
-    /// Time until an account that is missing from its Secret, a channel that is no longer declared, and messages
-    /// beyond a lowered history limit are deleted. If they return before, they are whole. If omitted, 7d.
+    /// Grace period before deleting an account removed from its Secret, a channel that is no longer declared,
+    /// or messages beyond a lowered history limit. Reverting the change within this period preserves the
+    /// data. Defaults to 7d.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deletion_grace_period: Option<DurationText>,
 
@@ -53,57 +55,57 @@ pub struct Chat {
     pub limits: ChatLimits,
 }
 
-/// Accounts: names that belong to people, who sign in with a password.
+/// Settings for user accounts and sign-in.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Accounts {
-    /// Whether people may register accounts for themselves.
+    /// Whether users may register their own accounts.
     pub registration: Registration,
 
-    /// Whether only people with an account may connect. Requires `secretName` or `oidc`.
+    /// Whether an account is required to connect. Requires `secretName` or `oidc`.
     pub required: bool,
 
-    /// Secret with managed accounts: each key is an account name, and its value the password. Changes take
-    /// effect within about a minute.
+    /// Name of a Secret with managed accounts. Each key is an account name, and its value is the password.
+    /// Changes take effect within about a minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// Account in this Secret whose password admits guests when `required` is set. Clients send it as the
-    /// server password.
+    /// Account in the `secretName` Secret whose password admits guests when `required` is set. Clients send
+    /// it as the server password.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub guests: Option<String>,
 
-    /// Identity provider (OpenID Connect) that people sign in with. The first sign-in creates the account.
+    /// OpenID Connect identity provider that users sign in with. The first sign-in creates the account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc: Option<IdentityProvider>,
 
-    /// Server operators: accounts in this Secret, or of the identity provider, whose owners may moderate
-    /// every channel and disconnect people, after the command OPER.
+    /// Accounts, from the `secretName` Secret or the identity provider, that may become server operators with
+    /// OPER. Server operators can moderate every channel and disconnect users.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub operators: Vec<String>,
 
-    /// Rules for people of the identity provider. Somebody who meets one may become a server operator, for as
-    /// long as that is so.
+    /// Rules that grant server operator rights to users of the identity provider. A user may be a server
+    /// operator while matching at least one rule.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub operator_rules: Vec<SignInRule>,
 
-    /// How long a browser stays signed in after a sign-in, such as 12h; with 0s, only as long as its tab is
-    /// open. If omitted, 30d.
+    /// How long a browser stays signed in, such as 12h. With 0s, only until the tab is closed. Defaults to
+    /// 30d.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stay_signed_in: Option<DurationText>,
 
-    /// Whether direct messages to an offline account are stored for its owner, as long as the history keeps
-    /// them. If omitted, true.
+    /// Whether direct messages to offline accounts are stored for later delivery, subject to the history
+    /// limits. Defaults to true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offline_messages: Option<bool>,
 }
 
-/// An identity provider that speaks OpenID Connect, such as Keycloak, Okta or Microsoft Entra.
+/// An OpenID Connect identity provider, such as Keycloak, Okta or Microsoft Entra.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct IdentityProvider {
@@ -112,7 +114,7 @@ pub struct IdentityProvider {
     #[schemars(length(min = 1, max = 1000))]
     pub issuer: String,
 
-    /// Client ID of the room at the provider. Tokens must name it in the `aud` claim.
+    /// Client ID of the room at the provider. Tokens must include it in the `aud` claim.
     #[schemars(length(min = 1, max = 253))]
     pub client_id: String,
 
@@ -130,45 +132,47 @@ pub struct IdentityProvider {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_from: Option<CaSource>,
 
-    /// Rules of which a person must meet one to sign in, such as `[{domains: [example.org]}]`. If omitted,
-    /// everybody whom the provider knows may.
+    /// Rules that restrict sign-in, such as `[{domains: [example.org]}]`. A user must match at least one. If
+    /// omitted, all users of the provider may sign in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub allow: Option<Vec<SignInRule>>,
 
-    /// How long the claims of a sign-in count for the rules, such as 12h. After that, the person signs in with
-    /// the provider again. If omitted, 7d.
+    /// How long the claims from a sign-in remain valid for the rules, such as 12h. The user must then sign in
+    /// with the provider again. Defaults to 7d.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recheck_after: Option<DurationText>,
 
-    /// Scopes that the web client asks for besides openid, profile and email, such as groups.
+    /// Scopes that the web client requests in addition to openid, profile and email, such as groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub scopes: Vec<String>,
 
-    /// Claim that identifies a person besides `sub`, and stays when the client ID changes. People must not be
-    /// able to choose it. If omitted, oid for Microsoft Entra.
+    /// Claim that identifies a user in addition to `sub` and is stable across client IDs. Users must not be
+    /// able to choose its value. Defaults to oid for Microsoft Entra.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub id_claim: Option<String>,
 
-    /// Earlier issuer URLs of the same provider, whose accounts people keep. Their tokens are not accepted.
+    /// Former issuer URLs of the same provider. Users keep the accounts created under these issuers, but
+    /// tokens from them are rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10))]
     pub previous_issuers: Vec<String>,
 
-    /// Accounts by name, each with the claim `sub` (or the idClaim) of the person who gets it at the next sign-in.
+    /// Map from account name to the `sub` (or idClaim) value of a user. The account is linked to that user at
+    /// the next sign-in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub links: Option<BTreeMap<String, String>>,
 }
 
-/// Who may create accounts.
+/// Policy that determines who may create accounts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Registration {
-    /// Everybody, by registering their nick.
+    /// Any user can create an account by registering their nick.
     #[default]
     Open,
-    /// Only you, in the Secret.
+    /// Only administrators can create accounts, in the accounts Secret.
     Closed,
 }
 

@@ -1,4 +1,4 @@
-//! The CustomResourceDefinitions around the types in this folder.
+//! Builds the CustomResourceDefinitions from the API types.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceColumnDefinition, CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
@@ -10,10 +10,10 @@ use super::{
     validation_rules::{experiment_rules, validation_rules},
 };
 
-/// A column of `kubectl get`: name, type, path, description.
+/// A printer column for `kubectl get`, as (name, type, JSON path, description).
 type Column = (&'static str, &'static str, &'static str, &'static str);
 
-/// Columns after the sixth appear only with `-o wide`.
+/// Printer columns of ChatRoom. Columns after the sixth appear only with `-o wide`.
 const COLUMNS: [Column; 8] = [
     ("Mode", "string", ".status.mode", "Where the log is stored"),
     ("Ready", "integer", ".status.readyReplicas", "Nodes that serve clients"),
@@ -33,17 +33,18 @@ const EXPERIMENT_COLUMNS: [Column; 4] = [
     ("Message", "string", ".status.message", "What happens right now, or where the results are"),
 ];
 
-/// The definition of ChatRoom, including the columns and the validation rules that need the whole
-/// object.
+/// Returns the ChatRoom CRD, including printer columns and object-level validation rules.
 pub fn custom_resource_definition() -> CustomResourceDefinition {
     completed::<ChatRoom>(&COLUMNS, &validation_rules())
 }
 
-/// The definition of ChatExperiment.
+/// Returns the ChatExperiment CRD.
 pub fn experiment_definition() -> CustomResourceDefinition {
     completed::<ChatExperiment>(&EXPERIMENT_COLUMNS, &experiment_rules())
 }
 
+/// Returns the derived CRD of `K`, extended with printer columns, object-level validation rules and status
+/// defaults.
 fn completed<K: Revised>(columns: &[Column], rules: &[ValidationRule]) -> CustomResourceDefinition {
     let mut crd = K::crd();
     for version in &mut crd.spec.versions {
@@ -54,8 +55,8 @@ fn completed<K: Revised>(columns: &[Column], rules: &[ValidationRule]) -> Custom
             .and_then(|schema| schema.open_api_v3_schema.as_mut())
             .expect("a derived resource has a schema");
         root.x_kubernetes_validations = Some(rules.to_vec());
-        // Until the operator has processed a new object, tools that wait for it (kstatus: helm, Flux)
-        // must see an outdated generation, so that they do not take it for finished.
+        // Until the operator has processed a new object, tools that wait for it (kstatus: Helm, Flux) must
+        // see an outdated generation, so that they do not consider it ready.
         if let Some(status) = root.properties.as_mut().and_then(|properties| properties.get_mut("status")) {
             status.default = Some(JSON(serde_json::json!({"observedGeneration": -1})));
             status
@@ -68,9 +69,9 @@ fn completed<K: Revised>(columns: &[Column], rules: &[ValidationRule]) -> Custom
     crd
 }
 
-/// Removes what schemars generates and Kubernetes does not need: formats of unsigned integers
-/// (their bounds stay), null as a value of optional fields, which the API server removes by itself,
-/// and defaults inside of lists.
+/// Removes the parts of a schemars schema that Kubernetes does not need, recursively: unsigned integer
+/// formats (the bounds remain), `null` for optional fields (the API server prunes nulls), and defaults inside
+/// lists. Also replaces `oneOf` with a CEL rule.
 fn tidy(schema: &mut JSONSchemaProps) {
     if schema.format.as_deref().is_some_and(|format| format.starts_with("uint")) {
         schema.format = None;
@@ -86,23 +87,27 @@ fn tidy(schema: &mut JSONSchemaProps) {
     schema.properties.iter_mut().flat_map(|properties| properties.values_mut()).for_each(tidy);
     if let Some(JSONSchemaPropsOrArray::Schema(items)) = &mut schema.items {
         tidy(items);
-        // The key of an item needs its default if it is not required. No valid item gets it.
+        // A list-map key that is not required must have a default, so keep it. It never applies to a valid
+        // item.
         let keys = schema.x_kubernetes_list_map_keys.clone().unwrap_or_default();
         let fields = items.properties.iter_mut().flatten();
-        fields.filter(|(name, _)| !keys.contains(name)).for_each(|(_, field)| remove_defaults(field));
+        for (_, field) in fields.filter(|(name, _)| !keys.contains(name)) {
+            remove_defaults(field);
+        }
     }
 }
 
-/// Removes the defaults of the fields of a list's items. Tools such as Argo CD compare lists as a
-/// whole: they would report a difference between a manifest and what the API server makes of it.
+/// Removes all defaults from a field of a list item, recursively. Tools such as Argo CD compare lists as a
+/// whole, and would report defaulted fields as drift from the manifest.
 fn remove_defaults(schema: &mut JSONSchemaProps) {
     schema.default = None;
     schema.properties.iter_mut().flat_map(|properties| properties.values_mut()).for_each(remove_defaults);
 }
 
-/// Returns the rule that an object has exactly one of several keys, if its schema has alternatives
-/// that each require one of them. It replaces them, because the API server's own message names
-/// neither the keys nor a remedy.
+/// Converts a `oneOf` whose alternatives each require one key into a CEL rule that exactly one of the keys is
+/// set. Returns `None` for any other schema.
+///
+/// The rule replaces `oneOf` because the API server's error for `oneOf` mentions neither the keys nor a fix.
 fn one_key(schema: &JSONSchemaProps) -> Option<ValidationRule> {
     let required = |alternative: &JSONSchemaProps| match alternative.required.as_deref() {
         Some([key]) => Some(key.clone()),
@@ -121,7 +126,7 @@ fn one_key(schema: &JSONSchemaProps) -> Option<ValidationRule> {
     })
 }
 
-/// Joins words as in a sentence.
+/// Joins words into an English list, such as "a, b and c".
 fn enumerated(words: &[String]) -> String {
     match words {
         [most @ .., last] if !most.is_empty() => format!("{} and {last}", most.join(", ")),

@@ -1,9 +1,10 @@
-//! The revision of a CRD, which every object carries in `status.crdRevisions`.
+//! Detects an outdated CRD through the revision that every object carries in `status.crdRevisions`.
 //!
-//! The API server hides the fields that its CRD lacks, and the next write removes them for good. A revision is a field
-//! with a default, whose name is a hash of all other fields. So an object has it exactly if it was read through a CRD
-//! that has those fields, and an older CRD rejects a server-side apply that names it. Neither needs the permission to
-//! read CRDs, or leaves a moment between check and write.
+//! The API server hides fields that are missing from its CRD, and the next write removes them permanently. A
+//! revision is a defaulted field whose name is a hash of all other fields. An object therefore has the
+//! revision if and only if it was read through a CRD with those fields, and an older CRD rejects a
+//! server-side apply that includes the revision. Neither check needs permission to read CRDs, and there is no
+//! race between check and write.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -17,29 +18,35 @@ use serde_json::{Value, json};
 use super::{ChatExperiment, ChatRoom};
 use crate::build::hash;
 
-/// Name of the field in the status.
+/// Name of the status field that lists the CRD's revisions.
 pub const CRD_REVISIONS: &str = "crdRevisions";
 
+/// Value of `status.crdRevisions`. The keys are the schema hashes that the installed CRD supports, and every
+/// value is `true`.
 pub type CrdRevisions = BTreeMap<String, bool>;
 
-/// A resource of this operator.
+/// A custom resource whose status carries a hash of the CRD's schema (its revision), so that the operator can
+/// detect an outdated CRD.
 pub trait Revised:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + CustomResourceExt + Clone + DeserializeOwned
 {
-    /// Revisions of releases, whose operators work with this CRD too. The compatibility tests name a missing one.
+    /// CRD revisions of released operator versions, which also work with the current CRD. The compatibility
+    /// tests report any missing revision.
     const RELEASED: &[&str];
 
-    /// The revision that this operator needs.
+    /// Returns the CRD revision that this operator version requires.
     fn revision() -> &'static str;
 
+    /// Returns `status.crdRevisions`, or `None` if the object has no status.
     fn revisions(&self) -> Option<&CrdRevisions>;
 
-    /// Whether the API server has shown all fields that this operator knows.
+    /// Returns whether the object was read through a CRD that has every field known to this operator.
     fn is_complete(&self) -> bool {
         self.revisions().is_some_and(|revisions| revisions.contains_key(Self::revision()))
     }
 
-    /// A status for a server-side apply, which an older CRD rejects.
+    /// Serializes `status` for a server-side apply and adds the current revision, so that an outdated CRD
+    /// rejects the write.
     fn guarded(status: impl Serialize) -> Value {
         let mut status = json!(status);
         status[CRD_REVISIONS] = json!({Self::revision(): true});
@@ -73,7 +80,7 @@ impl Revised for ChatExperiment {
     }
 }
 
-/// The schema of the field.
+/// Returns the schema of the `status.crdRevisions` field.
 pub(super) fn schema<K: Revised>() -> JSONSchemaProps {
     let field = |type_: &str, default, description: &str| JSONSchemaProps {
         type_: Some(type_.into()),
@@ -88,13 +95,15 @@ pub(super) fn schema<K: Revised>() -> JSONSchemaProps {
     JSONSchemaProps { properties: Some(revisions.collect()), ..field("object", json!({}), description) }
 }
 
+/// Computes the revision of a CRD: `r` followed by the first 8 characters of the hash of its field structure.
 fn revision_of(crd: &CustomResourceDefinition) -> String {
     let schemas =
         crd.spec.versions.iter().filter_map(|version| version.schema.as_ref()?.open_api_v3_schema.as_ref());
     format!("r{}", &hash(&schemas.map(shape).collect::<Vec<_>>())[..8])
 }
 
-/// The fields of a schema and the values of its enums, without descriptions and rules.
+/// Returns the field names and enum values of a schema, recursively. Descriptions and validation rules are
+/// omitted.
 fn shape(schema: &JSONSchemaProps) -> Value {
     let fields: Vec<_> =
         schema.properties.iter().flatten().map(|(name, field)| (name, shape(field))).collect();

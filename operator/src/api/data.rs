@@ -1,41 +1,42 @@
-//! `ChatRoom.status.data` and `status.dataLoss`: which data a room has, and which it has lost.
+//! `ChatRoom.status.data` and `status.dataLoss`, which identify a room's current and lost data.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What the operator recognises a room's data by.
+/// Identifies a room's data, so that the operator can detect data loss.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RoomData {
-    /// ID of the data in the store, which the names of its backups contain. Missing below feature level 5.
+    /// ID of the data in the store. It is part of the backup names. Unset below feature level 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
 
-    /// The identity of the room under which the store has the data.
+    /// Room identity under which the data is kept in the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
 
-    /// A number of events that the log has reached.
+    /// Lower bound on the number of events in the room's log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events: Option<u64>,
 
-    /// When this data took the place of data that was lost.
+    /// Time at which this data replaced lost data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_at: Option<Time>,
 }
 
-/// Data that a room had, and no longer has.
+/// Record of a data loss that the operator has detected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DataLoss {
-    /// When the operator noticed the loss. As the annotation chatroom.dev/accept-data-loss, this value accepts it.
+    /// Time at which the operator detected the loss. To accept the loss, set the annotation
+    /// chatroom.dev/accept-data-loss to this value.
     pub noticed_at: Time,
 
-    /// The lost data.
+    /// Identifies the data that was lost.
     pub data: RoomData,
 
-    /// Name of its last backup, for `spec.restore.backup`.
+    /// Name of the last backup of the lost data, for use in `spec.restore.backup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! The ChatExperiment resource. `chatctl` reads the same manifest and runs it on one host.
+//! The ChatExperiment resource. `chatctl` can also run the same manifest on a single host.
 
 use k8s_openapi::apimachinery::pkg::{apis::meta::v1::Condition, util::intstr::IntOrString};
 use kube::CustomResource;
@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::{Arm, DurationText, NodeStart, Resources, shared_schemas};
 
-/// Several rooms that get the same load, one after the other.
+/// Specification of an experiment, which runs the same load against several rooms in sequence.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "chatroom.dev",
@@ -22,13 +22,13 @@ use super::{Arm, DurationText, NodeStart, Resources, shared_schemas};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ChatExperimentSpec {
-    /// Spec of a ChatRoom that all arms have in common. `node.maxConnections` is required, and the
-    /// mode is `stateless` with a managed store if it is missing.
+    /// ChatRoom spec shared by all arms. `node.maxConnections` is required. The mode defaults to `stateless`
+    /// with a managed store.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "shared_schemas::any_object")]
     pub room: Map<String, Value>,
 
-    /// The clients, which are the same for every arm.
+    /// Client load to generate. Every arm gets the same load.
     pub load: Load,
 
     /// Faults that are injected into every room at given times.
@@ -36,34 +36,35 @@ pub struct ChatExperimentSpec {
     #[schemars(length(max = 100))]
     pub faults: Vec<Fault>,
 
-    /// The rooms to compare.
+    /// Room configurations to compare.
     #[schemars(length(min = 1, max = 50))]
     pub arms: Vec<Arm>,
 
-    /// The service level objective (SLO). The results show for how long it was missed.
+    /// Service level objective (SLO). The results report how long it was violated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slo: Option<Slo>,
 
-    /// How often each arm runs.
+    /// Number of times that each arm runs.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 100))]
     pub repeats: u32,
 
-    /// Seed of all that is left to chance in the first repeat; each further repeat takes the next number. All arms
-    /// get the same seeds.
+    /// Random seed of the first repeat. Each further repeat increments it by one. All arms use the same
+    /// seeds.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub seed: u32,
 
-    /// How the rooms begin. `warm`, the default: with the nodes that their autoscalers choose for the first load, and
-    /// its clients connected. `cold`: with their minimum, and empty.
+    /// Initial state of the rooms. `warm` (default): scaled by their autoscalers for the initial load, with
+    /// its clients connected. `cold`: at their minimum size, with no clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begin: Option<Begin>,
 
-    /// Time that a new node needs until it serves, in a simulation and on a host. Pods take their own time.
+    /// Startup time of a new node in simulations and single-host runs. It does not apply to pods in a
+    /// cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_start: Option<NodeStart>,
 
-    /// Limits for figures of the results. An experiment that exceeds one fails.
+    /// Pass/fail limits on result metrics. The experiment fails if any limit is violated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub thresholds: Vec<Threshold>,
@@ -86,14 +87,14 @@ pub struct Slo {
     #[schemars(range(min = 1, max = 60_000))]
     pub acknowledged_within_milliseconds: Option<u32>,
 
-    /// Part of their time that clients may spend without a connection, in percent; 0.1 by default. The results name
-    /// the cheapest arm that keeps it.
+    /// Maximum percentage of time that clients may spend without a connection. Defaults to 0.1. The results
+    /// report the cheapest arm that meets this objective.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 100))]
     pub waiting_percent: Option<f64>,
 }
 
-/// Clients that come and go.
+/// Load profile of an experiment: the number of clients over time, and their message rate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -104,91 +105,93 @@ pub struct Slo {
     "message": "a cluster cannot read load.file: apply the output of `chatctl experiment manifest FILE`"
 }]))]
 pub struct Load {
-    /// Number of clients in each channel, one of which writes.
-    #[serde(default = "channel_size")]
+    /// Number of clients per channel. One client in each channel sends messages.
+    #[serde(default = "default_channel_size")]
     #[schemars(range(min = 2, max = 100))]
     pub channel_size: u32,
 
-    /// Number of messages in each channel per second.
+    /// Number of messages sent per second in each channel.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 3))]
     pub messages_per_second: u32,
 
-    /// Number of clients at the beginning of the stages.
+    /// Number of clients at the start of the first stage.
     #[serde(default)]
     pub start: u32,
 
-    /// The number of clients changes steadily to `target` within `duration`, stage by stage.
+    /// Load stages, run in order. Each ramps the number of clients linearly to `target` over `duration`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = 1_000))]
     pub stages: Vec<Stage>,
 
-    /// A recorded load: lines with a time and the number of clients, such as `10,250`. Times are seconds,
-    /// durations such as 90m, or dates such as 2026-01-31T18:00:00Z; the first one is the beginning.
+    /// Recorded load as CSV lines of time and client count, such as `10,250`. A time is a number of seconds,
+    /// a duration such as 90m, or a timestamp such as 2026-01-31T18:00:00Z. The first line marks the start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 500_000))]
     pub csv: Option<String>,
 
-    /// A file with a recorded load, relative to the experiment. `chatctl experiment manifest` turns it into `csv`.
+    /// Path of a file with a recorded load, relative to the experiment's file. `chatctl experiment manifest`
+    /// inlines it as `csv`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 4_096))]
     pub file: Option<String>,
 
-    /// The column of a recorded load that counts the clients: its heading, or its number from 1.
+    /// Column of the recorded load that contains the client count, as a header name or a 1-based index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "shared_schemas::number_or_text")]
     pub column: Option<IntOrString>,
 
-    /// Factor for the numbers of clients.
+    /// Factor by which all client counts are multiplied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub scale: Option<f64>,
 
-    /// Beginning of the part of a recorded load that is used: a date, or the time since its first line, such as 6h.
+    /// Start of the range of the recorded load to replay: a timestamp, or an offset from the first line, such
+    /// as 6h.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub from: Option<String>,
 
-    /// End of that part, written as `from` is.
+    /// End of the range of the recorded load to replay, in the same format as `from`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub to: Option<String>,
 
-    /// Clients arrive and leave by chance, and the stages or the recording give their mean number.
+    /// If set, clients arrive and leave at random, and the stages or the recorded load define the mean client
+    /// count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub visits: Option<Visits>,
 
-    /// How many times faster than written the load changes: 60 replays an hour within a minute. The times of
-    /// faults are those of the experiment.
+    /// Speed-up factor for the load profile: 60 replays an hour in one minute. Fault times are not scaled.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     #[schemars(range(min = 1, max = 100_000))]
     pub speed: u32,
 
-    /// CPU and memory of the pod that runs the clients. It has no effect outside of a cluster.
+    /// CPU and memory of the load generator pod. Ignored outside a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 }
 
-/// Visits that begin independently of each other.
+/// Random client sessions that start independently of each other.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Visits {
-    /// Mean length of a visit, such as 20m. Lengths are distributed exponentially.
+    /// Mean session duration, such as 20m. Durations are exponentially distributed.
     pub stay: DurationText,
 }
 
-/// A part of the load.
+/// A stage of the load profile, which ramps the number of clients to a target.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Stage {
-    /// How long it lasts, such as 90s.
+    /// Duration of the stage, such as 90s.
     pub duration: DurationText,
 
-    /// Number of clients at its end.
+    /// Number of clients at the end of the stage.
     pub target: u32,
 }
 
-/// A fault at a certain time. Several at the same time are several entries.
+/// A fault to inject at a given time. Use several entries for simultaneous faults.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -196,21 +199,21 @@ pub struct Stage {
     "message": "set exactly one of reconnectPercent and killNodes"
 }]))]
 pub struct Fault {
-    /// Time since the clients began to arrive, such as 30s.
+    /// Time at which the fault is injected, measured from the start of the load, such as 30s.
     pub at: DurationText,
 
-    /// Percentage of the clients that lose their connection at the same moment.
+    /// Percentage of clients to disconnect simultaneously.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100))]
     pub reconnect_percent: Option<u32>,
 
-    /// Number of nodes that are killed without a graceful shutdown. Kubernetes replaces them.
+    /// Number of chat nodes to kill without a graceful shutdown. Kubernetes replaces them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100))]
     pub kill_nodes: Option<u32>,
 }
 
-/// A limit for a figure of the results. An experiment that exceeds one fails.
+/// A pass/fail limit on a result metric. The experiment fails if the limit is violated.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -218,27 +221,27 @@ pub struct Fault {
     "message": "set max, min or both"
 }]))]
 pub struct Threshold {
-    /// Name of the arm. By default every arm.
+    /// Name of the arm to check. Defaults to all arms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub arm: Option<String>,
 
-    /// A key of a run's summary in results.json, such as waitingPercent or nodeMinutes. The median of the repeats
-    /// counts.
+    /// Metric to check: a key of the run summary in results.json, such as waitingPercent or nodeMinutes. The
+    /// median across repeats is used.
     #[schemars(length(min = 1, max = 100))]
     pub figure: String,
 
-    /// Name of another arm. The limits then apply to the difference to it, and are crossed only if its whole 95%
-    /// interval is beyond them.
+    /// Name of a baseline arm. If set, the limits apply to the difference from that arm, and are violated
+    /// only if the whole 95% confidence interval lies outside them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub versus: Option<String>,
 
-    /// Largest value that passes.
+    /// Maximum allowed value of the metric.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<f64>,
 
-    /// Smallest value that passes.
+    /// Minimum allowed value of the metric.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min: Option<f64>,
 }
@@ -253,11 +256,11 @@ fn is_one(number: &u32) -> bool {
 }
 
 impl Load {
-    /// The default of `channelSize`.
+    /// Default number of clients per channel (`channelSize`).
     pub const CHANNEL_SIZE: u32 = 20;
 }
 
-fn channel_size() -> u32 {
+fn default_channel_size() -> u32 {
     Load::CHANNEL_SIZE
 }
 
@@ -268,7 +271,8 @@ pub struct ChatExperimentStatus {
     /// Generation of the spec that this status describes.
     pub observed_generation: i64,
 
-    /// Its schema is computed from all other fields, and only the API server fills it.
+    /// Schema hashes of the installed CRD, used to detect an outdated CRD. The API server fills in this field
+    /// from defaults, and its schema is generated from all other fields.
     #[serde(skip_serializing)]
     #[schemars(skip)]
     pub crd_revisions: super::CrdRevisions,
@@ -276,14 +280,14 @@ pub struct ChatExperimentStatus {
     /// State of the experiment in one word: Starting, Running, Complete or Failed.
     pub summary: String,
 
-    /// Current step of the experiment, the reason of its failure, or the location of its results.
+    /// Current step of the experiment, the reason it failed, or the location of its results.
     pub message: String,
 
-    /// Number of complete runs, and of all, such as 3/6.
+    /// Completed runs out of the total, such as 3/6.
     pub progress: String,
 
-    /// Complete is True once the experiment has its results. Reconciling is present while it runs, and
-    /// Stalled if it failed.
+    /// Conditions of the experiment. Complete is True once results are available. Reconciling is present
+    /// while the experiment runs, and Stalled if it failed.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }

@@ -1,4 +1,4 @@
-//! An arm of a ChatExperiment: a room, and what scales it.
+//! An arm of a ChatExperiment: a room configuration and its scaling strategy.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::{DurationText, experiment::one, shared_schemas};
 
-/// A room of an experiment.
+/// One variant that an experiment compares: a room configuration and its scaling strategy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -18,8 +18,8 @@ pub struct Arm {
     #[schemars(length(min = 1, max = 100))]
     pub name: String,
 
-    /// Additions to `spec.room`, and changes of it: fields of a ChatRoom's spec. `replicas` is a
-    /// fixed number of nodes, and `autoscaling` the built-in autoscaler.
+    /// ChatRoom spec fields that extend or override `spec.room` for this arm. Set `replicas` for a fixed
+    /// number of nodes, or `autoscaling` for the built-in autoscaler.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "shared_schemas::any_object")]
     pub room: Map<String, Value>,
@@ -28,20 +28,21 @@ pub struct Arm {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hpa: Option<Hpa>,
 
-    /// A program that scales the room. It runs only on the user's host.
+    /// External command that scales the room. It runs only on the user's host, never in a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<Program>,
 
-    /// An autoscaler that knows the future: exactly the nodes that the clients need, each started just in time.
+    /// Ideal autoscaler that knows the future load. It runs exactly the required nodes and starts each just
+    /// in time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hindsight: Option<Hindsight>,
 
-    /// Replaces `spec.nodeStart` for this arm.
+    /// Overrides `spec.nodeStart` for this arm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_start: Option<NodeStart>,
 }
 
-/// A HorizontalPodAutoscaler.
+/// Settings of the HorizontalPodAutoscaler that scales an arm's room.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -58,33 +59,35 @@ pub struct Hpa {
     #[schemars(range(min = 1))]
     pub max_replicas: u32,
 
-    /// Target for the CPU of the nodes, in percent of the CPU request. Needs a cluster with a metrics server.
+    /// Target CPU utilization of the nodes, as a percentage of the CPU request. Requires a cluster with a
+    /// metrics server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub cpu_percent: Option<u32>,
 
-    /// Target for the average number of connections. Clusters have no such metric by themselves, so the
+    /// Target average number of connections per node. Kubernetes has no such metric built in, so the
     /// autoscaler is emulated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub connections_per_node: Option<u32>,
 
-    /// How long fewer nodes must have been enough before the room scales down, such as 5m; at most 1h. In a
-    /// HorizontalPodAutoscaler this is `behavior.scaleDown.stabilizationWindowSeconds`.
+    /// Stabilization window for scaling down, such as 5m; at most 1h. Corresponds to
+    /// `behavior.scaleDown.stabilizationWindowSeconds` of a HorizontalPodAutoscaler.
     #[serde(default = "five_minutes")]
     pub scale_down_stabilization: DurationText,
 
-    /// As in a HorizontalPodAutoscaler, with the same defaults. Set its `scaleDown.stabilizationWindowSeconds` or
-    /// `scaleDownStabilization`, not both.
+    /// Scaling behavior, with the same fields and defaults as in a HorizontalPodAutoscaler. Do not set both
+    /// `behavior.scaleDown.stabilizationWindowSeconds` and `scaleDownStabilization`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behavior: Option<HpaBehavior>,
 
-    /// A HorizontalPodAutoscaler without any `behavior`, which grows to at most twice its size or 4 at a time.
+    /// Whether the HorizontalPodAutoscaler has no `behavior` at all. Each scale-up is then limited to twice
+    /// the current size or 4 replicas, whichever is larger.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_behavior: bool,
 
-    /// The type of the metric for `connectionsPerNode`: `External`, the default, is the sum of the room, as with
-    /// KEDA. `Pods` is that of each pod, as with the Prometheus adapter.
+    /// Metric type for `connectionsPerNode`. `External` (default) uses the room's total, as KEDA does. `Pods`
+    /// uses per-pod values, as the Prometheus adapter does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metric_type: Option<HpaMetric>,
 }
@@ -95,44 +98,47 @@ pub enum HpaMetric {
     Pods,
 }
 
-/// How fast a HorizontalPodAutoscaler changes the number of nodes.
+/// Scale-up and scale-down behavior of a HorizontalPodAutoscaler.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct HpaBehavior {
-    /// Rules for growing.
+    /// Rules for scaling up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scale_up: Option<HpaRules>,
 
-    /// Rules for shrinking.
+    /// Rules for scaling down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scale_down: Option<HpaRules>,
 }
 
-/// The rules of one direction.
+/// Scaling rules of a HorizontalPodAutoscaler for one direction (up or down).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct HpaRules {
-    /// How long the change must have been recommended.
+    /// Number of seconds for which a change must be recommended before it is applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 3_600))]
     pub stabilization_window_seconds: Option<u32>,
 
-    /// Which of the policies counts: the one that allows the largest change, the smallest, or no change at all.
+    /// Selects the policy to apply: Max allows the largest change, Min the smallest, and Disabled prevents
+    /// scaling.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub select_policy: Option<HpaSelect>,
 
-    /// Limits for the change within a period.
+    /// Policies that limit how much the replica count may change per period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 20))]
     pub policies: Option<Vec<HpaPolicy>>,
 
-    /// Relative distance from the target that changes nothing, such as 0.05 or 50m; 0.1 by default.
+    /// Relative deviation from the target that is tolerated without scaling, such as 0.05 or 50m. Defaults to
+    /// 0.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "shared_schemas::any_value")]
     pub tolerance: Option<Tolerance>,
 }
 
-/// A quantity of Kubernetes that may be a fraction without quotes.
+/// Scaling tolerance of a HorizontalPodAutoscaler, written as a number (`0.05`) or a Kubernetes quantity
+/// (`50m`).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "must be a number such as 0.05")]
 pub enum Tolerance {
@@ -147,19 +153,19 @@ pub enum HpaSelect {
     Disabled,
 }
 
-/// A limit for the change within a period.
+/// A limit on how much the replica count may change within a period.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct HpaPolicy {
-    /// The unit of `value`.
+    /// Unit of `value`: a number of pods or a percentage.
     #[serde(rename = "type")]
     pub type_: HpaPolicyType,
 
-    /// The largest change.
+    /// Maximum change in replicas per period.
     #[schemars(range(min = 1))]
     pub value: u32,
 
-    /// Length of the period.
+    /// Length of the period, in seconds.
     #[schemars(range(min = 1, max = 1_800))]
     pub period_seconds: u32,
 }
@@ -170,11 +176,12 @@ pub enum HpaPolicyType {
     Percent,
 }
 
-/// A program that reads one observation a line, as JSON, and answers each with a line that has the number of nodes.
+/// An external scaling policy: a process that reads one JSON observation per line, and replies to each with a
+/// line that contains the desired number of nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Program {
-    /// The program and its arguments. It starts in the directory of the experiment's file.
+    /// Executable and arguments. The working directory is the directory of the experiment's file.
     #[schemars(length(min = 1, max = 100))]
     pub command: Vec<String>,
 
@@ -187,30 +194,30 @@ pub struct Program {
     #[schemars(range(min = 1))]
     pub max_replicas: u32,
 
-    /// Settings of the program, which it gets with each observation.
+    /// Arbitrary parameters that are passed to the command with each observation.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "shared_schemas::any_object")]
     pub parameters: Map<String, Value>,
 }
 
-/// An autoscaler that knows the future.
+/// Settings of the ideal autoscaler, which knows the future load and serves as a baseline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Hindsight {
-    /// How long before a node is needed it is started. By default the 95th percentile of `nodeStart`; in a cluster,
-    /// give the time that its pods need.
+    /// How far in advance a node is started before it is needed. Defaults to the 95th percentile of
+    /// `nodeStart`. In a cluster, set this to the pod startup time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lead: Option<DurationText>,
 }
 
-/// Time from asking for a node until it serves: a log-normal distribution.
+/// Log-normal distribution of the time from requesting a node until it serves clients.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeStart {
-    /// Half of the nodes serve within this time, such as 90s.
+    /// Median startup time, such as 90s.
     pub median: DurationText,
 
-    /// 95 of 100 nodes serve within this time. By default the median, so that all need equally long.
+    /// 95th percentile of the startup time. Defaults to the median, which makes the startup time constant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p95: Option<DurationText>,
 }

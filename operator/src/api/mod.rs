@@ -1,14 +1,15 @@
-//! The resources ChatRoom and ChatExperiment: `spec` is written by users, `status` by the operator.
+//! The ChatRoom and ChatExperiment custom resources. Users write `spec`, and the operator writes `status`.
 //!
-//! Doc comments of fields are what `kubectl explain` shows. A field exists here only if something
-//! reads it. Constants that never depend on the cluster are defaults of the schema, so that
-//! `kubectl get -o yaml` shows the values in force; `replicas` has no default, because other
-//! programs own it.
+//! The doc comments of fields are the descriptions that `kubectl explain` shows. A field is defined only if
+//! something reads it. Defaults that do not depend on the cluster are schema defaults, so that
+//! `kubectl get -o yaml` shows the effective values. `replicas` has no default, because other controllers own
+//! it.
 //!
-//! `spec.rs` is the top level, with a file for each part: `mode.rs`, `node.rs` with `resources.rs`,
-//! `network.rs`, `chat.rs`, `autoscaling.rs`, `backup.rs`, `pod_template.rs`. `status.rs` is the status, with
-//! `data.rs`, and `experiment.rs` the other resource. `validation_rules.rs` has the rules across fields, and `crd.rs` the
-//! columns of `kubectl get`. `crd_revision.rs` tells an older CRD.
+//! `spec.rs` defines the top level of the spec, with one file per section: `mode.rs`, `node.rs` with
+//! `resources.rs`, `network.rs`, `chat.rs`, `autoscaling.rs`, `backup.rs` and `pod_template.rs`. `status.rs`
+//! and `data.rs` define the status, and `experiment.rs` defines ChatExperiment. `validation_rules.rs`
+//! contains the cross-field rules, `crd.rs` the columns of `kubectl get`, and `crd_revision.rs` the detection
+//! of outdated CRDs.
 
 mod autoscaling;
 mod backup;

@@ -14,14 +14,14 @@ use super::DurationText;
     "message": "a room cannot change between stateful and stateless: set mode back, or create another ChatRoom"
 }]))]
 pub enum Mode {
-    /// The nodes keep the log on their own volumes, each entry on the volumes of a majority.
+    /// Stores the log on the nodes' own volumes. Each entry is replicated to a quorum.
     Stateful(Stateful),
-    /// The log is in a store that all nodes share. The nodes themselves hold no data, so any number
-    /// of them can run, and clients can use any of them.
+    /// Stores the log in a store shared by all nodes. The nodes hold no data, so any number of them can run,
+    /// and clients can connect to any node.
     Stateless(Stateless),
 }
 
-/// A room whose nodes keep the log.
+/// Settings of a stateful room, whose nodes store the log on their own volumes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Stateful {
@@ -36,23 +36,25 @@ pub struct Stateful {
     /// Failures that the room must survive.
     pub tolerate: Tolerate,
 
-    /// Volume of each node.
+    /// Persistent volume settings for each node.
     pub storage: Storage,
 
-    /// Keeps the history of each shard on its 2f + 1 voters only, so that the room holds more than one volume, and
-    /// more nodes hold more. A snapshot of one volume is no backup of such a room. It can be changed without a restart.
+    /// Whether each shard's history is stored only on its 2f + 1 voters. History can then exceed the size of
+    /// one volume, and capacity grows with the number of nodes. A snapshot of a single volume is then not a
+    /// complete backup. Can be changed without a restart.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub split_history: bool,
 
-    /// The room's status.cluster.id. Gives up the history that no node has after an unsafe recovery or an incomplete
-    /// restore. It has no effect after the next one, which changes that ID.
+    /// Set this to the room's status.cluster.id to abandon history that no node has after an unsafe recovery
+    /// or an incomplete restore. The next recovery or restore changes that ID, after which this field has no
+    /// effect.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = "^[0-9a-f]{16}$"))]
     pub abandon_history_of: Option<String>,
 
-    /// How long a node may be missing, because its Kubernetes node is lost or its pod is unschedulable,
-    /// before another node with a new volume replaces it. Choose more than a new Kubernetes node takes to
-    /// start, if an autoscaler adds them.
+    /// How long a node may be unavailable, because its Kubernetes node is lost or its pod is unschedulable,
+    /// before it is replaced by a node with a new volume. With a cluster autoscaler, set this higher than the
+    /// startup time of a Kubernetes node.
     pub replace_after: DurationText,
 }
 
@@ -69,13 +71,13 @@ impl Default for Stateful {
     }
 }
 
-/// Failures that a room must survive.
+/// Fault tolerance that a stateful room must provide.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Tolerate {
-    /// Number of nodes, f, that may fail at the same time without interrupting the chat. Every message is on
-    /// the disks of f + 1 nodes before its sender sees the acknowledgement, and the room has at least 2f + 1
-    /// nodes; 0 allows a room with a single node. It can be changed without downtime.
+    /// Number of nodes, f, that may fail simultaneously without interrupting the chat. Every message is
+    /// written to the disks of f + 1 nodes before it is acknowledged, and the room has at least 2f + 1 nodes.
+    /// 0 allows a single-node room. Can be changed without downtime.
     #[schemars(range(min = 0, max = config::MAX_TOLERATED))]
     pub node_failures: u16,
 }
@@ -86,7 +88,7 @@ impl Default for Tolerate {
     }
 }
 
-/// Volume of a node.
+/// Persistent volume settings for each node of a stateful room.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -103,13 +105,13 @@ pub struct Storage {
     }]))]
     pub size: String,
 
-    /// StorageClass of the volumes; the cluster's default if omitted. Immutable.
+    /// StorageClass of the volumes. Defaults to the cluster's default class. Immutable.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub class_name: Option<String>,
 
-    /// Whether volumes are retained or deleted when the room is deleted, and when it is scaled
-    /// down. A new room with the same name finds retained volumes again.
+    /// Whether volumes are retained or deleted when the room is deleted or scaled down. A new room with the
+    /// same name reuses retained volumes.
     pub retain: Retain,
 }
 
@@ -126,7 +128,7 @@ pub enum Retain {
     Delete,
 }
 
-/// A room whose log is in a shared store.
+/// Settings of a stateless room, whose log is in a shared store.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Stateless {
@@ -139,7 +141,7 @@ pub struct Stateless {
     }]))]
     pub shards: u16,
 
-    /// The store: exactly one of the keys, which cannot be replaced by another one later.
+    /// Store that holds the log. Exactly one kind must be set, and the kind cannot be changed later.
     pub store: Store,
 }
 
@@ -151,25 +153,25 @@ pub struct Stateless {
     "message": "the kind of store cannot change, as the new store would not have this room's log: set store back, or create another ChatRoom"
 }]))]
 pub enum Store {
-    /// For evaluation: one small Valkey server that the operator runs, with its own volume and
-    /// password. Nobody can send messages while it restarts. Its volume is deleted with the
-    /// room, unless `retain` says otherwise. Use `{}`.
+    /// A single small Valkey server run by the operator, with its own volume and password. Intended for
+    /// evaluation: no messages can be sent while it restarts. Its volume is deleted with the room unless
+    /// `retain` says otherwise. Set to `{}` for the defaults.
     Managed(ManagedStore),
-    /// Your own Valkey (7.2 or newer) or Redis (6.2 or newer): one server, a primary with replicas, also
-    /// behind Sentinel, or a cluster. It must have `maxmemory-policy noeviction`. With `appendonly yes`
-    /// and `appendfsync always`, every acknowledged message is on its disk.
+    /// An external Valkey (7.2 or later) or Redis (6.2 or later): a single server, a primary with replicas
+    /// (optionally behind Sentinel), or a cluster. Requires `maxmemory-policy noeviction`. With
+    /// `appendonly yes` and `appendfsync always`, every acknowledged message is on disk.
     Valkey(ValkeyStore),
-    /// Your own PostgreSQL (13 or newer), also behind PgBouncer. The nodes create a schema for the
+    /// An external PostgreSQL (13 or later), optionally behind PgBouncer. The nodes create a schema for the
     /// room. With `synchronous_standby_names`, every acknowledged message is on the disks of two servers.
     Postgres(PostgresStore),
-    /// Your own NATS with JetStream: 2.12 or newer in a cluster, 2.9 or newer as a single server. The
-    /// nodes create a stream for the room. With `sync_interval: always` and three servers, every
-    /// acknowledged message is on the disks of two of them.
+    /// An external NATS with JetStream: 2.12 or later as a cluster, or 2.9 or later as a single server. The
+    /// nodes create a stream for the room. With `sync_interval: always` and three servers, every acknowledged
+    /// message is on the disks of two servers.
     #[serde(rename = "jetstream")]
     JetStream(JetStreamStore),
 }
 
-/// The store that the operator runs.
+/// Settings of the Valkey server that the operator runs for a room.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -191,7 +193,7 @@ pub struct ManagedStore {
     ]))]
     pub size: String,
 
-    /// StorageClass of the store's volume; the cluster's default if omitted. Immutable.
+    /// StorageClass of the store's volume. Defaults to the cluster's default class. Immutable.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub class_name: Option<String>,
@@ -207,8 +209,8 @@ impl Default for ManagedStore {
     }
 }
 
-/// Your own store. The operator reads neither its Secret nor its certificates: the nodes mount
-/// them.
+/// Connection settings for an external Valkey or Redis. The nodes mount the Secret and certificates; the
+/// operator never reads them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ValkeyStore {
@@ -217,21 +219,20 @@ pub struct ValkeyStore {
     /// changes, for example for a new password. It must keep pointing to the same data.
     pub url_from: SecretSource,
 
-    /// Source of the CA certificates (PEM) that verify the store's certificate if the URL is `rediss://`. If
-    /// omitted, those in the node's image are used; the project's own image has none. Reloaded when it
-    /// changes.
+    /// Source of the CA certificates (PEM) that verify the store's certificate for `rediss://` URLs. Defaults
+    /// to the CAs in the node image; the project's image contains none. Reloaded on change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_from: Option<CaSource>,
 }
 
-/// Your own database. The operator reads neither its Secret nor its certificates: the nodes mount
-/// them.
+/// Connection settings for an external PostgreSQL database. The nodes mount the Secret and certificates; the
+/// operator never reads them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PostgresStore {
-    /// Source of the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`, with several hosts,
-    /// separated by commas, if any of them may become the primary. The nodes reload it when it changes, for
-    /// example for a new password. It must keep pointing to the same data.
+    /// Source of the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`. List several hosts,
+    /// separated by commas, if any of them may become the primary. The nodes reload the URL when it changes,
+    /// for example for a new password. It must keep pointing to the same data.
     pub url_from: SecretSource,
 
     /// Source of the CA certificates (PEM) that verify the database's certificate. If omitted, the URL's
@@ -240,7 +241,8 @@ pub struct PostgresStore {
     pub ca_from: Option<CaSource>,
 }
 
-/// Your own NATS. The operator reads neither its Secrets nor its certificates: the nodes mount them.
+/// Connection settings for an external NATS JetStream. The nodes mount the Secrets and certificates; the
+/// operator never reads them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct JetStreamStore {
@@ -248,16 +250,16 @@ pub struct JetStreamStore {
     /// separated by commas. The nodes reload it when it changes. It must keep pointing to the same account.
     pub url_from: SecretSource,
 
-    /// Source of the CA certificates (PEM) that verify the servers' certificates. If omitted, those in the
-    /// node's image are used; the project's own image has none. Reloaded when it changes.
+    /// Source of the CA certificates (PEM) that verify the servers' certificates. Defaults to the CAs in the
+    /// node image; the project's image contains none. Reloaded on change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_from: Option<CaSource>,
 
-    /// Source of a credentials file (a JWT and its key), if the URL has no user.
+    /// Source of a NATS credentials file (a JWT and its key), for URLs without a user name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials_from: Option<SecretSource>,
 
-    /// Number of replicas of the stream. If omitted, one for each server, but at most 3.
+    /// Number of stream replicas. Defaults to the number of NATS servers, up to 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
     pub replicas: Option<u16>,
@@ -267,28 +269,28 @@ pub struct JetStreamStore {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecretSource {
-    /// A key of a Secret in the room's namespace.
+    /// Selects a key of a Secret in the room's namespace.
     pub secret_key_ref: KeyRef,
 }
 
-/// Source of CA certificates: exactly one of the keys.
+/// Source of CA certificates. Exactly one field must be set.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum CaSource {
-    /// A key of a Secret in the room's namespace.
+    /// Selects a key of a Secret in the room's namespace.
     SecretKeyRef(KeyRef),
-    /// A key of a ConfigMap in the room's namespace.
+    /// Selects a key of a ConfigMap in the room's namespace.
     ConfigMapKeyRef(KeyRef),
 }
 
-/// A key of a Secret or ConfigMap.
+/// Reference to a key of a Secret or ConfigMap.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct KeyRef {
-    /// Name of the object.
+    /// Name of the Secret or ConfigMap.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
 
-    /// Key in the object.
+    /// Key to select.
     #[schemars(length(min = 1, max = 253))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'",

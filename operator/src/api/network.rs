@@ -33,79 +33,79 @@ use super::DurationText;
     }
 ]))]
 pub struct Listeners {
-    /// IRC over TCP, plain text.
+    /// Listener for plaintext IRC over TCP.
     pub irc: IrcListener,
 
-    /// IRC over TLS; disabled if omitted.
+    /// Listener for IRC over TLS. Disabled if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ircs: Option<SecureIrcListener>,
 
-    /// The web client and IRC over WebSocket, plain text.
+    /// Plaintext listener for the web client and IRC over WebSocket.
     pub web: WebListener,
 
-    /// The web client and IRC over WebSocket, over TLS; disabled if omitted.
+    /// TLS listener for the web client and IRC over WebSocket. Disabled if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webs: Option<SecureWebListener>,
 
-    /// Networks, such as 10.0.0.0/8, of the proxies and load balancers that may pass on client addresses: by
-    /// the PROXY protocol, or on the web listeners by `Forwarded` or `X-Forwarded-For`. Without this, all
-    /// clients of a proxy share its address, and so its limits and bans.
+    /// CIDRs, such as 10.0.0.0/8, of proxies and load balancers that are trusted to forward client addresses
+    /// through the PROXY protocol or, on web listeners, `Forwarded` or `X-Forwarded-For`. Otherwise all
+    /// clients behind a proxy share its address, and therefore its limits and bans.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(max = 64)))]
     pub trusted_proxies: Vec<String>,
 }
 
-/// IRC over TCP.
+/// Settings of the plaintext IRC listener.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct IrcListener {
     /// Whether this listener is enabled.
     pub enabled: bool,
 
-    /// Port of the Service.
+    /// Port that the Service exposes for this listener.
     #[schemars(range(min = 1, max = 65_535))]
     pub port: u16,
 }
 
-/// IRC over TLS.
+/// Settings of the listener for IRC over TLS.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecureIrcListener {
-    /// Port of the Service.
+    /// Port that the Service exposes for this listener.
     #[serde(default = "ircs_port")]
     #[schemars(range(min = 1, max = 65_535))]
     pub port: u16,
 
-    /// Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key (`tls.key`), as
-    /// cert-manager and `kubectl create secret tls` create it. The nodes reload a renewed certificate without
-    /// a restart.
+    /// Name of a Secret in the room's namespace with the certificate (`tls.crt`) and private key (`tls.key`),
+    /// as created by cert-manager or `kubectl create secret tls`. The nodes reload a renewed certificate
+    /// without a restart.
     #[schemars(length(min = 1, max = 253))]
     pub certificate_secret: String,
 
-    /// How long clients that support `sts` (strict transport security) connect only over TLS after
-    /// they have done so once, such as 30d; with 0s, only that connection moves to TLS. If omitted,
-    /// `sts` is not offered.
+    /// Duration of the `sts` (strict transport security) policy, such as 30d. After one TLS connection,
+    /// clients that support it use only TLS for this long. With 0s, only the current connection is upgraded.
+    /// If omitted, `sts` is not advertised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sts_duration: Option<DurationText>,
 }
 
-/// The web client and IRC over WebSocket, over TLS.
+/// Settings of the TLS listener for the web client and IRC over WebSocket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecureWebListener {
-    /// Port of the Service.
+    /// Port that the Service exposes for this listener.
     #[serde(default = "webs_port")]
     #[schemars(range(min = 1, max = 65_535))]
     pub port: u16,
 
-    /// Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key (`tls.key`), as
-    /// cert-manager and `kubectl create secret tls` create it. The nodes reload a renewed certificate without
-    /// a restart.
+    /// Name of a Secret in the room's namespace with the certificate (`tls.crt`) and private key (`tls.key`),
+    /// as created by cert-manager or `kubectl create secret tls`. The nodes reload a renewed certificate
+    /// without a restart.
     #[schemars(length(min = 1, max = 253))]
     pub certificate_secret: String,
 
-    /// Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in addition to the
-    /// node's own web client.
+    /// Origins allowed to open a WebSocket connection, such as https://chat.example.org. The built-in web
+    /// client is always allowed.
     #[serde(default)]
     #[schemars(length(max = 64), inner(length(max = 253)))]
     #[schemars(extend("x-kubernetes-list-type" = "set", "x-kubernetes-validations" = [{
@@ -123,19 +123,19 @@ fn webs_port() -> u16 {
     contract::ports::WEBS
 }
 
-/// The web client and IRC over WebSocket.
+/// Settings of the plaintext listener for the web client and IRC over WebSocket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct WebListener {
     /// Whether this listener is enabled.
     pub enabled: bool,
 
-    /// Port of the Service.
+    /// Port that the Service exposes for this listener.
     #[schemars(range(min = 1, max = 65_535))]
     pub port: u16,
 
-    /// Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in addition to the
-    /// node's own web client.
+    /// Origins allowed to open a WebSocket connection, such as https://chat.example.org. The built-in web
+    /// client is always allowed.
     #[schemars(length(max = 64), inner(length(max = 253)))]
     #[schemars(extend("x-kubernetes-list-type" = "set", "x-kubernetes-validations" = [{
         "rule": "self.all(origin, origin.matches('^https?://[^/[:space:]]+$'))",
@@ -174,17 +174,17 @@ impl Default for WebListener {
     }
 ]))]
 pub struct Service {
-    /// Type of the Service, which decides from where it can be reached.
+    /// Type of the Service, which determines how it is exposed.
     #[serde(rename = "type")]
     pub type_: ServiceType,
 
-    /// Fixed ports on the Kubernetes nodes, by listener, such as `irc: 30667`. Kubernetes chooses the
-    /// others. Only for the types NodePort and LoadBalancer.
+    /// Fixed node ports by listener, such as `irc: 30667`. Kubernetes allocates any that are omitted. Applies
+    /// only to types NodePort and LoadBalancer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_ports: Option<NodePorts>,
 
-    /// Whether all connections from one client address go to the same node. Not necessary, as
-    /// sessions resume on any node.
+    /// Session affinity of the Service. ClientIP routes all connections from one address to the same chat
+    /// node. Not required, since sessions can resume on any node.
     pub session_affinity: SessionAffinity,
 
     /// Annotations of the Service, for example for load balancers.
@@ -194,81 +194,81 @@ pub struct Service {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
 
-    /// Whether a Kubernetes node may pass connections on to nodes of the room elsewhere (Cluster),
-    /// which hides the addresses of clients, or only to its own (Local). Only for the types
-    /// LoadBalancer, where a new Service gets Local if this is omitted, and NodePort.
+    /// How external traffic is routed. Cluster may forward connections to pods on other Kubernetes nodes,
+    /// which hides client addresses. Local uses only pods on the receiving node. Applies only to types
+    /// NodePort and LoadBalancer. A new LoadBalancer Service defaults to Local.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub external_traffic_policy: Option<ExternalTrafficPolicy>,
 
-    /// The load balancer implementation, if the cluster has several. Only for the type LoadBalancer;
-    /// immutable in Kubernetes.
+    /// Load balancer implementation to use, if the cluster has several. Applies only to type LoadBalancer.
+    /// Immutable in Kubernetes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub load_balancer_class: Option<String>,
 
-    /// Networks from which clients may reach the load balancer, such as 203.0.113.0/24; all if
-    /// omitted.
+    /// Client CIDRs allowed to reach the load balancer, such as 203.0.113.0/24. If omitted, all are allowed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(max = 64)))]
     pub load_balancer_source_ranges: Vec<String>,
 
-    /// Address families of the Service: IPv4, IPv6 or both; the cluster's default if omitted.
+    /// IP families of the Service: IPv4, IPv6 or both. Defaults to the cluster's default.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 2))]
     pub ip_families: Vec<IpFamily>,
 
-    /// Whether the Service has addresses of one family or of both; one if omitted.
+    /// Whether the Service is single-stack or dual-stack. Defaults to single-stack.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ip_family_policy: Option<IpFamilyPolicy>,
 }
 
-/// Ports on the Kubernetes nodes. Most clusters allow 30000 to 32767.
+/// Node ports of the Service, by listener. Most clusters allow 30000 to 32767.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct NodePorts {
-    /// Port for IRC over TCP.
+    /// Node port for plaintext IRC.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub irc: Option<u16>,
 
-    /// Port for IRC over TLS.
+    /// Node port for IRC over TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub ircs: Option<u16>,
 
-    /// Port for the web client.
+    /// Node port for the web client.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub web: Option<u16>,
 
-    /// Port for the web client over TLS.
+    /// Node port for the web client over TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub webs: Option<u16>,
 }
 
 impl Service {
-    /// Whether clients may reach the room over IPv6 even if the cluster prefers IPv4.
+    /// Returns whether the Service requests IPv6 or dual-stack, so that clients may use IPv6 even if the
+    /// cluster prefers IPv4.
     pub fn uses_ipv6(&self) -> bool {
         self.ip_families.contains(&IpFamily::IPv6)
             || self.ip_family_policy.is_some_and(|policy| policy != IpFamilyPolicy::SingleStack)
     }
 }
 
-/// The NetworkPolicies of the room: clients reach the client ports, the operator reaches the admin and
-/// control ports, and nodes reach DNS and their store, or each other.
+/// Settings of the room's NetworkPolicies. They allow traffic from clients to the client ports, from the
+/// operator to the admin and control ports, and from nodes to DNS and to their store or each other.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NetworkPolicy {
-    /// Whether the operator creates them. Disable them if the platform has its own, or if a service
-    /// mesh needs more.
+    /// Whether the operator creates NetworkPolicies. Disable this if the platform provides its own, or if a
+    /// service mesh needs additional traffic.
     pub enabled: bool,
 
     /// Additional ingress rules for the nodes, as in a NetworkPolicy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ingress: Vec<NetworkPolicyIngressRule>,
 
-    /// Additional egress rules for the nodes, as in a NetworkPolicy: a sidecar may need one.
+    /// Additional egress rules for the nodes, as in a NetworkPolicy, for example for a sidecar.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub egress: Vec<NetworkPolicyEgressRule>,
 }

@@ -1,4 +1,4 @@
-//! `ChatRoom.spec.node`: how each node runs.
+//! `ChatRoom.spec.node`: runtime settings of the chat nodes.
 
 use contract::config::{self, LogFormat, LogLevel, NodeConfig};
 use schemars::JsonSchema;
@@ -6,15 +6,16 @@ use serde::{Deserialize, Serialize};
 
 use super::{DurationText, Resources};
 
-/// A node accepts several thousand connections per second, also over TLS.
+/// Default number of clients that each node may move to other nodes per second. For comparison, a node can
+/// accept several thousand connections per second, even with TLS.
 const DEFAULT_REBALANCE_RATE: u32 = 500;
 
-/// How each node runs. The limits of connections and commands, resumeWindow, rebalanceRate and logLevel are
-/// reloaded without a restart; the other fields trigger a rollout of the nodes.
+/// Runtime settings of the chat nodes. Connection limits, command rate limits, resumeWindow, rebalanceRate
+/// and logLevel are reloaded without a restart. Changing any other field triggers a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Node {
-    /// Image of the nodes; the operator's default image if omitted.
+    /// Container image of the nodes. Defaults to the operator's default node image.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     #[schemars(extend("x-kubernetes-validations" = [{
@@ -23,44 +24,45 @@ pub struct Node {
     }]))]
     pub image: Option<String>,
 
-    /// When the image is pulled. If omitted: Always for the tag `latest`, otherwise IfNotPresent.
+    /// Image pull policy. Defaults to Always for the tag `latest`, otherwise IfNotPresent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_pull_policy: Option<ImagePullPolicy>,
 
-    /// Number of worker threads, each with its own connections; 1 is the single-threaded server.
+    /// Number of worker threads per node, each serving its own connections. 1 runs a single-threaded server.
     #[schemars(range(min = 1, max = config::MAX_WORKERS))]
     pub workers: u16,
 
     /// CPU and memory of each node.
     pub resources: Resources,
 
-    /// Maximum number of connections of each node; further clients are refused. Up to a tenth more are
-    /// accepted from clients that resume their session.
+    /// Maximum number of connections per node. Further clients are rejected, except that up to 10% more are
+    /// accepted to resume a session.
     #[schemars(range(min = 1, max = config::MAX_CONNECTIONS))]
     pub max_connections: u32,
 
-    /// Maximum number of connections from one client address to each node. Raise it if clients
-    /// arrive through a proxy or NAT.
+    /// Maximum number of connections per client address on each node. Raise it if clients connect through a
+    /// proxy or NAT.
     #[schemars(range(min = 1, max = config::MAX_CONNECTIONS))]
     pub max_connections_per_address: u32,
 
-    /// Rate limit: commands that a client may send in a burst. Further ones wait.
+    /// Number of commands that a client may send in a burst. Further commands are delayed.
     #[schemars(range(min = 1, max = 1_000_000))]
     pub command_burst: u32,
 
-    /// Rate limit: commands per second after the burst. Raise it for rooms with busy bots.
+    /// Sustained number of commands per second that a client may send after a burst. Raise it for rooms with
+    /// busy bots.
     #[schemars(range(min = 1, max = 1_000_000))]
     pub commands_per_second: u32,
 
-    /// Holds the room's log at this feature level, so that an upgrade can be rolled back to the
-    /// previous image. The current level is in status.featureLevel. Below level 3, a room has no
-    /// accounts, hides no addresses, and ignores the operators, modes, keys and flood limits of its
-    /// channels. Remove this field once the new image has proved itself.
+    /// Pins the room's log to this feature level, so that an upgrade can be rolled back to the previous
+    /// image. status.featureLevel shows the current level. Below level 3, a room has no accounts, does not
+    /// hide addresses, and ignores the operators, modes, keys and flood limits of its channels. Remove this
+    /// field once the new image is known to work.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub feature_level: Option<u16>,
 
-    /// How long a session is kept after its connection is lost, such as 5m.
+    /// How long a session can be resumed after its connection is lost, such as 5m.
     pub resume_window: DurationText,
 
     /// Time limit for a graceful shutdown, in which a node moves its clients to other nodes, such as 30s; at
@@ -73,8 +75,8 @@ pub struct Node {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_delay: Option<DurationText>,
 
-    /// How many clients each node may send to other nodes per second when these have fewer, as after the
-    /// start of a new node; 0 turns this off. Only clients that can resume are moved.
+    /// Maximum number of clients per second that each node moves to less loaded nodes, for example after a
+    /// scale-up. 0 disables rebalancing. Only clients that support resume are moved.
     #[schemars(range(max = 10_000))]
     pub rebalance_rate: u32,
 

@@ -1,4 +1,4 @@
-//! `ChatRoom.spec.podTemplate`: what Kubernetes should know about the pods.
+//! `ChatRoom.spec.podTemplate`: user-defined additions to the room's pods.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +8,18 @@ use serde_json::{Map, Value};
 
 use super::shared_schemas;
 
-/// Additions to the pods of the room, in the form of a pod template: pull secrets, scheduling,
-/// priority, labels, annotations, security context, environment variables, sidecars, volumes. They
-/// are merged into the pods of the nodes. A managed store and the pods of backups get all but the
-/// containers and volumes.
-/// A change triggers a rollout of the nodes.
+/// Pod template that is merged into the nodes' pods: pull secrets, scheduling, priority, labels, annotations,
+/// security context, environment variables, sidecars and volumes. Managed store and backup pods get
+/// everything except containers and volumes. A change triggers a rollout of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodTemplate {
     /// Labels and annotations of the pods.
     pub metadata: PodMetadata,
 
-    /// Fields of a pod's spec, as in `kubectl explain pod.spec`. Lists of named elements are merged by name:
-    /// an element `chat-node` in `containers` adds to the node's own container. Fields that the operator's
-    /// guarantees depend on cannot be set here.
+    /// Pod spec fields, as in `kubectl explain pod.spec`. Lists of named items are merged by name, so a
+    /// container named `chat-node` extends the node's container. Fields that the operator's guarantees depend
+    /// on cannot be set.
     #[serde(skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "shared_schemas::any_object")]
     pub spec: Map<String, Value>,

@@ -1,4 +1,4 @@
-//! CPU and memory of a container.
+//! CPU and memory requests and limits of a container.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use crate::quantity;
 
 type Amounts = BTreeMap<String, IntOrString>;
 
-/// CPU and memory, as in a container's `resources`.
+/// CPU and memory requests and limits, as in a container's `resources`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Resources {
-    /// Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
-    /// none, 50m of CPU and 64Mi of memory.
+    /// Resource requests, such as `cpu: 100m` and `memory: 128Mi`. Defaults to the limits, or to 50m of CPU
+    /// and 64Mi of memory where no limit is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "shared_schemas::quantities")]
     pub requests: Option<Amounts>,
@@ -45,7 +45,7 @@ impl Resources {
         }
     }
 
-    /// The resources of the container.
+    /// Converts to a container's `ResourceRequirements`, filling in default requests if none are set.
     pub fn requirements(&self) -> ResourceRequirements {
         let defaults = Self::default().requests.unwrap_or_default();
         let requests = self
@@ -57,7 +57,8 @@ impl Resources {
             limits: quantities(&self.limits),
             claims: None,
         };
-        // The API server has stored these in every room that was created without resources.
+        // The API server stores the default requests in every room that is created without resources, so they
+        // may exceed limits that are added later.
         if requests == defaults {
             quantity::lower_requests_to_limits(&mut requirements);
         }

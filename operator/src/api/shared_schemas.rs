@@ -1,14 +1,14 @@
-//! JSON schemas that several parts of the resource share.
+//! JSON schemas shared by several API types.
 
 use std::borrow::Cow;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-/// A quantity of Kubernetes, such as 500m or 1Gi.
+/// Regular expression that matches a Kubernetes quantity, such as 500m or 1Gi.
 const QUANTITY: &str = r"^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$";
 
-/// A duration as the user wrote it; `validate` turns it into a [`contract::duration::Span`].
+/// An unparsed duration string from the spec. Validation parses it into a [`contract::duration::Span`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct DurationText(pub String);
@@ -40,12 +40,12 @@ impl JsonSchema for DurationText {
     }
 }
 
-/// Schema of an object with any fields.
+/// Returns the schema of an object with arbitrary fields.
 pub(super) fn any_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
 }
 
-/// Schema of an amount of a resource, which may be written with or without quotes.
+/// Returns the schema of a Kubernetes resource quantity, given as an integer or a string.
 pub(super) fn quantity(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "anyOf": [{"type": "integer"}, {"type": "string"}],
@@ -54,18 +54,19 @@ pub(super) fn quantity(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Schema of a map from resource names (`cpu`, `memory`) to quantities, which may be written with
-/// or without quotes.
+/// Returns the schema of a map from resource names (`cpu`, `memory`) to quantities, given as integers or
+/// strings.
 pub(super) fn quantities(generator: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "object", "additionalProperties": quantity(generator)})
 }
 
-/// Schema of a whole number or a text.
+/// Returns the schema of a value that is either an integer or a string.
 pub(super) fn number_or_text(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"anyOf": [{"type": "integer"}, {"type": "string"}], "x-kubernetes-int-or-string": true})
 }
 
-/// Schema of a fraction with or without quotes, which no single type of a CRD allows.
+/// Returns a schema that accepts any value. It is used for fields that take a float or a string, which no
+/// single CRD type allows.
 pub(super) fn any_value(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"x-kubernetes-preserve-unknown-fields": true})
 }

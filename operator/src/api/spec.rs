@@ -1,8 +1,8 @@
-//! `ChatRoom.spec`, top level.
+//! Top level of `ChatRoom.spec`.
 //!
-//! A new field also needs: its place in the validated [`Room`](crate::validate::Room), its use in
-//! [`build`](crate::build), and `cargo xtask generate`. A setting of the chat nodes goes through
-//! their configuration file: `chat-node/contract/src/config.rs` and `chat-node/src/startup/settings.rs`.
+//! A new field must also be added to the validated [`Room`](crate::validate::Room) and used in
+//! [`build`](crate::build). Then run `cargo xtask generate`. Chat node settings are passed through the
+//! configuration file: see `chat-node/contract/src/config.rs` and `chat-node/src/startup/settings.rs`.
 
 use kube::CustomResource;
 use schemars::JsonSchema;
@@ -32,23 +32,21 @@ use super::{
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ChatRoomSpec {
-    /// Number of nodes that serve clients. Written by users, `kubectl scale` and autoscalers. If it is
-    /// missing, the operator sets it: to 1, or, in a stateful room, to the minimum that `tolerate` requires
-    /// (3 by default). A number below that minimum is accepted: the condition ScalingLimited then reports how
-    /// many nodes run instead.
+    /// Desired number of chat nodes. Set by users, `kubectl scale` and autoscalers. If omitted, the operator
+    /// sets it to 1 or, in a stateful room, to the minimum that `tolerate` requires (3 by default). A lower
+    /// value is accepted, and the ScalingLimited condition then reports how many nodes actually run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub replicas: Option<i32>,
 
-    /// The built-in autoscaler, which sets `replicas`.
+    /// Settings of the built-in autoscaler, which manages `replicas`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscaling: Option<Autoscaling>,
 
-    /// Where the room's log is stored: exactly one of the keys, which cannot be replaced by the
-    /// other one later.
+    /// Where the room's log is stored. Exactly one mode must be set, and it cannot be changed later.
     pub mode: Mode,
 
-    /// The nodes: image, resources, connection limits.
+    /// Chat node settings, such as image, resources and connection limits.
     #[serde(default)]
     pub node: Node,
 
@@ -57,7 +55,7 @@ pub struct ChatRoomSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<PodTemplate>,
 
-    /// The chat service: message of the day, channels, history.
+    /// Chat settings, such as the message of the day, channels and history.
     #[serde(default)]
     pub chat: Chat,
 
@@ -69,7 +67,7 @@ pub struct ChatRoomSpec {
     #[serde(default)]
     pub service: Service,
 
-    /// The NetworkPolicies of the room.
+    /// Settings of the room's NetworkPolicies.
     #[serde(default)]
     pub network_policy: NetworkPolicy,
 
@@ -77,16 +75,17 @@ pub struct ChatRoomSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Backup>,
 
-    /// The backup that a new room is restored from. A room that has data is never changed.
+    /// Backup from which a new room is restored. A room that already has data is never modified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
 
-    /// While true, the operator reports the room's state but changes nothing. Chat continues.
+    /// If true, the operator keeps reporting status but makes no changes. The room continues to serve
+    /// clients.
     #[serde(default)]
     pub paused: bool,
 
-    /// While true, the room has no pods and serves nobody, but keeps its volumes, Service and `replicas`. When it
-    /// is false again, the room wakes with all its data. The condition Hibernated reports the progress.
+    /// If true, all pods are stopped and the room serves no clients. Its volumes, Service and `replicas` are
+    /// retained. Set to false to resume with all data. The Hibernated condition reports progress.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hibernated: bool,
 }

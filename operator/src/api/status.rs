@@ -13,7 +13,8 @@ pub struct ChatRoomStatus {
     /// Generation of the spec that this status describes.
     pub observed_generation: i64,
 
-    /// Its schema is computed from all other fields, and only the API server fills it.
+    /// Schema hashes of the installed CRD, used to detect an outdated CRD. The API server fills in this field
+    /// from defaults, and its schema is generated from all other fields.
     #[serde(skip_serializing)]
     #[schemars(skip)]
     pub crd_revisions: super::CrdRevisions,
@@ -22,17 +23,18 @@ pub struct ChatRoomStatus {
     /// InvalidSpec or Paused.
     pub summary: String,
 
-    /// What the room is waiting for and where to look, or where clients can connect if all is well.
+    /// Human-readable status: what the room is waiting for and where to investigate, or where clients can
+    /// connect if the room is healthy.
     pub message: String,
 
     /// Where the log is stored: stateful or stateless.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mode: Option<String>,
 
-    /// Number of nodes, without those that are being stopped (for `kubectl scale` and autoscalers).
+    /// Number of nodes, excluding terminating nodes. Used by `kubectl scale` and autoscalers.
     pub replicas: i32,
 
-    /// Number of nodes that are being stopped and are moving their clients to other nodes.
+    /// Number of terminating nodes, which are moving their clients to other nodes.
     pub terminating_replicas: i32,
 
     /// Label selector of the nodes' pods (for autoscalers).
@@ -41,134 +43,136 @@ pub struct ChatRoomStatus {
     /// Number of nodes on which clients can join channels and send messages.
     pub ready_replicas: i32,
 
-    /// Number of open client connections. Updated when it has changed by a tenth, at most every
-    /// 30 seconds.
+    /// Number of open client connections. Updated when it changes by 10%, at most every 30 seconds.
     pub connections: u32,
 
-    /// When the connection counters were last updated.
+    /// Time at which the connection counts were last updated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub counters_at: Option<Time>,
 
-    /// The last decision of the built-in autoscaler.
+    /// Latest decision of the built-in autoscaler.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscaling: Option<ScalingDecision>,
 
-    /// Version of the nodes; several versions while the nodes differ.
+    /// Version of the nodes. Lists several versions if the nodes differ.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 
-    /// Feature level of the room's log: images that only know lower levels cannot read it. See
+    /// Feature level of the room's log. Images that support only lower levels cannot read the log. See
     /// spec.node.featureLevel.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<u16>,
 
-    /// Minimum for `spec.mode.stateful.storage.size`, given by the existing volumes.
+    /// Minimum allowed value of `spec.mode.stateful.storage.size`, determined by the existing volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume_size: Option<String>,
 
-    /// Identity of the earlier room that this one continues, if it adopted that room's objects. To
-    /// continue this room elsewhere, set the annotation chatroom.dev/identity of the new ChatRoom to
-    /// this value, or to this room's uid if it is missing.
+    /// Identity inherited from an earlier room whose objects this room adopted. To continue this room
+    /// elsewhere, set the annotation chatroom.dev/identity on the new ChatRoom to this value, or to this
+    /// room's UID if this field is unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
 
-    /// The member that bootstraps a stateful room. Present from the decision until a node reports
-    /// that the bootstrap is done.
+    /// Member chosen to bootstrap a stateful room. Present until a node reports that the bootstrap is
+    /// complete.
     #[serde(rename = "founding", skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 
-    /// Identity of the stateful room that the nodes' volumes hold. Present once the room is
+    /// Identity of the Raft cluster stored on the nodes' volumes. Present once a stateful room is
     /// bootstrapped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterIdentity>,
 
-    /// What the operator recognises the room's data by.
+    /// Identifies the room's data, so that the operator can detect data loss.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<RoomData>,
 
-    /// Data that the room has lost. Present until it is back, or the loss is accepted: see the condition DataLost.
+    /// Details of a detected data loss. Present until the data is recovered or the loss is accepted. See the
+    /// DataLost condition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_loss: Option<DataLoss>,
 
-    /// One entry for each node.
+    /// Status of each chat node.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["pod"]))]
     pub nodes: Vec<NodeRow>,
 
-    /// What the room guarantees, as declared and as it holds right now.
+    /// Ordering, durability and fault tolerance guarantees, both declared and current.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guarantees: Option<Guarantees>,
 
-    /// The last failover: shards of a stateful room lost their leader, and other nodes took over.
+    /// Latest failover in a stateful room, in which shards lost their leader and other nodes took over.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_failover: Option<Failover>,
 
-    /// The newest backup that was verified and stored.
+    /// Latest backup that was verified and stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<LastBackup>,
 
-    /// When the next scheduled backup starts. Missing while none will.
+    /// Start time of the next scheduled backup. Unset if none is scheduled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_backup_at: Option<Time>,
 
-    /// When BackedUp turns False, unless a newer backup is stored.
+    /// Time at which the BackedUp condition becomes False unless a newer backup is stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_deadline: Option<Time>,
 
-    /// Result of `spec.restore`. Once this is present, nothing is restored any more.
+    /// Outcome of `spec.restore`. Once it is set, no further backup is restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreResult>,
 
-    /// Size of the history, as the nodes last reported it.
+    /// Size of the message history, as last reported by the nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
 
-    /// Data that is deleted when its grace period ends, unless the change that dropped it is undone. At most 100,
-    /// by deadline.
+    /// Data that will be deleted when its grace period expires, unless the change that removed it is
+    /// reverted. Lists at most 100 entries, ordered by deadline.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pending_deletions: Vec<PendingDeletion>,
 
-    /// Ready and RolledOut are always present, StoreReachable in stateless rooms, BackedUp and Restored
-    /// with their parts of the spec; Reconciling, Stalled, ScalingLimited, FailoverLimited,
-    /// AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, DeletionPending,
-    /// HistoryLimited, RetentionHeld, VolumeDeleted and DataLost only while they are true.
-    /// With `spec.hibernated`, Hibernated is present, and replaces Ready once it is true.
+    /// Conditions of the room. Ready and RolledOut are always present. StoreReachable is present in stateless
+    /// rooms, BackedUp with `spec.backup`, and Restored with `spec.restore`. Reconciling, Stalled,
+    /// ScalingLimited, FailoverLimited, AutoscalerConflict, SettingsIgnored, SignInUnrestricted,
+    /// AccountsInvalid, DeletionPending, HistoryLimited, RetentionHeld, VolumeDeleted and DataLost are
+    /// present only while true. With `spec.hibernated`, Hibernated is present, and replaces Ready once it is
+    /// true.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }
 
-/// Size of a room's history. A message counts with its names and tags, and 160 bytes more.
+/// Size of a room's message history. The size of a message includes its names, its tags and 160 bytes of
+/// overhead.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct History {
-    /// Rounded up, such as 120Mi.
+    /// Total size of the history, rounded up, such as 120Mi.
     pub size: String,
-    /// The limit that is in force.
+    /// Size limit currently in effect.
     pub max_size: String,
-    /// The part that each node stores, while history is split.
+    /// History stored on each node. Present only with splitHistory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<NodeHistory>,
 }
 
-/// The history on the volume of one node. Sizes are after compression, and rounded up.
+/// Message history stored on one node's volume. Sizes are measured after compression and rounded up.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeHistory {
-    /// Name of its pod.
+    /// Name of the node's pod.
     pub name: String,
-    /// Size of its segments, such as 120Mi.
+    /// Size of the node's history segments, such as 120Mi.
     pub size: String,
-    /// The shards of which it has all history.
+    /// Shards for which the node has the complete history.
     pub shards: Vec<u16>,
-    /// The shards whose history it is copying.
+    /// Shards whose history the node is copying.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copying: Vec<u16>,
-    /// The size of what it has yet to copy.
+    /// Size of the history that the node has yet to copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining: Option<String>,
 }
 
-/// The member that bootstraps a room. It is recorded here before it receives the request, so that
-/// no other member ever does.
+/// The member chosen to bootstrap a room. The choice is recorded before the request is sent, so that no other
+/// member is ever asked to bootstrap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
@@ -176,33 +180,34 @@ pub struct Bootstrap {
     pub member: String,
 }
 
-/// Data that waits for its deletion.
+/// Data that is scheduled for deletion after a grace period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PendingDeletion {
-    /// Account (its entry in the Secret is missing or blank), ReplacedAccount (a new entry has taken its name),
-    /// Channel (no longer declared), or History (a limit was lowered).
+    /// Kind of data: Account (its Secret entry is missing or blank), ReplacedAccount (a new entry has taken
+    /// its name), Channel (no longer declared), or History (a limit was lowered).
     pub kind: String,
 
-    /// Name of the account or channel. For History, the limits that are still in force.
+    /// Name of the account or channel. For History, the limits that are still in effect.
     pub name: String,
 
-    /// End of the grace period.
+    /// Time at which the grace period expires.
     pub delete_at: Time,
 
-    /// Value for the annotation chatroom.dev/delete-now, which deletes the data at once.
+    /// ID of the deletion. Set the annotation chatroom.dev/delete-now to this value to delete the data
+    /// immediately.
     pub id: String,
 }
 
-/// Identity of a room as stored on its volumes.
+/// Identity of a stateful room's Raft cluster, as stored on its volumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterIdentity {
-    /// Random ID, drawn when the room is bootstrapped, and again at an unsafe recovery.
+    /// Random ID, generated at bootstrap and regenerated by an unsafe recovery.
     pub id: String,
 }
 
-/// A node as the operator sees it.
+/// Status of one chat node, as observed by the operator.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeRow {
@@ -212,18 +217,17 @@ pub struct NodeRow {
     /// State of the node.
     pub state: MemberState,
 
-    /// Member ID. In a stateful room it is stored on the volume, so a different ID means a
-    /// different, or an emptied, volume; in a stateless room the node gets a new one at every
-    /// start.
+    /// Member ID of the node. In a stateful room it is stored on the volume, so a new ID means that the
+    /// volume was replaced or wiped. In a stateless room it changes at every start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
 
-    /// Membership among the nodes that keep the log; only in a stateful room.
+    /// Raft membership state of the node. Set only in stateful rooms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub membership: Option<Membership>,
 
-    /// Number of shards that the node leads, including the directory (shard 0); only in a stateful
-    /// room.
+    /// Number of shards that the node leads, including the directory shard (shard 0). Set only in stateful
+    /// rooms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leads: Option<u16>,
 
@@ -235,7 +239,7 @@ pub struct NodeRow {
     #[serde(default)]
     pub connections: u32,
 
-    /// Why the node is not serving; empty if it is.
+    /// Reason why the node is not serving. Empty while it is serving.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
 }
@@ -245,7 +249,7 @@ pub struct NodeRow {
 pub enum MemberState {
     /// The pod is not running yet, or the operator cannot reach the node.
     Unknown,
-    /// The node is reading its log.
+    /// The node is replaying its log.
     Recovering,
     /// Clients can join channels and send messages.
     Serving,
@@ -255,15 +259,15 @@ pub enum MemberState {
     Draining,
 }
 
-/// Membership of a node among the nodes that keep the log.
+/// Raft membership state of a node in a stateful room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Membership {
     /// The node's volume is empty, and the node has not been admitted to the room yet.
     Waiting,
-    /// The node is admitted and is copying the data of the others.
+    /// The node has been admitted and is copying data from the other members.
     Joining,
     Member,
-    /// The node is handing its shards to others.
+    /// The node is handing its shards over to other members.
     Leaving,
     /// The node is no longer a member.
     Removed,
@@ -282,43 +286,43 @@ impl From<contract::status::Membership> for Membership {
     }
 }
 
-/// A failover: shards lost the node that led them, and other nodes took over.
+/// A failover, in which shards lost their leader and other nodes took over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Failover {
-    /// Node that led the shards before.
+    /// Node that led the shards before the failover.
     pub from: String,
 
-    /// When all these shards had a new leader.
+    /// Time by which all affected shards had a new leader.
     pub at: Time,
 
-    /// The shards. Shard 0 is the directory: users, sessions and nodes.
+    /// Affected shards. Shard 0 is the directory shard, which holds users, sessions and nodes.
     pub shards: Vec<u16>,
 
-    /// Longest time that one of the shards accepted no messages: from when the old leader was last
-    /// heard from until the new one led.
+    /// Longest time that any affected shard accepted no messages, from the last contact with the old leader
+    /// until the new leader took over.
     pub leaderless_milliseconds: u64,
 }
 
-/// What the room guarantees, as declared and as it holds right now.
+/// Ordering, durability and fault tolerance guarantees of a room, both declared and current.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Guarantees {
-    /// TotalPerChannel: everybody sees the messages of a channel in the same order.
+    /// Message ordering guarantee. TotalPerChannel means that all clients see a channel's messages in the
+    /// same order.
     pub order: Order,
 
-    /// The guarantee for a message whose sender has seen the acknowledgement. Missing until a node
-    /// has reported the durability of its store.
+    /// Durability guarantee for acknowledged messages. Unset until a node has reported the durability of its
+    /// store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
 
-    /// Failures that the chat survives without an interruption: failures of nodes, or, in a
-    /// stateful room, of the Kubernetes nodes that they run on, since a failed Kubernetes node
-    /// takes all its chat nodes with it.
+    /// Number of node failures that the room survives without interruption. A stateful room counts Kubernetes
+    /// nodes, since all chat nodes on a Kubernetes node fail with it.
     pub tolerates: Tolerates,
 
-    /// Since when the room tolerates fewer failures than declared, or none because no node is
-    /// serving. Missing while all is well.
+    /// Time since which the room has tolerated fewer failures than declared, or has had no serving node.
+    /// Unset while the room is fully redundant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redundancy_lost_since: Option<Time>,
 }
@@ -328,17 +332,16 @@ pub enum Order {
     TotalPerChannel,
 }
 
-/// Guarantees for a message whose sender has seen the acknowledgement, from the weakest to the
-/// strongest.
+/// Durability guarantee for acknowledged messages, ordered from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum Durability {
-    /// Only in the store's memory.
+    /// Acknowledged messages are held only in the store's memory.
     Memory,
-    /// On a disk within about a second.
+    /// Acknowledged messages reach a disk within about a second.
     BestEffort,
-    /// On the disk of one host.
+    /// Acknowledged messages are fsynced on one host.
     LocalFsync,
-    /// On the disks of a majority of the nodes that keep the shard.
+    /// Acknowledged messages are fsynced on a quorum of the nodes that store the shard.
     QuorumFsync,
 }
 
@@ -354,15 +357,15 @@ impl From<contract::status::Durability> for Durability {
     }
 }
 
-/// Number of simultaneous failures.
+/// Number of simultaneous failures that a room tolerates, both declared and current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Tolerates {
-    /// As the spec declares it.
+    /// Number of tolerated failures declared in the spec.
     pub declared: i32,
 
-    /// As it holds right now. Missing while no node is serving, or while a shard has no leader that
-    /// the operator can confirm.
+    /// Number of failures that the room can currently tolerate. Unset while no node is serving, or while the
+    /// operator cannot confirm a leader for every shard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub now: Option<i32>,
 }

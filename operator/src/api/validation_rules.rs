@@ -1,14 +1,14 @@
-//! Validation rules (CEL) of whole resources. Rules of a single field, or of the fields of one
-//! object, stand beside them, as attributes in the other files of this folder.
+//! CEL validation rules that apply to a whole resource. Rules for a single field or nested object are
+//! attributes on the types in the other files of this directory.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
-/// Validation rules that need more than one field, each with the field that the error names: the
-/// name of the room, and the storage size compared with the existing volumes.
+/// Object-level CEL rules of ChatRoom, as (field path of the error, rule, message). They check the room's
+/// name, and compare the storage size with the existing volumes.
 ///
-/// The API server checks a rule at every write, also of labels, `/scale` and the status. A rule
-/// that compares with `oldSelf` or the status must therefore only speak while its own field
-/// changes: volumes also grow without the room, by hand or by an autoscaler.
+/// The API server evaluates every rule on every write, including writes to labels, `/scale` and the status. A
+/// rule that compares with `oldSelf` or the status must therefore fail only when its own field changes,
+/// because volumes can also be expanded manually or by an autoscaler.
 const RULES: &[(Option<&str>, &str, &str)] = &[
     (
         None,
@@ -28,7 +28,7 @@ const RULES: &[(Option<&str>, &str, &str)] = &[
     ),
 ];
 
-/// The rules of a whole ChatExperiment.
+/// Object-level CEL rules of ChatExperiment, as (field path of the error, rule, message).
 const EXPERIMENT_RULES: &[(Option<&str>, &str, &str)] = &[(
     None,
     "self.metadata.name.size() <= 32 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
@@ -36,7 +36,7 @@ const EXPERIMENT_RULES: &[(Option<&str>, &str, &str)] = &[(
      beginning with a letter and not ending with '-'",
 )];
 
-/// The rules of a whole ChatRoom.
+/// Returns the object-level CEL validation rules of ChatRoom.
 pub(super) fn validation_rules() -> Vec<ValidationRule> {
     of(RULES)
 }

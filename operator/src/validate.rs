@@ -1,9 +1,9 @@
-//! Second stage: turns spec and observed state into a typed [`Room`], or into the errors that its
-//! author has to fix. Pure.
+//! Second stage of a reconcile: converts the spec and the observed state into a typed [`Room`], or into
+//! errors that the user must fix. Performs no I/O.
 //!
-//! Parts of the spec have their own files: `listeners.rs`, `chat.rs`, `autoscaling.rs`, `backup.rs`,
-//! `pod_template.rs`. `node_config.rs` makes the nodes' configuration, `other_versions.rs` checks nodes of
-//! another version, and `restarts.rs` decides whether a change restarts the nodes.
+//! `listeners.rs`, `chat.rs`, `autoscaling.rs`, `backup.rs` and `pod_template.rs` each validate a part of the
+//! spec. `node_config.rs` builds the nodes' configuration, `version_skew.rs` handles nodes of a different
+//! version, and `restarts.rs` decides whether a change restarts the nodes.
 
 mod autoscaling;
 mod backup;
@@ -38,24 +38,26 @@ use crate::{
     restore,
 };
 
-/// Settings of the operator that apply to rooms.
+/// Operator-wide settings and defaults that apply to all rooms.
 #[derive(Clone, Debug)]
 pub struct Defaults {
-    /// Image of the nodes of rooms that specify none.
+    /// Default chat node image, used by rooms that do not set `spec.node.image`.
     pub node_image: Option<String>,
-    /// Image of managed stores.
+    /// Container image of the Valkey servers that the operator runs as managed stores.
     pub store_image: String,
-    /// Highest feature level of the logs of rooms that set none.
+    /// Default cap on the feature level (log format version), used by rooms that do not set
+    /// `spec.node.featureLevel`.
     pub feature_level: Option<u16>,
-    /// Secrets with which all pods of rooms pull their images.
+    /// Names of the image pull Secrets that are added to the pods of every room.
     pub image_pull_secrets: Vec<String>,
-    /// Whether the cluster assigns the user that a pod runs as, as OpenShift does.
+    /// Whether the cluster assigns the user IDs of pods, as OpenShift does.
     pub cluster_assigns_users: bool,
-    /// Whether IPv6 is the only or the first address family of the cluster.
+    /// Whether IPv6 is the cluster's only or primary IP family.
     pub cluster_prefers_ipv6: bool,
-    /// Namespace of the operator's own pods, from which NetworkPolicies allow connections.
+    /// Namespace that the operator runs in. The rooms' NetworkPolicies allow connections from the operator's
+    /// pods there.
     pub operator_namespace: Option<String>,
-    /// Name of the operator's installation, and of its ServiceAccount.
+    /// Name of the operator installation, which is also the name of its ServiceAccount.
     pub installation: String,
     /// Key from which the certificate authorities of all rooms are derived.
     pub master_key: MasterKey,
@@ -67,70 +69,72 @@ pub struct Room {
     pub name: String,
     pub namespace: String,
     pub owner: OwnerReference,
-    /// The room's uid, or the identity of the earlier room that it continues. Certificates and the
-    /// log in a shared store belong to it.
+    /// The room's UID, or the identity inherited from an earlier room that this room took over. The room's
+    /// certificates and its log in a shared store are tied to this value.
     pub identity: String,
     pub generation: i64,
-    /// Whether the status already describes this generation of the spec.
+    /// Whether `status.observedGeneration` has caught up with the current generation of the spec.
     pub is_spec_observed: bool,
-    /// `spec.replicas`, if it is set.
+    /// Replica count requested in `spec.replicas`, or `None` if the field is unset.
     pub spec_replicas: Option<i32>,
     pub paused: bool,
     pub hibernated: bool,
     pub image: String,
-    /// Whether this is not the operator's own image, which could not read the room's log.
+    /// Whether the room keeps its currently deployed image, because the operator's default image is too old
+    /// to read the room's log.
     pub keeps_newer_image: bool,
     pub image_pull_policy: Option<&'static str>,
     pub resources: ResourceRequirements,
-    /// Clients that each node may send to others per second.
+    /// Maximum number of clients per second that each node may move to other nodes.
     pub rebalance_rate: u32,
-    /// Additions of the room's author to the pods.
+    /// User-defined additions to the pods, parsed from `spec.podTemplate`.
     pub pod_template: PodTemplateSpec,
-    /// Whether the cluster assigns the user that the pods run as.
+    /// Whether the cluster assigns the user IDs of pods, as OpenShift does.
     pub cluster_assigns_users: bool,
-    /// Whether the nodes are reached over IPv6, too.
+    /// Whether the nodes must also listen on IPv6.
     pub uses_ipv6: bool,
-    /// The nodes' configuration file, still without the revision of the settings.
+    /// Contents of the nodes' configuration file. Its `revision` is unset and filled in later.
     pub config: NodeConfig,
-    /// Stands for the configuration in the pod template. It changes when the nodes have to restart.
+    /// Hash of the configuration, set as a pod template annotation. It changes when the nodes must restart.
     pub config_hash: String,
-    /// The last restart that a person has requested.
+    /// Value of the restart annotation from the latest user-requested restart, if any.
     pub restarted_at: Option<String>,
-    /// Whether the pod template lacks that request.
+    /// Whether the restart request in `restarted_at` has yet to be written to the pod template.
     pub is_restart_new: bool,
-    /// Time for which a node serves on after its pod is deleted.
+    /// Number of seconds for which a node keeps serving after its pod is deleted.
     pub stop_delay_seconds: i64,
     pub shape: Shape,
     /// Ports of the client Service.
     pub ports: ClientPorts,
     pub certificates: ClientCertificates,
-    /// The Secret with the accounts that the room's author manages. Only the nodes read it.
+    /// Name of the Secret with the administrator-managed accounts. Only the nodes read it, not the operator.
     pub accounts_secret: Option<String>,
     pub identity_provider: Option<api::IdentityProvider>,
     pub service: api::Service,
     pub network_policy: api::NetworkPolicy,
     pub operator_namespace: Option<String>,
     pub backup: Option<Backup>,
-    /// See [`data_record::wanted_copy`].
+    /// Serialized record of the room's data, which is stored outside the status to detect data loss. See
+    /// [`data_record::wanted_copy`].
     pub data_record: Option<String>,
-    /// The Job whose backup the status names.
+    /// Name of the Job that took the backup in `status.lastBackup`.
     pub last_backup_job: Option<String>,
-    /// The backup that the room has to get before its nodes start.
+    /// Restore that must complete before the nodes start, if any.
     pub pending_restore: Option<api::Restore>,
-    /// The backup whose history the running nodes still have to get.
+    /// Restore whose message history has yet to be sent to the running nodes, if any.
     pub pending_history: Option<api::Restore>,
-    /// Whether the status has yet to record what became of `spec.restore`.
+    /// Whether the outcome of `spec.restore` has yet to be recorded in the status.
     pub is_restore_unrecorded: bool,
     /// Certificate authority of the room.
     pub authority: Authority,
 }
 
-/// Ports that clients connect to; `None` if the listener is disabled.
+/// Service ports that clients connect to. A port is `None` if its listener is disabled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientPorts {
     pub irc: Option<u16>,
     pub ircs: Option<u16>,
-    /// The web page and WebSocket.
+    /// Plaintext port for the web client and WebSocket connections.
     pub web: Option<u16>,
     pub webs: Option<u16>,
 }
@@ -145,14 +149,14 @@ impl ClientPorts {
         }
     }
 
-    /// Names and numbers of the enabled ports, in the order in which messages list them.
+    /// Returns the name and Service port of each enabled listener, in the order used in status messages.
     pub fn named(&self) -> Vec<(&'static str, u16)> {
         let Self { irc, ircs, web, webs } = *self;
         let all = [("irc", irc), ("ircs", ircs), ("web", web), ("webs", webs)];
         all.into_iter().filter_map(|(name, port)| port.map(|port| (name, port))).collect()
     }
 
-    /// Names of the enabled ports, with the numbers that they have in the pods.
+    /// Returns the name and container port of each enabled listener.
     pub fn of_pods(&self) -> Vec<(&'static str, u16)> {
         let Self { irc, ircs, web, webs } = self;
         let all = [
@@ -168,7 +172,8 @@ impl ClientPorts {
     }
 }
 
-/// Secrets with the certificates that clients see. Only the nodes read them.
+/// Names of the Secrets with the server certificates of the client-facing TLS listeners. Only the nodes read
+/// them, not the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertificates {
     pub ircs: Option<String>,
@@ -184,12 +189,12 @@ impl ClientCertificates {
     }
 }
 
-/// Where the log is stored.
+/// Validated `spec.mode`, which determines where the room's log is stored.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Shape {
-    /// On the nodes' own volumes.
+    /// The log is stored on the nodes' own volumes.
     Stateful(Stateful),
-    /// In a shared store.
+    /// The log is stored in a store shared by all nodes.
     Stateless(Store),
 }
 
@@ -197,11 +202,11 @@ pub enum Shape {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Store {
     Managed(ManagedStore),
-    /// One that somebody else runs, of any kind.
+    /// A Valkey, PostgreSQL or JetStream store that the operator does not manage.
     External(ExternalStore),
 }
 
-/// How nodes reach a store that somebody else runs.
+/// References to the URL, CA certificates and credentials with which nodes connect to an external store.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExternalStore {
     pub url: api::KeyRef,
@@ -209,7 +214,7 @@ pub struct ExternalStore {
     pub credentials: Option<api::KeyRef>,
 }
 
-/// A store that the operator runs.
+/// Validated settings of the Valkey store that the operator runs for a room.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ManagedStore {
     pub size: Quantity,
@@ -220,32 +225,34 @@ pub struct ManagedStore {
     pub secret: String,
 }
 
-/// A room whose nodes keep the log.
+/// Validated settings of a stateful room, whose nodes store the log on their own volumes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stateful {
     pub volume: Volume,
-    /// Number of nodes that may fail at the same time, f, as the nodes are configured.
+    /// Number of simultaneous node failures to tolerate (f), as written to the nodes' configuration.
     pub tolerate: u16,
-    /// The number in the spec. It differs while the nodes cannot change theirs.
+    /// Number of tolerated node failures requested in the spec. It differs from `tolerate` while the log's
+    /// feature level is too low to change the value.
     pub declared_tolerance: u16,
-    /// How long a node may be missing before another one replaces it.
+    /// How long a node may be unavailable before it is replaced.
     pub replace_after: SignedDuration,
     /// Number of channel shards.
     pub shards: u16,
     pub splits_history: bool,
-    /// ID of the room as stored on its volumes, once it is bootstrapped.
+    /// Raft cluster ID stored on the room's volumes, or `None` before bootstrap.
     pub cluster: Option<String>,
     /// ID of the member that bootstraps the room, once it is recorded in the status.
     pub bootstrap_member: Option<String>,
-    /// When the ChatRoom was created. Older claims are left over from an earlier one.
+    /// Creation time of the ChatRoom. PVCs older than this are left over from an earlier room of the same
+    /// name.
     pub created: Option<Time>,
-    /// Unsafe recovery that a person has requested.
+    /// Unsafe recovery that an administrator has requested through an annotation, if any.
     pub unsafe_recovery: Option<UnsafeRecoveryRequest>,
 }
 
 impl Stateful {
-    /// Reads the settings of a stateful room from its spec, status and annotations. These values
-    /// need no validation.
+    /// Reads the settings of a stateful room from its spec, status and annotations, which need no validation.
+    /// Returns `None` for a stateless room.
     pub fn of(chat_room: &ChatRoom, observed: &Observed) -> Option<Self> {
         let api::Mode::Stateful(api::Stateful {
             shards,
@@ -287,13 +294,13 @@ impl Stateful {
         })
     }
 
-    /// Number of voters of each shard, which is also the minimum number of nodes.
+    /// Returns the number of Raft voters per shard (2f + 1), which is also the minimum number of nodes.
     pub fn voters(&self) -> u16 {
         2 * self.tolerate + 1
     }
 }
 
-/// The volume of each node.
+/// Validated settings for each node's persistent volume.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Volume {
     pub size: Quantity,
@@ -301,14 +308,15 @@ pub struct Volume {
     pub retain: api::Retain,
 }
 
-/// An error that the author of the spec has to fix.
+/// A validation error that the user must fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UserError {
-    /// An invalid value of the spec: the field, and what to write instead.
+    /// A spec field has an invalid value. `problem` describes the error and how to fix it.
     Spec { field: &'static str, problem: String },
-    /// The same in a list, with a path such as `spec.chat.channels[2].operatorRules[0]`.
+    /// A list item in the spec has an invalid value. `path` locates the item, such as
+    /// `spec.chat.channels[2].operatorRules[0]`.
     SpecEntry { path: String, problem: String },
-    /// An object with a name that the room needs exists and does not belong to the room.
+    /// An object with a name that the room needs already exists and is not owned by the room.
     NameTaken { object: String },
 }
 
@@ -325,11 +333,12 @@ impl std::fmt::Display for UserError {
     }
 }
 
-/// Longest `drainDeadline` and `stopDelay`: Kubernetes waits that long for a pod, and so does the drain of a
-/// Kubernetes node.
+/// Upper limit for `drainDeadline` and `stopDelay`. These delay pod termination, and therefore also the
+/// draining of a Kubernetes node.
 const MAX_DRAIN: Span = Span::from_secs(600);
 
-/// Validates a room. Returns all errors at once, so that the author can fix them together.
+/// Validates a ChatRoom and converts it into a [`Room`]. Returns all errors at once, so that the user can fix
+/// them together.
 pub fn validate(
     chat_room: &ChatRoom,
     observed: &Observed,
@@ -368,9 +377,8 @@ pub fn validate(
     }
     let stop_delay_seconds = listeners::stop_delay_seconds(node, service, &mut errors);
     let pod_template = pod_template(template.as_ref(), &defaults.image_pull_secrets, &mut errors);
-    if let Some(template) =
-        template.as_ref().filter(|_| defaults.operator_namespace.as_ref() == Some(&namespace))
-    {
+    let is_in_operator_namespace = defaults.operator_namespace.as_ref() == Some(&namespace);
+    if let Some(template) = template.as_ref().filter(|_| is_in_operator_namespace) {
         pod_template::refuse_rights_of_operator(template, &defaults.installation, &mut errors);
     }
     let backup =
@@ -381,7 +389,8 @@ pub fn validate(
     }
     let shape = shape(mode, stateful, &name, identity, defaults);
     let authority = defaults.master_key.authority(&namespace, identity);
-    let (generation, status) = (chat_room.metadata.generation.unwrap_or_default(), chat_room.status.as_ref());
+    let generation = chat_room.metadata.generation.unwrap_or_default();
+    let status = chat_room.status.as_ref();
     let new_restart = restarts::new_request(chat_room, observed);
     Ok(Room {
         owner: OwnerReference {
@@ -428,12 +437,12 @@ pub fn validate(
 }
 
 impl Room {
-    /// Whether the pod of a backup or a restore uses the nodes' control ports.
+    /// Returns whether a backup or restore pod needs to connect to the nodes' control ports.
     pub fn has_backup_clients(&self) -> bool {
         self.backup.is_some() || self.pending_history.is_some()
     }
 
-    /// Returns the store that the operator runs, if there is one.
+    /// Returns the operator-managed store, or `None` if the room is stateful or uses an external store.
     pub fn managed_store(&self) -> Option<&ManagedStore> {
         match &self.shape {
             Shape::Stateless(Store::Managed(store)) => Some(store),
@@ -441,7 +450,7 @@ impl Room {
         }
     }
 
-    /// Returns the volume settings of the nodes, if they have volumes.
+    /// Returns the nodes' volume settings, or `None` for a stateless room.
     pub fn volume(&self) -> Option<&Volume> {
         match &self.shape {
             Shape::Stateful(stateful) => Some(&stateful.volume),
@@ -449,7 +458,7 @@ impl Room {
         }
     }
 
-    /// Returns the settings that only stateful rooms have.
+    /// Returns the settings of a stateful room, or `None` for a stateless room.
     pub fn stateful(&self) -> Option<&Stateful> {
         match &self.shape {
             Shape::Stateful(stateful) => Some(stateful),
@@ -458,8 +467,11 @@ impl Room {
     }
 }
 
-/// Foreign workloads with the name of the nodes' own. Their pods may use the other objects of that name, so none is
-/// written. Any other name that is taken stops only what depends on it.
+/// Returns an error for each StatefulSet or Deployment that has the room's workload name but is not owned by
+/// the room.
+///
+/// The pods of that workload may use other objects with the same name, so this conflict blocks all writes.
+/// Other name conflicts block only the objects that depend on them.
 fn taken_workloads(chat_room: &ChatRoom, observed: &Observed) -> Vec<UserError> {
     let (namespace, name) = (chat_room.namespace().unwrap_or_default(), chat_room.name_any());
     let workloads = [
@@ -470,7 +482,8 @@ fn taken_workloads(chat_room: &ChatRoom, observed: &Observed) -> Vec<UserError> 
     taken.map(|object| UserError::NameTaken { object }).collect()
 }
 
-/// Returns the image of the nodes, and whether the room keeps a newer one than the operator's own.
+/// Returns the image for the nodes, and whether it is a deployed image that is kept because the operator's
+/// default image is too old to read the log.
 fn image(
     chat_room: &ChatRoom,
     observed: &Observed,
@@ -520,13 +533,16 @@ fn shape(
     })
 }
 
+/// Collects the validation errors of a room.
 struct Errors(Vec<UserError>);
 
 impl Errors {
+    /// Records an error for the spec field at path `field`.
     fn spec(&mut self, field: &'static str, problem: String) {
         self.0.push(UserError::Spec { field, problem });
     }
 
+    /// Parses a duration. If it is invalid, records an error and returns zero.
     fn span(&mut self, field: &'static str, text: &DurationText) -> Span {
         text.0.parse().unwrap_or_else(|problem| {
             self.spec(field, problem);
@@ -534,15 +550,16 @@ impl Errors {
         })
     }
 
-    /// Parses a duration that nodes accept only from one second to `longest`.
-    fn span_up_to(&mut self, field: &'static str, text: &DurationText, longest: Span) -> Span {
+    /// Parses a duration, and records an error unless it is between one second and `max`, the range that
+    /// nodes accept.
+    fn span_up_to(&mut self, field: &'static str, text: &DurationText, max: Span) -> Span {
         let errors_before = self.0.len();
         let span = self.span(field, text);
         if self.0.len() > errors_before {
             return span;
         }
-        if span > longest {
-            self.spec(field, format!("{span} is too long: write at most {longest}"));
+        if span > max {
+            self.spec(field, format!("{span} is too long: write at most {max}"));
         } else if span.as_secs() == 0 {
             self.spec(field, format!("{span} is too short: write at least 1s"));
         }

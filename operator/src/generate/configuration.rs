@@ -1,5 +1,6 @@
-//! Reference of the chat node's configuration file. Keys, types, defaults and descriptions come from the JSON
-//! schema of [`NodeConfig`]. Whether a key is required or reloaded is found out by parsing files that differ in it.
+//! Generates the reference page for the chat node's configuration file. Keys, types, defaults and
+//! descriptions come from the JSON schema of [`NodeConfig`]. Whether a key is required or reloadable is
+//! determined by parsing sample configurations that differ only in that key.
 
 use anyhow::{Context, ensure};
 use contract::{config::NodeConfig, duration, ranges};
@@ -54,14 +55,14 @@ fn schema() -> Value {
     settings.into_generator().into_root_schema_for::<NodeConfig>().to_value()
 }
 
-/// A key of the file.
+/// A key of the chat node's configuration file, with its JSON schema.
 struct Key {
-    /// As in the node's error messages, such as `chat.channels[].name`.
+    /// Full path of the key as it appears in the node's error messages, such as `chat.channels[].name`.
     name: String,
     schema: Value,
 }
 
-/// Every key, with parents before their children.
+/// Returns all configuration keys in `schema`, with parents before their children.
 fn keys(schema: &Value) -> Vec<Key> {
     fn descend(parent: &str, schema: &Value, keys: &mut Vec<Key>) {
         if schema["items"].is_object() {
@@ -82,7 +83,8 @@ fn child(parent: &str, field: &str) -> String {
     if parent.is_empty() { field.to_owned() } else { format!("{parent}.{field}") }
 }
 
-/// The fields of a struct by name, or the variants of an enum in their order.
+/// Returns the name and schema of each field of a struct, sorted by name, or of each variant of an enum, in
+/// declaration order.
 fn fields(schema: &Value) -> Vec<(String, Value)> {
     if let Some(variants) = schema["oneOf"].as_array() {
         let described = |variant: &Value| {
@@ -133,12 +135,12 @@ impl Key {
         Ok(text.with_context(|| format!("{} has no doc comment", self.name))?.replace('\n', " "))
     }
 
-    /// The default, unless it is empty.
+    /// Returns the key's default value, or `None` if it is null or empty.
     fn default(&self) -> Option<&Value> {
         Some(&self.schema["default"]).filter(|value| ![Value::Null, json!(""), json!([])].contains(value))
     }
 
-    /// The default of a mapping, unless the defaults of its keys tell it.
+    /// Returns the default of a mapping, or `None` if it follows from the defaults of the mapping's own keys.
     fn own_default(&self, root: &Value) -> Option<&Value> {
         self.default().filter(|_| self.parse(root, Some(&json!({}))).is_err())
     }
@@ -155,13 +157,15 @@ impl Key {
         }
     }
 
-    /// Parses a file that has this value at this key, or omits the key, and has examples at all others.
+    /// Parses a sample configuration in which this key is set to `value`, or omitted if `value` is `None`.
+    /// All other keys have example values.
     fn parse(&self, root: &Value, value: Option<&Value>) -> serde_json::Result<NodeConfig> {
         serde_json::from_value(example("", root, &self.name, value).unwrap_or_default())
     }
 }
 
-/// An example of the key `name`, in which the key `replaced` has the `replacement`.
+/// Builds an example value for the key `name`. The key at path `replaced` is set to `replacement`, or omitted
+/// if `replacement` is `None`.
 fn example(name: &str, schema: &Value, replaced: &str, replacement: Option<&Value>) -> Option<Value> {
     if name == replaced {
         return replacement.cloned();
@@ -184,10 +188,10 @@ fn example(name: &str, schema: &Value, replaced: &str, replacement: Option<&Valu
     Some(Value::Object(entries.collect::<Map<_, _>>()))
 }
 
-/// Two different values of a scalar or a list.
+/// Returns two distinct example values for the key `name`.
 fn examples(name: &str, schema: &Value) -> [Value; 2] {
     match kind(schema) {
-        // Its texts have a syntax that the schema does not tell.
+        // The items have a syntax that the schema does not describe.
         _ if name == "chat.deleteNow" => [json!([]), json!(["all@1"])],
         "boolean" => [json!(true), json!(false)],
         "integer" => [json!(1), json!(2)],
@@ -201,7 +205,8 @@ fn examples(name: &str, schema: &Value) -> [Value; 2] {
     }
 }
 
-/// The format that `contract` gives a value, otherwise its JSON type without `null`.
+/// Returns the schema's custom format (`duration`, `address` or `network`) if it has one, and otherwise its
+/// non-null JSON type.
 fn kind(schema: &Value) -> &str {
     let format =
         schema["format"].as_str().filter(|format| ["duration", "address", "network"].contains(format));
@@ -220,7 +225,7 @@ fn type_name(schema: &Value) -> String {
     }
 }
 
-/// A value as YAML on one line.
+/// Formats a value as single-line (flow style) YAML.
 fn flow_style(value: &Value) -> String {
     match value {
         Value::String(text) if text.chars().all(|char| char.is_ascii_alphanumeric() || char == '.') => {
@@ -240,7 +245,8 @@ fn flow_style(value: &Value) -> String {
 mod tests {
     use super::*;
 
-    /// A schema lacks a default that `skip_serializing_if` omits, and the reference would then say "none".
+    /// The schema has no default for a value that `skip_serializing_if` omits, so the reference could wrongly
+    /// document the default as "none".
     #[test]
     fn writing_the_documented_default_changes_nothing() {
         let root = schema();

@@ -1,4 +1,4 @@
-//! Example rooms.
+//! Example ChatRoom manifests.
 
 use serde_json::{Value, json};
 
@@ -49,13 +49,14 @@ fn room(name: &str, spec: &Value) -> Value {
     json!({"apiVersion": "chatroom.dev/v1alpha1", "kind": "ChatRoom", "metadata": {"name": name}, "spec": spec})
 }
 
-/// With 4 shards, a channel can have about 800,000 short messages.
+/// Returns history limits that retain messages for one year. With 4 shards, a channel can hold about 800,000
+/// short messages.
 fn a_year() -> Value {
     json!({"maxAge": "365d", "maxMessages": 1_000_000, "maxBytes": "1Gi"})
 }
 
 fn lounge() -> Value {
-    // Without `replicas`, so that applying it again does not undo `kubectl scale`.
+    // `replicas` is omitted, so that reapplying the manifest does not undo `kubectl scale`.
     let spec = json!({
         "mode": {"stateful": {"tolerate": {"nodeFailures": 1}}},
         "chat": {

@@ -25,17 +25,17 @@ use crate::{
     names,
 };
 
-/// The project has no registry: build the images and tag them with these names, or edit the
-/// generated file.
+/// Operator image used in the install manifests. The project publishes no images, so users must build and tag
+/// an image with this name, or edit the generated file.
 const OPERATOR_IMAGE: &str = concat!("localhost/chat/operator:", env!("CARGO_PKG_VERSION"));
 const NODE_IMAGE: &str = concat!("localhost/chat/chat-node:", env!("CARGO_PKG_VERSION"));
 const NAMESPACE: &str = "chatroom-system";
-/// Namespace of the rooms of an operator that manages only one, and not its own.
+/// Namespace for rooms in the single-namespace install, where the operator runs in a different namespace.
 const ROOMS_NAMESPACE: &str = "chatrooms";
 const WATCH_VARIABLE: &str = "WATCH_NAMESPACE";
 const HTTP_PORT: i32 = 8080;
 
-/// Returns the objects of an operator for rooms in all namespaces.
+/// Returns the objects that install an operator for all namespaces.
 pub(super) fn objects() -> anyhow::Result<Vec<Value>> {
     let mut objects = common()?;
     objects.push(json(&ClusterRole {
@@ -62,14 +62,15 @@ pub(super) fn objects() -> anyhow::Result<Vec<Value>> {
     Ok(objects)
 }
 
-/// Returns the objects of an operator for rooms in its own namespace only.
+/// Returns the objects that install an operator that watches only its own namespace.
 pub(super) fn namespaced_objects() -> anyhow::Result<Vec<Value>> {
-    // The pod's own namespace, since kustomize may move all objects to another one.
+    // Read the namespace from the pod, since kustomize may move all objects to a different namespace.
     let watched = env::field(WATCH_VARIABLE, "metadata.namespace");
     Ok([common()?, for_rooms_in(NAMESPACE)?, control()?, vec![json(&deployment(Some(watched)))?]].concat())
 }
 
-/// Returns the objects of an operator for rooms in one other namespace, whose authors cannot reach its token and key.
+/// Returns the objects that install an operator that watches one namespace other than its own. Users of that
+/// namespace then cannot access the operator's token or master key.
 pub(super) fn single_namespace_objects() -> anyhow::Result<Vec<Value>> {
     let rooms = vec![json(&Namespace {
         metadata: ObjectMeta { name: Some(ROOMS_NAMESPACE.into()), ..ObjectMeta::default() },
@@ -79,7 +80,8 @@ pub(super) fn single_namespace_objects() -> anyhow::Result<Vec<Value>> {
     Ok([common()?, rooms, for_rooms_in(ROOMS_NAMESPACE)?, control()?, operator].concat())
 }
 
-/// Returns the operator's permissions in the namespace of its rooms, and the Lease there, which has no holder yet.
+/// Returns the operator's Roles and RoleBinding in the watched namespace, and the Lease there, initially
+/// without a holder.
 fn for_rooms_in(namespace: &str) -> anyhow::Result<Vec<Value>> {
     let metadata = |name| metadata_in(namespace, name);
     let name = format!("{}-rooms", names::OPERATOR);
@@ -117,7 +119,7 @@ fn own_rules() -> Vec<PolicyRule> {
     [rbac::room_rules(), rbac::experiment_rules(), binds].concat()
 }
 
-/// Returns the permission for the Secret with the master key, which the operator creates itself.
+/// Returns the Role and RoleBinding that let the operator create and read its master key Secret.
 fn control() -> anyhow::Result<Vec<Value>> {
     let name = names::master_key_secret(names::OPERATOR);
     Ok(vec![
@@ -194,7 +196,7 @@ fn pod(watched: Option<EnvVar>) -> PodSpec {
     PodSpec {
         service_account_name: Some(names::OPERATOR.into()),
         security_context: Some(PodSecurityContext {
-            // The image names its user. OpenShift refuses pods that do.
+            // The image sets the user. OpenShift rejects pods that specify one themselves.
             run_as_non_root: Some(true),
             seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".into(), localhost_profile: None }),
             ..PodSecurityContext::default()

@@ -1,9 +1,9 @@
-//! `operator generate`: generates files of the repository from the code. They are committed and
-//! checked for drift.
+//! The `operator generate` command, which generates files in the repository from the code. The files are
+//! committed and checked for drift.
 //!
-//! `install.rs` writes the plain manifests, `rbac.rs` the permissions, `examples.rs` the example rooms,
-//! `values_schema.rs` the schema of the chart's values, and `configuration.rs` the reference of the node's
-//! file.
+//! `install.rs` generates the plain manifests, `rbac.rs` the RBAC rules, `examples.rs` the example rooms,
+//! `values_schema.rs` the schema of the chart's values, `api_reference.rs` the CRD reference pages, and
+//! `configuration.rs` the reference of the node's configuration file.
 
 mod api_reference;
 mod configuration;
@@ -28,8 +28,8 @@ pub fn generate(options: &GenerateOptions) -> anyhow::Result<()> {
     let mut drifted = Vec::new();
     for (path, text) in files()? {
         let full = options.out.join(&path);
-        let there = std::fs::read_to_string(&full).unwrap_or_default();
-        if there == text {
+        let existing = std::fs::read_to_string(&full).unwrap_or_default();
+        if existing == text {
             continue;
         }
         if options.check {
@@ -47,12 +47,12 @@ pub fn generate(options: &GenerateOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns every generated file by its path in the repository.
+/// Returns the contents of every generated file, keyed by its path in the repository.
 pub fn files() -> anyhow::Result<BTreeMap<PathBuf, String>> {
     let crd = api::custom_resource_definition();
     let experiment = api::experiment_definition();
-    // Uninstalling the chart must not delete the CRDs, and every room with them.
-    let kept = |crd: &CustomResourceDefinition| {
+    // Uninstalling the chart must not delete the CRDs, which would also delete every room.
+    let with_keep_policy = |crd: &CustomResourceDefinition| {
         let mut crd = crd.clone();
         crd.annotations_mut().insert("helm.sh/resource-policy".into(), "keep".into());
         document(&crd)
@@ -64,8 +64,11 @@ pub fn files() -> anyhow::Result<BTreeMap<PathBuf, String>> {
         ("manifests/install-namespaced.yaml".into(), documents(&install::namespaced_objects()?)?),
         ("manifests/install-single-namespace.yaml".into(), documents(&install::single_namespace_objects()?)?),
         ("charts/chatroom-operator-crds/templates/roles.yaml".into(), documents(&rbac::roles_for_people())?),
-        ("charts/chatroom-operator-crds/templates/chatrooms.yaml".into(), kept(&crd)?),
-        ("charts/chatroom-operator-crds/templates/chatexperiments.yaml".into(), kept(&experiment)?),
+        ("charts/chatroom-operator-crds/templates/chatrooms.yaml".into(), with_keep_policy(&crd)?),
+        (
+            "charts/chatroom-operator-crds/templates/chatexperiments.yaml".into(),
+            with_keep_policy(&experiment)?,
+        ),
         ("docs/configuration.md".into(), configuration::text()?),
         (
             "docs/chatroom-api.md".into(),

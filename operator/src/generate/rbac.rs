@@ -1,4 +1,4 @@
-//! RBAC rules of the operator, with the verbs that it needs and no others, and those of people.
+//! Least-privilege RBAC rules for the operator, and roles for users.
 
 use k8s_openapi::{
     api::rbac::v1::{ClusterRole, PolicyRule},
@@ -7,20 +7,21 @@ use k8s_openapi::{
 
 use crate::names;
 
-/// Returns the rules for the namespaces of rooms.
+/// Returns the RBAC rules that the operator needs in every namespace with rooms.
 pub(super) fn room_rules() -> Vec<PolicyRule> {
     vec![
         rule("chatroom.dev", &["chatrooms"], &["list", "watch"]),
         rule("chatroom.dev", &["chatrooms/status"], &["patch"]),
         rule("chatroom.dev", &["chatrooms/scale"], &["update"]),
-        // Server-side apply creates and patches. `get` finds foreign objects with the same name. Adopting an
-        // object changes its owner, for which OpenShift and others demand `delete`.
+        // Server-side apply needs `create` and `patch`. `get` detects name conflicts with objects that the
+        // room does not own. Adopting an object changes its owner, for which OpenShift and others require
+        // `delete`.
         rule(
             "",
             &["configmaps", "services", "serviceaccounts"],
             &["get", "list", "watch", "create", "patch", "delete"],
         ),
-        // NetworkPolicies are deleted if a room no longer wants them.
+        // NetworkPolicies are deleted when a room disables them.
         rule(
             "networking.k8s.io",
             &["networkpolicies"],
@@ -31,52 +32,51 @@ pub(super) fn room_rules() -> Vec<PolicyRule> {
         rule("apps", &["statefulsets"], &["get", "list", "watch", "create", "patch", "delete"]),
         rule("apps", &["deployments"], &["get", "list", "watch", "create", "patch", "delete"]),
         rule("policy", &["poddisruptionbudgets"], &["get", "list", "watch", "create", "patch", "delete"]),
-        // The Secret with a managed store's password is created; those with certificates are
-        // applied. The operator reads no Secret: it requests only the metadata in the response to a
-        // patch.
+        // The Secret with a managed store's password is created, and certificate Secrets are applied. The
+        // operator never reads these Secrets: it requests only metadata in the response to a patch.
         rule("", &["secrets"], &["create", "patch", "delete"]),
-        // Pods are deleted only if they are stuck at an outdated revision, or were removed from
-        // their room. They are patched with their deletion cost, or with the label of pods that
-        // stand in for others.
+        // Pods are deleted only if they are stuck at an outdated revision, or were removed from their room.
+        // They are patched to set their deletion cost, or to label them as stand-ins for other pods.
         rule("", &["pods"], &["list", "watch", "patch", "delete"]),
-        // Claims of removed or lost nodes are deleted unless the room retains its volumes. One is created
-        // for a restore.
+        // PVCs of removed or lost nodes are deleted unless the room retains its volumes. A restore creates a
+        // PVC.
         rule("", &["persistentvolumeclaims"], &["list", "watch", "create", "patch", "delete"]),
         // Backups and restores.
         rule("batch", &["cronjobs", "jobs"], &["get", "list", "watch", "create", "patch", "delete"]),
-        // An autoscaler that is aimed at a workload of a room would work against the operator.
+        // Detects autoscalers that target a room's workload directly, which would conflict with the operator.
         rule("autoscaling", &["horizontalpodautoscalers"], &["list", "watch"]),
         rule("discovery.k8s.io", &["endpointslices"], &["list", "watch"]),
         rule("events.k8s.io", &["events"], &["create", "patch"]),
-        // The events of a StatefulSet say why it has no pods.
+        // The events of a StatefulSet explain why it has no pods.
         rule("", &["events"], &["list"]),
     ]
 }
 
-/// Returns the additional rules of the operator of all namespaces. It checks which namespaces have
-/// an operator of their own, where a waiting pod's volume is, and whether that Kubernetes node is
-/// gone for good.
+/// Returns the additional RBAC rules of a cluster-wide operator. They let it check which namespaces have
+/// their own operator, which Kubernetes node holds a pending pod's volume, and whether that node is
+/// permanently gone.
 pub(super) fn cluster_rules() -> Vec<PolicyRule> {
     vec![
-        // Not in a Role of the Lease's namespace, which kustomize would move away with all other objects.
+        // This rule is not in a Role in the Lease's namespace, because kustomize would move that Role along
+        // with all other objects.
         lease_rule(names::CLUSTER_LEASE),
         lease(names::NAMESPACE_LEASE, &["list", "watch"]),
         rule("", &["nodes", "persistentvolumes"], &["get"]),
     ]
 }
 
-/// Returns the operator's rules for running experiments, in the namespaces of rooms.
+/// Returns the RBAC rules that the operator needs to run experiments in namespaces with rooms.
 pub(super) fn experiment_rules() -> Vec<PolicyRule> {
     vec![
         rule("chatroom.dev", &["chatexperiments"], &["list", "watch"]),
         rule("chatroom.dev", &["chatexperiments/status"], &["patch"]),
-        // The rooms of an experiment that was killed.
+        // Cleans up the rooms of an experiment that was killed.
         rule("chatroom.dev", &["chatrooms"], &["delete"]),
         rule("rbac.authorization.k8s.io", &["rolebindings"], &["create", "patch"]),
     ]
 }
 
-/// Returns the rule that lets the operator give the pods of experiments their role, and no other.
+/// Returns the rule that lets the operator bind `role`, the role of experiment pods, and no other role.
 pub(super) fn bind_rule(role: &str) -> PolicyRule {
     PolicyRule {
         resource_names: Some(vec![role.into()]),
@@ -84,12 +84,12 @@ pub(super) fn bind_rule(role: &str) -> PolicyRule {
     }
 }
 
-/// Returns the rules of the pods of experiments, each in the namespace of its experiment.
+/// Returns the RBAC rules that an experiment's pod needs in the experiment's namespace.
 pub(super) fn experiment_pod_rules() -> Vec<PolicyRule> {
     vec![
         rule("chatroom.dev", &["chatexperiments"], &["get"]),
         rule("chatroom.dev", &["chatexperiments/status"], &["patch"]),
-        // `patch` lets the autoscaler of a room begin together with the load.
+        // `patch` is used to enable a room's autoscaler when the load starts.
         rule("chatroom.dev", &["chatrooms"], &["get", "create", "patch", "delete"]),
         rule("chatroom.dev", &["chatrooms/scale"], &["patch"]),
         rule("autoscaling", &["horizontalpodautoscalers"], &["get", "create"]),
@@ -99,13 +99,14 @@ pub(super) fn experiment_pod_rules() -> Vec<PolicyRule> {
     ]
 }
 
-/// Returns the rule for the Lease of the leader election. The Lease is part of the install, so
-/// that it is removed with it; the operator creates it if it is missing.
+/// Returns the rule for the leader election Lease. The Lease is part of the install manifests, so that
+/// uninstalling removes it. The operator creates it if it is missing.
 pub(super) fn lease_rule(name: &str) -> PolicyRule {
     lease(name, &["get", "patch", "create"])
 }
 
-/// Returns the roles for people. Kubernetes adds their rules to its own roles `view`, `edit` and `admin`.
+/// Returns the user-facing ClusterRoles, which are aggregated into the built-in `view`, `edit` and `admin`
+/// roles.
 pub(super) fn roles_for_people() -> [ClusterRole; 2] {
     const READ: [&str; 3] = ["get", "list", "watch"];
     let role = |name: &str, into: &[&str], rules| {
@@ -129,8 +130,8 @@ pub(super) fn roles_for_people() -> [ClusterRole; 2] {
     ]
 }
 
-/// Returns the rules for the Secret with the master key of all control ports: create it once, and
-/// read it. Permission to create cannot be limited to a name.
+/// Returns the rules that let the operator create and read the Secret `name`, which holds the master key for
+/// all control ports. RBAC cannot restrict `create` to a resource name.
 pub(super) fn control_rules(name: &str) -> Vec<PolicyRule> {
     let resource_names = Some(vec![name.into()]);
     vec![

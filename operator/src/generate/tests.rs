@@ -15,10 +15,10 @@ fn committed_files_match_the_generated_ones() {
 
 #[test]
 fn drifted_file_is_reported() {
-    let place = tempfile::tempdir().unwrap();
-    let generate = |check| super::generate(&GenerateOptions { out: place.path().to_owned(), check });
+    let directory = tempfile::tempdir().unwrap();
+    let generate = |check| super::generate(&GenerateOptions { out: directory.path().to_owned(), check });
     generate(false).unwrap();
-    std::fs::write(place.path().join("manifests/install.yaml"), "changed").unwrap();
+    std::fs::write(directory.path().join("manifests/install.yaml"), "changed").unwrap();
     let error = generate(true).unwrap_err().to_string();
     assert!(error.contains("manifests/install.yaml") && !error.contains("crds"), "{error}");
 }
@@ -90,7 +90,7 @@ fn examples_are_rooms_that_pass_validation() {
 #[test]
 fn alerts_and_dashboard_use_metrics_that_exist() {
     let metrics = Metrics::new(Default::default());
-    // A family without values is not served.
+    // A metric family without samples is not exported.
     metrics.count_reconcile("ok", Duration::ZERO);
     metrics.count_write("ConfigMap");
     let of_operator = metrics.text();

@@ -1,5 +1,5 @@
-//! JSON schema for the values of chart `chatroom`: the schema of the ChatRoom's spec, and the
-//! values of the chart itself.
+//! Generates the JSON schema for the values of the `chatroom` Helm chart, which combines the ChatRoom spec
+//! with the chart's own values.
 
 use anyhow::Context;
 use serde_json::{Map, Value, json};
@@ -11,7 +11,7 @@ pub(super) fn text() -> anyhow::Result<String> {
     let mut schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
     simplify(&mut schema);
     accept_null(&mut schema);
-    // The chart has a default.
+    // The chart provides a default for the required `mode` field.
     schema.as_object_mut().context("the schema of the spec is an object")?.remove("required");
     schema["properties"]["test"] = test();
     schema["properties"]["ingress"] = ingress();
@@ -20,7 +20,7 @@ pub(super) fn text() -> anyhow::Result<String> {
     schema["properties"]["metrics"] = object(&json!({"prometheusNamespace": {"type": "string"}}));
     schema["properties"]["nameOverride"] = json!({"type": ["string", "null"]});
     schema["properties"]["fullnameOverride"] = json!({"type": ["string", "null"]});
-    // A parent chart passes these two on.
+    // A parent chart passes down `enabled` and `global`.
     schema["properties"]["enabled"] = json!({"type": ["boolean", "null"]});
     schema["properties"]["global"] = json!({
         "type": "object",
@@ -35,8 +35,8 @@ pub(super) fn text() -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Removes Kubernetes' own extensions and the defaults, and forbids unknown properties, so that
-/// typing mistakes are found.
+/// Removes Kubernetes extensions and defaults from a schema, and forbids unknown properties so that typos are
+/// caught.
 fn simplify(schema: &mut Value) {
     let Value::Object(map) = schema else { return };
     map.retain(|key, _| !key.starts_with("x-kubernetes-") && key != "default");
@@ -53,8 +53,8 @@ fn simplify(schema: &mut Value) {
     }
 }
 
-/// Accepts null for every property that may be omitted. The chart then omits it, so that a parent
-/// chart can undo a value that it sets itself.
+/// Allows `null` for every optional property. The chart omits null values, so that a parent chart can unset a
+/// value that it sets itself.
 fn accept_null(schema: &mut Value) {
     let required = schema["required"].as_array().cloned().unwrap_or_default();
     if let Some(Value::Object(properties)) = schema.get_mut("properties") {
@@ -103,7 +103,7 @@ fn ingress() -> Value {
     }))
 }
 
-/// A route of the Gateway API, with one field of its own.
+/// Returns the values schema of a Gateway API route: the common fields, plus `field` with the given `schema`.
 fn route(field: &str, schema: &Value) -> Value {
     object(&json!({
         "enabled": {"type": "boolean"},
@@ -125,7 +125,8 @@ fn texts() -> Value {
     json!({"type": "array", "items": {"type": "string", "minLength": 1}})
 }
 
-/// Each Secret is a name, or a map with a name as in a pod.
+/// Returns the schema of a list of image pull Secrets. Each item is either a name or, as in a pod spec, an
+/// object with a `name`.
 fn pull_secrets() -> Value {
     json!({
         "type": ["array", "null"],

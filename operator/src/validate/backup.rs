@@ -12,21 +12,24 @@ use crate::{
 
 const MAX_TIMEOUT: Span = Span::from_secs(86_400);
 
-/// `spec.backup` with its durations and keys.
+/// Validated `spec.backup`, with parsed durations and encryption keys.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Backup {
     pub spec: api::Backup,
     pub keep_for: Option<Span>,
     pub timeout: Span,
-    /// The public keys that backups are encrypted to; none without encryption.
+    /// The age public keys with which backups are encrypted. Empty if encryption is disabled.
     pub recipients: Vec<String>,
-    /// Part of the names of the backups. A backup deletes only those with its own label.
+    /// Label included in the file names of the room's backups. Retention deletes only backups with the same
+    /// label.
     pub label: String,
-    /// Whether the data may be lost without the operator having seen it, and has no ID that protects its backups.
+    /// Whether the label may be stale: the room is not serving, so it may have lost its data unnoticed, and
+    /// the data has no ID that would protect its backups from deletion.
     pub is_label_in_doubt: bool,
-    /// Time after which a lower retention takes effect.
+    /// Delay before a reduced retention setting takes effect.
     pub grace_period: Span,
-    /// Set by the plan while that time runs: the value of [`names::LOWERED_RETENTION_ANNOTATION`].
+    /// Value of [`names::LOWERED_RETENTION_ANNOTATION`]. The planning stage sets it while a reduced retention
+    /// setting is in its grace period.
     pub lowered: Option<String>,
 }
 
@@ -73,7 +76,9 @@ fn recipients(encryption: &api::BackupEncryption, errors: &mut Errors) -> Vec<St
     Vec::new()
 }
 
-/// The label changes with a loss of data, since nodes below feature level 5 cannot tell whose backups they delete.
+/// Returns the label for the room's backup file names, derived from its UID. The label changes after a data
+/// loss, because nodes below feature level 5 cannot otherwise tell the backups of the lost data from their
+/// own, and would delete them.
 fn label(chat_room: &ChatRoom, data: Option<&RoomData>) -> String {
     let room = names::short_uid(chat_room.metadata.uid.as_deref().unwrap_or_default());
     match data.and_then(|data| data.replaced_at.as_ref()) {
@@ -91,7 +96,8 @@ pub(super) fn check_restore(chat_room: &ChatRoom, defaults: &Defaults, errors: &
     }
 }
 
-/// No pod but that of the restore may get the private key, and that pod nothing of the operator's.
+/// Checks that the Secret with the restore's private key has no other use. Only the restore pod may receive
+/// the private key, and that pod must not receive the operator's master key.
 fn check_key_secret(secret: &String, chat_room: &ChatRoom, defaults: &Defaults, errors: &mut Errors) {
     let of_bucket = chat_room.spec.backup.as_ref().and_then(|backup| match &backup.to {
         BackupPlace::S3(s3) => s3.secret_name.as_ref(),

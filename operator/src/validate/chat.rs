@@ -1,4 +1,4 @@
-//! Settings of the chat, from `spec.chat`.
+//! Validates `spec.chat` and converts it into the nodes' chat and account settings.
 
 use contract::{
     config::{self, ChatSettings},
@@ -25,7 +25,7 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
         deletion_grace_period,
         limits,
     } = chat;
-    // Files from Windows have other line ends.
+    // Normalize Windows line endings.
     let motd = motd.replace("\r\n", "\n");
     check_motd(&motd, errors);
     check_channels(channels, limits.channel_length, limits.topic_length, errors);
@@ -73,19 +73,21 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
     }
 }
 
-/// The ids in the room's annotation, or what is wrong with each.
+/// Parses the deletion IDs in the room's `delete-now` annotation. Yields an error message for each invalid
+/// ID.
 pub(crate) fn confirmed_deletions(room: &api::ChatRoom) -> impl Iterator<Item = Result<DeletionId, String>> {
     let text = room.annotations().get(names::DELETE_NOW_ANNOTATION).map_or("", String::as_str);
     text.split(|char: char| char == ',' || char.is_whitespace()).filter(|id| !id.is_empty()).map(str::parse)
 }
 
-/// The ids for the nodes' file. They get none while nothing waits: nodes of earlier versions refuse the key.
+/// Returns the confirmed deletion IDs to write to the nodes' configuration. The list is empty unless
+/// deletions are pending, because older nodes reject the `deleteNow` key.
 pub(super) fn delete_now(room: &api::ChatRoom) -> Vec<DeletionId> {
     let is_waiting = room.status.as_ref().is_some_and(|status| !status.pending_deletions.is_empty());
     confirmed_deletions(room).flatten().filter(|_| is_waiting).collect()
 }
 
-/// Rules for accounts, from `spec.chat.accounts`.
+/// Validates `spec.chat.accounts` and converts it into the nodes' account configuration.
 pub(super) fn accounts(chat: &api::Chat, errors: &mut Errors) -> config::Accounts {
     let api::Accounts {
         registration,
@@ -177,7 +179,7 @@ fn identity_provider(oidc: &api::IdentityProvider, errors: &mut Errors) -> confi
     }
 }
 
-/// Checks the rules about people of the identity provider as the nodes do.
+/// Validates the sign-in rules for identity provider users, with the same checks that the nodes apply.
 pub(super) fn check_sign_in_rules(config: &config::NodeConfig, errors: &mut Errors) {
     errors.0.extend(config.sign_in_problems().into_iter().map(|(key, problem)| UserError::SpecEntry {
         path: format!("spec.chat.{}", key.trim_start_matches("chat.")),
@@ -185,7 +187,7 @@ pub(super) fn check_sign_in_rules(config: &config::NodeConfig, errors: &mut Erro
     }));
 }
 
-/// As the nodes check it.
+/// Returns whether `name` is a valid IRC nick, by the same rules that the nodes apply.
 fn is_nick(name: &str) -> bool {
     let special = |byte: u8| b"[]\\`_^{|}".contains(&byte);
     name.len() <= usize::from(config::ChatLimits::MAX.nick_length)

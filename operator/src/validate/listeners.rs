@@ -1,4 +1,4 @@
-//! Listeners of the nodes, from `spec.listeners`.
+//! Converts `spec.listeners` into the nodes' listener configuration.
 
 use contract::{
     config::{self, TcpListener},
@@ -19,16 +19,16 @@ pub(super) fn node_listeners(
 ) -> config::Listeners {
     let any = |port| std::net::SocketAddr::from(([0, 0, 0, 0], port));
     let file = |directory: &str, name: &str| std::path::Path::new(directory).join(name);
-    let trusted_proxies = listeners.trusted_proxies.iter().filter_map(|network| {
-        let parsed = network.parse().ok();
-        if parsed.is_none() {
+    let mut trusted_proxies = Vec::new();
+    for network in &listeners.trusted_proxies {
+        if let Ok(parsed) = network.parse() {
+            trusted_proxies.push(parsed);
+        } else {
             let problem =
                 format!("{network} is not a network: write 10.0.0.0/8, or 192.0.2.1/32 for one address");
             errors.spec("spec.listeners.trustedProxies", problem);
         }
-        parsed
-    });
-    let trusted_proxies = trusted_proxies.collect();
+    }
     config::Listeners {
         irc: listeners.irc.enabled.then(|| TcpListener { address: any(ports::IRC) }),
         ircs: listeners.ircs.as_ref().map(|ircs| config::SecureTcpListener {
@@ -75,12 +75,13 @@ pub(super) fn node_listeners(
     }
 }
 
-/// Browsers send origins in lower case.
+/// Converts origins to lowercase, which is how browsers send them.
 fn as_browsers_write(origins: &[String]) -> Vec<String> {
     origins.iter().map(|origin| origin.to_ascii_lowercase()).collect()
 }
 
-/// `node.stopDelay`, or the time that the usual load balancer in front of such a Service needs to notice a deleted pod.
+/// Returns `spec.node.stopDelay` in seconds. Defaults to the time that a typical load balancer for the
+/// Service's type needs to deregister a deleted pod.
 pub(super) fn stop_delay_seconds(node: &api::Node, service: &api::Service, errors: &mut Errors) -> i64 {
     const FIELD: &str = "spec.node.stopDelay";
     let Some(text) = &node.stop_delay else {

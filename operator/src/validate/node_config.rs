@@ -1,4 +1,4 @@
-//! The nodes' configuration file, from the spec.
+//! Builds the nodes' configuration file from the spec.
 
 use contract::{
     config::{self, JetStreamLog, LogConfig, NodeConfig, RaftLog, StoreLog},
@@ -57,8 +57,10 @@ pub(super) fn node_config(
     config
 }
 
-/// Log configuration of the nodes. Several rooms may share a store, so the room's identity tells it
-/// apart there: a room that is recreated under the same name starts with an empty log.
+/// Returns the nodes' log storage configuration.
+///
+/// Several rooms may share a store, so the log is keyed by the room's `identity`. A room that is recreated
+/// with the same name therefore starts with an empty log.
 pub(super) fn log(
     mode: &api::Mode,
     stateful: Option<&Stateful>,

@@ -1,6 +1,6 @@
-//! `spec.podTemplate`: parses it, and refuses what would break the room.
+//! Parses `spec.podTemplate` and rejects settings that would break the room.
 //!
-//! The API server does not know its fields, so mistakes are found here.
+//! The CRD has no schema for the template's fields, so the API server does not validate them.
 
 use k8s_openapi::{
     api::core::v1::{Container, LocalObjectReference, PodSpec, PodTemplateSpec},
@@ -13,7 +13,7 @@ use crate::{api, build, names};
 
 const FIELD: &str = "spec.podTemplate";
 
-/// Fields of a pod that only the operator sets, each with the reason or the remedy.
+/// Pod spec fields that users may not set, each with the reason or alternative shown in the error message.
 const POD_FIELDS: [(&str, &str); 9] = [
     ("activeDeadlineSeconds", "a node runs until it is replaced"),
     ("ephemeralContainers", "use `kubectl debug`"),
@@ -26,11 +26,11 @@ const POD_FIELDS: [(&str, &str); 9] = [
     ("terminationGracePeriodSeconds", "set spec.node.drainDeadline or stopDelay"),
 ];
 
-/// Fields that can be added to the containers that the operator defines.
+/// Container fields that users may set on the containers that the operator defines.
 const CONTAINER_FIELDS: [&str; 7] =
     ["name", "env", "envFrom", "lifecycle", "securityContext", "volumeDevices", "volumeMounts"];
 
-/// Parses the template. `pull_secrets` are the operator's defaults.
+/// Parses and validates `spec.podTemplate`, and adds the operator's default `pull_secrets` to it.
 pub(super) fn pod_template(
     template: Option<&api::PodTemplate>,
     pull_secrets: &[String],
@@ -64,7 +64,8 @@ pub(super) fn pod_template(
     }
 }
 
-/// Refuses the operator's ServiceAccount and its master key. Only rooms in the operator's namespace could use them.
+/// Rejects a pod template that refers to the operator's ServiceAccount or master key Secret. Only rooms in
+/// the operator's namespace could access them.
 pub(super) fn refuse_rights_of_operator(
     template: &api::PodTemplate,
     installation: &str,
@@ -79,7 +80,7 @@ pub(super) fn refuse_rights_of_operator(
             );
         }
     }
-    // Volumes, projections and variables can all name a Secret.
+    // Volumes, projected volumes and environment variables can all refer to a Secret, so search every value.
     let master_key = names::master_key_secret(installation);
     if template.spec.values().any(|value| contains_text(value, &master_key)) {
         errors.spec(FIELD, format!("Secret {master_key} has the operator's master key: {remedy}"));
@@ -159,7 +160,8 @@ fn check_container(container: &Container, given: &Value) -> Result<(), String> {
     }
 }
 
-/// Turns numbers in `resources` into text, as the API server does: `cpu: 1` means `cpu: "1"`.
+/// Converts numeric quantities in `resources` to strings, as the API server does: `cpu: 1` becomes
+/// `cpu: "1"`.
 fn quote_quantities(spec: &mut Value) {
     let quote = |resources: Option<&mut Value>| {
         let lists = resources.and_then(Value::as_object_mut).into_iter().flat_map(Map::values_mut);
@@ -177,7 +179,8 @@ fn quote_quantities(spec: &mut Value) {
     }
 }
 
-/// Returns the path of the first field that parsing has dropped.
+/// Returns the path of the first field that is in `given` but not in `parsed`, which means that
+/// deserialization ignored it as unknown.
 fn unknown_field(path: &str, given: &Value, parsed: &Value) -> Option<String> {
     match (given, parsed) {
         (Value::Object(given), Value::Object(parsed)) => {

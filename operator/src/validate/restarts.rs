@@ -1,19 +1,19 @@
-//! Decides whether the nodes restart: for a changed configuration, or on request.
+//! Decides whether the nodes must restart, either because of a configuration change or on request.
 
 use contract::config::NodeConfig;
 use k8s_openapi::{api::core::v1::PodTemplateSpec, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 
 use crate::{api::ChatRoom, build, names, nodes::NodeView, observe::Observed};
 
-/// Returns the hash for the pod template: the one that it has, if the running nodes can take over all that differs.
+/// Returns the configuration hash for the pod template. The current hash is kept, which avoids a restart, if
+/// the running nodes can reload every changed setting.
 pub(super) fn config_hash(config: &NodeConfig, observed: &Observed) -> String {
-    // A node that has not answered yet is judged when it has.
-    let reads_only_at_start =
+    // A node that has not responded yet is checked once it does.
+    let cannot_reload =
         |view: &NodeView| matches!(view, NodeView::Reported(status) if status.config_revision.is_none());
     match present(observed) {
         Some((hash, fixed))
-            if fixed == build::hash(&config.fixed_part())
-                && !observed.nodes.values().any(reads_only_at_start) =>
+            if fixed == build::hash(&config.fixed_part()) && !observed.nodes.values().any(cannot_reload) =>
         {
             hash
         }
@@ -21,14 +21,18 @@ pub(super) fn config_hash(config: &NodeConfig, observed: &Observed) -> String {
     }
 }
 
-/// The request for a restart on the ChatRoom, unless the pod template has it already.
+/// Returns the value of the ChatRoom's restart annotation, or `None` if it is unset, empty or already in the
+/// pod template.
 pub(super) fn new_request(chat_room: &ChatRoom, observed: &Observed) -> Option<String> {
     let request = annotation(&chat_room.metadata, names::RESTART_ANNOTATION)?;
     (!request.is_empty() && last_request(observed).as_ref() != Some(&request)).then_some(request)
 }
 
-/// The request for a restart in the pod template. It stays there when a tool replaces the ChatRoom with one that lacks
-/// the annotation, which would otherwise restart the nodes again.
+/// Returns the restart annotation from the pod template, or from the newest pod if the workload does not
+/// exist.
+///
+/// The annotation is kept there even if a tool replaces the ChatRoom without it, because removing it would
+/// restart the nodes again.
 pub(super) fn last_request(observed: &Observed) -> Option<String> {
     let request = |of: &ObjectMeta| annotation(of, names::RESTART_ANNOTATION);
     match workload(observed) {
@@ -37,13 +41,14 @@ pub(super) fn last_request(observed: &Observed) -> Option<String> {
     }
 }
 
-/// The hash that pods get at present, and that of the fixed part of their configuration.
+/// Returns two hashes of the deployed configuration: the hash in the pod template, and the hash of the
+/// settings that cannot be reloaded. Returns `None` if they cannot be determined.
 fn present(observed: &Observed) -> Option<(String, String)> {
     if let Some((workload, template)) = workload(observed) {
         let hash = annotation(template.metadata.as_ref()?, names::CONFIG_ANNOTATION)?;
         return Some((hash, annotation(workload, names::FIXED_CONFIG_ANNOTATION)?));
     }
-    // A StatefulSet is being recreated around its pods, perhaps in the middle of a rollout.
+    // The StatefulSet is being recreated while its pods keep running, possibly in the middle of a rollout.
     let mut hashes = observed.pods.iter().map(|pod| annotation(&pod.metadata, names::CONFIG_ANNOTATION));
     let hash = hashes.next()?.filter(|first| hashes.all(|other| other.as_ref() == Some(first)))?;
     Some((hash, build::hash(&build::read_config(observed.objects.config_map.as_deref()?)?.fixed_part())))

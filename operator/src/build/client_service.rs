@@ -49,7 +49,8 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> Service {
     }
 }
 
-/// A port without `appProtocol`: Gateways refuse values that they do not know, and each knows others.
+/// Builds a TCP Service port. `appProtocol` is left unset, because Gateway implementations reject values that
+/// they do not know, and the known values differ between implementations.
 fn service_port(name: &str, port: u16, node_port: Option<u16>) -> ServicePort {
     ServicePort {
         name: Some(name.into()),

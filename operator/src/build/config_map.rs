@@ -1,5 +1,5 @@
-//! ConfigMap with the nodes' configuration file. Running nodes take over most changes; the others
-//! roll the pods.
+//! ConfigMap with the chat nodes' configuration file. Running nodes reload most changes. The remaining
+//! changes trigger a rollout.
 
 use contract::config::NodeConfig;
 use k8s_openapi::{api::core::v1::ConfigMap, apimachinery::pkg::apis::meta::v1::ObjectMeta};
@@ -22,12 +22,14 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> ConfigMap {
     }
 }
 
-/// Hash of the certificate Secrets that were applied before the ConfigMap.
+/// Returns the hash of the certificate Secrets that were applied before this ConfigMap, as recorded in its
+/// annotations.
 pub fn control_hash(config_map: &ConfigMap) -> Option<&str> {
     config_map.metadata.annotations.as_ref()?.get(names::CONTROL_ANNOTATION).map(String::as_str)
 }
 
-/// Reads the configuration from a ConfigMap that [`build`] made; `None` if it is invalid.
+/// Parses the chat node configuration from a ConfigMap created by [`build`]. Returns `None` if it is missing
+/// or invalid.
 pub fn read(config_map: &ConfigMap) -> Option<NodeConfig> {
     serde_yaml::from_str(config_map.data.as_ref()?.get(names::CONFIG_FILE)?).ok()
 }

@@ -19,8 +19,8 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> Deployment {
             replicas: Some(build_inputs.replicas),
             paused: build_inputs.is_held.then_some(true),
             selector: metadata::selector(room),
-            // A node is stopped only after another one has taken its place, and only one at a time,
-            // as each sends its clients away.
+            // Stop a node only after its replacement is ready, and only one at a time, because each stopping
+            // node disconnects its clients.
             strategy: Some(DeploymentStrategy {
                 type_: Some("RollingUpdate".into()),
                 rolling_update: Some(RollingUpdateDeployment {

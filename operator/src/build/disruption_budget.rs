@@ -1,5 +1,5 @@
-//! PodDisruptionBudget: a drain of Kubernetes nodes evicts the nodes of a room one at a time, in
-//! both modes. It waits while a shard lacks a copy of its split history.
+//! PodDisruptionBudget that limits evictions to one chat node at a time, in both modes. It blocks all
+//! evictions while a shard is missing a copy of its split history.
 
 use k8s_openapi::{
     api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
@@ -9,8 +9,10 @@ use k8s_openapi::{
 use super::{BuildInputs, metadata};
 use crate::{names, validate::Room};
 
-/// A room with a single node has one too: it then blocks no eviction, and need not be created and
-/// deleted when the number of nodes changes.
+/// Builds the room's PodDisruptionBudget.
+///
+/// Single-node rooms get a budget too. It blocks no eviction there, and need not be created or deleted when
+/// the room scales.
 pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> PodDisruptionBudget {
     PodDisruptionBudget {
         metadata: metadata::of(room, names::disruption_budget(&room.name)),
@@ -24,10 +26,11 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> PodDisruptionBud
     }
 }
 
-/// Eviction policy for pods that are not ready. A node without clients must not block the drain of
-/// its Kubernetes node, unless other nodes need its vote: after an outage of the API server no pod
-/// counts as ready, and they must not all be evicted at once. The budget of a room with a single
-/// voter would never allow the eviction then.
+/// Returns the `unhealthyPodEvictionPolicy` for the room's pods.
+///
+/// An unready pod has no clients and should not block a drain, unless other Raft members need its vote. After
+/// an API server outage no pod counts as ready, and the voters must not all be evicted at once. A room with a
+/// single voter uses `AlwaysAllow`, because its budget would otherwise never allow the eviction.
 fn eviction_of_unready(room: &Room) -> &'static str {
     if room.stateful().is_some_and(|stateful| stateful.voters() > 1) {
         "IfHealthyBudget"

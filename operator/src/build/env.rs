@@ -6,7 +6,7 @@ pub(crate) fn value(name: &str, value: &str) -> EnvVar {
     EnvVar { name: name.into(), value: Some(value.into()), value_from: None }
 }
 
-/// A variable with a field of the pod, such as `metadata.name`.
+/// Returns an environment variable that the downward API sets to a pod field, such as `metadata.name`.
 pub(crate) fn field(name: &str, path: &str) -> EnvVar {
     let field_ref = Some(ObjectFieldSelector { field_path: path.into(), api_version: None });
     let value_from = Some(EnvVarSource { field_ref, ..EnvVarSource::default() });

@@ -44,13 +44,13 @@ pub use config_map::{control_hash, read as read_config};
 pub use node_pod::{AUTHOR_VOLUMES, STORE_URL_VOLUME, VOLUMES};
 pub(crate) use store::stateful_set::managed_store_mib;
 
-/// File from which a node reads the URL of its store.
+/// Path of the file from which a chat node reads the URL of its store.
 pub const STORE_URL_FILE: &str = "/etc/chat-store/url";
 
-/// File with the CA certificates that the store's certificate is verified with.
+/// Path of the CA bundle used to verify the store's certificate.
 pub const STORE_CA_FILE: &str = "/etc/chat-store-ca/ca.crt";
 
-/// File with credentials for the store, if they are not in its URL.
+/// Path of the file with the store's credentials, if they are not part of its URL.
 pub const STORE_CREDENTIALS_FILE: &str = "/etc/chat-store-credentials/creds";
 
 /// Directory with the certificates for a node's control port.
@@ -65,16 +65,16 @@ pub const IRCS_DIRECTORY: &str = "/etc/chat-ircs";
 /// Directory with the certificate for the web page and WebSocket over TLS.
 pub const WEBS_DIRECTORY: &str = "/etc/chat-webs";
 
-/// Directory with the accounts that the room's author manages.
+/// Mount path of the Secret with the room's managed accounts.
 pub const ACCOUNTS_DIRECTORY: &str = "/etc/chat-accounts";
 
-/// File with the CA certificates that the identity provider's certificate is verified with.
+/// Path of the CA bundle used to verify the identity provider's certificate.
 pub const IDENTITY_PROVIDER_CA_FILE: &str = "/etc/chat-identity-provider-ca/ca.crt";
 
-/// File with the secret by which the identity provider knows the room.
+/// Path of the file with the room's OIDC client secret.
 pub const CLIENT_SECRET_FILE: &str = "/etc/chat-identity-provider/client-secret";
 
-/// Annotations of the StatefulSet or Deployment with the nodes.
+/// Returns the annotations of the StatefulSet or Deployment that runs the chat nodes.
 fn workload_annotations(
     room: &Room,
     template: &PodTemplateSpec,
@@ -86,59 +86,64 @@ fn workload_annotations(
     [(names::TEMPLATE_ANNOTATION.into(), hash), fixed].into_iter().chain(upgrade).collect()
 }
 
-/// Whether the operator mounts something at a path of the nodes' or the store's container.
+/// Returns whether `path` is reserved for the operator's volume mounts in the chat node and store containers.
 pub fn is_own_directory(path: &str) -> bool {
     let path = path.trim_end_matches('/');
     path == "/data" || path.starts_with("/data/") || path.starts_with("/etc/chat-")
 }
 
-/// Objects of a room: those that exist, those that it should have, or those that have to be
-/// written. Code that handles them lists every field, so that a new kind cannot be forgotten. The
-/// Secrets are not included, because they are never read.
+/// The Kubernetes objects of a room. Used for the observed objects, the desired objects, and the objects to
+/// write.
+///
+/// Code that handles this struct lists every field, so that a new kind cannot be forgotten. Secrets are not
+/// included, because the operator never reads them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objects {
     pub service_account: Option<Arc<ServiceAccount>>,
     pub config_map: Option<Arc<ConfigMap>>,
     pub client_service: Option<Arc<Service>>,
     pub network_policy: Option<Arc<NetworkPolicy>>,
-    /// The nodes of a stateful room.
+    /// StatefulSet that runs the chat nodes of a stateful room.
     pub stateful_set: Option<Arc<StatefulSet>>,
     pub peer_service: Option<Arc<Service>>,
-    /// The nodes of a stateless room.
+    /// Deployment that runs the chat nodes of a stateless room.
     pub deployment: Option<Arc<Deployment>>,
     pub disruption_budget: Option<Arc<PodDisruptionBudget>>,
-    /// The managed store of a stateless room.
+    /// Service of the managed store, the Valkey server that the operator can run for a stateless room.
     pub store_service: Option<Arc<Service>>,
     pub store_network_policy: Option<Arc<NetworkPolicy>>,
     pub store_stateful_set: Option<Arc<StatefulSet>>,
 }
 
-/// Inputs of the builders besides the room. They depend on what exists.
+/// Inputs to the builders that depend on the observed cluster state rather than on the room's spec.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BuildInputs {
     /// Revision of the chat settings.
     pub revision: u64,
-    /// Hash of the Secrets with certificates.
+    /// Hash of the room's certificate Secrets.
     pub control: String,
-    /// Volume size in the claim template, which Kubernetes does not allow to change in place.
+    /// Volume size to use in the `volumeClaimTemplates`, which Kubernetes does not allow to change in place.
+    /// `None` uses the size from the room's spec.
     pub template_size: Option<Quantity>,
     /// External traffic policy of the client Service.
     pub traffic_policy: Option<String>,
-    /// Whether the managed store needs a CPU limit.
+    /// Whether the managed store's container gets a CPU limit, because a ResourceQuota requires one.
     pub limits_store_cpu: bool,
-    /// Whether a new operator changes the pod template, and not the room's spec.
+    /// Whether the pod template changes because of an operator upgrade rather than a change to the room's
+    /// spec.
     pub is_upgrade: bool,
-    /// Whether the rollout of a Deployment waits.
+    /// Whether the Deployment's rollout is paused.
     pub is_held: bool,
-    /// Whether a shard waits for a copy of its history, although all pods may be ready.
+    /// Whether a shard's history is still being copied to one of its voters. This blocks evictions, even if
+    /// all pods are ready.
     pub awaits_history: bool,
     /// Replicas of the Deployment or StatefulSet.
     pub replicas: i32,
-    /// The StatefulSet's pods with this ordinal and above have the newest template.
+    /// Rolling update partition of the StatefulSet. Pods with this ordinal or higher get the latest template.
     pub partition: i32,
 }
 
-/// Builds the objects that a room should have.
+/// Builds the desired Kubernetes objects of a room.
 pub fn objects(room: &Room, build_inputs: &BuildInputs) -> Objects {
     let stateful = room.volume();
     let is_stateless = matches!(room.shape, Shape::Stateless(_));
@@ -162,13 +167,15 @@ pub fn objects(room: &Room, build_inputs: &BuildInputs) -> Objects {
     }
 }
 
-/// Secret of the managed store with the given password, which consists of letters and digits.
+/// Builds the Secret of the managed store. `password` must be alphanumeric, because it is not escaped.
 pub fn store_secret(room: &Room, store: &ManagedStore, password: &str) -> Secret {
     store::secret::build(room, store, password)
 }
 
-/// Secrets with the certificates that the operator signs, as of `now`: for the control ports, for
-/// connections between stateful nodes, and for fetching backups.
+/// Builds the Secrets with the operator-signed certificates that are current at `now`.
+///
+/// Every room has a Secret for its control ports. Peer connections and backup clients each get a Secret if
+/// the room uses them.
 pub fn certificate_secrets(room: &Room, now: Timestamp) -> Vec<Secret> {
     let identity = &room.identity;
     let control = certificate_secret::build(
@@ -190,17 +197,17 @@ pub fn certificate_secrets(room: &Room, now: Timestamp) -> Vec<Secret> {
     [Some(control), peers, backup].into_iter().flatten().collect()
 }
 
-/// Hash of the pod template that a room's nodes should have.
+/// Returns the hash of the desired pod template of a room's chat nodes.
 pub fn node_template_hash(room: &Room) -> String {
     hash(&node_pod::template(room))
 }
 
-/// Hash of the pod template that a StatefulSet or Deployment has.
+/// Returns the pod template hash recorded in the annotations of a StatefulSet or Deployment.
 pub fn template_hash(workload: &ObjectMeta) -> Option<&str> {
     workload.annotations.as_ref()?.get(names::TEMPLATE_ANNOTATION).map(String::as_str)
 }
 
-/// Short hash of a value's JSON, used in annotations.
+/// Returns a truncated SHA-256 hash of the value's JSON encoding, for use in annotations.
 pub fn hash(value: &impl serde::Serialize) -> String {
     use sha2::{Digest, Sha256};
     let json = serde_json::to_vec(value).expect("objects and configurations have string keys");

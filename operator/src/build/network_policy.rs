@@ -1,6 +1,8 @@
-//! NetworkPolicy of the nodes. Clients reach the client ports, and only the operator and backups reach the
-//! admin and control ports. The nodes reach only name servers, and their store or each other. The identity
-//! provider can be anywhere.
+//! NetworkPolicy of the chat nodes.
+//!
+//! The client ports are open to everyone. Only the operator and backup pods may connect to the admin and
+//! control ports. Egress is limited to DNS, and to the store or the node's peers. An external store or an
+//! identity provider can be anywhere, so either allows all TCP egress.
 //!
 //! Probes come from the Kubernetes node itself, which every policy engine allows.
 
@@ -19,8 +21,8 @@ use crate::{
     validate::{Room, Shape, Store},
 };
 
-/// Ports of name servers: the usual one, and the one that those of some distributions use behind
-/// their Service.
+/// DNS ports: the standard port, and the port on which the DNS pods of some distributions listen behind their
+/// Service.
 const DNS: [u16; 2] = [53, 5353];
 
 pub(super) fn build(room: &Room) -> NetworkPolicy {
@@ -64,7 +66,7 @@ fn from_operator(namespace: &str) -> NetworkPolicyIngressRule {
     }
 }
 
-/// Selects the room's own nodes.
+/// Returns a NetworkPolicy peer that selects the room's chat nodes.
 fn peers(room: &Room) -> NetworkPolicyPeer {
     NetworkPolicyPeer { pod_selector: Some(metadata::selector(room)), ..NetworkPolicyPeer::default() }
 }
@@ -84,7 +86,7 @@ fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
         // The host and port are in a Secret that only the nodes read.
         Shape::Stateless(Store::External(_)) => to_any_tcp_port(),
     };
-    // It may be in the cluster, with any port of its pods.
+    // The identity provider may run in the cluster, where its pods can listen on any port.
     let to_provider = room.identity_provider.as_ref().map(|_| to_any_tcp_port());
     let own = [to_name_servers(), to_log].into_iter().chain(to_provider);
     own.chain(room.network_policy.egress.iter().cloned()).collect()

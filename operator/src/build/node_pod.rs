@@ -24,15 +24,16 @@ use crate::{
     validate::{ExternalStore, Room, Shape, Store},
 };
 
-/// Time between the drain deadline and the kill.
+/// Time that the termination grace period allows beyond the drain deadline, before the pod is killed.
 const GRACE_AFTER_DRAIN_SECONDS: i64 = 15;
-/// How long a node may read its log before Kubernetes restarts it: one hour.
+/// Failure threshold of the startup probe. At one probe per second, a chat node has one hour to replay its
+/// log before Kubernetes restarts it.
 const STARTUP_FAILURES: i32 = 3_600;
-/// How long pods stay bound to a Kubernetes node that is not answering.
+/// Time for which pods stay bound to a Kubernetes node that is unreachable or not ready.
 const TOLERATION_SECONDS: i64 = 30;
 const CONFIG_VOLUME: &str = "config";
 const CONFIG_DIRECTORY: &str = "/etc/chat-node";
-/// Volume with the URL of the store.
+/// Name of the volume that contains the store's URL.
 pub const STORE_URL_VOLUME: &str = "store-url";
 const STORE_CA_VOLUME: &str = "store-ca";
 const STORE_CREDENTIALS_VOLUME: &str = "store-credentials";
@@ -43,11 +44,11 @@ const WEBS_VOLUME: &str = "webs";
 const ACCOUNTS_VOLUME: &str = "managed-accounts";
 const CLIENT_SECRET_VOLUME: &str = "identity-provider-secret";
 const IDENTITY_PROVIDER_CA_VOLUME: &str = "identity-provider-ca";
-/// Volumes with Secrets that the room's author has to create.
+/// Names of the volumes that mount Secrets which the user has to create.
 pub const AUTHOR_VOLUMES: [&str; 5] =
     [IRCS_VOLUME, WEBS_VOLUME, ACCOUNTS_VOLUME, CLIENT_SECRET_VOLUME, STORE_CREDENTIALS_VOLUME];
 
-/// Volumes of the operator in the pods of nodes and of the managed store.
+/// Names of all volumes that the operator may add to the pods of the chat nodes and the managed store.
 pub const VOLUMES: [&str; 13] = [
     CONFIG_VOLUME,
     STORE_URL_VOLUME,
@@ -64,7 +65,7 @@ pub const VOLUMES: [&str; 13] = [
     store::AUTH_VOLUME,
 ];
 
-/// Template of the nodes' pods, including what the room's author adds.
+/// Builds the chat nodes' pod template, with the user's `spec.podTemplate` merged in.
 pub(super) fn template(room: &Room) -> PodTemplateSpec {
     pod_overrides::into_nodes(own_template(room), room)
 }
@@ -126,19 +127,20 @@ fn own_template(room: &Room) -> PodTemplateSpec {
     }
 }
 
-/// Spreads the pods where possible: a badly placed node is better than none.
-fn spread(room: &Room, over: &str) -> TopologySpreadConstraint {
+/// Returns a best-effort spread constraint for a topology key. A badly placed pod is better than an
+/// unschedulable pod.
+fn spread(room: &Room, topology_key: &str) -> TopologySpreadConstraint {
     TopologySpreadConstraint {
         max_skew: 1,
-        topology_key: over.into(),
+        topology_key: topology_key.into(),
         when_unsatisfiable: "ScheduleAnyway".into(),
         label_selector: Some(metadata::selector(room)),
         ..TopologySpreadConstraint::default()
     }
 }
 
-/// Selects the room's pods except those that stand in for others, since they are removed when the
-/// others are back.
+/// Returns a selector for the room's pods that excludes temporary replacement pods, which are removed once
+/// the pods they replace are back.
 fn permanent_pods(room: &Room) -> LabelSelector {
     let stays = LabelSelectorRequirement {
         key: names::ADDITIONAL_LABEL.into(),
@@ -148,8 +150,10 @@ fn permanent_pods(room: &Room) -> LabelSelector {
     LabelSelector { match_expressions: Some(vec![stays]), ..metadata::selector(room) }
 }
 
-/// Spreads the pods over zones. This is not a second spread constraint, because the scheduler
-/// ignores both constraints if the Kubernetes nodes have no zone.
+/// Returns a preferred anti-affinity that spreads the pods over zones.
+///
+/// A second topology spread constraint would not work: the scheduler ignores both constraints if the
+/// Kubernetes nodes have no zone label.
 fn spread_over_zones(room: &Room) -> Affinity {
     let term = PodAffinityTerm {
         label_selector: Some(permanent_pods(room)),
@@ -166,8 +170,8 @@ fn spread_over_zones(room: &Room) -> Affinity {
     }
 }
 
-/// Volumes that the log needs, each with its mount. The volume of a stateful node comes from its
-/// claim.
+/// Returns the volumes and mounts that a chat node needs to open its log. The data volume of a stateful node
+/// has only a mount, because the StatefulSet adds the volume from its PVC template.
 fn log_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
     match &room.shape {
         Shape::Stateful(_) => vec![(None, Some(volumes::mount(names::DATA_VOLUME, "/data")))],
@@ -187,7 +191,8 @@ fn log_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
     }
 }
 
-/// Volumes and mounts with which another pod opens the log as a node does.
+/// Returns the volumes and mounts that another pod needs to read the chat nodes' configuration and open the
+/// log.
 pub(super) fn config_and_log_volumes(room: &Room) -> (Vec<Volume>, Vec<VolumeMount>) {
     let config = volumes::config_map(CONFIG_VOLUME, &names::config_map(&room.name));
     let config = (Some(config), Some(volumes::read_only(CONFIG_VOLUME, CONFIG_DIRECTORY)));
@@ -199,7 +204,7 @@ pub(super) fn config_file() -> String {
     format!("{CONFIG_DIRECTORY}/{}", names::CONFIG_FILE)
 }
 
-/// Mounts a key of a Secret as this file.
+/// Returns the volume and mount that expose one key of a Secret as the file at `path`.
 fn secret_file(key: &KeyRef, volume: &str, path: &str) -> (Option<Volume>, Option<VolumeMount>) {
     let (directory, file) = split_path(path);
     (
@@ -208,7 +213,7 @@ fn secret_file(key: &KeyRef, volume: &str, path: &str) -> (Option<Volume>, Optio
     )
 }
 
-/// Mounts CA certificates as this file.
+/// Returns the volume and mount that expose a CA bundle from a Secret or ConfigMap as the file at `path`.
 pub(super) fn certificates(
     source: &CaSource,
     volume: &str,
@@ -226,7 +231,7 @@ pub(super) fn certificates(
     }
 }
 
-/// Volumes with the node's own certificates: for the operator, the other nodes and clients.
+/// Returns the volumes and mounts with a chat node's TLS certificates for its control, peer and client ports.
 fn certificate_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
     const PAIR: &[&str] = &[names::CERTIFICATE_KEY, names::PRIVATE_KEY_KEY];
     const ALL: &[&str] = &[names::CERTIFICATE_KEY, names::PRIVATE_KEY_KEY, names::AUTHORITIES_KEY];
@@ -297,8 +302,10 @@ fn container(room: &Room, mounts: Vec<VolumeMount>) -> Container {
     }
 }
 
-/// Lets a node serve on while load balancers notice that its pod is being deleted. Until they have, kube-proxy routes
-/// to such a pod as long as it is ready.
+/// Returns a `preStop` sleep that keeps a chat node serving until load balancers notice that its pod is
+/// terminating. Until then, kube-proxy routes to the pod as long as it is ready.
+///
+/// Returns `None` if the delay is zero or the user has set a `preStop` hook.
 fn stop_delay(room: &Room) -> Option<Lifecycle> {
     let sleep = Some(SleepAction { seconds: room.stop_delay_seconds });
     let pre_stop = Some(LifecycleHandler { sleep, ..LifecycleHandler::default() });
@@ -306,21 +313,21 @@ fn stop_delay(room: &Room) -> Option<Lifecycle> {
         .then(|| Lifecycle { pre_stop, ..Lifecycle::default() })
 }
 
-/// The `preStop` hook that the room's author gives the nodes.
+/// Returns the `preStop` hook that the user has set for the chat node container in `spec.podTemplate`.
 fn own_hook(room: &Room) -> Option<&LifecycleHandler> {
     pod_overrides::container(room, names::NODE_CONTAINER)?.lifecycle.as_ref()?.pre_stop.as_ref()
 }
 
-/// Environment variables of a node.
+/// Returns the environment variables of the chat node container.
 pub(super) fn environment(room: &Room) -> Vec<EnvVar> {
-    // The file has IPv4 addresses, because earlier versions read it, too.
+    // The configuration file keeps IPv4 addresses, because earlier versions read it too.
     let any_address = env::value(process::ANY_ADDRESS_VARIABLE, "::");
     let identity = room.stateful().map(|_| identity(room)).into_iter().flatten();
     identity.chain(room.uses_ipv6.then_some(any_address)).collect()
 }
 
-/// Environment variables that differ between the nodes: name, address, and what fails together with
-/// the node. The zone is empty if the pods do not have the label.
+/// Returns the environment variables that identify a stateful node: its name, peer address, host and zone.
+/// The zone is empty if the pod has no zone label.
 fn identity(room: &Room) -> Vec<EnvVar> {
     let service = format!("{}.{}.svc", names::peer_service(&room.name), room.namespace);
     let address = format!("$({}).{service}:{}", process::NAME_VARIABLE, ports::PEER);
@@ -355,7 +362,8 @@ fn probe(path: &str, period_seconds: i32, failures: i32) -> Probe {
     }
 }
 
-/// Tolerations that evict pods sooner than by default from a Kubernetes node that is not answering.
+/// Returns tolerations that evict pods from an unreachable or unready Kubernetes node sooner than the
+/// default.
 pub(super) fn short_eviction_tolerations() -> Vec<Toleration> {
     let toleration = |taint: &str| Toleration {
         key: Some(taint.into()),

@@ -13,7 +13,7 @@ pub(super) fn build(room: &Room) -> Service {
     headless(room, metadata::of(room, names::peer_service(&room.name)), names::PEER_PORT, ports::PEER)
 }
 
-/// A Service whose name has the addresses of all nodes.
+/// Builds a headless Service that resolves to all chat nodes of the room, including those that are not ready.
 pub(super) fn headless(room: &Room, metadata: ObjectMeta, port_name: &str, port: u16) -> Service {
     Service {
         metadata,

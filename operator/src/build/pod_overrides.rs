@@ -7,40 +7,46 @@ use k8s_openapi::{
 
 use crate::{names, validate::Room};
 
-/// Adds everything to the pods of the nodes, except for the store's container.
+/// Merges `spec.podTemplate` into the chat nodes' pod template, except for the store's container.
 pub(super) fn into_nodes(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
-    let mut own = room.pod_template.clone();
-    if let Some(spec) = &mut own.spec {
+    let mut overrides = room.pod_template.clone();
+    if let Some(spec) = &mut overrides.spec {
         spec.containers.retain(|container| container.name != names::STORE_CONTAINER);
     }
-    merge(&mut template, own);
+    merge(&mut template, overrides);
     template
 }
 
-/// Adds to the pod of the managed store what concerns the cluster, and the store's container.
+/// Merges the shared pod-level settings and the store's container from `spec.podTemplate` into the managed
+/// store's pod template.
 pub(super) fn into_store(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
-    let mut own = for_other_pods(room);
-    own.spec.get_or_insert_default().containers.extend(container(room, names::STORE_CONTAINER).cloned());
-    merge(&mut template, own);
+    let mut overrides = for_other_pods(room);
+    overrides
+        .spec
+        .get_or_insert_default()
+        .containers
+        .extend(container(room, names::STORE_CONTAINER).cloned());
+    merge(&mut template, overrides);
     template
 }
 
-/// Adds to a pod that takes or restores a backup what concerns the cluster.
+/// Merges the shared pod-level settings from `spec.podTemplate` into the template of a backup or restore pod.
 pub(super) fn into_backup(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
-    let mut own = for_other_pods(room);
-    // If every host has a node, a rule that keeps nodes apart would leave no place.
-    if let Some(affinity) = own.spec.as_mut().and_then(|spec| spec.affinity.as_mut()) {
+    let mut overrides = for_other_pods(room);
+    // If every host runs a chat node, the nodes' anti-affinity would make this pod unschedulable.
+    if let Some(affinity) = overrides.spec.as_mut().and_then(|spec| spec.affinity.as_mut()) {
         affinity.pod_anti_affinity = None;
     }
-    merge(&mut template, own);
+    merge(&mut template, overrides);
     template
 }
 
-/// The parts that concern the cluster and not the node's program.
+/// Returns the parts of `spec.podTemplate` that apply to all of the room's pods: metadata, scheduling, DNS,
+/// pull secrets and the security context.
 fn for_other_pods(room: &Room) -> PodTemplateSpec {
     let PodTemplateSpec { metadata, spec } = room.pod_template.clone();
     let spec = spec.unwrap_or_default();
-    let own = PodSpec {
+    let overrides = PodSpec {
         affinity: spec.affinity,
         dns_config: spec.dns_config,
         dns_policy: spec.dns_policy,
@@ -53,27 +59,27 @@ fn for_other_pods(room: &Room) -> PodTemplateSpec {
         tolerations: spec.tolerations,
         ..PodSpec::default()
     };
-    PodTemplateSpec { metadata, spec: Some(own) }
+    PodTemplateSpec { metadata, spec: Some(overrides) }
 }
 
-fn merge(template: &mut PodTemplateSpec, mut own: PodTemplateSpec) {
-    // A list of tolerations would replace the operator's.
-    if let (Some(into), Some(from)) = (&mut template.spec, &mut own.spec) {
+fn merge(template: &mut PodTemplateSpec, mut overrides: PodTemplateSpec) {
+    // Merge tolerations separately, because `merge_from` would replace the operator's list.
+    if let (Some(into), Some(from)) = (&mut template.spec, &mut overrides.spec) {
         add_tolerations(into.tolerations.get_or_insert_default(), from.tolerations.take());
     }
-    template.merge_from(own);
+    template.merge_from(overrides);
 }
 
-/// Adds tolerations. One for the same taint replaces the operator's.
-fn add_tolerations(tolerations: &mut Vec<Toleration>, own: Option<Vec<Toleration>>) {
-    for toleration in own.into_iter().flatten() {
+/// Appends the user's tolerations. Each replaces an existing toleration with the same key, effect and value.
+fn add_tolerations(tolerations: &mut Vec<Toleration>, overrides: Option<Vec<Toleration>>) {
+    for toleration in overrides.into_iter().flatten() {
         let is_same = |other: &Toleration| other.key == toleration.key && other.effect == toleration.effect;
         tolerations.retain(|other| !is_same(other) || other.value != toleration.value);
         tolerations.push(toleration);
     }
 }
 
-/// The container of that name in the room's `podTemplate`.
+/// Returns the container called `name` in the room's `spec.podTemplate`.
 pub(super) fn container<'a>(room: &'a Room, name: &str) -> Option<&'a Container> {
     room.pod_template.spec.as_ref()?.containers.iter().find(|container| container.name == name)
 }

@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::core::v1::{Capabilities, PodSecurityContext, SeccompProfile, SecurityContext};
 
-/// A user ID that does not exist on any host.
+/// User and group ID of the pods, chosen so that it does not match a user on the host.
 const USER: i64 = 65532;
 
 pub(crate) fn of_pod(cluster_assigns_users: bool) -> PodSecurityContext {

@@ -22,7 +22,7 @@ fn valkey() -> Room {
     }}))
 }
 
-/// The objects as JSON; null where there is none.
+/// Builds the room's objects and returns them as JSON. Objects that the room does not have are null.
 fn built(room: &Room) -> Value {
     let built = objects(
         room,
@@ -309,7 +309,7 @@ fn secure(mode: &Value) -> Room {
     validate(&room, &Observed::default(), &defaults()).unwrap()
 }
 
-/// The nodes' pod templates in both modes, each with all objects of its room.
+/// Returns the pod template and all objects of a TLS-enabled room, once for each mode.
 fn secure_rooms() -> [(Value, Value); 2] {
     let stateful = built(&secure(&json!({"stateful": {}})));
     let stateless = built(&secure(&json!({"stateless": {"store": {"managed": {}}}})));

@@ -11,22 +11,23 @@ use k8s_openapi::{
 
 use crate::names;
 
-/// Readable only by the pod's own user, through its group.
+/// File mode of mounted Secrets. The pod's user reads the files through its group, and other users have no
+/// access.
 const SECRET_MODE: i32 = 0o440;
 
-/// Volume with one key of a Secret as a file. The whole directory is mounted, so that a new value
-/// reaches a running pod.
+/// Returns a volume that exposes one key of a Secret as a file. The whole directory is mounted, so that
+/// updates reach a running pod.
 pub(super) fn secret_key(volume: &str, secret: &str, key: &str, file: &str) -> Volume {
     secret_items(volume, secret, Some(vec![item(key, file)]))
 }
 
-/// Volume with keys of a Secret as files of the same names, mounted as for [`secret_key`]. A pod
-/// does not start before all of the keys exist.
+/// Returns a volume that exposes the given keys of a Secret as files of the same names. The pod does not
+/// start until all of the keys exist.
 pub(super) fn secret_keys(volume: &str, secret: &str, keys: &[&str]) -> Volume {
     secret_items(volume, secret, Some(keys.iter().map(|key| item(key, key)).collect()))
 }
 
-/// Volume with all keys of a Secret as files, mounted as for [`secret_key`].
+/// Returns a volume that exposes every key of a Secret as a file.
 pub(super) fn secret(volume: &str, secret: &str) -> Volume {
     secret_items(volume, secret, None)
 }
@@ -44,12 +45,12 @@ fn secret_items(volume: &str, secret: &str, items: Option<Vec<KeyToPath>>) -> Vo
     }
 }
 
-/// Volume with one key of a ConfigMap as a file.
+/// Returns a volume that exposes one key of a ConfigMap as a file.
 pub(super) fn config_map_key(volume: &str, config_map: &str, key: &str, file: &str) -> Volume {
     config_map_items(volume, config_map, Some(vec![item(key, file)]))
 }
 
-/// Volume with all keys of a ConfigMap as files.
+/// Returns a volume that exposes every key of a ConfigMap as a file.
 pub(super) fn config_map(volume: &str, config_map: &str) -> Volume {
     config_map_items(volume, config_map, None)
 }
@@ -76,7 +77,7 @@ pub(super) fn read_only(volume: &str, path: &str) -> VolumeMount {
     VolumeMount { read_only: Some(true), ..mount(volume, path) }
 }
 
-/// Claim template for the pods of a StatefulSet. The claim of a pod is called `data-<pod>`.
+/// Builds the PVC template of a StatefulSet. The resulting PVCs are named `data-<pod>`.
 pub(super) fn claim_template(
     labels: std::collections::BTreeMap<String, String>,
     class_name: Option<&String>,

@@ -11,20 +11,20 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::{Authority, NODE_NAME, Window, keys::Holder};
 
-/// Name in the operator's certificates, for people who inspect one.
+/// Subject name of the operator's client certificates. It is informational only.
 const OPERATOR_NAME: &str = "operator.chatroom.dev";
 const BACKUP_NAME: &str = "backup.chatroom.dev";
 
-/// Files that a node needs for its control port or its peer port, in PEM.
+/// PEM-encoded TLS files for one end of a control port or peer connection.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NodeFiles {
     pub certificate: String,
     pub key: String,
-    /// Authorities whose certificates the node trusts.
+    /// Bundle of the trusted CA certificates.
     pub authorities: String,
 }
 
-/// Certificate of the operator, with its key and the authority that signed it.
+/// The operator's client certificate, with its private key and the certificate of the issuing CA.
 pub(super) struct ClientIdentity {
     pub(super) authority: CertificateDer<'static>,
     pub(super) certificate: CertificateDer<'static>,
@@ -32,7 +32,7 @@ pub(super) struct ClientIdentity {
 }
 
 impl Authority {
-    /// Returns the files for a control port.
+    /// Returns the TLS files that a chat node uses for its control port at `now`.
     pub fn node_files(&self, now: Timestamp) -> NodeFiles {
         let window = self.window(now);
         let issuer = self.issuer(Purpose::Control, window);
@@ -41,16 +41,16 @@ impl Authority {
         NodeFiles {
             certificate: signed(&params, &key, &issuer).pem(),
             key: key.serialize_pem(),
-            // The operator presents a certificate of an earlier window until the node has the
-            // newest authority.
+            // The operator presents a certificate from an earlier window until the node has the latest CA.
             authorities: issuer.pem() + &self.issuer(Purpose::Control, window.previous()).pem(),
         }
     }
 
-    /// Returns the files for connections between nodes; the certificate is valid for both ends.
-    /// Nodes receive a new certificate at different times, and neither end can tell what the other
-    /// has received. So each node trusts the authority of the next window before any node presents
-    /// a certificate of it.
+    /// Returns the TLS files for connections between chat nodes. The certificate is valid for both client and
+    /// server authentication.
+    ///
+    /// Nodes receive renewed certificates at different times, and cannot tell what their peers have received.
+    /// The CA bundle therefore already includes the CA of the next rotation window.
     pub fn peer_files(&self, now: Timestamp) -> NodeFiles {
         let window = self.window(now);
         let issuer = self.issuer(Purpose::Peers, window);
@@ -64,8 +64,10 @@ impl Authority {
         }
     }
 
-    /// Returns the files with which a backup is fetched from a control port. The certificate is of the previous window,
-    /// which nodes trust before and after they receive the newest files.
+    /// Returns the TLS files that backup pods use to connect to a control port.
+    ///
+    /// The client certificate is from the previous rotation window, which chat nodes trust both before and
+    /// after they receive their renewed files.
     pub fn backup_files(&self, now: Timestamp) -> NodeFiles {
         let window = self.window(now);
         let signed_in = window.previous();
@@ -78,8 +80,8 @@ impl Authority {
         }
     }
 
-    /// Returns the operator's certificate of a window. It cannot be used as a node's certificate,
-    /// nor a node's as the operator's.
+    /// Returns the operator's client certificate for a rotation window. Its extended key usage prevents its
+    /// use as a chat node's certificate, and vice versa.
     pub(super) fn client_identity(&self, window: Window) -> ClientIdentity {
         let issuer = self.issuer(Purpose::Control, window);
         let key = self.key(Holder::Operator, window);

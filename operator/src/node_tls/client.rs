@@ -13,8 +13,8 @@ use tokio_rustls::TlsConnector;
 
 use super::{Authority, certificates::ClientIdentity};
 
-/// Returns the connector for connections to the nodes of a room at this time. A node that has
-/// missed the newest windows is still accepted while its certificates are valid.
+/// Returns a TLS connector for the chat nodes of a room, with the certificates that are valid at `now`. A
+/// node that has missed recent rotations is accepted until its certificate expires.
 pub fn connector(authority: &Authority, now: Timestamp) -> TlsConnector {
     let mut trusted = RootCertStore::empty();
     let mut own = Vec::new();
@@ -33,13 +33,13 @@ pub fn connector(authority: &Authority, now: Timestamp) -> TlsConnector {
     TlsConnector::from(Arc::new(config))
 }
 
-/// The operator's certificates and their issuers, newest first.
+/// Client certificate resolver that holds the operator's certificates with their issuers, newest first.
 #[derive(Debug)]
 struct OwnCertificates(Vec<(DistinguishedName, Arc<CertifiedKey>)>);
 
 impl ResolvesClientCert for OwnCertificates {
-    /// Returns the newest certificate whose issuer the node trusts. If it trusts none, returns the
-    /// newest one, so that the node's rejection is the error that is reported.
+    /// Returns the newest certificate whose issuer the chat node trusts. Falls back to the newest
+    /// certificate, so that the reported error is the node's rejection.
     fn resolve(&self, trusted: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let known = self.0.iter().find(|(issuer, _)| trusted.contains(&issuer.as_ref()));
         known.or(self.0.first()).map(|(_, certificate)| Arc::clone(certificate))

@@ -12,16 +12,15 @@ use super::Window;
 /// Length in bytes of a secret that keys are derived from, and of an Ed25519 key.
 pub(super) const SECRET_BYTES: usize = 32;
 
-/// Salt that separates these keys from others that might be derived from the same secret, and from
-/// those of a later scheme.
+/// HKDF salt. It separates these keys from other uses of the same secret, and from future versions of the
+/// derivation scheme.
 const SALT: &[u8] = b"chatroom.dev/control/1";
 
-/// Prefix of an Ed25519 key in PKCS #8. The 32 bytes of the key itself follow (RFC 8410, section
-/// 7).
+/// PKCS #8 prefix of an Ed25519 private key, to which the 32 key bytes are appended (RFC 8410, section 7).
 const ED25519_PKCS8: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
-/// Secret from which the authorities of all rooms are derived.
+/// Root secret from which the certificate authorities of all rooms are derived.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MasterKey([u8; SECRET_BYTES]);
 
@@ -30,8 +29,8 @@ impl MasterKey {
         Self(secret)
     }
 
-    /// Derives the authority of a room. The namespace is included, so that no pod in another
-    /// namespace can pass for one of this room by naming its uid.
+    /// Derives the certificate authority of a room. The namespace is part of the derivation, so that a pod in
+    /// another namespace cannot impersonate the room's nodes by claiming its UID.
     pub fn authority(&self, namespace: &str, uid: &str) -> Authority {
         Authority(derive(&self.0, &["room", namespace, uid]))
     }
@@ -43,17 +42,17 @@ impl fmt::Debug for MasterKey {
     }
 }
 
-/// Secret from which the keys of one room are derived.
+/// A room's certificate authority, represented by the secret from which all of the room's keys are derived.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Authority([u8; SECRET_BYTES]);
 
-/// Holder of a key.
+/// The role for which a key is derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Holder {
     Authority,
     Node,
     Operator,
-    /// Authority that only signs certificates for connections between nodes.
+    /// The CA that signs only the certificates for connections between chat nodes.
     PeerAuthority,
     Peer,
     /// The pods that fetch backups from the control ports.
@@ -87,8 +86,8 @@ impl fmt::Debug for Authority {
     }
 }
 
-/// Derives a secret for a purpose with HKDF-SHA256 (RFC 5869). No part of the purpose may contain a
-/// `/`, so that two purposes never become the same text.
+/// Derives a secret for `purpose` with HKDF-SHA256 (RFC 5869). The parts of `purpose` are joined with `/`, so
+/// they must not contain `/` themselves, or two purposes could collide.
 fn derive(secret: &[u8; SECRET_BYTES], purpose: &[&str]) -> [u8; SECRET_BYTES] {
     let purpose = purpose.join("/");
     let mut key = [0; SECRET_BYTES];

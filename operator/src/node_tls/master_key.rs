@@ -6,10 +6,10 @@ use kube::{Api, Client, api::PostParams};
 use super::{MasterKey, keys::SECRET_BYTES};
 use crate::names;
 
-/// Key of the master key in the Secret's data.
+/// Name of the entry in the Secret's `data` that holds the master key.
 const MASTER_KEY: &str = "seed";
 
-/// Why the master key is not available.
+/// Error returned when the master key cannot be loaded or created.
 #[derive(Debug, thiserror::Error)]
 pub enum MasterKeyError {
     #[error("Secret {secret} cannot be read or created: {source}")]
@@ -23,7 +23,7 @@ pub enum MasterKeyError {
     Randomness(getrandom::Error),
 }
 
-/// Reads the master key from the Secret of that name. Creates the Secret if it does not exist.
+/// Reads the master key from the Secret `name`. Creates the Secret with a random key if it does not exist.
 pub async fn load_or_create(
     client: &Client,
     namespace: &str,

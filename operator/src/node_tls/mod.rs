@@ -21,8 +21,8 @@ pub use keys::{Authority, MasterKey};
 pub use master_key::{MasterKeyError, load_or_create};
 pub use window::Window;
 
-/// DNS name in every node's certificate. Which room the node belongs to follows from the authority
-/// that signed the certificate.
+/// DNS name in the control port certificate of every chat node. The signing CA, not the name, identifies the
+/// node's room.
 pub const NODE_NAME: &str = "chat-node.chatroom.dev";
 
 #[cfg(test)]

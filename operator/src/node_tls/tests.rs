@@ -20,8 +20,8 @@ fn master_key() -> MasterKey {
     MasterKey::new([7; 32])
 }
 
-/// Uid of a room whose window neither started nor ends about now, because handshakes use the real
-/// clock.
+/// UID of a room whose rotation window does not change within a day of the current time. The tests need such
+/// a room because TLS handshakes use the real clock.
 static UID: LazyLock<String> = LazyLock::new(|| {
     let now = Timestamp::now();
     let mut uids = (0..).map(|number| format!("lounge-uid-{number}"));
@@ -57,7 +57,7 @@ fn roots(authorities: Vec<CertificateDer<'static>>) -> RootCertStore {
     roots
 }
 
-/// Accepts TLS connections with the configuration of a node.
+/// Returns a TLS acceptor that is configured like a chat node's.
 pub(crate) fn acceptor(files: &NodeFiles) -> TlsAcceptor {
     let provider = Arc::new(default_provider());
     let clients = Arc::new(roots(certificates(&files.authorities)));
@@ -73,7 +73,8 @@ pub(crate) fn acceptor(files: &NodeFiles) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config.unwrap()))
 }
 
-/// Connects to a node and sends a byte there and back. Returns the first error.
+/// Performs a TLS handshake with a simulated chat node and echoes one byte. Returns the node's error if there
+/// is one, otherwise the client's.
 async fn exchange(node: &NodeFiles, operator: TlsConnector) -> Result<(), String> {
     exchange_as(NODE_NAME, node, operator).await
 }
@@ -209,13 +210,13 @@ async fn node_certificate_is_rejected_by_other_control_ports() {
     assert!(error.contains("the node"), "{error}");
 }
 
-/// Connects to other nodes with the configuration of a node.
+/// Returns a TLS connector that is configured like a chat node's for peer connections.
 fn peer_connector(files: &NodeFiles) -> TlsConnector {
     let key = PrivateKeyDer::from_pem_slice(files.key.as_bytes()).unwrap();
     client(certificates(&files.authorities), certificates(&files.certificate), key)
 }
 
-/// Connects one node to another.
+/// Performs a TLS handshake between two simulated chat nodes and echoes one byte.
 async fn connect_peers(from: &NodeFiles, to: &NodeFiles) -> Result<(), String> {
     exchange_as(contract::config::PEER_NAME, to, peer_connector(from)).await
 }

@@ -1,18 +1,18 @@
-//! Time windows in which a room's authority stays the same. Pure.
+//! Certificate rotation windows: the periods during which a room's CA stays the same. Pure.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-/// Length of a window.
+/// Length of a certificate rotation window.
 const LENGTH_SECONDS: i64 = 30 * 86_400;
-/// Validity of certificates, from the start of their window.
+/// Lifetime of a certificate, measured from the start of its rotation window.
 const VALID_SECONDS: i64 = 3 * LENGTH_SECONDS;
-/// Certificates are valid this long before their window too, for clocks that are slow.
+/// Time by which certificates are backdated, to tolerate clock skew.
 const BEFORE_SECONDS: i64 = 86_400;
 
-/// A window, numbered from 1970. The windows of different rooms start at different times, because
-/// each room has its own `shift`.
+/// A 30-day certificate rotation window, numbered from the Unix epoch. Each room has its own offset
+/// (`shift`), so that rooms rotate at different times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Window {
     number: i64,
@@ -20,13 +20,14 @@ pub struct Window {
 }
 
 impl Window {
-    /// Returns the window that contains `now`, for a room whose identity has this hash.
+    /// Returns the window that contains `now`. `hash` is derived from the room's identity and determines the
+    /// room's offset.
     pub fn at(now: Timestamp, hash: u32) -> Self {
         let shift = i64::from(hash) % LENGTH_SECONDS;
         Self { number: (now.as_second() + shift).div_euclid(LENGTH_SECONDS), shift }
     }
 
-    /// Returns this window and the earlier ones whose certificates are still valid, newest first.
+    /// Returns this window and the two preceding windows, whose certificates are still valid, newest first.
     pub fn in_force(self) -> [Self; 3] {
         [self, self.before(1), self.before(2)]
     }
@@ -47,7 +48,8 @@ impl Window {
         self.number
     }
 
-    /// Returns when its certificates become valid and when they expire, since 1970.
+    /// Returns the `notBefore` and `notAfter` times of this window's certificates, as durations since the
+    /// Unix epoch.
     pub fn validity(self) -> (Duration, Duration) {
         let start = self.number * LENGTH_SECONDS - self.shift;
         let since_1970 = |seconds: i64| Duration::from_secs(u64::try_from(seconds).unwrap_or_default());

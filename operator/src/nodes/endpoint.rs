@@ -20,12 +20,12 @@ use crate::{
     node_tls::{self, Authority},
 };
 
-/// Address of a node's `/v1/*` routes, and how to authenticate there.
+/// Address of a chat node's admin API (`/v1/*`), and the CA used to authenticate the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NodeEndpoint {
     pub(super) address: SocketAddr,
-    /// Authority of the node's room. `None` for a node of an earlier version, which serves
-    /// unencrypted HTTP at its admin port.
+    /// Certificate authority of the node's room. `None` for a node of an older version, which serves plain
+    /// HTTP on its admin port.
     pub(super) authority: Option<Authority>,
 }
 
@@ -35,7 +35,7 @@ impl NodeEndpoint {
         format!("{scheme}://{}{path}", self.address)
     }
 
-    /// Sends a request on a new connection. Returns the response as soon as its head has arrived.
+    /// Sends a request on a new connection. Returns as soon as the response headers have arrived.
     pub(super) async fn request(
         &self,
         method: Method,

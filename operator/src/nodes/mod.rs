@@ -39,36 +39,41 @@ pub use request::NodeRequest;
 /// Last known state of a chat node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NodeView {
-    /// The first request for its status is running. It succeeds or fails within seconds.
+    /// The first status request is in flight. It succeeds or fails within seconds.
     Connecting,
-    /// No status is available, for this reason.
+    /// The node's status could not be read. Contains the reason.
     Unreachable(String),
-    /// It has just ended after a drain, as it was asked to.
+    /// The node recently exited after a graceful drain.
     Stopped,
-    /// Its last status, from a connection that has not failed since.
+    /// The node's latest status, received on a connection that has not failed since.
     Reported(Box<NodeStatus>),
 }
 
-/// Rooms to reconcile because the status of a node has changed. A full channel drops the trigger:
-/// the room is then about to be reconciled for another reason, and every room is reconciled again
-/// after some minutes.
+/// Receiver of the rooms to reconcile because the status of a chat node has changed.
+///
+/// Triggers are dropped when the channel is full. This is safe: the room is then about to be reconciled
+/// anyway, and every room is also reconciled every few minutes.
 pub type ReconcileTriggers = mpsc::Receiver<ObjectRef<StoredRoom>>;
 
-/// Number of triggers that may wait for the reconcile of their room.
+/// Capacity of the channel of reconcile triggers.
 const TRIGGER_CAPACITY: usize = 1_024;
 
-/// Time without a clear change of any node's clients before some are sent to other nodes. The nodes report
-/// every second, each at another moment: while many clients arrive, the numbers do not fit together.
+/// Time for which the client counts of all of a room's nodes must be stable before clients are rebalanced.
+///
+/// Nodes report once per second, at different moments, so their counts are not comparable while many clients
+/// are connecting.
 const STEADY_FOR: Duration = Duration::from_millis(1_500);
 
-/// Time in which a node that has ended on purpose is expected to be back, or its pod to be gone.
+/// Time after a drain during which an unreachable chat node counts as stopped. By then, the node should have
+/// restarted or its pod should be gone.
 const STOPPED_FOR: Duration = Duration::from_secs(30);
 
-/// So many may always come and go, and one of this many.
+/// Largest change in a node's client count that always counts as stable.
 const FEW_CLIENTS: u32 = 3;
+/// A change of up to `1 / STABLE_CLIENT_DIVISOR` of a node's client count also counts as stable.
 const ONE_OF_CLIENTS: u32 = 32;
 
-/// Index of the chat nodes by the uid of their pods. The I/O is in the monitoring tasks.
+/// Tracks the status of all chat nodes, keyed by pod UID. A background task for each node does the I/O.
 pub struct NodeMonitor {
     master_key: MasterKey,
     nodes: Mutex<BTreeMap<String, MonitoredNode>>,
@@ -79,24 +84,26 @@ struct MonitoredNode {
     room: ObjectRef<StoredRoom>,
     endpoint: NodeEndpoint,
     view: NodeView,
-    /// The view that triggered the last reconcile. Counters may have changed a little since.
+    /// The node's state when it last triggered a reconcile. Counters may have changed slightly since.
     reconciled: NodeView,
-    /// When the nodes of its room were last asked to send clients to each other.
+    /// When the nodes of this node's room were last asked to rebalance their clients.
     asked_to_move: Option<Instant>,
-    /// When the number of its clients last changed clearly.
+    /// When the node's client count last changed significantly.
     clients_changed: Instant,
-    /// When it last reported that it drains, if that was its last report.
+    /// Time of the node's latest status report if that report said it was draining, otherwise `None`.
     drained_at: Option<Instant>,
     task: AbortHandle,
-    /// Whether the pod watch has reported the pod since it last started.
+    /// Whether the pod watch has reported this pod since the watch last restarted.
     seen: bool,
-    /// Whether its pod is being deleted.
+    /// Whether the node's pod is terminating.
     is_stopping: bool,
 }
 
 impl MonitoredNode {
-    /// Whether the node has no clients, and will get none. The pod of a Kubernetes node that is off stays until
-    /// somebody deletes that.
+    /// Returns whether the pod is terminating and its chat node does not respond, so it has no clients and
+    /// will get none.
+    ///
+    /// A pod on a powered-off Kubernetes node stays in this state until the Node object is deleted.
     fn is_gone(&self) -> bool {
         self.is_stopping && !matches!(self.view, NodeView::Reported(_))
     }
@@ -130,7 +137,7 @@ impl NodeMonitor {
         self.lock().is_empty()
     }
 
-    /// Stops all monitoring tasks, when the leader steps down.
+    /// Stops all monitoring tasks. Called when this operator loses leadership.
     pub fn clear(&self) {
         self.lock().clear();
     }
@@ -164,7 +171,8 @@ impl NodeMonitor {
         let is_stopping = pod.metadata.deletion_timestamp.is_some();
         match nodes.get_mut(&uid) {
             Some(monitored_node) if monitored_node.endpoint == endpoint => {
-                (monitored_node.seen, monitored_node.is_stopping) = (true, is_stopping);
+                monitored_node.seen = true;
+                monitored_node.is_stopping = is_stopping;
             }
             _ => {
                 let task = tokio::spawn(status_stream::stream_status(
@@ -189,8 +197,8 @@ impl NodeMonitor {
         }
     }
 
-    /// Stores the new state of a node and triggers a reconcile of its room, if the change needs
-    /// one.
+    /// Stores the new state of a chat node, and triggers a reconcile of its room if the change is
+    /// significant.
     fn update(&self, uid: &str, view: NodeView) {
         let mut nodes = self.lock();
         let Some(monitored_node) = nodes.get_mut(uid) else { return };
@@ -211,8 +219,11 @@ impl NodeMonitor {
         monitored_node.view = view;
     }
 
-    /// Whether the nodes of this one's room may be asked now to send clients to each other. The next round
-    /// has to see the effect of this one.
+    /// Returns whether clients may be rebalanced in the room of the pod `uid`, and if so records that a
+    /// rebalancing round has started.
+    ///
+    /// Returns `false` while client counts are changing, or if the previous round is too recent for its
+    /// effect to be visible.
     pub fn may_move_clients(&self, uid: &str) -> bool {
         let mut nodes = self.lock();
         let Some(room) = nodes.get(uid).map(|monitored_node| monitored_node.room.clone()) else {
@@ -227,7 +238,9 @@ impl NodeMonitor {
         if of_room.iter().any(|monitored_node| is_early(monitored_node)) {
             return false;
         }
-        of_room.iter_mut().for_each(|monitored_node| monitored_node.asked_to_move = Some(Instant::now()));
+        for monitored_node in &mut of_room {
+            monitored_node.asked_to_move = Some(Instant::now());
+        }
         true
     }
 
@@ -236,7 +249,8 @@ impl NodeMonitor {
         let _ = self.triggers.try_send(room);
     }
 
-    /// Returns the load of each node by room; `None` for a node whose status is unknown.
+    /// Returns the load of each chat node, grouped by room. The load is `None` if the node's status is
+    /// unknown.
     pub fn loads(&self) -> HashMap<ObjectRef<StoredRoom>, Vec<Option<Load>>> {
         let mut loads = HashMap::<_, Vec<_>>::new();
         for monitored_node in self.lock().values().filter(|monitored_node| !monitored_node.is_gone()) {
@@ -249,10 +263,12 @@ impl NodeMonitor {
         loads
     }
 
-    /// Returns the number of connections of each room. A room with a node that does not answer, or with none that has
-    /// answered yet, is left out: an autoscaler must not take silence for fewer clients.
+    /// Returns the number of client connections of each room, keyed by namespace and name.
+    ///
+    /// A room is omitted if one of its nodes is unreachable, or if no node has reported yet. Otherwise an
+    /// autoscaler would mistake missing data for a drop in load.
     pub fn connections(&self) -> BTreeMap<(String, String), u32> {
-        let (mut connections, mut silent) = (BTreeMap::<_, u32>::new(), Vec::new());
+        let (mut connections, mut incomplete_rooms) = (BTreeMap::<_, u32>::new(), Vec::new());
         for monitored_node in self.lock().values().filter(|monitored_node| !monitored_node.is_gone()) {
             let room = &monitored_node.room;
             let room = (room.namespace.clone().unwrap_or_default(), room.name.clone());
@@ -262,10 +278,10 @@ impl NodeMonitor {
                     *sum = sum.saturating_add(status.connections);
                 }
                 NodeView::Connecting => {}
-                NodeView::Unreachable(_) | NodeView::Stopped => silent.push(room),
+                NodeView::Unreachable(_) | NodeView::Stopped => incomplete_rooms.push(room),
             }
         }
-        for room in &silent {
+        for room in &incomplete_rooms {
             connections.remove(room);
         }
         connections
@@ -278,7 +294,7 @@ impl NodeMonitor {
     }
 }
 
-/// Clients that a node could send to others.
+/// Returns the number of clients that a chat node could move to other nodes, or 0 if its status is unknown.
 fn movable(view: &NodeView) -> u32 {
     match view {
         NodeView::Reported(status) => status.movable.unwrap_or_default(),
@@ -286,9 +302,10 @@ fn movable(view: &NodeView) -> u32 {
     }
 }
 
-/// Returns the endpoint of a pod's node, if its containers may be running. The pod itself tells
-/// whether it has a control port, so that nodes from before and after an upgrade can both be
-/// monitored.
+/// Returns the admin API endpoint of the chat node in `pod`, or `None` if the pod is not running.
+///
+/// The control port is looked up in the pod's spec, so that nodes of older versions, which have none, can be
+/// monitored during an upgrade.
 fn endpoint(master_key: &MasterKey, pod: &Pod) -> Option<NodeEndpoint> {
     let status = pod.status.as_ref()?;
     if status.phase.as_deref() != Some("Running") {
@@ -309,8 +326,8 @@ fn endpoint(master_key: &MasterKey, pod: &Pod) -> Option<NodeEndpoint> {
     })
 }
 
-/// Whether a change needs a reconcile: any change except that of counters, and a change of the
-/// connections by at least a tenth.
+/// Returns whether a change in a chat node's state requires a reconcile. Changes to counters are ignored,
+/// unless the number of connections or movable clients changes by at least 10 %.
 fn needs_reconcile(old: &NodeView, new: &NodeView) -> bool {
     match (old, new) {
         (NodeView::Reported(old), NodeView::Reported(new)) => {
@@ -322,8 +339,8 @@ fn needs_reconcile(old: &NodeView, new: &NodeView) -> bool {
     }
 }
 
-/// Returns the parts of a node's status, other than counters, that the room's status shows or the
-/// next step depends on.
+/// Returns the fields of a chat node's status that affect the room's status or the next planned step.
+/// Counters are excluded.
 fn state(status: &NodeStatus) -> impl PartialEq + use<'_> {
     let NodeStatus {
         version,
@@ -421,7 +438,7 @@ mod tests {
         ));
     }
 
-    /// Monitors two nodes of the room `lounge`, whose pods have the uids `one` and `two`.
+    /// Returns a monitor that tracks two chat nodes of the room `lounge`, with the pod UIDs `one` and `two`.
     fn two_nodes() -> Arc<NodeMonitor> {
         let (node_monitor, _) = NodeMonitor::new(MasterKey::new([7; 32]));
         for uid in ["one", "two"] {

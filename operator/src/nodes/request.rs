@@ -1,4 +1,4 @@
-//! Requests that make a node do something.
+//! Commands that the operator sends to a chat node's admin API.
 
 use std::time::Duration;
 
@@ -9,29 +9,30 @@ use tokio::time::timeout;
 
 use super::NodeMonitor;
 
-/// A node accepts or rejects a request at once; the effects show later in its status. Longer in
-/// tests, which may run on a slow host.
+/// Timeout for a chat node's response. Nodes accept or reject a request immediately, and carry it out
+/// asynchronously. The timeout is longer in tests, which may run on a slow host.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 5 });
-/// Maximum length of the reason for a rejection.
+/// Maximum size of an error response body that is read.
 const MAX_REASON_BYTES: usize = 4 * 1024;
 
-/// A request to a node.
+/// A command that the operator sends to a chat node's admin API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeRequest<'a> {
-    /// Bootstrap the room on this member.
+    /// Bootstraps the room's Raft groups on this member.
     Bootstrap { member: &'a str },
-    /// Remove this member from the room.
+    /// Removes this member from the room's Raft membership.
     Remove { member: &'a str },
-    /// Unsafe recovery: this member continues alone.
+    /// Starts an unsafe recovery, in which the member continues as the only member after a loss of quorum.
     UnsafeRecovery(&'a UnsafeRecoveryRequest),
-    /// Send clients to other nodes.
+    /// Asks the node to move some of its clients to other nodes.
     MoveClients(&'a MoveClientsRequest),
-    /// Expect to be stopped together with all other nodes.
+    /// Notifies the node that all nodes of the room are about to be stopped for hibernation.
     Hibernate(&'a HibernateRequest),
 }
 
 impl NodeRequest<'_> {
-    /// Returns method, path and body as nodes of every version understand them.
+    /// Returns the HTTP method, path and body of the request, in a form that chat nodes of every version
+    /// accept.
     pub(crate) fn request(&self) -> (Method, String, Bytes) {
         let json = |body: serde_json::Result<Vec<u8>>| Bytes::from(body.expect("all keys are strings"));
         match self {
@@ -54,21 +55,24 @@ impl NodeRequest<'_> {
 }
 
 impl NodeMonitor {
-    /// Sends a request to the node of the pod with that uid. Returns whether the request was new to
-    /// the node, or else why it was rejected or not sent.
+    /// Sends a request to the chat node in the pod `uid`.
+    ///
+    /// Returns `true` if the node accepted the request as new, and `false` if it had nothing to do. The error
+    /// describes why the request was rejected or could not be sent.
     pub async fn request(&self, uid: &str, request: NodeRequest<'_>) -> Result<bool, String> {
         let endpoint = self.lock().get(uid).map(|monitored_node| monitored_node.endpoint.clone());
         let endpoint = endpoint.ok_or("its pod is not running")?;
         let (method, path, body) = request.request();
         let response = async {
-            let answer = endpoint.request(method, &path, body).await?;
-            let status = answer.status();
+            let response = endpoint.request(method, &path, body).await?;
+            let status = response.status();
             // A node that does not know the member confirms that it has left.
-            let is_out = matches!(request, NodeRequest::Remove { .. }) && status == StatusCode::NOT_FOUND;
-            if status.is_success() || is_out {
+            let is_already_removed =
+                matches!(request, NodeRequest::Remove { .. }) && status == StatusCode::NOT_FOUND;
+            if status.is_success() || is_already_removed {
                 return Ok(status == StatusCode::ACCEPTED);
             }
-            let body = Limited::new(answer.into_body(), MAX_REASON_BYTES).collect().await;
+            let body = Limited::new(response.into_body(), MAX_REASON_BYTES).collect().await;
             let reason = body.map_or_else(|_| Bytes::new(), http_body_util::Collected::to_bytes);
             Err(format!("the node answered {status}: {}", String::from_utf8_lossy(&reason).trim()))
         };
@@ -93,8 +97,8 @@ mod tests {
         nodes::{MonitoredNode, NodeView, endpoint::NodeEndpoint},
     };
 
-    /// Sends a request to a node that gives this answer. Returns what the node received, and the
-    /// result.
+    /// Sends a request to a mock chat node that replies with `answer`. Returns the raw HTTP request that the
+    /// mock received, and the result of the call.
     async fn response(request: NodeRequest<'_>, answer: &'static str) -> (String, Result<bool, String>) {
         let authority = MasterKey::new([7; 32]).authority("default", "room-uid");
         let files = authority.node_files(Timestamp::now());

@@ -13,19 +13,22 @@ use tokio::time::timeout;
 use super::{NodeMonitor, NodeView, endpoint::NodeEndpoint};
 use crate::{backoff::Backoff, error::with_causes};
 
-/// Timeout to connect and receive the head of a response. Longer in tests, which may run on a slow
+/// Timeout for connecting and receiving the response headers. It is longer in tests, which may run on a slow
 /// host.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 3 });
-/// A node writes a line every second; a stream without a line for this long is dead.
+/// Maximum time between two status lines before the stream is considered dead. Chat nodes send one line per
+/// second.
 const LINE_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 5 });
-/// Maximum length of a line. 257 shards of a stateful room with seven voters each need 100 kB.
+/// Maximum length of a status line. The status of a stateful room with 257 shards and seven voters per shard
+/// takes 100 kB.
 const MAX_LINE_BYTES: usize = 256 * 1024;
-/// Interval between requests to a node that sends a single status. Other nodes stream theirs at the
-/// same interval.
+/// Polling interval for a chat node that responds with a single status instead of a stream. It matches the
+/// interval of streamed updates.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY: Backoff = Backoff { first: Duration::from_millis(250), last: Duration::from_secs(5) };
 
-/// Monitors a node until the task is aborted.
+/// Streams a chat node's status into `node_monitor` until the task is aborted. Reconnects with backoff after
+/// errors.
 pub(super) async fn stream_status(node_monitor: Arc<NodeMonitor>, uid: String, endpoint: NodeEndpoint) {
     let mut failures = 0;
     loop {
@@ -45,12 +48,12 @@ pub(super) async fn stream_status(node_monitor: Arc<NodeMonitor>, uid: String, e
     }
 }
 
-/// How a response ended without an error.
+/// The way in which a successful status response ended.
 enum Ended {
-    /// The node closed its stream, because it is stopping.
+    /// The chat node closed the stream because it is shutting down.
     Stream,
-    /// A node that has not opened its log yet sent a single status. It stays valid until the next
-    /// request.
+    /// The chat node sent a single status instead of a stream, because it has not opened its log yet. That
+    /// status remains valid until the next poll.
     Answer,
 }
 
@@ -72,7 +75,7 @@ async fn read(
         };
         let frame = match frame {
             Ok(frame) => frame,
-            // A process that ends does not close its TLS connections in order.
+            // An exiting process does not shut down its TLS connections cleanly.
             Err(_) if received => return Ok(Ended::Stream),
             Err(error) => return Err(with_causes(error)),
         };
@@ -121,7 +124,8 @@ mod tests {
 
     const UID: &str = "lounge-0-uid";
 
-    /// Monitors a node that the test plays.
+    /// Starts monitoring a mock chat node. The test accepts the monitor's connections on the returned
+    /// listener.
     async fn monitored() -> (Arc<NodeMonitor>, crate::nodes::ReconcileTriggers, TcpListener) {
         monitored_with(None).await
     }
@@ -132,8 +136,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (node_monitor, triggers) = NodeMonitor::new(MasterKey::new([7; 32]));
         let address = listener.local_addr().unwrap();
-        // The endpoint that `pod_changed` derives from a pod. Its port differs from that of the
-        // test's listener.
+        // The endpoint that `handle_pod_event` derives from a pod. Its port differs from that of the test's
+        // listener.
         let endpoint = NodeEndpoint { address: ([127, 0, 0, 1], contract::ports::ADMIN).into(), authority };
         let streaming = stream_status(
             Arc::clone(&node_monitor),
@@ -157,7 +161,8 @@ mod tests {
         (node_monitor, triggers, listener)
     }
 
-    /// Answers the next request with the head of an endless stream.
+    /// Accepts the next request and sends the headers of a streaming response. Returns the request and the
+    /// writer for the body.
     async fn answer(listener: &TcpListener) -> (String, OwnedWriteHalf) {
         let (stream, _) = listener.accept().await.unwrap();
         let (mut read, mut write) = stream.into_split();

@@ -17,15 +17,17 @@ use crate::{
     names, restore,
 };
 
-/// Whether an object was made for a room of this name and has no owner any more.
+/// Returns whether the operator created `object` for a room called `room`, and the object has no owner.
 pub(super) fn is_orphan(object: &impl Resource, room: &str) -> bool {
     object.owner_references().is_empty()
         && object.labels().get(names::MANAGED_BY_LABEL).is_some_and(|by| by == names::OPERATOR)
         && object.labels().get(names::ROOM_LABEL).is_some_and(|of| of == room)
 }
 
-/// Returns the claim of the room's managed store. One that goes with an earlier room is added to `terminating`
-/// instead: a store that started on it would lose its data at the next restart.
+/// Returns the PVC of the room's managed store.
+///
+/// A PVC that is being deleted with an earlier room is added to `terminating` instead, because a store that
+/// started on it would lose its data at the next restart.
 pub(crate) fn store_claim(
     room: &ChatRoom,
     objects: &Objects,
@@ -36,9 +38,9 @@ pub(crate) fn store_claim(
     let name = names::store_claim(&room.name_any());
     let claim = claims.iter().find(|claim| claim.name_any() == name)?;
     // Earlier operators made the StatefulSet the owner.
-    let goes_with_set = claim.owner_references().iter().any(|owner| owner.kind == "StatefulSet");
+    let is_owned_by_set = claim.owner_references().iter().any(|owner| owner.kind == "StatefulSet");
     if objects.store_stateful_set.is_none()
-        && (goes_with_set || restore::is_going(claim, room.uid().as_deref()))
+        && (is_owned_by_set || restore::is_going(claim, room.uid().as_deref()))
     {
         terminating.push(format!("PersistentVolumeClaim {}/{name}", room.namespace().unwrap_or_default()));
         return None;
@@ -46,16 +48,21 @@ pub(crate) fn store_claim(
     Some(Arc::clone(claim))
 }
 
-/// Returns the identity of a room, if it is not its own uid: the one that its author or its status
-/// names, or the one of the pods or the store's volume that it adopts.
+/// Returns the identity that a room inherits from an earlier room, or `None` if the room is identified by its
+/// own UID.
+///
+/// The identity comes from the user's annotation, from the room's recorded state, or from the pods or store
+/// volume that the room adopts.
 pub(crate) fn identity(
     room: &ChatRoom,
     objects: &Objects,
     store_claim: Option<&PersistentVolumeClaim>,
 ) -> Option<String> {
-    let has_begun = room.status.as_ref().is_some_and(|status| status.feature_level.is_some());
-    // The volumes of a stateful room are the same under any identity, and its pods would be taken for strangers.
-    let of_running_set = || identity_of_pods(objects).filter(|_| has_begun && objects.stateful_set.is_some());
+    let has_started = room.status.as_ref().is_some_and(|status| status.feature_level.is_some());
+    // A running StatefulSet keeps its identity: its volumes are the same under any identity, and a change
+    // would make its pods look like those of another room.
+    let of_running_set =
+        || identity_of_pods(objects).filter(|_| has_started && objects.stateful_set.is_some());
     let declared = || {
         let text = room.annotations().get(names::IDENTITY_ANNOTATION)?.trim();
         (!text.is_empty()).then(|| text.to_owned())
@@ -64,7 +71,7 @@ pub(crate) fn identity(
     let recorded =
         || DataRecord::of(room, objects).identity().or_else(|| room.status.as_ref()?.identity.clone());
     let retained =
-        || store_claim.filter(|_| !has_begun)?.annotations().get(names::IDENTITY_ANNOTATION).cloned();
+        || store_claim.filter(|_| !has_started)?.annotations().get(names::IDENTITY_ANNOTATION).cloned();
     let identity = of_running_set()
         .or_else(declared)
         .or_else(recorded)

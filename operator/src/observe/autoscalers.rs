@@ -1,4 +1,5 @@
-//! HorizontalPodAutoscalers that are aimed at a room, or at its Deployment or StatefulSet. KEDA's ScaledObjects are found, too: KEDA makes an autoscaler for each.
+//! HorizontalPodAutoscalers that target a room, or its Deployment or StatefulSet. This covers KEDA's
+//! ScaledObjects too, because KEDA creates a HorizontalPodAutoscaler for each.
 
 use std::borrow::Cow;
 
@@ -10,12 +11,14 @@ use serde::{Deserialize, Deserializer};
 
 use crate::names;
 
-/// An autoscaler, of which only its name and target are kept. It belongs to the room of its target's
-/// name, as if it had the room's label: the workloads of a room have its name.
+/// A HorizontalPodAutoscaler, reduced to its name and scale target.
+///
+/// Deserialization sets the room label to the target's name, because a room's workloads are named after the
+/// room.
 #[derive(Clone, Debug)]
 pub struct Autoscaler {
     metadata: ObjectMeta,
-    /// Kind of the object that it scales.
+    /// Kind of the scale target, such as `Deployment`.
     pub target_kind: String,
 }
 

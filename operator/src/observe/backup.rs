@@ -1,7 +1,8 @@
 //! The observed state of a room's backups and of its restore.
 //!
-//! The pods of these Jobs lack the room's label, since earlier operators take all pods with it for nodes. So no cache
-//! has them: they are read while a Job has something to tell.
+//! The pods of these Jobs do not have the room label, because older operators treat every pod with that label
+//! as a chat node. They are therefore not cached, and are listed on demand while their Job is relevant to the
+//! status.
 
 use std::sync::Arc;
 
@@ -19,15 +20,15 @@ use crate::{api::ChatRoom, build::backup::BackupObjects, cron, error::Error, job
 #[derive(Clone, Debug, Default)]
 pub struct ObservedBackups {
     pub objects: BackupObjects,
-    /// Jobs that take a backup, oldest first; without those that the status has left behind.
+    /// The backup Jobs that are still relevant to the room's status, oldest first.
     pub runs: Vec<JobRun>,
-    /// Whether `runs` may lack Jobs, since the operator has just started.
+    /// Whether `runs` may be incomplete, because the Job cache has not synced since the operator started.
     pub is_incomplete: bool,
-    /// Whether the time of a run has come, and Kubernetes has not created its Job.
+    /// Whether a scheduled backup is due, but Kubernetes has not created its Job yet.
     pub awaits_job: bool,
-    /// Why Kubernetes cannot create that Job.
+    /// The error that prevents Kubernetes from creating the Job of a due backup.
     pub job_refusal: Option<String>,
-    /// The Job of `objects.restore_job`.
+    /// The restore Job with its pods, if the Job exists.
     pub restore: Option<JobRun>,
 }
 
@@ -35,19 +36,22 @@ pub struct ObservedBackups {
 #[derive(Clone, Debug, Default)]
 pub struct JobRun {
     pub job: Arc<Job>,
-    /// Oldest first.
+    /// The Job's pods, oldest first.
     pub pods: Vec<Pod>,
-    /// Why Kubernetes creates no pod for it.
+    /// The error that prevents Kubernetes from creating a pod for the Job.
     pub refusal: Option<String>,
 }
 
 impl JobRun {
-    /// Whether the work is done. The Job itself never ends while a sidecar runs, or a pod is on a dead Kubernetes node.
+    /// Returns whether the Job is complete or one of its pods has reported success.
+    ///
+    /// The pods are checked because a Job does not complete while a sidecar is running, or while a pod is on
+    /// a dead Kubernetes node.
     pub fn has_succeeded(&self) -> bool {
         jobs::is_complete(&self.job) || self.report().is_some()
     }
 
-    /// The report of the pod that succeeded.
+    /// Returns the report from the termination message of a successful pod, if there is one.
     pub fn report(&self) -> Option<Report> {
         let ends = self.pods.iter().filter_map(pods::last_exit);
         ends.filter(|ended| ended.exit_code == 0)
@@ -56,7 +60,8 @@ impl JobRun {
 }
 
 impl ObservedBackups {
-    /// Whether a pod may change, which no watch reports.
+    /// Returns whether a backup or restore Job is still running. The pods of these Jobs are not watched, so
+    /// they have to be polled.
     pub fn is_running(&self) -> bool {
         self.runs.iter().chain(&self.restore).any(|run| !jobs::has_ended(&run.job))
     }
@@ -80,11 +85,11 @@ pub(super) async fn observe(lookup: &mut Lookup<'_>, caches: &Caches) -> Result<
     let cron_job = objects.cron_job.as_ref().filter(|_| backs_up).and_then(|cron_job| cron_job.uid());
     let is_scheduled =
         |job: &Job| job.owner_references().iter().any(|owner| Some(&owner.uid) == cron_job.as_ref());
-    let mut news: Vec<_> =
+    let mut relevant_jobs: Vec<_> =
         all.iter().map(|job| job.unpack()).filter(|job| is_scheduled(job) && is_news(job, room)).collect();
-    news.sort_by_key(ResourceExt::creation_timestamp);
+    relevant_jobs.sort_by_key(ResourceExt::creation_timestamp);
     let mut runs = Vec::new();
-    for job in news {
+    for job in relevant_jobs {
         runs.push(with_pods(lookup, job.into()).await?);
     }
     let restore = match &objects.restore_job {
@@ -103,19 +108,20 @@ pub(super) async fn observe(lookup: &mut Lookup<'_>, caches: &Caches) -> Result<
     Ok(ObservedBackups { objects, runs, is_incomplete, awaits_job, job_refusal, restore })
 }
 
-/// The time of a run that should have a Job by now.
+/// Returns the scheduled time of a run that is due but has no Job yet.
 fn awaited_run(cron_job: &CronJob) -> Option<Timestamp> {
     let mut active = cron_job.status.iter().flat_map(|status| status.active.iter().flatten());
     cron::pending_run(cron_job).filter(|at| *at <= Timestamp::now() && active.next().is_none())
 }
 
-/// Whether a Job runs, or has ended after the last good backup was taken, and did not take it.
+/// Returns whether a backup Job is relevant to the room's status: it is still running, or it finished after
+/// the last successful backup and is not the Job that took that backup.
 fn is_news(job: &Job, room: &ChatRoom) -> bool {
     let Some(last) = room.status.as_ref().and_then(|status| status.last_backup.as_ref()) else { return true };
-    // People give the next Job the name of the last one.
+    // Users may reuse the previous Job's name, so compare the creation time too.
     let is_last =
         job.name_any() == last.job && job.creation_timestamp().is_some_and(|at| at <= last.taken_at);
-    // A clock may have been ahead.
+    // The recorded time may be in the future if a clock was ahead.
     let is_later = |ended| ended >= last.taken_at.0 || last.taken_at.0 > Timestamp::now();
     jobs::ended_at(job).is_none_or(|ended| !is_last && is_later(ended))
 }

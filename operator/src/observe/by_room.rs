@@ -1,5 +1,5 @@
-//! Cache of objects whose names do not follow from their room's: with an index by room, so that a
-//! reconcile looks only at the objects of its own room, however many others there are.
+//! Cache with an index by room, for objects whose names cannot be derived from the room's name. The index
+//! lets a reconcile find its room's objects without scanning the whole cache.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -18,7 +18,7 @@ use kube::{
 
 use super::caches::{StoredRoom, room_of};
 
-/// A cache with its index.
+/// A reflector cache whose objects can be looked up by room.
 pub struct ByRoom<K>
 where
     K: Resource<DynamicType = ()> + Clone + 'static,
@@ -27,15 +27,15 @@ where
     index: Arc<Index>,
 }
 
-/// The names of the objects of each room. It may name objects that are gone, but misses none that
-/// the cache holds.
+/// Maps each room to the names of its objects. The index may contain stale names, but includes every object
+/// in the cache.
 #[derive(Default)]
 pub(super) struct Index(Mutex<Names>);
 
 #[derive(Default)]
 struct Names {
     of: HashMap<ObjectRef<StoredRoom>, BTreeSet<String>>,
-    /// The names that a new list has contained so far. The cache shows it when it is complete.
+    /// Names received so far during a relist. They replace `by_room` when the relist completes.
     listed: HashMap<ObjectRef<StoredRoom>, BTreeSet<String>>,
 }
 
@@ -43,12 +43,13 @@ impl<K> ByRoom<K>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + 'static,
 {
-    /// `index` has to record every event of the cache before anybody hears of it.
+    /// Creates an indexed cache. The caller must record every watch event in `index` before the event
+    /// triggers a reconcile.
     pub(super) fn new(cache: Store<K>, index: Arc<Index>) -> Self {
         Self { cache, index }
     }
 
-    /// The objects that belong to a room by their label, ordered by name.
+    /// Returns the cached objects that have the room's label, sorted by name.
     pub fn of_room(&self, namespace: &str, room: &str) -> Vec<Arc<K>> {
         let room = ObjectRef::new(room).within(namespace);
         let names = self.index.names().of.get(&room).cloned().unwrap_or_default();

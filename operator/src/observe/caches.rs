@@ -37,18 +37,21 @@ use super::{
 };
 use crate::{api::ChatRoom, names, nodes::NodeMonitor, watch_scope::WatchScope};
 
-/// Objects that one answer of the API server lists at most. All caches are filled at the same time, and
-/// the allocator keeps the memory that their answers took.
+/// Maximum number of objects per page of a list request. Small pages limit memory use: all caches are filled
+/// concurrently, and the allocator retains the memory used for the responses.
 const PAGE_SIZE: u32 = 50;
 
-/// A room as it is stored. A room that cannot be parsed must not block the others.
+/// A ChatRoom that may have failed to deserialize. The guard keeps one malformed room from blocking all other
+/// rooms.
 pub type StoredRoom = DeserializeGuard<ChatRoom>;
 
 /// Caches of the rooms and of all objects that belong to them.
 pub struct Caches {
-    /// All others but `rooms`, `autoscalers`, `cron_jobs` and `jobs` hold the objects that existed at the start.
+    /// Resolves once the initial list has been loaded into every cache except `rooms`, `autoscalers`,
+    /// `cron_jobs` and `jobs`.
     ready: Shared<BoxFuture<'static, ()>>,
-    /// The same for `jobs`, for which nothing waits.
+    /// Resolves once the initial list has been loaded into `jobs`. Reconciles check this future but do not
+    /// wait for it.
     jobs_ready: Shared<BoxFuture<'static, ()>>,
     pub rooms: Store<StoredRoom>,
     pub service_accounts: Store<Packed<ServiceAccount>>,
@@ -61,22 +64,24 @@ pub struct Caches {
     pub pods: ByRoom<Pod>,
     pub claims: ByRoom<PersistentVolumeClaim>,
     pub endpoints: ByRoom<EndpointSlice>,
-    /// Autoscalers that are aimed at the rooms' workloads. They may be missing at the start.
+    /// HorizontalPodAutoscalers that target a room or its workload. This cache may be incomplete just after
+    /// startup.
     pub autoscalers: ByRoom<Autoscaler>,
     pub cron_jobs: Store<Packed<CronJob>>,
     pub jobs: ByRoom<Packed<Job>>,
-    /// Leases of operators that watch single namespaces. Empty if this operator is one of them.
+    /// Leases held by namespace-scoped operators. Empty if this operator is itself namespace-scoped.
     pub namespace_leases: Store<Lease>,
     pub node_monitor: Arc<NodeMonitor>,
     pub mutated_objects: MutatedObjects,
 }
 
-/// Stream of rooms to reconcile, because one of their objects changed. The caches are only filled
-/// while it is polled.
+/// Stream of the rooms to reconcile because one of their objects changed. The stream must be polled for the
+/// caches to be updated.
 pub type Watches = BoxStream<'static, Result<ObjectRef<StoredRoom>, watcher::Error>>;
 
 impl Caches {
-    /// Watches the rooms of a scope and all objects there that have the room label.
+    /// Creates caches and watches for the rooms in `scope`, and for all objects in `scope` that have the room
+    /// label.
     pub fn watch(client: &Client, scope: &WatchScope, node_monitor: Arc<NodeMonitor>) -> (Self, Watches) {
         let scope = Scope { client, scope };
         let (rooms, room_changes) = {
@@ -155,7 +160,8 @@ impl Caches {
         (caches, changes)
     }
 
-    /// Records what the API server made of an object of a room; `None` if it stored it as applied.
+    /// Records how admission policies mutated an object of a room. `stored` is the hash of the mutated
+    /// object, or `None` if the object was stored as applied.
     pub fn record_mutation(&self, room: &ChatRoom, object: &str, stored: Option<String>) {
         self.mutated_objects
             .record(&names::room_key(room), object, stored, |room| has_room(&self.rooms, room));
@@ -165,8 +171,8 @@ impl Caches {
         self.jobs_ready.clone().now_or_never().is_some()
     }
 
-    /// Waits until every cache holds the objects that existed at the start. A cache whose watch has
-    /// ended counts as ready: this operator is then about to stop leading.
+    /// Waits until the caches that a reconcile depends on have loaded their initial list. A cache whose watch
+    /// has stopped counts as ready, because this operator is then about to give up leadership.
     pub async fn wait_until_ready(&self) {
         self.ready.clone().await;
     }
@@ -176,8 +182,10 @@ fn all(ready: impl IntoIterator<Item = BoxFuture<'static, ()>>) -> Shared<BoxFut
     join_all(ready).map(drop).boxed().shared()
 }
 
-/// Waits until a cache is ready. A cache wakes only the last one that waits for it, so each may have
-/// just one: all others wait for that one. The controller itself waits for the rooms.
+/// Returns a future that resolves when `cache` has loaded its initial list.
+///
+/// A `Store` wakes only its most recent waiter, so call this once per cache and share the future. The
+/// controller is already the waiter for the room cache.
 fn until_ready<K>(cache: &Store<K>) -> BoxFuture<'static, ()>
 where
     K: Resource<DynamicType = ()> + Clone + Send + Sync + 'static,
@@ -220,8 +228,8 @@ impl Scope<'_> {
         (reader, changed_rooms(events.inspect_ok(on_event)))
     }
 
-    /// Returns a cache of the autoscalers in the scope, and a stream of the rooms at whose workloads
-    /// they are aimed.
+    /// Returns a cache of the HorizontalPodAutoscalers in the scope, and a stream of the rooms whose
+    /// autoscalers change.
     fn autoscalers(&self) -> (ByRoom<Autoscaler>, Watches) {
         let index = Arc::<Index>::default();
         let recording = Arc::clone(&index);
@@ -229,7 +237,7 @@ impl Scope<'_> {
         (ByRoom::new(reader, index), changed_rooms(events.inspect_ok(move |event| recording.record(event))))
     }
 
-    /// Like [`Self::labelled`], with an index by room.
+    /// Like [`Self::labelled`], but also indexes the cache by room.
     fn indexed<K>(&self, on_event: impl Fn(&watcher::Event<K>) + Send + 'static) -> (ByRoom<K>, Watches)
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -268,7 +276,8 @@ impl Scope<'_> {
     }
 }
 
-/// Does without a kind that the operator may not watch, because its RBAC rules are older than itself.
+/// Drops 403 errors of the initial list from a watch. This lets the operator run without a resource kind that
+/// outdated RBAC rules do not allow it to watch.
 fn unless_forbidden(changes: Watches) -> Watches {
     let is_forbidden = |error: &watcher::Error| matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.code == 403);
     changes.filter(move |change| ready(!change.as_ref().is_err_and(is_forbidden))).boxed()
@@ -281,7 +290,7 @@ fn changed_rooms<K: Resource<DynamicType = ()> + Send + 'static>(
     events.touched_objects().try_filter_map(|object| ready(Ok(room_of(&object)))).boxed()
 }
 
-/// Whether a cache has the room with that [`names::room_key`].
+/// Returns whether the cache contains the room with the given [`names::room_key`].
 pub fn has_room(rooms: &Store<StoredRoom>, key: &str) -> bool {
     let (namespace, name) = key.split_once('/').unwrap_or_default();
     rooms.get(&ObjectRef::new(name).within(namespace)).is_some()
@@ -293,8 +302,8 @@ pub(super) fn strip_unused_fields(object: &mut impl Resource) {
     object.annotations_mut().remove("kubectl.kubernetes.io/last-applied-configuration");
 }
 
-/// Returns the namespace whose Lease was created or deleted by this event. The renewal of a Lease
-/// is neither.
+/// Returns the namespace whose Lease was created or deleted by `event`, and updates `leased_namespaces`.
+/// Returns `None` for other events, such as renewals.
 fn changed_namespace(
     leased_namespaces: &mut BTreeSet<String>,
     event: &watcher::Event<Lease>,
@@ -310,7 +319,7 @@ fn changed_namespace(
     }
 }
 
-/// Returns the room that an object's label names.
+/// Returns a reference to the room in the object's room label, or `None` if the label is missing.
 pub fn room_of(object: &impl Resource) -> Option<ObjectRef<StoredRoom>> {
     let namespace = object.meta().namespace.as_deref()?;
     let room = object.meta().labels.as_ref()?.get(names::ROOM_LABEL)?;

@@ -1,8 +1,5 @@
-//! Reads the Kubernetes nodes that hold the volumes of unschedulable pods. They are read one by
-//! one, and only when needed: a watch would deliver the heartbeats of the whole cluster.
-//!
-//! A volume on the network belongs to no Kubernetes node, even though its claim names the one for
-//! which it was provisioned. Only the volume itself says where it can be used.
+//! A network volume is not tied to a Kubernetes node, even though its PVC records the node for which it was
+//! provisioned. Only the PersistentVolume's node affinity says where it can be used.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,7 +8,7 @@ use kube::{Api, Client, ResourceExt};
 
 use crate::{error::Error, names, pods};
 
-/// The only Kubernetes node on which a volume can be used.
+/// The Kubernetes node to which a node-local volume is pinned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeHost {
     pub name: String,
@@ -21,13 +18,13 @@ pub struct VolumeHost {
 /// State of a Kubernetes node that holds a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KubernetesNode {
-    /// It accepts pods.
+    /// The Kubernetes node accepts new pods.
     Schedulable,
-    /// It accepts no pods for now, because of the taint with that key.
+    /// The Kubernetes node currently accepts no pods because of a taint. `taint` is the taint's key.
     Tainted { taint: String },
-    /// It is gone for good: its Node object does not exist, or is marked as out of service.
+    /// The Kubernetes node is permanently gone: its Node object was deleted or has the out-of-service taint.
     Gone,
-    /// The operator may not read Kubernetes nodes, because it was installed for one namespace.
+    /// The state is unknown, because a namespace-scoped operator is not allowed to read Node objects.
     Forbidden,
 }
 
@@ -45,13 +42,16 @@ impl KubernetesNode {
     }
 }
 
-/// Returns the Kubernetes node for which a claim's volume was provisioned.
+/// Returns the name of the Kubernetes node for which a PVC's volume was provisioned.
 fn selected_node(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.annotations().get(names::SELECTED_NODE_ANNOTATION).map(String::as_str)
 }
 
-/// Returns the only Kubernetes node on which a volume can be used. `selected` is the one for which
-/// it was provisioned: drivers have labels of their own for its name.
+/// Returns the Kubernetes node to which a volume's node affinity pins it, or `None` if the volume is not
+/// pinned to one node.
+///
+/// `selected` is the node for which the volume was provisioned. It is needed to recognize the driver-specific
+/// labels that hold a node's name.
 fn only_host(volume: &PersistentVolume, selected: Option<&str>) -> Option<String> {
     let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
     let [term] = &affinity.node_selector_terms[..] else { return None };
@@ -62,7 +62,7 @@ fn only_host(volume: &PersistentVolume, selected: Option<&str>) -> Option<String
     })
 }
 
-/// Returns the Kubernetes nodes that hold the volumes of unschedulable pods, by claim.
+/// Returns the Kubernetes nodes that hold the volumes of unschedulable pods, keyed by PVC name.
 pub(super) async fn of_unschedulable_pods(
     client: &Client,
     pods: &[Arc<Pod>],

@@ -1,13 +1,15 @@
-//! First stage and the only reader: collects what exists of a room from caches that watches fill.
+//! First stage of a reconcile, and the only one that reads: collects a room's existing objects from watch
+//! caches.
 //!
-//! It sends requests to the API server in a few cases only. It looks up objects that the caches do
-//! not hold before they are created, because a foreign object of that name must not be changed. It
-//! reads the volumes and Kubernetes nodes that pods wait for. It reads the events of a workload
-//! whose pods or Jobs are not created, and the pods of Jobs that take or restore a backup.
+//! It queries the API server directly in only a few cases:
+//! - Before an uncached object is created, because an unrelated object of the same name must not be modified.
+//! - For the volumes and Kubernetes nodes that unschedulable pods are waiting for.
+//! - For the events of a workload whose pods or Jobs cannot be created.
+//! - For the pods of backup and restore Jobs.
 //!
-//! `caches.rs` has the watches. Other files find objects that exist already (`adoption.rs`), what admission
-//! policies change (`mutations.rs`), foreign `autoscalers.rs`, an `other_operator.rs`, and why Kubernetes
-//! creates no pods (`refused_pods.rs`).
+//! `caches.rs` has the watches. Other files find orphaned objects (`adoption.rs`), changes by admission
+//! policies (`mutations.rs`), external autoscalers (`autoscalers.rs`), namespaces with their own operator
+//! (`other_operator.rs`), and the reasons why pods cannot be created (`refused_pods.rs`).
 
 pub(crate) mod adoption;
 mod autoscalers;
@@ -51,18 +53,19 @@ pub use mutations::{MutatedObjects, Mutations};
 pub use other_operator::{OtherOperator, managed_by_another};
 use packed::Packed;
 
-/// Everything that exists of a room. `objects` has only the room's own; foreign ones are in
-/// `foreign_objects`.
+/// The observed cluster state of a room. `objects` contains only objects that belong to the room. Name
+/// conflicts with other objects are listed in `foreign_objects`.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
     pub namespace: String,
     pub objects: Objects,
     pub backups: ObservedBackups,
-    /// Objects that a policy changes whenever they are written.
+    /// The room's objects that an admission policy mutates on every write.
     pub mutations: Mutations,
-    /// Identity of the room, if it is not its uid, because the room continues an earlier one.
+    /// The identity inherited from an earlier room whose data this room has adopted. `None` if the room is
+    /// identified by its own UID.
     pub identity: Option<String>,
-    /// Pods of the chat nodes. Those of a Deployment are left out once they have ended.
+    /// Pods of the chat nodes. For a Deployment, pods that have terminated are excluded.
     pub pods: Vec<Arc<Pod>>,
     /// Pods of the store that the operator runs.
     pub store_pods: Vec<Arc<Pod>>,
@@ -70,32 +73,34 @@ pub struct Observed {
     pub claims: Vec<Arc<PersistentVolumeClaim>>,
     /// PersistentVolumeClaim of the store that the operator runs.
     pub store_claim: Option<Arc<PersistentVolumeClaim>>,
-    /// Kubernetes nodes that hold the volumes of unschedulable pods, by claim.
+    /// The Kubernetes nodes that hold the volumes of unschedulable pods, keyed by PVC name.
     pub volume_hosts: BTreeMap<String, VolumeHost>,
-    /// Why Kubernetes creates no pods for a StatefulSet, by its name.
+    /// The error that prevents each StatefulSet from creating pods, keyed by StatefulSet name.
     pub refused_pods: BTreeMap<String, String>,
-    /// Why a rollout that a new operator causes has to wait.
+    /// The reason why the rollout after an operator upgrade is on hold, or `None` if it may proceed.
     pub held_by: Option<String>,
     pub endpoints: Vec<Arc<EndpointSlice>>,
-    /// Last known state of the chat nodes, by uid of their pods.
+    /// Last known state of each chat node, keyed by pod UID.
     pub nodes: BTreeMap<String, NodeView>,
-    /// Autoscalers that are aimed at the room's workload: their names, and the kind of their target.
+    /// The HorizontalPodAutoscalers that target the room or its workload, as pairs of autoscaler name and
+    /// target kind.
     pub autoscalers: Vec<(String, String)>,
     /// The last decision of the built-in autoscaler, if this operator made one.
     pub scaling_decision: Option<ScalingDecision>,
-    /// Kind and name of objects that have a name the room needs, but do not belong to the room.
+    /// Kind and name of each object that has a name the room needs, but does not belong to the room.
     pub foreign_objects: Vec<String>,
-    /// Objects of an earlier room of this name, which the garbage collector is about to delete.
+    /// Kind and name of each object left by a deleted room of the same name, which the garbage collector is
+    /// about to delete.
     pub terminating: Vec<String>,
 }
 
 impl Observed {
-    /// The claims of the chat nodes and of the store.
+    /// Returns the PVCs of the chat nodes and of the managed store.
     pub fn all_claims(&self) -> impl Iterator<Item = &Arc<PersistentVolumeClaim>> {
         self.claims.iter().chain(&self.store_claim)
     }
 
-    /// Whether a Service leads clients to the pod.
+    /// Returns whether `pod` is a ready endpoint of `service`.
     pub fn routes_to(&self, service: &str, pod: &Pod) -> bool {
         let of_service = |slice: &&Arc<EndpointSlice>| {
             slice.labels().get(names::SERVICE_NAME_LABEL).map(String::as_str) == Some(service)
@@ -110,7 +115,7 @@ impl Observed {
     }
 }
 
-/// Collects everything that exists of a room.
+/// Collects the observed cluster state of a room.
 pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Result<Observed, Error> {
     caches.wait_until_ready().await;
     let name = room.name_any();
@@ -147,7 +152,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
     let namespace = room.namespace().unwrap_or_default();
     let mut claims = caches.claims.of_room(&namespace, &name);
     let store_claim = adoption::store_claim(room, &objects, &claims, &mut terminating);
-    // A claim that a person has made for the store may lack its label.
+    // A PVC that an administrator created for the store may be missing the store's label.
     claims
         .retain(|claim| !names::is_of_store(claim.as_ref()) && claim.name_any() != names::store_claim(&name));
     let identity = adoption::identity(room, &objects, store_claim.as_deref());
@@ -199,7 +204,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
     })
 }
 
-/// Whether a pod was made for an earlier room of the same name.
+/// Returns whether a pod was created for an earlier room of the same name.
 fn is_of_earlier_room(pod: &Pod, room: &ChatRoom, identity: Option<&String>) -> bool {
     let made_for = pod.annotations().get(names::ROOM_UID_ANNOTATION);
     made_for.is_some() && made_for != identity.or(room.metadata.uid.as_ref())
@@ -213,7 +218,7 @@ struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
-    /// Adds the objects of the store that the operator runs to `found`.
+    /// Looks up the managed store's objects and returns `found` with them added.
     async fn store(&mut self, caches: &Caches, name: &str, found: Objects) -> Result<Objects, Error> {
         Ok(Objects {
             store_service: self.own(&caches.services, name).await?,
@@ -223,8 +228,9 @@ impl Lookup<'_> {
         })
     }
 
-    /// Notes an orphan of that name as foreign, since this room has no such object: its pods would
-    /// serve the clients of this room.
+    /// Checks for an orphaned workload of a kind that this room's mode does not use. Always returns `None`.
+    ///
+    /// An orphan is recorded as a foreign object, because its pods would receive this room's clients.
     fn none<K>(&mut self, cache: &reflector::Store<Packed<K>>, name: &str) -> Option<Arc<K>>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + 'static,
@@ -238,7 +244,9 @@ impl Lookup<'_> {
         None
     }
 
-    /// Like [`Self::own`] if the object is wanted. Otherwise returns it only if the room has left it over.
+    /// Looks up an object that the room may not need. If `is_wanted`, behaves like [`Self::get_owned`], but
+    /// treats a 403 response as absence. Otherwise returns the object only if it is cached and owned by the
+    /// room.
     async fn optional<K>(
         &mut self,
         cache: &reflector::Store<Packed<K>>,
@@ -251,7 +259,8 @@ impl Lookup<'_> {
     {
         if is_wanted {
             return match self.own(cache, name).await {
-                // With RBAC rules that are older than the operator, the write is refused too, and that is reported.
+                // If the RBAC rules are older than the operator, the write is rejected too, which is
+                // reported.
                 Err(Error::Transient { source: kube::Error::Api(status), .. }) if status.code == 403 => {
                     Ok(None)
                 }
@@ -269,8 +278,8 @@ impl Lookup<'_> {
             .map(Arc::new))
     }
 
-    /// Returns the object of that name if it belongs to the room. Otherwise notes it as foreign or
-    /// terminating.
+    /// Returns the object called `name` if the room owns it or can adopt it. Any other object of that name is
+    /// recorded as foreign or terminating.
     async fn own<K>(
         &mut self,
         cache: &reflector::Store<Packed<K>>,

@@ -9,21 +9,23 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-/// Hash of the stored form of each changed object, by kind and name.
+/// Maps the kind and name of each object that an admission policy mutated to the hash of its stored form.
 pub type Mutations = BTreeMap<String, String>;
 
-/// Changed objects of all rooms.
+/// The objects that admission policies have mutated, for all rooms.
 #[derive(Debug, Default)]
 pub struct MutatedObjects(Mutex<BTreeMap<String, Mutations>>);
 
 impl MutatedObjects {
-    /// Returns the changed objects of a room.
+    /// Returns the mutated objects of a room.
     pub fn of(&self, room: &str) -> Mutations {
         self.rooms().get(room).cloned().unwrap_or_default()
     }
 
-    /// Records what the API server made of an object; `None` if it stored it as applied. Rooms that
-    /// do not exist any more are forgotten.
+    /// Records how admission policies mutated an object. `stored` is the hash of the mutated object, or
+    /// `None` if the object was stored as applied.
+    ///
+    /// When a room is first recorded, the entries of rooms for which `exists` returns `false` are removed.
     pub fn record(&self, room: &str, object: &str, stored: Option<String>, exists: impl Fn(&str) -> bool) {
         let mut rooms = self.rooms();
         let Some(stored) = stored else {

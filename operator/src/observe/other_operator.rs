@@ -1,4 +1,4 @@
-//! Namespaces that have an operator of their own, which the operator of all namespaces leaves alone.
+//! Detects namespaces that have their own operator. The cluster-wide operator does not manage rooms in them.
 
 use std::time::Duration;
 
@@ -12,19 +12,20 @@ use kube::{ResourceExt, runtime::reflector::ObjectRef};
 use super::Caches;
 use crate::names;
 
-/// Time without a renewal after which a Lease counts as left behind. Argo CD deletes no Leases, so one stays after
-/// its operator is removed.
+/// Time without renewal after which a Lease counts as abandoned. Argo CD does not delete Leases, so a Lease
+/// can outlive its operator.
 const ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(10);
 
-/// Least time for which a Lease is watched before that. After an outage of the cluster, every Lease is old.
+/// Minimum time for which a Lease must be observed before it counts as abandoned. After a cluster outage,
+/// every Lease looks stale.
 const WATCHED_FOR: SignedDuration = SignedDuration::from_mins(1);
 
-/// The operator that manages the rooms of a namespace.
+/// A namespace-scoped operator that manages the rooms of a namespace instead of this operator.
 #[derive(Debug)]
 pub struct OtherOperator {
-    /// Why this operator must not manage them.
+    /// Message that explains why this operator does not manage the namespace's rooms.
     pub why: String,
-    /// Time after which it may, unless the Lease is renewed.
+    /// Time until the other operator's Lease counts as abandoned, unless it is renewed.
     pub abandoned_in: Duration,
 }
 
@@ -34,8 +35,10 @@ pub async fn managed_by_another(caches: &Caches, namespace: &str) -> Option<Othe
     holder(&lease, Timestamp::now())
 }
 
-/// Sets the time of a Lease that was just seen to the one from which it may count as abandoned. A released Lease does
-/// not say since when it is free, and its operator may only be restarting.
+/// Adjusts the `renewTime` of a Lease that was just received, so that it does not count as abandoned within
+/// `MIN_OBSERVATION_TIME`.
+///
+/// A released Lease has no `renewTime` and gets `now`, because its operator may only be restarting.
 pub(super) fn date(lease: &mut Lease, now: Timestamp) {
     let renewed = lease.spec.get_or_insert_default().renew_time.get_or_insert(MicroTime(now));
     renewed.0 = renewed.0.max(now - ABANDONED_AFTER + WATCHED_FOR);

@@ -9,7 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned, de::Erro
 use super::caches::strip_unused_fields;
 use crate::names;
 
-/// An object of type `K`, of which only what identifies it and its room is at hand.
+/// A cached object of type `K`, stored as JSON to save memory. Only its identifying metadata and room label
+/// are accessible without unpacking it.
 #[derive(Clone, Debug)]
 pub struct Packed<K> {
     metadata: ObjectMeta,

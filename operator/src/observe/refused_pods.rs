@@ -1,5 +1,5 @@
-//! Reads why Kubernetes creates no pods for a StatefulSet or a Job, such as a quota or an admission
-//! policy. Only their events say so; a Deployment has a condition for it.
+//! Finds out why Kubernetes cannot create the pods of a StatefulSet or Job, for example because of a quota or
+//! an admission policy. For these kinds the reason is only in events, whereas a Deployment has a condition.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use kube::{Api, Client, Resource, ResourceExt, api::ListParams};
 
 use crate::{build::Objects, error::Error};
 
-/// Returns the reason for each StatefulSet of a room that has fewer pods than it should have.
+/// Returns the pod creation error of each of the room's StatefulSets that is missing pods, keyed by
+/// StatefulSet name.
 pub(super) async fn of_stateful_sets(
     client: &Client,
     namespace: &str,
@@ -25,7 +26,8 @@ pub(super) async fn of_stateful_sets(
     Ok(refused_pods)
 }
 
-/// Returns why Kubernetes could not create a pod for a workload, if its last attempt failed.
+/// Returns the message of a workload's latest `FailedCreate` event, which explains why a pod could not be
+/// created.
 pub async fn of<K: Resource<DynamicType = ()>>(
     client: &Client,
     namespace: &str,
@@ -34,7 +36,8 @@ pub async fn of<K: Resource<DynamicType = ()>>(
     Ok(last_failure(client, namespace, workload).await?.and_then(|event| event.message))
 }
 
-/// Returns the last event about a pod or Job that Kubernetes could not create for a workload.
+/// Returns a workload's latest `FailedCreate` event. Returns `None` if there is none, or if the operator may
+/// not list events.
 pub(super) async fn last_failure<K: Resource<DynamicType = ()>>(
     client: &Client,
     namespace: &str,
@@ -48,14 +51,15 @@ pub(super) async fn last_failure<K: Resource<DynamicType = ()>>(
     let events: Api<Event> = Api::namespaced(client.clone(), namespace);
     let events = match events.list(&ListParams::default().fields(&fields)).await {
         Ok(events) => events.items,
-        // An operator whose RBAC rules are older than itself does without the reason.
+        // With RBAC rules that are older than the operator, continue without the reason.
         Err(kube::Error::Api(status)) if status.code == 403 => return Ok(None),
         Err(error) => return Err(Error::read(&format!("events of {kind}"), &name, error)),
     };
     Ok(events.into_iter().max_by_key(|event| event.last_timestamp.as_ref().map(|time| time.0)))
 }
 
-/// Whether the StatefulSet controller has processed the set, and pods are missing nevertheless.
+/// Returns whether a StatefulSet has fewer pods than desired, although its controller has observed the latest
+/// spec.
 fn lacks_pods(set: &StatefulSet) -> bool {
     set.status.as_ref().is_some_and(|status| {
         status.observed_generation >= set.metadata.generation

@@ -37,20 +37,22 @@ const ROOM: &str = "chatrooms/lounge";
 #[derive(Clone, Default)]
 pub(crate) struct ApiServer {
     store: Arc<Mutex<Store>>,
-    /// A watch begins when its list has been read. No reconcile waits for the list of Jobs.
+    /// Notified when the operator starts to watch Jobs, which means that it has listed them. Tests wait for
+    /// this because reconciles do not wait for the Job cache.
     jobs_watched: Arc<Notify>,
 }
 
 #[derive(Default)]
 pub(crate) struct Store {
-    /// By resource and name, such as `services/lounge`.
+    /// The stored objects, keyed by resource and name, such as `services/lounge`.
     pub objects: BTreeMap<String, Value>,
-    /// The code with which requests fail, by method and object, such as `PATCH services/lounge`.
+    /// Injected failures: the HTTP status code to return, keyed by method and object, such as
+    /// `PATCH services/lounge`.
     pub failures: BTreeMap<String, u16>,
     version: u64,
 }
 
-/// An operator whose caches hold what existed at its start.
+/// An operator under test. Its caches hold the objects that existed when it started, and are never updated.
 pub(crate) struct Operator {
     pub context: Arc<Context>,
     _leadership: ManagedScope,
@@ -121,7 +123,7 @@ impl ApiServer {
         result.map(drop)
     }
 
-    /// Runs one reconcile of a new operator.
+    /// Starts a new operator and runs one reconcile.
     pub(crate) async fn reconcile(&self) -> Result<(), Error> {
         self.reconcile_by(&self.start_operator().await).await
     }

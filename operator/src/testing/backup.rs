@@ -59,7 +59,7 @@ impl Model {
         self.observed.claims.push(Arc::new(claim_of(name, &format!("{name}-uid"), "1Gi", "host-0")));
     }
 
-    /// Lets the pod of the restore exit with this code and message.
+    /// Simulates the restore pod exiting with the given exit code and termination message.
     pub(crate) fn end_restore(&mut self, code: i32, message: &str) {
         let run = self.observed.backups.restore.as_mut().expect("a restore runs");
         run.pods = vec![exited(code, message)];
@@ -69,7 +69,8 @@ impl Model {
         }
     }
 
-    /// Adds a Job of the CronJob. `ends` are the type and the reason of its last condition.
+    /// Simulates the CronJob starting a backup Job. `ends` is the type and reason of the Job's final
+    /// condition, or `None` if the Job is still running.
     pub(crate) fn run_backup(&mut self, name: &str, pod: Option<Pod>, ends: Option<(&str, &str)>) {
         let mut job = Job::default();
         if let Some(cron_job) = &self.observed.backups.objects.cron_job {
@@ -92,7 +93,7 @@ fn end(job: &mut Job, type_: &str, reason: &str) {
     job.status = Some(serde_json::from_value(status).expect("a status"));
 }
 
-/// A pod of a Job whose container has exited.
+/// Returns a Job pod whose container has exited with the given code and termination message.
 pub(crate) fn exited(code: i32, message: &str) -> Pod {
     with_state(&json!({"terminated": {"exitCode": code, "message": message}}))
 }

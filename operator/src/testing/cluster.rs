@@ -8,31 +8,32 @@ use contract::{
     status::{Cluster, Group, Member, Membership, QuorumLoss, ShardLoss, UnsafeRecoveryRequest},
 };
 
-/// Content of a volume.
+/// The simulated contents of a chat node's volume.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Disk {
     pub member: String,
-    /// Empty until the node is admitted.
+    /// ID of the Raft cluster that the disk belongs to. Empty until the node has joined.
     pub cluster: String,
-    /// Its part of split history, as a test has set it.
+    /// The part of the room's split history that this node stores, as set by the test.
     pub history: Option<Box<StoredHistory>>,
-    /// Last known cluster of the node, which it reports first after a restart.
+    /// The node's last known view of the Raft cluster, which it reports after a restart until it has caught
+    /// up.
     last: Cluster,
 }
 
-/// Running nodes by name, each with its claim and its Kubernetes node.
+/// Maps the name of each running chat node to the names of its PVC and its Kubernetes node.
 pub(crate) type Running = BTreeMap<String, (String, String)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Nodes {
-    /// Disks by claim.
+    /// The nodes' disks, keyed by PVC name.
     pub disks: BTreeMap<String, Disk>,
     /// The committed membership.
     pub members: Vec<Member>,
     pub groups: Vec<Group>,
-    /// Claims whose processes have caught up.
+    /// PVC names of the nodes that have caught up with the log.
     caught_up: BTreeSet<String>,
-    /// The number of failures to tolerate, and the revision of the configuration that it is from.
+    /// The latest configuration revision, and the number of node failures that it says to tolerate.
     tolerance: (u64, u16),
     shards: u16,
     last_id: u32,
@@ -43,17 +44,18 @@ impl Nodes {
         Self { shards, ..Self::default() }
     }
 
-    /// Number of voters that each shard should have.
+    /// Returns the desired number of voters per shard.
     fn voters(&self) -> usize {
         2 * usize::from(self.tolerance.1) + 1
     }
 
-    /// Handles the configuration of a node that starts.
+    /// Records the failure tolerance from a starting node's configuration. The highest revision wins.
     pub(crate) fn configured(&mut self, revision: u64, tolerate: u16) {
         self.tolerance = self.tolerance.max((revision, tolerate));
     }
 
-    /// Handles the start or end of a process on a volume.
+    /// Simulates a restart of the chat node that uses the PVC `claim`. The node gets a new member ID if its
+    /// disk is empty or its member was removed.
     pub(crate) fn restarted(&mut self, claim: &str) {
         self.caught_up.remove(claim);
         let removed = self.disks.get(claim).is_some_and(|disk| self.is_removed(disk));
@@ -70,12 +72,13 @@ impl Nodes {
             && !self.members.iter().any(|member| member.id == disk.member)
     }
 
-    /// Whether the volume holds an abandoned cluster.
+    /// Returns whether the disk belongs to an abandoned Raft cluster instead of the current one.
     fn is_of_another(&self, disk: &Disk) -> bool {
         !disk.cluster.is_empty() && disk.cluster != self.cluster_id()
     }
 
-    /// Bootstraps the room on a member. Panics if any disk already holds a cluster of the room.
+    /// Bootstraps the room's Raft cluster on `member`. Panics if another member's disk already holds a
+    /// cluster.
     pub(crate) fn bootstrap(
         &mut self,
         claim: &str,
@@ -99,7 +102,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Makes the member on that volume the only member and voter.
+    /// Makes the member that uses the PVC `claim` the only member and voter.
     fn start_alone(&mut self, claim: &str, name: &str, host: &str) {
         let member = &self.disks[claim].member;
         self.members = vec![new_member(member, name, host)];
@@ -116,7 +119,8 @@ impl Nodes {
         self.caught_up.insert(claim.into());
     }
 
-    /// Unsafe recovery: the member on that volume continues alone, in a new cluster.
+    /// Simulates an unsafe recovery: the member that uses the PVC `claim` becomes the only member of a new
+    /// cluster.
     pub(crate) fn unsafe_recovery(
         &mut self,
         claim: &str,
@@ -159,7 +163,7 @@ impl Nodes {
         self.disks.iter().find(|(_, disk)| disk.member == id).map(|(claim, _)| claim.as_str())
     }
 
-    /// Whether the process of a member runs.
+    /// Returns whether the process of the member `id` is running.
     pub(crate) fn is_alive(&self, id: &str, running: &Running) -> bool {
         let claim = self.claim_of(id);
         claim.is_some_and(|claim| running.values().any(|(running, _)| running == claim))
@@ -206,7 +210,8 @@ impl Nodes {
         self.caught_up.extend(claims);
     }
 
-    /// Replaces or adds at most one voter of each shard, or removes all that are too many.
+    /// Adjusts the voters of each shard that has a leader: adds, replaces or removes one voter, or removes
+    /// all surplus voters.
     fn replace_voters(&mut self, running: &Running) {
         let mut groups = std::mem::take(&mut self.groups);
         let stays = |id: &String| self.members.iter().any(|member| member.id == *id && !member.leaving);
@@ -297,7 +302,7 @@ impl Nodes {
         }
     }
 
-    /// Returns the cluster that the node on that volume reports.
+    /// Returns the Raft cluster status reported by the node that uses the PVC `claim`.
     pub(crate) fn reported_cluster(&self, claim: &str) -> Cluster {
         let disk = &self.disks[claim];
         if disk.cluster.is_empty() {
@@ -347,12 +352,12 @@ impl Nodes {
         }
     }
 
-    /// Whether every shard has all its voters, all of them current.
+    /// Returns whether every shard has a leader and the desired number of voters, all of which are caught up.
     pub(crate) fn is_whole(&self, running: &Running) -> bool {
         self.groups.iter().all(|group| group.voters.len() == self.voters()) && self.is_up_to_date(running)
     }
 
-    /// Whether every shard has a leader, and all the voters that it has are current.
+    /// Returns whether every shard has a leader, and all of its existing voters are caught up.
     pub(crate) fn is_up_to_date(&self, running: &Running) -> bool {
         self.groups.iter().all(|group| {
             !group.leader.is_empty() && group.voters.iter().all(|id| self.is_current(id, running))
@@ -364,7 +369,7 @@ impl Nodes {
         !self.groups.is_empty() && self.groups.iter().all(|group| !group.leader.is_empty())
     }
 
-    /// Whether every shard would keep a majority without these volumes.
+    /// Returns whether every shard would keep a quorum of caught-up voters after losing the given PVCs.
     pub(crate) fn can_lose(&self, claims: &[&str], running: &Running) -> bool {
         self.groups.iter().all(|group| {
             let left = group.voters.iter().filter(|id| {

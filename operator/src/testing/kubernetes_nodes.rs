@@ -12,7 +12,7 @@ use crate::{
     pods,
 };
 
-/// Returns the Kubernetes node that holds a claim's volume.
+/// Returns the name of the Kubernetes node that holds a PVC's volume.
 pub(super) fn kubernetes_node_of(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.annotations().get(names::SELECTED_NODE_ANNOTATION).map(String::as_str)
 }
@@ -21,7 +21,8 @@ pub(super) fn kubernetes_node_of(claim: &PersistentVolumeClaim) -> Option<&str> 
 const HOSTS: i32 = 4;
 
 impl Model {
-    /// Chooses the Kubernetes node for a new volume: the one with the fewest permanent pods.
+    /// Chooses the Kubernetes node for a pod's new volume. Picks the node with the fewest pods, not counting
+    /// temporary replacement pods.
     pub(super) fn place(&self, pod: &str) -> String {
         let ordinal = names::ordinal("lounge", pod).unwrap_or_default();
         let host = |number: i32| format!("host-{}", number % HOSTS);
@@ -48,13 +49,14 @@ impl Model {
         self.hosts_down.contains(&self.host(&pod.name_any()))
     }
 
-    /// Whether the Node object was deleted. A Kubernetes node that is up again recreates it.
+    /// Returns whether the Node object of `host` is deleted. A Kubernetes node that comes back up recreates
+    /// the object.
     pub(super) fn is_gone(&self, host: &str) -> bool {
         self.hosts_down.contains(host) && self.hosts_deleted.contains(host)
     }
 
-    /// Deletes a Kubernetes node that is down from the cluster, as a person does. Its pods are gone
-    /// and are recreated elsewhere.
+    /// Simulates an administrator deleting the Node object of a host that is down. The host's pods are
+    /// removed, so that they can be recreated.
     pub(crate) fn delete_host(&mut self, host: &str) {
         if !self.hosts_down.contains(host) {
             return;
@@ -67,7 +69,7 @@ impl Model {
         }
     }
 
-    /// Whether every shard would keep a majority without this Kubernetes node.
+    /// Returns whether every shard would keep its quorum if the Kubernetes node `host` failed.
     pub(crate) fn can_spare_host(&self, host: &str) -> bool {
         let there = self.observed.pods.iter().map(|pod| pod.name_any()).filter(|pod| self.host(pod) == host);
         let claims: Vec<_> = there.map(|pod| names::claim(&pod)).collect();
@@ -81,7 +83,8 @@ impl Model {
         self.hosts_deleted.clear();
     }
 
-    /// Returns the Kubernetes nodes that pods wait for, as the operator sees them.
+    /// Returns the Kubernetes nodes that hold the volumes of unschedulable pods, as the operator would
+    /// observe them.
     pub(super) fn volume_hosts(&self) -> BTreeMap<String, VolumeHost> {
         let unschedulable = self.observed.pods.iter().filter(|pod| pods::unschedulable_since(pod).is_some());
         let state = |host: &String| match () {

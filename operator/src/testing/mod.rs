@@ -35,12 +35,12 @@ pub(crate) fn room(spec: serde_json::Value) -> ChatRoom {
     room
 }
 
-/// Returns the smallest room.
+/// Returns a stateful room with a single chat node.
 pub(crate) fn small_room() -> ChatRoom {
     stateful_room(1, 0)
 }
 
-/// Returns a stateful room that tolerates this many node failures.
+/// Returns a stateful room that tolerates `failures` node failures.
 pub(crate) fn stateful_room(replicas: i32, failures: u16) -> ChatRoom {
     let mut room = room(serde_json::json!({"mode": {"stateful": {"tolerate": {"nodeFailures": failures}}}}));
     // The default number of replicas is left out, so that the operator has to write it.
@@ -48,7 +48,7 @@ pub(crate) fn stateful_room(replicas: i32, failures: u16) -> ChatRoom {
     room
 }
 
-/// Returns a stateless room with that store.
+/// Returns a stateless room that uses `store`.
 pub(crate) fn stateless_room(replicas: i32, store: &serde_json::Value) -> ChatRoom {
     room(serde_json::json!({"replicas": replicas, "mode": {"stateless": {"store": store}}}))
 }
@@ -67,7 +67,7 @@ pub(crate) fn defaults() -> Defaults {
     }
 }
 
-/// Returns the status of a node on which clients can join and talk.
+/// Returns the status of a healthy chat node that is serving clients.
 pub(crate) fn serving_node() -> NodeStatus {
     NodeStatus {
         version: "0.3.0".into(),
@@ -99,7 +99,7 @@ pub(crate) fn serving_node() -> NodeStatus {
     }
 }
 
-/// Returns a pod with that status.
+/// Returns a chat node pod with the given name and status.
 pub(crate) fn pod(name: &str, status: &serde_json::Value) -> Pod {
     serde_json::from_value(serde_json::json!({
         "metadata": {"name": name, "namespace": "default", "uid": format!("{name}-uid")},
@@ -109,7 +109,7 @@ pub(crate) fn pod(name: &str, status: &serde_json::Value) -> Pod {
     .expect("the test's pod is valid")
 }
 
-/// Status, reason and message of a condition; empty if it is absent.
+/// Formats the status, reason and message of a condition. Returns an empty string if the condition is absent.
 pub(crate) fn condition(status: &ChatRoomStatus, type_: &str) -> String {
     let found = condition_types::find(&status.conditions, type_);
     found.map(|found| format!("{} {}: {}", found.status, found.reason, found.message)).unwrap_or_default()

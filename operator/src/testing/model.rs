@@ -44,37 +44,37 @@ pub(crate) struct Model {
     /// Settings of the operator.
     pub defaults: Defaults,
     pub allows_volume_expansion: bool,
-    /// Size beyond which a volume never grows.
+    /// Maximum size to which a volume can be expanded.
     pub largest_volume: &'static str,
-    /// The revision that each node has read, by uid of its pod; `None` for nodes that read their file only at the
-    /// start.
+    /// The configuration revision that each chat node has loaded, keyed by pod UID. `None` simulates nodes
+    /// that read their configuration only at startup.
     pub config_revisions: Option<std::collections::BTreeMap<String, u64>>,
-    /// Whether the StatefulSet controller waits until an unready pod is ready before it replaces
-    /// it, as some versions do.
+    /// Whether the StatefulSet controller refuses to replace an outdated pod until it is ready, as some
+    /// Kubernetes versions do.
     pub waits_for_bad_pods: bool,
-    /// Change that an admission policy makes to a stateful room's StatefulSet.
+    /// Simulated admission policy that mutates a stateful room's StatefulSet.
     pub policy: Option<fn(&mut StatefulSet)>,
     /// Whether the Secret of the managed store exists.
     pub secret: bool,
-    /// Certificate Secrets.
+    /// The certificate Secrets, or `None` if they have not been created.
     pub certificates: Option<Vec<Secret>>,
     /// Why the nodes cannot reach their store; `None` if they can.
     pub store_error: Option<String>,
-    /// ID of the data in the store, and the number of its events.
+    /// The data ID of the store, and the number of events in the store.
     pub store_data: (Option<&'static str>, u64),
     /// Feature level that the nodes of a stateful room report.
     pub feature_level: u16,
-    /// The nodes of a stateful room.
+    /// The simulated Raft cluster of a stateful room.
     pub cluster: Nodes,
     /// Kubernetes nodes that are down.
     pub hosts_down: BTreeSet<String>,
     /// Kubernetes nodes that are down and were deleted from the cluster.
     pub(super) hosts_deleted: BTreeSet<String>,
-    /// Pods whose nodes were told that the room hibernates.
+    /// Names of the pods whose chat nodes were notified that the room is hibernating.
     pub told_of_hibernation: Vec<String>,
     /// Whether the operator may read Kubernetes nodes.
     pub sees_hosts: bool,
-    /// Uid of the pod whose process runs on each volume, by claim.
+    /// UID of the pod that is running on each volume, keyed by PVC name.
     pub(super) processes: BTreeMap<String, String>,
     pub(super) revisions: Revisions,
     pub(super) versions: u64,
@@ -124,7 +124,7 @@ impl Model {
         }
     }
 
-    /// Changes the spec as a user does.
+    /// Edits the room's spec and increments its generation, like an update by a user.
     pub(crate) fn edit(&mut self, change: impl FnOnce(&mut crate::api::ChatRoomSpec)) {
         change(&mut self.room.spec);
         *self.room.metadata.generation.as_mut().expect("a stored room has one") += 1;
@@ -134,8 +134,8 @@ impl Model {
         self.room.status.as_ref().expect("the room was reconciled")
     }
 
-    /// Deletes the room without its objects and creates it again, as `kubectl delete
-    /// --cascade=orphan` and a restored backup do.
+    /// Deletes the room, orphaning its objects, and recreates it with a new UID. This simulates
+    /// `kubectl delete --cascade=orphan`, or a restore from a cluster backup.
     pub(crate) fn recreate_around_objects(&mut self) {
         self.room.metadata.uid = Some("another-uid".into());
         self.room.metadata.creation_timestamp = Some(Time(self.now));
@@ -193,7 +193,8 @@ impl Model {
         writes
     }
 
-    /// Lets nodes that follow their file report its revision. One that is new, or was refreshed, reads the file first.
+    /// Returns the observed state with each chat node's configuration revision filled in. A new or refreshed
+    /// node loads the current revision first.
     fn with_config_revisions(&mut self) -> Observed {
         let mut observed = self.observed.clone();
         let Some(read) = &mut self.config_revisions else { return observed };
@@ -208,8 +209,8 @@ impl Model {
         observed
     }
 
-    /// Reconciles and lets Kubernetes act until neither changes anything. Panics if that takes too
-    /// long.
+    /// Alternates between reconciles and simulated Kubernetes steps until nothing changes. Panics after 200
+    /// rounds.
     pub(crate) fn settle(&mut self) {
         for _ in 0..200 {
             let wrote = !self.reconcile().none();
@@ -472,7 +473,7 @@ fn disown<K: Resource + Clone>(object: &mut Option<Arc<K>>) {
     }
 }
 
-/// Stores an object as server-side apply does.
+/// Simulates a server-side apply: stores `change`, if any, in `found` and records the write in `outcome`.
 pub(super) fn store<K>(
     change: Option<Arc<K>>,
     found: &mut Option<Arc<K>>,

@@ -69,7 +69,7 @@ impl Model {
         }
     }
 
-    /// Removes a pod object with its process.
+    /// Removes a pod and stops its chat node immediately.
     pub(crate) fn end_pod(&mut self, pod: &Pod) {
         self.observed.pods.retain(|found| found.uid() != pod.uid());
         self.forget(pod);
@@ -209,14 +209,14 @@ impl Model {
         }
     }
 
-    /// Returns the nodes whose processes run.
+    /// Returns the chat nodes whose processes are running.
     pub(super) fn running(&self) -> Running {
         let runs =
             |pod: &&Arc<Pod>| !is_bad(pod) && !self.is_down(pod) && pod.metadata.deletion_timestamp.is_none();
         self.observed.pods.iter().filter(runs).map(|pod| self.place_of(pod)).collect()
     }
 
-    /// Returns the nodes whose processes run, and those that still seem to.
+    /// Returns the chat nodes that are running, plus those that the operator still believes to be running.
     pub(super) fn believed_running(&self) -> Running {
         let reported = |pod: &&Arc<Pod>| {
             let view = pod.uid().and_then(|uid| self.observed.nodes.get(&uid));
@@ -303,7 +303,8 @@ impl Model {
         }
     }
 
-    /// Returns the Ready condition with its last transition time.
+    /// Returns a pod's `Ready` condition as JSON. The transition time is preserved if the status is
+    /// unchanged.
     fn ready(&self, pod: &Pod, ready: bool) -> serde_json::Value {
         let status = if ready { "True" } else { "False" };
         let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
@@ -328,8 +329,8 @@ impl Model {
         );
     }
 
-    /// Panics if a claim must not be deleted, because its room retains volumes or its node may
-    /// still use it.
+    /// Asserts that a PVC is safe to delete: the room does not retain volumes, and no pod can still use the
+    /// PVC.
     pub(super) fn assert_released(&self, claim: &str) {
         let Mode::Stateful(Stateful { storage, .. }) = &self.room.spec.mode else {
             panic!("no node has a volume")
@@ -339,7 +340,7 @@ impl Model {
         assert!(pod.is_none_or(|pod| self.is_gone(&self.host(&pod))), "{claim} may be used again");
     }
 
-    /// Removes the volume and the pod of an ordinal.
+    /// Simulates the loss of a disk by removing the PVC and the pod with the given ordinal.
     pub(crate) fn lose_disk(&mut self, ordinal: i32) {
         let name = names::pod("lounge", ordinal);
         let claim = names::claim(&name);
@@ -351,7 +352,8 @@ impl Model {
         }
     }
 
-    /// Whether every shard would keep a majority of its voters' volumes without that of this ordinal.
+    /// Returns whether every shard of a hibernating room would keep the volumes of a majority of its voters
+    /// after losing the volume of `ordinal`.
     pub(crate) fn can_lose_asleep(&self, ordinal: i32) -> bool {
         let lost = names::claim(&names::pod("lounge", ordinal));
         let others = || self.cluster.disks.iter().filter(|(claim, _)| **claim != lost);
@@ -362,7 +364,7 @@ impl Model {
             })
     }
 
-    /// Whether the room would survive the loss of this ordinal's volume now.
+    /// Returns whether every shard would keep its quorum if the volume of `ordinal` were lost now.
     pub(crate) fn can_lose(&self, ordinal: i32) -> bool {
         self.cluster.can_lose(&[&names::claim(&names::pod("lounge", ordinal))], &self.running())
     }
@@ -398,7 +400,7 @@ pub(super) fn claim_of(name: &str, uid: &str, size: &str, host: &str) -> Persist
     .expect("a claim")
 }
 
-/// Changes the request of a claim. Its volume follows unless that is more than `largest`.
+/// Sets the storage request of a PVC to `size`. The capacity is updated too, unless `size` exceeds `largest`.
 pub(super) fn resize(claim: &mut PersistentVolumeClaim, size: &str, largest: &str) {
     let mut changed = json!(claim);
     changed["metadata"]["resourceVersion"] = size.into();

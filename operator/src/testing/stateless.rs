@@ -56,7 +56,7 @@ impl Model {
         }
     }
 
-    /// Sets the number of connections of each node, in the order of their pods.
+    /// Sets the connection count of each chat node, in pod order.
     pub(crate) fn connect(&mut self, connections: &[u32]) {
         let uids: Vec<_> = self.live().filter_map(ResourceExt::uid).collect();
         for (uid, &connections) in uids.iter().zip(connections) {
@@ -66,7 +66,7 @@ impl Model {
         }
     }
 
-    /// Removes a pod with its process, at once.
+    /// Simulates the sudden loss of the pod at index `number`, modulo the number of pods.
     pub(crate) fn lose_pod(&mut self, number: usize) {
         if !self.observed.pods.is_empty() {
             let pod = self.observed.pods.remove(number % self.observed.pods.len());
@@ -308,7 +308,7 @@ fn running(ready: bool) -> serde_json::Value {
     ]})
 }
 
-/// Returns the status of a pod that waits for its volumes.
+/// Returns the status of a pending pod that is waiting for its volumes.
 fn creating() -> serde_json::Value {
     json!({"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "True"}]})
 }

@@ -19,8 +19,8 @@ use crate::{
 pub const KEEP_FLAG: &str = "--keep=";
 pub const KEEP_FOR_FLAG: &str = "--keep-for=";
 
-/// Time for which an attempt waits before it fails and says why. Long enough for the only node of a room, or a server
-/// of S3, to restart.
+/// Maximum time that a backup attempt waits before it fails with an error. Long enough for a room's only chat
+/// node, or an S3 server, to restart.
 const WAIT_SECONDS: u64 = 120;
 
 pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
@@ -38,7 +38,8 @@ pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
         format!("--wait={}", Span::from_secs(WAIT_SECONDS.min(timeout.as_secs() / 2))),
     ];
     args.extend(keep_for.map(|keep_for| format!("{KEEP_FOR_FLAG}{keep_for}")));
-    // Flags and no variables: an older image must refuse them, and not store a plain backup.
+    // Pass recipients as flags, not environment variables: an older image must reject them instead of storing
+    // an unencrypted backup.
     args.extend(recipients.iter().map(|key| format!("--recipient={key}")));
     let task = Task {
         args,
@@ -48,11 +49,11 @@ pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
         env: Vec::new(),
         volumes: vec![volume],
         mounts: vec![mount],
-        // Beside a sidecar a pod never fails, so the Job would start no second one.
+        // A pod with a sidecar never fails, so the Job would not start a second pod.
         restart_policy: "OnFailure",
     };
     let job = JobSpec {
-        // The deadline alone ends the attempts.
+        // Retry until the deadline.
         backoff_limit: Some(i32::MAX),
         active_deadline_seconds: i64::try_from(timeout.as_secs()).ok(),
         template: pod::template(room, task),
@@ -66,7 +67,7 @@ pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
         spec: CronJobSpec {
             schedule: spec.schedule.trim().to_owned(),
             time_zone: Some(spec.time_zone.clone()),
-            // Kubernetes makes up for a missed backup when nodes run again.
+            // Kubernetes catches up on a missed backup once the CronJob is resumed.
             suspend: Some(spec.suspend || !has_nodes),
             concurrency_policy: Some("Forbid".into()),
             successful_jobs_history_limit: Some(1),

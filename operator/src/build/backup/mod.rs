@@ -26,19 +26,20 @@ use crate::{names, validate::Room};
 pub use cron_job::{KEEP_FLAG, KEEP_FOR_FLAG};
 pub use restore::Stage;
 
-/// As [`Objects`](super::Objects), but a room has these only as long as it needs them.
+/// The Kubernetes objects that take and restore a room's backups. Each exists only while the room needs it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BackupObjects {
     pub cron_job: Option<Arc<CronJob>>,
-    /// Leads to the nodes' control ports.
+    /// Headless Service through which backup pods reach the chat nodes' control ports.
     pub service: Option<Arc<Service>>,
     pub network_policy: Option<Arc<NetworkPolicy>>,
     pub restore_job: Option<Arc<Job>>,
-    /// The claim of a stateful room's first node. It is only ever created.
+    /// PVC of a stateful room's first node, into which a backup is restored. It is created but never updated.
     pub restore_claim: Option<Arc<PersistentVolumeClaim>>,
 }
 
-/// Builds the objects that a room should have. `has_nodes` says whether any node could send a backup.
+/// Builds the desired backup and restore objects of a room. `has_nodes` is whether any chat node could serve
+/// a backup. If it is false, the CronJob is suspended.
 pub fn objects(room: &Room, has_nodes: bool) -> BackupObjects {
     let (backup, restore) = (room.backup.as_ref(), room.pending_restore.as_ref());
     let has_policy = room.network_policy.enabled && (room.has_backup_clients() || restore.is_some());
@@ -52,7 +53,7 @@ pub fn objects(room: &Room, has_nodes: bool) -> BackupObjects {
     }
 }
 
-/// Selects the pods that take or restore a backup of the room.
+/// Returns a NetworkPolicy peer that selects the room's backup and restore pods.
 pub(super) fn pods(room: &Room) -> NetworkPolicyPeer {
     NetworkPolicyPeer { pod_selector: Some(selector(room)), ..NetworkPolicyPeer::default() }
 }

@@ -1,5 +1,5 @@
-//! NetworkPolicy of the pods that take or restore a backup: nothing reaches them, and they reach name servers and any
-//! TCP port, since bucket and store can be anywhere.
+//! NetworkPolicy of the backup and restore pods. It denies all ingress, and allows egress to DNS and to any
+//! TCP port, since the bucket and the store can be anywhere.
 
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicySpec};
 

@@ -1,4 +1,4 @@
-//! Pod that takes or restores a backup, with what it needs to reach the place of the backups.
+//! Pod template for taking or restoring a backup, including access to the backup location.
 
 use contract::{
     backup::{CA_VARIABLE, ENDPOINT_VARIABLE, REGION_VARIABLE, STS_VARIABLE},
@@ -27,10 +27,10 @@ const CA_VOLUME: &str = "bucket-ca";
 const CA_FILE: &str = "/etc/chat-bucket-ca/ca.crt";
 const CERTIFICATES_VOLUME: &str = "certificates";
 const CERTIFICATES_DIRECTORY: &str = "/etc/chat-backup";
-/// Kubernetes copies this file into the pod's status.
+/// Path to which the command writes its report. Kubernetes copies this file into the pod's status.
 const REPORT_FILE: &str = "/dev/termination-log";
 
-/// The differences between taking and restoring a backup.
+/// The parts of a pod template that differ between backup and restore pods.
 pub struct Task<'a> {
     pub args: Vec<String>,
     pub place: &'a BackupPlace,
@@ -42,7 +42,7 @@ pub struct Task<'a> {
     pub restart_policy: &'static str,
 }
 
-/// The arguments and the certificate with which a pod uses the nodes' control ports.
+/// The arguments and client certificate that a pod needs to connect to the chat nodes' control ports.
 pub(super) struct NodeAccess {
     pub address: String,
     pub flags: [String; 2],
@@ -61,7 +61,7 @@ impl NodeAccess {
     }
 }
 
-/// The folder with the backups of a room, as the pod names it.
+/// Returns the S3 URL or in-pod path of the directory that contains a room's backups.
 pub fn folder(place: &BackupPlace, namespace: &str, room: &str) -> String {
     let root = match place {
         BackupPlace::S3(s3) => s3.url(),
@@ -133,7 +133,8 @@ pub fn template(room: &Room, task: Task<'_>) -> PodTemplateSpec {
         service_account_name: Some(account.unwrap_or_else(|| names::service_account(&room.name))),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
-        // The first process of a container ignores TERM unless it handles it, and these commands can be cut off anywhere.
+        // PID 1 ignores SIGTERM unless it installs a handler, and these commands can safely be killed at any
+        // point.
         termination_grace_period_seconds: Some(1),
         security_context: Some(security::of_pod(room.cluster_assigns_users)),
         tolerations: Some(node_pod::short_eviction_tolerations()),
@@ -146,8 +147,10 @@ pub fn template(room: &Room, task: Task<'_>) -> PodTemplateSpec {
     pod_overrides::into_backup(PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) }, room)
 }
 
-/// The limits of a node suffice for the room's state, and satisfy the namespace's quota. Its requests may be too large
-/// to find a place.
+/// Returns the default resources of a backup or restore pod.
+///
+/// The limits are those of a chat node, which fit the room's state and satisfy the namespace's quota. A chat
+/// node's requests are not used, because they may be too large to schedule.
 fn default_resources(room: &Room) -> ResourceRequirements {
     let mut resources =
         ResourceRequirements { limits: room.resources.limits.clone(), ..Resources::default().requirements() };

@@ -1,5 +1,5 @@
-//! Job that writes a backup into a new room's store, or onto the volume of its first node, which then bootstraps the
-//! room with it. Split history follows with a second Job, when the nodes run.
+//! Job that restores a backup into a new room's store, or onto the volume of its first node, which then
+//! bootstraps the room from it. Split history is restored by a second Job once the nodes are running.
 
 use k8s_openapi::api::{
     batch::v1::{Job, JobSpec},
@@ -17,7 +17,7 @@ use crate::{
     validate::{Room, Volume},
 };
 
-/// Long enough for a managed store to start.
+/// Time that a restore waits for the store. Long enough for a managed store to start.
 const WAIT_FOR_STORE: &str = "1m";
 const KEY_VOLUME: &str = "private-key";
 const KEY_DIRECTORY: &str = "/etc/chat-backup-key";
@@ -64,7 +64,9 @@ pub(super) fn job(room: &Room, restore: &Restore) -> Job {
     reading_job(room, restore, args, (sources, mounts))
 }
 
-/// It mounts no volume of a node, so a volume with backups may be bound to any Kubernetes node.
+/// Builds the Job that restores message history into the running chat nodes.
+///
+/// The Job mounts no chat node's volume, so the volume with the backups may be bound to any Kubernetes node.
 pub(super) fn history_job(room: &Room, restore: &Restore) -> Job {
     let NodeAccess { address, flags, volume, mount } = NodeAccess::of(room);
     let args = [HISTORY_COMMAND.to_owned(), from_flag(room, restore), address].into_iter().chain(flags);
@@ -96,7 +98,7 @@ fn reading_job(
         env: node_pod::environment(room),
         volumes: sources,
         mounts,
-        // It goes on by itself when a Secret was corrected, or the bucket is back.
+        // Retry, so that the restore continues once a Secret is corrected or the bucket is reachable again.
         restart_policy: "OnFailure",
     };
     let template = pod::template(room, task);
@@ -109,14 +111,15 @@ fn reading_job(
     }
 }
 
-/// The pod starts without the Secret, and says that the key is missing only if the backup is encrypted.
+/// Returns the volume with the private key that decrypts the backup. The Secret is optional, so the pod
+/// starts without it and reports a missing key only if the backup is encrypted.
 fn key_volume(KeyRef { name, key }: &KeyRef) -> v1::Volume {
     let mut volume = volumes::secret_key(KEY_VOLUME, name, key, key);
     volume.secret.get_or_insert_default().optional = Some(true);
     volume
 }
 
-/// The claim as the StatefulSet would create it.
+/// Builds the first node's PVC exactly as the StatefulSet would create it.
 pub(super) fn claim(room: &Room, volume: &Volume) -> PersistentVolumeClaim {
     let mut claim =
         volumes::claim_template(names::labels(&room.name), volume.class_name.as_ref(), &volume.size);

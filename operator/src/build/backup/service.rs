@@ -1,4 +1,5 @@
-//! Headless Service through which a backup finds the nodes. A node whose disk is full is not ready, but sends one.
+//! Headless Service through which backup pods find the chat nodes. It includes unready nodes, because a node
+//! with a full disk can still serve a backup.
 
 use contract::ports;
 use k8s_openapi::api::core::v1::Service;

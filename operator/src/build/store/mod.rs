@@ -12,7 +12,7 @@ use crate::{names, validate::Room};
 
 pub(super) const PORT: u16 = 6379;
 
-/// Volume with the server's password.
+/// Name of the volume that contains the Valkey server's password.
 pub(super) const AUTH_VOLUME: &str = "auth";
 
 fn metadata_of(room: &Room, name: String) -> ObjectMeta {

@@ -1,4 +1,5 @@
-//! NetworkPolicy of the managed store: only the nodes of its room and a restore reach it, and it reaches nothing.
+//! NetworkPolicy of the managed store. It allows ingress only from the room's chat nodes and restore pods,
+//! and no egress.
 
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicySpec,

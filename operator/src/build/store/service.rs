@@ -1,4 +1,4 @@
-//! Service of the managed store. Its address stays the same when the pod gets another one.
+//! Service of the managed store, which gives the store a stable address across pod restarts.
 
 use k8s_openapi::{
     api::core::v1::{Service, ServicePort, ServiceSpec},

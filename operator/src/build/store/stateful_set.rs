@@ -19,19 +19,23 @@ use crate::{
     validate::{ManagedStore, Room},
 };
 
-/// Name of the server program in all images of Valkey and Redis.
+/// Name of the server binary, which all Valkey and Redis images provide.
 const PROGRAM: &str = "redis-server";
 const AUTH_DIRECTORY: &str = "/etc/chat-store";
 const DATA_DIRECTORY: &str = "/data";
-/// Memory for each shard, the directory included: history, and the log since the last snapshot but
-/// one. Above the sum, the server rejects writes, and the nodes report that.
+/// Memory budget per shard, including the directory shard. It covers the shard's history and its log since
+/// the second-latest snapshot.
+///
+/// When the total budget is exceeded, the server rejects writes, which the chat nodes report.
 const SHARD_MIB: u32 = 128;
-/// Memory of the server itself.
+/// Memory that the server process needs in addition to its data.
 const SERVER_MIB: u32 = 128;
-/// How long the server may read its log before Kubernetes restarts it: half an hour.
+/// Failure threshold of the startup probe. At one probe per second, the server has 30 minutes to load its
+/// data before Kubernetes restarts it.
 const STARTUP_FAILURES: i32 = 1_800;
 
-/// CPU limit where a quota demands one. The server runs its commands on one thread.
+/// CPU limit that is set if a ResourceQuota requires one. One core suffices, because the server executes
+/// commands on a single thread.
 const CPU_LIMIT: &str = "1";
 
 pub(in crate::build) fn build(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> StatefulSet {
@@ -57,7 +61,7 @@ pub(in crate::build) fn build(room: &Room, store: &ManagedStore, build_inputs: &
                 type_: Some("RollingUpdate".into()),
                 rolling_update: None,
             }),
-            // The claim goes with the room, if at all: a deleted StatefulSet is recreated.
+            // The PVC is deleted only with the room, if at all, because a deleted StatefulSet is recreated.
             persistent_volume_claim_retention_policy: Some(StatefulSetPersistentVolumeClaimRetentionPolicy {
                 when_deleted: Some("Retain".into()),
                 when_scaled: Some("Retain".into()),
@@ -79,7 +83,8 @@ fn pod_template(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -
     PodTemplateSpec {
         metadata: Some(ObjectMeta { labels: Some(names::store_labels(&room.name)), ..ObjectMeta::default() }),
         spec: Some(PodSpec {
-            // It has no permissions; the namespace's default ServiceAccount may have some.
+            // The room's ServiceAccount has no permissions, whereas the namespace's default one may have
+            // some.
             service_account_name: Some(names::service_account(&room.name)),
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
@@ -122,12 +127,13 @@ fn container(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> C
     }
 }
 
-/// The operator's requests and limits. They give way to those of `podTemplate`, which are merged over them.
+/// Returns the default requests and limits of the store's container, adjusted so that they do not conflict
+/// with the values from `spec.podTemplate` that are later merged over them.
 fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> ResourceRequirements {
     let given = pod_overrides::container(room, names::STORE_CONTAINER);
     let given = given.and_then(|container| container.resources.clone()).unwrap_or_default();
     let quantity = |text: &str| Quantity(text.into());
-    // Also for a copy of the data while the server rewrites its log.
+    // Twice the data size leaves room for a copy while the server rewrites its append-only file.
     let memory = ("memory".to_owned(), Quantity(format!("{}Mi", 2 * max_memory_mib + SERVER_MIB)));
     let cpu = build_inputs.limits_store_cpu.then(|| ("cpu".to_owned(), quantity(CPU_LIMIT)));
     let at_least_the_request = |(name, limit): (String, Quantity)| {
@@ -145,12 +151,13 @@ fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> Re
     resources
 }
 
-/// Arguments of the server: the file with the password, then the options that make writes durable.
-/// The memory that the store may use for data.
+/// Returns the memory, in MiB, that the managed store may use for data (its `maxmemory`).
 pub(crate) fn managed_store_mib(room: &Room) -> u32 {
     SHARD_MIB * (u32::from(room.config.log.shards()) + 1)
 }
 
+/// Returns the server's arguments: the configuration file with the password, then the options that make
+/// writes durable.
 fn arguments(max_memory_mib: u32) -> Vec<String> {
     let options = [
         ("--port", PORT.to_string()),
@@ -168,8 +175,8 @@ fn arguments(max_memory_mib: u32) -> Vec<String> {
         .collect()
 }
 
-/// Checks that the server is listening. A real query would need the password and a client program,
-/// which an image may not have.
+/// Returns a TCP probe that checks that the server is listening. A real query would need the password and a
+/// client binary, which the image may not have.
 fn probe(period_seconds: i32, failures: i32) -> Probe {
     Probe {
         tcp_socket: Some(TCPSocketAction { port: IntOrString::String("store".into()), host: None }),

@@ -1,4 +1,4 @@
-//! `test`, `generate` and `numbers`.
+//! `test`, `generate`, `site` and `numbers`.
 //!
 //! | module | job |
 //! |---|---|
@@ -6,6 +6,7 @@
 //! | [`full`] | the parts of `--full` |
 //! | [`changes`] | the checks and packages that `--changed` selects |
 //! | [`sources`] | checks that read sources and run nothing of the product |
+//! | [`site`] | the documentation site, and the check of its links |
 //! | [`rust_tests`] | the Rust tests of each tier |
 //! | [`products`] | checks that run the built binaries |
 //! | [`as_root`] | everything that needs root |
@@ -18,6 +19,7 @@ mod full;
 mod packages;
 mod products;
 mod rust_tests;
+mod site;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -26,7 +28,7 @@ mod tools;
 
 use std::env;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
 use host::root;
 
@@ -53,8 +55,8 @@ pub(crate) struct Options {
     /// Run the remaining tests of real nodes, stores, browsers and clusters. CI runs this after `cargo xtask test`.
     #[arg(long)]
     extended: bool,
-    /// Run one check: formatting, javascript, python, dependencies, workflows, clippy, generated, doc-tests, charts,
-    /// rust, browser, experiment, store-faults or cluster. Names of tests may follow rust, browser and cluster.
+    /// Run one check: formatting, javascript, python, dependencies, workflows, site, clippy, generated, doc-tests,
+    /// charts, rust, browser, experiment, store-faults or cluster. Names of tests may follow rust, browser and cluster.
     #[arg(long, value_names = ["CHECK", "TEST"], num_args = 1..)]
     only: Option<Vec<String>>,
     /// Run these parts of the slow tests, or all of them. Each part ends within an hour on two cores.
@@ -82,6 +84,15 @@ impl Options {
             Ok(Tier::Standard)
         }
     }
+}
+
+pub(crate) fn build_site() -> Result<()> {
+    build::debug(&["devcluster"])?;
+    let start_page = site::build(&Parts::default())?.context(
+        "the site needs mdbook, mdbook-mermaid and lychee. Put them into PATH, or install micromamba",
+    )?;
+    eprintln!("\nOpen {} in a browser.", start_page.display());
+    Ok(())
 }
 
 pub(crate) fn test(options: &Options) -> Result<()> {

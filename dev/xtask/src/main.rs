@@ -55,13 +55,15 @@ enum Verb {
     Faults(bench::Arguments),
     /// Search for input that makes a parser panic, hang or take too much memory.
     Fuzz(fuzz::Options),
-    /// Write CRDs, RBAC, the plain install and the examples into `manifests/` and the charts, and the node's
-    /// configuration reference into `docs/`.
+    /// Write CRDs, RBAC, the plain install and the examples into `manifests/` and the charts, and the
+    /// references of the CRDs and of the node's configuration into `docs/`.
     Generate {
         /// Change nothing. Fail if a file is out of date.
         #[arg(long)]
         check: bool,
     },
+    /// Build the documentation site with mdBook, and check its links.
+    Site,
     /// Run a benchmark, compared with similar systems, and print a table.
     Bench(bench::Arguments),
     /// Measure rooms and the operator in a cluster, and write `cluster.md` among the build results.
@@ -93,6 +95,7 @@ fn run(verb: Verb) -> Result<()> {
         Verb::Fuzz(options) => fuzz::run(&options),
         Verb::Bench(arguments) => bench::run(&arguments),
         Verb::Generate { check } => check::generate(check),
+        Verb::Site => check::build_site(),
         Verb::Numbers => check::numbers(),
         Verb::NewMachine(options) => new_machine::run(&options),
     }

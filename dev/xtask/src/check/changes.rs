@@ -68,6 +68,7 @@ impl Changes {
             (Check::Python, has_suffix(&[".py"])),
             (Check::Dependencies, has_suffix(&["Cargo.toml", "Cargo.lock", "deny.toml"])),
             (Check::Workflows, has_prefix(&[".github/"])),
+            (Check::Site, has_suffix(&[".md"]) || has_prefix(&["docs/"])),
             (Check::Clippy, has_rust),
             (Check::Generated, affects_generator),
             (Check::Charts, has_prefix(&["charts/"])),

@@ -10,7 +10,7 @@ use super::{
     changes::Changes,
     packages, products,
     rust_tests::{self, RustTests},
-    sources,
+    site, sources,
     tools::Tools,
 };
 use crate::{
@@ -26,6 +26,7 @@ pub(super) enum Check {
     Python,
     Dependencies,
     Workflows,
+    Site,
     Clippy,
     Generated,
     DocTests,
@@ -49,7 +50,8 @@ impl Check {
 
     /// Whether the check runs a tool that `devcluster` installs.
     fn needs_tools(self) -> bool {
-        self.needs_binaries() || matches!(self, Self::Dependencies | Self::Workflows | Self::Charts)
+        self.needs_binaries()
+            || matches!(self, Self::Dependencies | Self::Workflows | Self::Site | Self::Charts)
     }
 
     /// Whether the check runs a binary or a test of the workspace.
@@ -181,6 +183,7 @@ impl Run<'_> {
     fn install_tools(&self) -> Result<Tools> {
         self.check(Check::Dependencies, || sources::dependencies(self.parts))?;
         self.check(Check::Workflows, || sources::workflows(self.parts))?;
+        self.check(Check::Site, || site::build(self.parts).map(drop))?;
         if !self.any(Check::needs_tools) {
             return Ok(Tools::default());
         }

@@ -23,7 +23,7 @@ fn a_file_selects_its_package_and_its_checks() {
         ("charts/chatroom/values.yaml", &["operator"], &[Generated, Charts, Rust]),
         ("manifests/experiments/policy.py", &["operator"], &[Python, Generated, Rust]),
         ("manifests/examples/lounge.yaml", &["operator", "xtask"], &[Generated, Rust]),
-        ("ARCHITECTURE.md", &["xtask"], &[Rust]),
+        ("ARCHITECTURE.md", &["xtask"], &[Site, Rust]),
         (".github/workflows/test.yml", &[], &[Workflows]),
         ("LICENSE", &[], &[]),
     ];

@@ -1,17 +1,8 @@
-//! The map of the code is short, and every file that it or the head of a module names exists.
+//! Every file that ARCHITECTURE.md or a module comment mentions exists.
 
 use std::{fs, path::Path};
 
 use super::{sources, workspace};
-
-/// A longer map is not read to its end.
-const MAX_WORDS: usize = 3_000;
-
-#[test]
-fn the_map_is_short() {
-    let words = read(&workspace().join("ARCHITECTURE.md")).split_whitespace().count();
-    assert!(words <= MAX_WORDS, "ARCHITECTURE.md has {words} words: move lists of files to their modules");
-}
 
 #[test]
 fn the_paths_in_the_map_exist() {

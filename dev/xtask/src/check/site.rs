@@ -1,0 +1,89 @@
+//! Builds the documentation site with mdBook, and checks its links.
+//!
+//! The manual links to files outside `docs/`, such as the changelog and the example manifests. mdBook reads
+//! only one directory, so all of these files are first copied into one, with the layout of the repository.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, ensure};
+
+use super::tools::{LYCHEE, MDBOOK, MDBOOK_MERMAID};
+use crate::{
+    parts::{Parts, SHORT},
+    step::{Step, target_dir},
+};
+
+const TITLE: &str = "the documentation site";
+const TABLE_OF_CONTENTS: &str = "docs/SUMMARY.md";
+const SETTINGS: &str = "docs/book.toml";
+
+/// Directories that are copied whole, so that pages can link to any file in them.
+const LINKED_DIRECTORIES: [&str; 2] = ["docs", "manifests"];
+
+/// Builds the site and fails if a link within it is broken. Returns the path of the start page, or `None` if
+/// a tool cannot be installed. `devcluster` must be built.
+pub(super) fn build(parts: &Parts) -> Result<Option<PathBuf>> {
+    parts.run(TITLE, SHORT, || {
+        let Some(mdbook) = MDBOOK.get_for(parts, TITLE)? else { return Ok(None) };
+        let Some(mermaid) = MDBOOK_MERMAID.get_for(parts, TITLE)? else { return Ok(None) };
+        let Some(lychee) = LYCHEE.get_for(parts, TITLE)? else { return Ok(None) };
+
+        let book = env::current_dir()?.join(target_dir()).join("site");
+        copy_sources(&book)?;
+        // Adds the Mermaid scripts to the book, so that the site loads nothing from other hosts.
+        Step::new(&mermaid).args(["install"]).args([&book]).run()?;
+        let preprocessor = format!("'{}'", mermaid.display());
+        Step::new(mdbook)
+            .args(["build"])
+            .args([&book])
+            .env("MDBOOK_PREPROCESSOR__MERMAID__COMMAND", preprocessor)
+            .run()?;
+
+        let html = book.join("html");
+        Step::new(lychee)
+            .args(["--offline", "--include-fragments", "--no-progress", "--extensions", "html", "--root-dir"])
+            .args([&html, &html])
+            .run()
+            .context("the documentation has broken links. Correct them in the Markdown files")?;
+        Ok(Some(html.join("index.html")))
+    })
+}
+
+/// Replaces the directory `book` with the input of mdBook.
+fn copy_sources(book: &Path) -> Result<()> {
+    if book.exists() {
+        fs::remove_dir_all(book).with_context(|| format!("cannot remove {}", book.display()))?;
+    }
+    let sources = book.join("src");
+    for directory in LINKED_DIRECTORIES {
+        copy(directory.as_ref(), &sources)?;
+    }
+    fs::rename(sources.join(SETTINGS), book.join("book.toml"))?;
+
+    // mdBook expects the table of contents at the top, so its links must start at the repository's root.
+    let contents = fs::read_to_string(TABLE_OF_CONTENTS)?.replace("](", "](docs/").replace("docs/../", "");
+    fs::remove_file(sources.join(TABLE_OF_CONTENTS))?;
+    fs::write(sources.join("SUMMARY.md"), &contents)?;
+
+    let pages: Vec<&str> = contents.split("](").skip(1).filter_map(|link| link.split(')').next()).collect();
+    for file in fs::read_dir(sources.join("docs"))? {
+        let path = format!("docs/{}", file?.file_name().display());
+        let is_unlisted_page = path.ends_with(".md") && !pages.contains(&path.as_str());
+        ensure!(!is_unlisted_page, "{path} would be missing from the site. Add it to {TABLE_OF_CONTENTS}");
+    }
+    pages.into_iter().try_for_each(|page| copy(page.as_ref(), &sources))
+}
+
+/// Copies a file or directory of the repository to the same relative path under `destination`.
+fn copy(path: &Path, destination: &Path) -> Result<()> {
+    if path.is_dir() {
+        return fs::read_dir(path)?.try_for_each(|entry| copy(&entry?.path(), destination));
+    }
+    let target = destination.join(path);
+    fs::create_dir_all(target.parent().unwrap_or(destination))?;
+    fs::copy(path, target).with_context(|| format!("cannot copy {} into the site", path.display()))?;
+    Ok(())
+}

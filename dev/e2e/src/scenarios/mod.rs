@@ -27,6 +27,7 @@ mod split_history;
 mod team;
 mod tls;
 mod tracks;
+mod tutorial;
 mod validation;
 mod volume_mistakes;
 
@@ -223,6 +224,7 @@ scenarios! {
     bad_week::bad_week [Long ObjectStore] "a bad merge, a blank Secret, rollbacks of both charts, S3 away, a quota and a lost store: all is kept or restored, and no condition is green without a reason",
     }
     Last {
+    tutorial::tutorial_works_as_written [Long] "the commands of the tutorial create a room with TLS and accounts, expose it, back it up, restore it and upgrade the charts",
     deletion::older_crd_stops_the_operator [] "the CRD is rolled back and upgraded again: the operator says so, and the room keeps its backups and its spec",
     cluster_rules::cluster_assigns_the_users [] "the cluster chooses the users of pods, as OpenShift does: the operator and both kinds of rooms run",
     newcomer::first_hour_with_a_private_registry [Long] "images and charts are pushed to a registry with a password and installed from there; a first room grows to three nodes, the operator is upgraded and rolled back, and the deleted room comes back with its messages",

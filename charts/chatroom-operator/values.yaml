@@ -30,7 +30,7 @@ rooms:
   # example 5m.
   rolloutPause: 0s
   # Maximum feature level of the rooms' logs. To keep a rollback possible, set this to the current level
-  # before you upgrade. See docs/install.md.
+  # before you upgrade. See docs/upgrade.md.
   featureLevel: null
 
 # Autoscaling experiments (ChatExperiment). Enabling them also allows the operator to create Jobs, and to

@@ -1,3 +1,3 @@
-//! The part that the programs `chatctl` and `kubectl-chatroom` share.
+//! Code shared by the `chatctl` and `kubectl-chatroom` binaries.
 
 pub mod plugin;

@@ -1,5 +1,6 @@
-//! The commands of the kubectl plugin, and autoscaling experiments: the same load for several rooms that scale in
-//! different ways, and a report that compares them.
+//! The `chatctl` binary: the commands of the kubectl plugin, plus autoscaling experiments. An experiment
+//! applies the same load to several rooms that scale in different ways, and writes a report that compares
+//! them.
 
 mod experiment;
 
@@ -16,7 +17,7 @@ use clap::{Parser, Subcommand};
 
 /// Operate chat rooms in a cluster, and compare how they scale.
 ///
-/// Under the name kubectl-chatroom, this program is the plugin `kubectl chatroom`.
+/// When invoked as kubectl-chatroom, this binary acts as the plugin `kubectl chatroom`.
 #[derive(Parser)]
 #[command(name = "chatctl", version)]
 struct Arguments {
@@ -28,7 +29,7 @@ struct Arguments {
 enum Command {
     #[command(flatten)]
     Plugin(Box<plugin::Command>),
-    /// Run and report experiments. docs/experiments.md describes the file.
+    /// Run experiments and report their results. docs/experiments.md describes the file format.
     #[command(subcommand)]
     Experiment(Experiment),
 }
@@ -37,13 +38,14 @@ enum Command {
 enum Experiment {
     /// Run an experiment with chat nodes on this host.
     Run(experiment::RunOptions),
-    /// Find how many clients a node serves within the objective of an experiment.
+    /// Measure how many clients one chat node can serve while meeting the experiment's SLO.
     Calibrate(experiment::CalibrateOptions),
     /// Simulate an experiment, which may be larger than one host can run.
     Simulate(experiment::SimulateOptions),
-    /// Print an experiment for `kubectl apply`, with its recorded load and an arm for each setting of a sweep.
+    /// Print an experiment's manifest for `kubectl apply`, with its recorded load inlined and each parameter
+    /// sweep expanded into arms.
     Manifest {
-        /// The experiment.
+        /// Path of the experiment file.
         file: PathBuf,
     },
     /// Run a ChatExperiment of the cluster that this process runs in. The operator uses this command.
@@ -51,18 +53,18 @@ enum Experiment {
     Job(experiment::JobOptions),
     /// Show what changed between two runs of an experiment, such as before and after an upgrade.
     Compare {
-        /// The directories that `run` wrote.
+        /// Output directories of the two runs, as written by `run`.
         before: PathBuf,
         after: PathBuf,
     },
-    /// Write the report of an experiment again, from its results.json.
+    /// Regenerate an experiment's report from its results.json.
     Report {
-        /// The directory that `run` wrote.
+        /// Output directory written by `run`.
         directory: PathBuf,
     },
 }
 
-/// The exit code of an experiment that is complete, but not good enough.
+/// Exit code for an experiment that completed, but whose results violate one of its thresholds.
 const THRESHOLDS_CROSSED: u8 = 3;
 
 fn main() -> ExitCode {

@@ -1,4 +1,4 @@
-//! The plugin under the name by which kubectl finds it.
+//! The `kubectl-chatroom` binary. kubectl discovers plugins by their file name.
 
 use std::process::ExitCode;
 

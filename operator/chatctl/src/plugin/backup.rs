@@ -20,9 +20,9 @@ use super::{
     wait::{self, Options, Progress, TimedOut},
 };
 
-/// Time in which a running operator applies a changed spec.
+/// How long to wait for the operator to observe a changed spec.
 const OBSERVED_WITHIN: Duration = Duration::from_secs(20);
-/// Time in which Kubernetes reports a Job that has passed its deadline.
+/// Extra time to wait after a Job's deadline, so that Kubernetes can report the Job as failed.
 const AFTER_DEADLINE: Duration = Duration::from_mins(1);
 
 #[derive(Serialize)]
@@ -30,7 +30,7 @@ pub(super) struct Taken {
     room: String,
     namespace: String,
     job: String,
-    /// `None` if the command did not wait.
+    /// Details of the stored backup. `None` if the command did not wait for the Job.
     #[serde(flatten)]
     stored: Option<Stored>,
 }
@@ -72,7 +72,8 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Taken> {
     })
 }
 
-/// The room's CronJob, once it has the latest spec: people take a backup right after they have corrected that.
+/// Returns the room's backup CronJob. First waits for the operator to apply the latest spec, because users
+/// often take a backup right after correcting the spec.
 async fn cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
     let mut room = Room::get(cluster, name).await?;
     ensure!(
@@ -110,8 +111,8 @@ async fn cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
     Ok(cron_job)
 }
 
-/// The Job that `kubectl create job --from` makes, but with a name that the API server chooses. Its owner lets the
-/// operator report it, and Kubernetes remove it later.
+/// Builds a Job from the CronJob like `kubectl create job --from`, but with a generated name. The CronJob
+/// owns the Job, so that the operator reports it and Kubernetes cleans it up later.
 fn manual_job(cron_job: &CronJob) -> Job {
     let template = cron_job.spec.job_template.clone();
     let mut job = Job { metadata: template.metadata.unwrap_or_default(), spec: template.spec, status: None };
@@ -138,7 +139,8 @@ async fn result(cluster: &Cluster, room: &str, job: &Job, limit: Duration) -> Re
     {
         return Ok(Stored { name, taken_at, bytes, not_deleted });
     }
-    // Kubernetes removes a Job with its pods as soon as a later one has ended.
+    // Kubernetes deletes a Job and its pods as soon as a later Job has finished. Fall back to the room's
+    // status.
     let last = Room::get(cluster, room).await?.status.last_backup.filter(|last| last.job == name);
     let last = last.with_context(|| {
         let list = kubectl(&cluster.namespace, &format!("chatroom backups {room}"));

@@ -1,4 +1,4 @@
-//! Requests to the API server: each has a time limit, and an error that says what to do.
+//! Requests to the API server, with timeouts and actionable error messages.
 
 use std::{error::Error, fmt::Debug, iter, pin::pin, time::Duration};
 
@@ -11,7 +11,8 @@ use kube::{
 };
 use serde::de::DeserializeOwned;
 
-/// Flux removes the fields of managers whose names begin with `kubectl`.
+/// Field manager name for the plugin's writes. It must not start with `kubectl`, because Flux removes the
+/// fields of such managers.
 const FIELD_MANAGER: &str = "chatctl";
 
 pub(super) struct Cluster {
@@ -19,28 +20,28 @@ pub(super) struct Cluster {
     /// Address of the API server.
     pub(super) server: String,
     pub(super) namespace: String,
-    /// Zero for none.
+    /// Timeout for each request. Zero disables the timeout.
     pub(super) request_timeout: Duration,
 }
 
-/// A request that has failed.
+/// A failed request to the API server.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {doing}: {cause}")]
 pub(super) struct RequestError {
     doing: String,
     cause: String,
-    /// The HTTP status, if the API server has answered.
+    /// The HTTP status code, or `None` if the API server did not respond.
     pub(super) code: Option<u16>,
 }
 
 impl RequestError {
-    /// Whether the same request may succeed in a moment.
+    /// Returns whether a retry may succeed.
     pub(super) fn is_transient(&self) -> bool {
         self.code.is_none_or(|code| code == 429 || code >= 500)
     }
 }
 
-/// A kind of Kubernetes whose objects are in namespaces.
+/// A namespaced Kubernetes resource type.
 pub(super) trait Namespaced:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned
 {
@@ -56,10 +57,11 @@ impl Cluster {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// Awaits a request. `doing` completes "cannot …".
+    /// Awaits a request with the request timeout. `action` describes the request in the error message,
+    /// "cannot {action}: …".
     pub(super) async fn request<T>(
         &self,
-        doing: &str,
+        action: &str,
         request: impl Future<Output = kube::Result<T>>,
     ) -> Result<T, RequestError> {
         let limit = if self.request_timeout.is_zero() { Duration::MAX } else { self.request_timeout };
@@ -71,24 +73,24 @@ impl Cluster {
                 format!("the cluster at {} did not answer within {limit:?} (--request-timeout)", self.server),
             ),
         };
-        Err(RequestError { doing: doing.to_owned(), cause, code })
+        Err(RequestError { doing: action.to_owned(), cause, code })
     }
 
     pub(super) async fn get<K: Namespaced>(&self, name: &str) -> Result<Option<K>, RequestError> {
         self.request(&format!("read {} {name}", K::kind(&())), self.api().get_opt(name)).await
     }
 
-    pub(super) async fn list<K: Namespaced>(&self, which: &ListParams) -> Result<Vec<K>, RequestError> {
-        Ok(self.request(&format!("list {}", K::plural(&())), self.api().list(which)).await?.items)
+    pub(super) async fn list<K: Namespaced>(&self, params: &ListParams) -> Result<Vec<K>, RequestError> {
+        Ok(self.request(&format!("list {}", K::plural(&())), self.api().list(params)).await?.items)
     }
 
-    pub(super) async fn log(&self, pod: &Pod, which: &LogParams) -> Result<String, RequestError> {
+    pub(super) async fn log(&self, pod: &Pod, params: &LogParams) -> Result<String, RequestError> {
         let pods = Api::<Pod>::namespaced(self.client.clone(), &pod.namespace().unwrap_or_default());
         let name = pod.name_any();
-        // `logs` would refuse a log that is not UTF-8.
+        // `Api::logs` would fail on a log that is not valid UTF-8.
         let read = async {
             let mut bytes = Vec::new();
-            let stream = pods.log_stream(&name, which).await?;
+            let stream = pods.log_stream(&name, params).await?;
             pin!(stream).read_to_end(&mut bytes).await.map_err(kube::Error::ReadEvents)?;
             Ok(String::from_utf8_lossy(&bytes).into_owned())
         };

@@ -1,4 +1,5 @@
-//! kubectl's flags that choose cluster, user and namespace, with kubectl's rules for the kubeconfig.
+//! kubectl's flags for selecting the cluster, user and namespace. The kubeconfig is resolved by the same
+//! rules as in kubectl.
 
 use std::{env, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -16,31 +17,31 @@ use super::{cluster::Cluster, room, wait};
 #[derive(Args)]
 #[command(next_help_heading = "Flags of kubectl")]
 pub(super) struct Connection {
-    /// Namespace of the room. Default: that of the context.
+    /// Namespace of the room. Default: the namespace of the kubeconfig context.
     #[arg(short, long, value_parser = room::label)]
     pub(super) namespace: Option<String>,
     /// The kubeconfig file. Default: the files in KUBECONFIG, or ~/.kube/config.
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// Context in the kubeconfig.
+    /// Name of the kubeconfig context to use.
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
-    /// Cluster in the kubeconfig.
+    /// Name of the kubeconfig cluster to use.
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// User in the kubeconfig.
+    /// Name of the kubeconfig user to use.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// Address of the API server.
     #[arg(short, long, value_name = "URL")]
     server: Option<String>,
-    /// Bearer token, instead of the credentials in the kubeconfig.
+    /// Bearer token to use instead of the credentials in the kubeconfig.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     token: Option<String>,
-    /// Client certificate, instead of the credentials in the kubeconfig.
+    /// Client certificate to use instead of the credentials in the kubeconfig.
     #[arg(long, value_name = "FILE", requires = "client_key")]
     client_certificate: Option<String>,
-    /// Key of the client certificate.
+    /// Private key of the client certificate.
     #[arg(long, value_name = "FILE", requires = "client_certificate")]
     client_key: Option<String>,
     /// User or ServiceAccount to impersonate.
@@ -52,16 +53,16 @@ pub(super) struct Connection {
     /// UID to impersonate.
     #[arg(long, value_name = "UID", requires = "as_user")]
     as_uid: Option<String>,
-    /// CA certificates that verify the API server.
+    /// File with the CA certificates used to verify the API server.
     #[arg(long, value_name = "FILE")]
     certificate_authority: Option<String>,
-    /// Name that the API server's certificate must have.
+    /// Server name to expect in the API server's certificate.
     #[arg(long, value_name = "NAME")]
     tls_server_name: Option<String>,
     /// Do not verify the API server's certificate.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     insecure_skip_tls_verify: Option<bool>,
-    /// Time limit of each request, such as 10s; 0 for none.
+    /// Timeout for each request, such as 10s; 0 disables it.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = wait::duration)]
     request_timeout: Duration,
 }
@@ -69,10 +70,10 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) async fn open(&self) -> Result<Cluster> {
         let kubeconfig = self.read_kubeconfig()?;
-        let names_something =
+        let has_selection_flag =
             [&self.context, &self.cluster, &self.user, &self.server].into_iter().any(Option::is_some);
         let is_in_pod = kubeconfig.contexts.is_empty() && env::var_os("KUBERNETES_SERVICE_HOST").is_some();
-        let mut config = if is_in_pod && !names_something && self.certificate_authority.is_none() {
+        let mut config = if is_in_pod && !has_selection_flag && self.certificate_authority.is_none() {
             Config::incluster().context("there is no kubeconfig, and this pod has no ServiceAccount token")?
         } else {
             self.choose(kubeconfig).await?
@@ -80,7 +81,7 @@ impl Connection {
         self.set_user(&mut config);
         config.tls_server_name = self.tls_server_name.clone().or(config.tls_server_name);
         config.accept_invalid_certs = self.insecure_skip_tls_verify.unwrap_or(config.accept_invalid_certs);
-        // A repeated request could create a second Job.
+        // Retrying a request could create a second Job.
         config.default_retry = false;
         let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         let namespace = self.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
@@ -89,7 +90,8 @@ impl Connection {
         Ok(Cluster { client, server, namespace, request_timeout: self.request_timeout })
     }
 
-    /// Reads and merges the files. As for kubectl, only the file of `--kubeconfig` has to exist.
+    /// Reads and merges the kubeconfig files. As in kubectl, a missing file is an error only if it was given
+    /// with `--kubeconfig`.
     fn read_kubeconfig(&self) -> Result<Kubeconfig> {
         let usual = || match env::var_os("KUBECONFIG").filter(|paths| !paths.is_empty()) {
             Some(paths) => env::split_paths(&paths).collect(),
@@ -101,7 +103,8 @@ impl Connection {
         };
         files.iter().try_fold(Kubeconfig::default(), |merged, file| {
             Kubeconfig::read_from(file).and_then(|next| merged.merge(next)).map_err(|error| {
-                // The following lines quote the file, with its credentials.
+                // Keep only the first line of the error. The rest quotes the file, which contains
+                // credentials.
                 let error = error.to_string();
                 let cause = error.lines().next().unwrap_or_default();
                 anyhow!("cannot use the kubeconfig {}: {cause}", file.display())
@@ -109,7 +112,8 @@ impl Connection {
         })
     }
 
-    /// Chooses context, cluster and user, and applies the flags that change the cluster.
+    /// Builds the client configuration from the selected context, cluster and user, and applies the flags
+    /// that override cluster settings.
     async fn choose(&self, mut kubeconfig: Kubeconfig) -> Result<Config> {
         let given = |name: &Option<String>| name.clone().filter(|name| !name.is_empty());
         let mut context = match given(&self.context).or_else(|| given(&kubeconfig.current_context)) {
@@ -142,7 +146,8 @@ impl Connection {
             server.parse().with_context(|| format!("{server} is not the address of a server"))?;
         cluster.server = Some(server);
         if let Some(file) = given(&self.certificate_authority) {
-            (cluster.certificate_authority, cluster.certificate_authority_data) = (Some(file), None);
+            cluster.certificate_authority = Some(file);
+            cluster.certificate_authority_data = None;
             cluster.insecure_skip_tls_verify = None;
         }
         let proxy = given(&cluster.proxy_url).or_else(|| proxy_of_environment(&address));
@@ -191,7 +196,8 @@ fn find<'a, T>(kind: &str, name: &str, all: &'a [T], name_of: impl Fn(&T) -> &St
     })
 }
 
-/// The proxy that kubectl would use: none for this host and for those in `NO_PROXY`.
+/// Returns the proxy that kubectl would use for `server`, according to the environment. Returns `None` for
+/// loopback addresses and for hosts in `NO_PROXY`.
 fn proxy_of_environment(server: &Uri) -> Option<String> {
     let variable = |name: &str| {
         [name.to_owned(), name.to_lowercase()]

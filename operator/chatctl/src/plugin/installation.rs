@@ -1,4 +1,5 @@
-//! Finds the operator that manages a namespace. Many users may not see it, so no command depends on that.
+//! Finds the operator that manages a namespace. Many users have no permission to read its Deployment, so no
+//! command requires it.
 
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::{Api, ResourceExt};
@@ -12,7 +13,8 @@ pub(super) fn selector() -> String {
     format!("{}={}", names::APP_LABEL, names::OPERATOR)
 }
 
-/// The Deployment of the operator of this namespace, or else of the one for all namespaces.
+/// Returns the Deployment of the operator that watches this namespace specifically, or else of the operator
+/// that watches all namespaces.
 pub(super) async fn find(cluster: &Cluster) -> Result<Option<Deployment>, RequestError> {
     let (everywhere, which) = (Api::<Deployment>::all(cluster.client.clone()), labelled(&selector()));
     let all = match cluster.request("find the operator", everywhere.list(&which)).await {
@@ -25,7 +27,7 @@ pub(super) async fn find(cluster: &Cluster) -> Result<Option<Deployment>, Reques
     Ok(own.or_else(|| all.iter().find(|operator| watched(operator).is_none())).cloned())
 }
 
-/// The value of one of the operator's environment variables.
+/// Returns the value of an environment variable of the operator's container.
 pub(super) fn setting(operator: &Deployment, name: &str) -> Option<String> {
     let containers = &operator.spec.template.spec.as_ref()?.containers;
     let container = containers.iter().find(|container| container.name == CONTAINER)?;

@@ -1,4 +1,4 @@
-//! Follows a Job that runs `chat-node`, until it has succeeded or needs a person.
+//! Waits for a Job that runs `chat-node` until it succeeds or needs manual intervention.
 
 use std::time::Duration;
 
@@ -17,33 +17,36 @@ use super::{
     wait::{self, Progress},
 };
 
-/// Failed attempts that end the wait. One may fail because its node has stopped.
+/// Number of failed attempts after which the plugin stops waiting. A single attempt may fail merely because
+/// its node stopped.
 const ATTEMPTS: i32 = 2;
-/// How long a problem may last. Kubernetes starts a second attempt within that.
+/// How long a Job may be stuck before the plugin stops waiting. Kubernetes starts a second attempt within
+/// this time.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// The same for a pod that has no place: a cluster autoscaler may add a Kubernetes node.
+/// How long a pod may be unschedulable for lack of capacity. This leaves time for a cluster autoscaler to add
+/// a Kubernetes node.
 const PATIENCE_FOR_A_PLACE: Duration = Duration::from_mins(5);
-/// The part of the spec that the messages name.
+/// Path of the ChatRoom field that error messages refer to.
 const FIELD: &str = "spec.backup";
 
-/// A Job that has failed, or does not get on.
+/// Error for a Job that has failed or is not making progress.
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}")]
 pub(super) struct Failed {
     pub(super) cause: String,
-    /// Whether Kubernetes keeps trying.
+    /// Whether Kubernetes is still retrying the Job.
     pub(super) goes_on: bool,
 }
 
-/// Waits until this very Job has succeeded. Returns `None` if it was deleted.
+/// Waits until the Job, identified by its UID, has succeeded. Returns `None` if the Job was deleted.
 pub(super) async fn follow(cluster: &Cluster, job: &Job, limit: Duration) -> Result<Option<JobRun>> {
     let name = job.name_any();
     let mut stuck_since = None;
     wait::until(limit, async || {
         let Some(run) = observe(cluster, job).await? else { return Ok(Progress::Done(None)) };
-        if run.has_succeeded()
-            || run.pods.iter().filter_map(pods::last_exit).any(|ended| ended.exit_code == 0)
-        {
+        let has_successful_pod =
+            || run.pods.iter().filter_map(pods::last_exit).any(|ended| ended.exit_code == 0);
+        if run.has_succeeded() || has_successful_pod() {
             return Ok(Progress::Done(Some(run)));
         }
         if jobs::is_failing(&run.job) {
@@ -63,8 +66,8 @@ pub(super) async fn follow(cluster: &Cluster, job: &Job, limit: Duration) -> Res
             stuck_since = None;
             return Ok(Progress::Pending(format!("Job {name} is running again")));
         }
-        let lacks_a_place = cause.contains("Insufficient") || cause.contains("Too many pods");
-        let patience = if lacks_a_place { PATIENCE_FOR_A_PLACE } else { PATIENCE };
+        let is_unschedulable = cause.contains("Insufficient") || cause.contains("Too many pods");
+        let patience = if is_unschedulable { PATIENCE_FOR_A_PLACE } else { PATIENCE };
         if failures >= ATTEMPTS || stuck_since.get_or_insert_with(Instant::now).elapsed() >= patience {
             bail!(Failed { cause, goes_on: true });
         }
@@ -83,12 +86,12 @@ async fn observe(cluster: &Cluster, job: &Job) -> Result<Option<JobRun>> {
     Ok(Some(JobRun { job: job.into(), pods, refusal }))
 }
 
-/// Why the latest pod does not start, or has failed.
+/// Returns why the Job's latest pod cannot start or has failed, or `None` if there is no known problem.
 async fn obstacle(cluster: &Cluster, mut run: JobRun) -> Option<String> {
     run.pods = Vec::from_iter(run.pods.pop());
     if let Some(pod) = run.pods.first().filter(|pod| pods::waits_for_volumes(pod)) {
         let event = last_event(cluster, &pod.uid()?, "FailedMount").await;
-        // Other failures of a mount pass by themselves.
+        // Other mount failures are transient.
         if let Some(event) =
             event.filter(|event| event.contains("not found") || event.contains("non-existent"))
         {
@@ -98,14 +101,15 @@ async fn obstacle(cluster: &Cluster, mut run: JobRun) -> Option<String> {
     problem(&run, FIELD, Timestamp::now())
 }
 
-/// The message of an object's latest event with this reason. A user who may not read events does without.
+/// Returns the message of an object's latest Event with the given reason. Returns `None` if there is no such
+/// Event or the user may not list Events.
 async fn last_event(cluster: &Cluster, uid: &str, reason: &str) -> Option<String> {
     let which = ListParams::default().fields(&format!("involvedObject.uid={uid},reason={reason}"));
     let events: Vec<Event> = cluster.list(&which).await.ok()?;
     events.into_iter().max_by_key(|event| event.last_timestamp.clone())?.message
 }
 
-/// How often the program has failed in a pod.
+/// Returns how many times the `chat-node` container has failed in the pod.
 fn failures(pod: &Pod) -> i32 {
     let has_just_failed = !is_running(pod) && pods::last_exit(pod).is_some();
     container(pod).map_or(0, |container| container.restart_count) + i32::from(has_just_failed)

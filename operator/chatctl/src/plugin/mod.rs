@@ -1,9 +1,10 @@
-//! The kubectl plugin `kubectl chatroom`. It talks to the API server alone, with the permissions of its user.
+//! The kubectl plugin `kubectl chatroom`. It talks only to the API server, with the permissions of its user.
 //!
-//! - The commands: `status/mod.rs`, `backup.rs`, `backups/mod.rs`, `restart.rs`, `report/mod.rs`.
-//! - The cluster: kubectl's flags (`connection.rs`), requests and their errors (`cluster.rs`), a ChatRoom and its
-//!   objects (`room.rs`), the operator's Deployment (`installation.rs`).
-//! - Waiting: `wait.rs`, and for a Job `job.rs`. All output goes through `output.rs`.
+//! - Commands: `status/mod.rs`, `backup.rs`, `backups/mod.rs`, `restart.rs`, `report/mod.rs`.
+//! - Cluster access: kubectl's flags (`connection.rs`), requests and their errors (`cluster.rs`), a ChatRoom
+//!   and its objects (`room.rs`), the operator's Deployment (`installation.rs`).
+//! - Polling: `wait.rs` in general, and `job.rs` for Jobs.
+//! - All output goes through `output.rs`.
 
 mod backup;
 mod backups;
@@ -26,12 +27,12 @@ use clap::{Args, Parser, Subcommand};
 use connection::Connection;
 use output::Format;
 
-/// Name of the file by which kubectl finds the plugin.
+/// File name of the plugin's binary, which kubectl uses to discover the plugin.
 pub const PROGRAM: &str = "kubectl-chatroom";
 
-/// Exit code of `status` for a room that has a problem. 2 is that of a wrong command line.
+/// Exit code of `status` if the room has a problem. Code 2 is reserved for usage errors.
 const UNHEALTHY: u8 = 3;
-/// Exit code when `--timeout` has passed.
+/// Exit code when `--timeout` expires.
 const TIMED_OUT: u8 = 4;
 
 const AFTER_HELP: &str = "\
@@ -54,22 +55,22 @@ struct Arguments {
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Show a room's nodes, guarantees and backups, what is wrong, and what to do.
+    /// Show a room's nodes, guarantees and backups, along with any problems and how to fix them.
     Status(WithFlags<status::Options>),
-    /// Take a backup now, and wait for it.
+    /// Take a backup now, and wait for it to complete.
     Backup(WithFlags<wait::Options>),
-    /// List the backups of a room, also of one that is gone.
+    /// List the backups of a room, even if the room has been deleted.
     Backups(Box<WithFlags<backups::Options>>),
-    /// Restart a room's nodes, one at a time, and wait for them.
+    /// Restart a room's nodes one at a time, and wait until they are ready.
     Restart(WithFlags<wait::Options>),
-    /// Write one file for support: objects, events and logs, without secrets or messages.
+    /// Write a support archive with objects, events and logs, but no secrets or chat messages.
     Report(WithFlags<report::Options>),
 }
 
-// The options of a command, with the flags that all commands have.
+// A command's own options, combined with the flags that all commands share.
 #[derive(Args)]
 pub struct WithFlags<T: Args> {
-    /// Format of the result.
+    /// Output format.
     #[arg(short, long, value_enum, ignore_case = true, default_value = "text", value_name = "FORMAT")]
     output: Format,
     #[command(flatten)]
@@ -78,13 +79,13 @@ pub struct WithFlags<T: Args> {
     connection: Connection,
 }
 
-/// Runs the command line of this process as `kubectl chatroom`.
+/// Parses the process's arguments as `kubectl chatroom` and runs the command.
 pub fn main() -> ExitCode {
     Arguments::parse_from(command_first(env::args_os().collect())).command.run()
 }
 
-/// Moves the command before the flags, so that `kubectl chatroom -n team status lounge` works as with kubectl's own
-/// commands.
+/// Moves the subcommand in front of any flags, so that `kubectl chatroom -n team status lounge` works like
+/// kubectl's built-in commands.
 fn command_first(mut words: Vec<OsString>) -> Vec<OsString> {
     let mut at = 1;
     while let Some(flag) = words.get(at).and_then(|word| word.to_str()).filter(|word| word.starts_with('-')) {
@@ -102,7 +103,7 @@ impl Command {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let result = runtime.map_err(Into::into).and_then(|runtime| {
             let result = runtime.block_on(self.carry_out());
-            // A name lookup that has timed out may still run.
+            // A DNS lookup that timed out may still be running, so do not wait for it.
             runtime.shutdown_background();
             result
         });

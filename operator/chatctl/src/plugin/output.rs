@@ -1,4 +1,5 @@
-//! Results on standard output, and progress on standard error. Text from a cluster cannot control the terminal.
+//! Prints results to stdout and progress to stderr. Control characters are escaped, so that text from a
+//! cluster cannot control the terminal.
 
 use std::{
     fmt::Display,
@@ -16,9 +17,9 @@ pub(super) enum Format {
     Json,
 }
 
-/// The result of a command.
+/// A command result that can be printed as text or JSON.
 pub(super) trait Printed: Serialize {
-    /// The result for people.
+    /// Returns the result as lines of human-readable text.
     fn lines(&self) -> Vec<String>;
 
     fn text(&self) -> String {
@@ -33,19 +34,20 @@ impl Format {
             Self::Json => json(result)?,
         };
         match io::stdout().write_all(text.as_bytes()) {
-            // The reader, such as `head`, has all that it wants.
+            // The reader, such as `head`, has closed the pipe because it needs no more output.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
             written => written.context("cannot write the result"),
         }
     }
 }
 
-/// Writes a line to standard error. The work goes on if nobody reads it.
+/// Writes a line to stderr. Write errors are ignored, so that the command continues if stderr is closed.
 pub(super) fn note(line: &str) {
     let _ = writeln!(io::stderr(), "{}", printable(line));
 }
 
-/// One line, with control characters written as escape sequences.
+/// Returns `text` as a single line that is safe to print: line breaks and tabs become spaces, and other
+/// control characters are escaped.
 pub(super) fn printable(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for char in text.chars() {
@@ -58,12 +60,13 @@ pub(super) fn printable(text: &str) -> String {
     line
 }
 
-/// Control characters, and those that change the direction of text.
+/// Returns whether `char` is a control character or a Unicode bidirectional formatting character.
 fn controls_terminal(char: char) -> bool {
     char.is_control() || matches!(char, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// JSON itself escapes only the control characters below the space.
+/// Serializes `value` as pretty-printed JSON and escapes all characters that could control the terminal. JSON
+/// itself only escapes those below U+0020.
 fn json(value: &impl Serialize) -> Result<String> {
     let mut text = String::new();
     for char in serde_json::to_string_pretty(value)?.chars().chain(['\n']) {
@@ -76,7 +79,7 @@ fn json(value: &impl Serialize) -> Result<String> {
     Ok(text)
 }
 
-/// Aligns rows under their headings. A column that is empty in all rows is left out.
+/// Formats rows as a table with aligned columns. Columns that are empty in all rows are omitted.
 pub(super) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -> Vec<String> {
     let mut lines = vec![String::new(); rows.len() + 1];
     for (column, heading) in headings.into_iter().enumerate() {
@@ -94,7 +97,7 @@ pub(super) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -
     lines
 }
 
-/// The distance between two times, such as `5m`.
+/// Formats the absolute difference between two times, such as `5m`.
 pub(super) fn age(at: Timestamp, now: Timestamp) -> String {
     let seconds = now.duration_since(at).as_secs().abs();
     let units = [("d", 86_400), ("h", 3_600), ("m", 60)];
@@ -102,13 +105,13 @@ pub(super) fn age(at: Timestamp, now: Timestamp) -> String {
     format!("{}{unit}", seconds / length)
 }
 
-/// A time such as `2027-01-15T03:00:00Z (5h ago)`.
+/// Formats a timestamp with its distance from `now`, such as `2027-01-15T03:00:00Z (5h ago)`.
 pub(super) fn time(at: Timestamp, now: Timestamp) -> String {
     let age = age(at, now);
     if at > now { format!("{at:.0} (in {age})") } else { format!("{at:.0} ({age} ago)") }
 }
 
-/// A number with its noun, such as `1 node` or `3 nodes`.
+/// Formats a number with its noun in singular or plural, such as `1 node` or `3 nodes`.
 pub(super) fn count(number: impl Display, noun: &str) -> String {
     let number = format!("{number}");
     format!("{number} {noun}{}", if number == "1" { "" } else { "s" })

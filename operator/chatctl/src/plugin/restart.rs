@@ -1,6 +1,7 @@
 //! `restart`: asks the operator for a rollout, and waits for it.
 //!
-//! The request is an annotation of the ChatRoom. The spec stays as Git or helm have it, so no tool sees a difference.
+//! The request is an annotation on the ChatRoom. The spec is unchanged, so GitOps tools and Helm detect no
+//! drift.
 
 use std::time::Duration;
 
@@ -24,7 +25,8 @@ use super::{
 };
 
 const USUAL_LIMIT: Duration = Duration::from_mins(30);
-/// Time in which an operator begins, even if it has to take over from another replica first.
+/// How long to wait for the operator to start the rollout. Includes time for another operator replica to take
+/// over as leader.
 const BEGINS_WITHIN: Duration = Duration::from_mins(1);
 
 #[derive(Serialize)]
@@ -33,7 +35,7 @@ pub(super) struct Restart {
     room: String,
     namespace: String,
     restarted_at: String,
-    /// The new pods. `None` if the command did not wait.
+    /// Names of the new pods. `None` if the command did not wait for the rollout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pods: Option<Vec<String>>,
 }
@@ -56,7 +58,7 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Restart>
     if before.len() == 1 && room.spec()["mode"]["stateful"].is_object() {
         output::note("warning: the room has one node, so people wait until it is back");
     }
-    // With milliseconds, so that two requests differ.
+    // Include milliseconds, so that consecutive requests have different values.
     let restarted_at = format!("{:.3}", Timestamp::now());
     let patch = json!({"metadata": {"annotations": {names::RESTART_ANNOTATION: restarted_at}}});
     let (api, params, patch) = (room::api(cluster), patch_params(), Patch::Merge(patch));
@@ -68,7 +70,8 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Restart>
     Ok(Restart { room: name.clone(), namespace: cluster.namespace.clone(), restarted_at, pods })
 }
 
-/// Fails if the operator does not change the room. A request would surprise somebody later.
+/// Fails if the operator is currently not reconciling the room. A restart request would otherwise stay
+/// pending and take effect unexpectedly later.
 fn check_operator_acts(room: &Room) -> Result<()> {
     let name = room.name();
     ensure!(room.object.metadata.deletion_timestamp.is_none(), "ChatRoom {name} is being deleted");
@@ -77,7 +80,7 @@ fn check_operator_acts(room: &Room) -> Result<()> {
     }
     ensure!(!room.is_paused(), "the operator restarts no node of ChatRoom {name} while spec.paused is true");
     match room.holds(STALLED).filter(|_| room.is_observed()) {
-        // A room that is ready lacks no object that its nodes need.
+        // A name conflict does not block a ready room, which already has every object that its nodes need.
         Some(stalled)
             if stalled.reason == INVALID_SPEC
                 || (stalled.reason == NAME_TAKEN && room.holds(READY).is_none()) =>
@@ -91,7 +94,8 @@ fn check_operator_acts(room: &Room) -> Result<()> {
     }
 }
 
-/// Waits until all nodes are new and serve. The status alone cannot say that: an annotation starts no new generation.
+/// Waits until all pods have been replaced and are ready, and returns their names. The room's status alone
+/// cannot show this, because changing an annotation does not increment the generation.
 async fn follow(
     cluster: &Cluster,
     first: &Room,
@@ -121,7 +125,7 @@ async fn follow(
             );
             return Ok(Progress::Pending("waiting for the operator".into()));
         }
-        // Another node stands in for one on a dead Kubernetes node.
+        // Ignore pods on a dead Kubernetes node, since other chat nodes replace them.
         all.retain(|pod| !pods::is_lost(pod, Timestamp::now()));
         let is_new = |pod: &&Pod| is_requested(&pod.metadata) && before.iter().all(|old| old.uid() != pod.uid());
         let new: Vec<_> = all.iter().filter(is_new).filter(|pod| pods::is_ready(pod)).map(ResourceExt::name_any).collect();
@@ -129,7 +133,7 @@ async fn follow(
         if is_settled && !new.is_empty() && new.len() == all.len() {
             return Ok(Progress::Done(new));
         }
-        // People also restart a room because it is stalled.
+        // Users may restart a room because it is stalled, so fail only if it was not stalled before.
         if let Some(stalled) = room.holds(STALLED).filter(|_| first.holds(STALLED).is_none()) {
             bail!("the restart is stalled: {}", stalled.message);
         }

@@ -1,4 +1,4 @@
-//! A ChatRoom as the plugin reads it, and its nodes.
+//! Reads a ChatRoom and the pods of its nodes.
 
 use anyhow::{Context, Result, bail};
 use k8s_openapi::{
@@ -21,10 +21,11 @@ use serde_json::Value;
 
 use super::cluster::{Cluster, RequestError, labelled};
 
-/// Rooms that the message about a missing one names.
+/// Maximum number of existing rooms listed in the error for a room that was not found.
 const SUGGESTED: u32 = 10;
 
-/// The spec stays untyped, since a room that the operator cannot read needs the plugin most.
+/// A ChatRoom with a typed status and an untyped spec. The spec is not deserialized, so that the plugin also
+/// works on rooms whose spec the operator cannot parse.
 pub(super) struct Room {
     pub(super) object: DynamicObject,
     pub(super) status: ChatRoomStatus,
@@ -45,7 +46,7 @@ impl Room {
         }
     }
 
-    /// Returns `None` also if the cluster lacks the CRD.
+    /// Fetches the ChatRoom. Returns `None` if it does not exist or the CRD is not installed.
     pub(super) async fn find(cluster: &Cluster, name: &str) -> Result<Option<Self>> {
         match cluster.request(&format!("read ChatRoom {name}"), api(cluster).get(name)).await {
             Ok(object) => Self::of(object).map(Some),
@@ -71,7 +72,8 @@ impl Room {
         Some(self.status.observed_generation) >= self.object.metadata.generation
     }
 
-    /// Why the API server may hide fields of the room, if it does. Any write then removes them.
+    /// Returns an explanation if the installed CRD is outdated. The API server may then hide fields of the
+    /// room, and any write removes those fields.
     pub(super) fn old_crd(&self) -> Option<&'static str> {
         let why = "the CRD of ChatRooms is older than 0.4.0. A newer operator changes nothing until you upgrade the chart \
                    chatroom-operator-crds, and any write to the room removes the fields that the CRD hides";
@@ -82,7 +84,7 @@ impl Room {
         self.spec()["paused"] == true
     }
 
-    /// The condition of this type, if it is true.
+    /// Returns the condition of the given type if its status is `True`.
     pub(super) fn holds(&self, type_: &str) -> Option<&Condition> {
         condition_types::find(&self.status.conditions, type_).filter(|condition| condition.status == "True")
     }
@@ -92,7 +94,8 @@ pub(super) fn api(cluster: &Cluster) -> Api<DynamicObject> {
     Api::namespaced_with(cluster.client.clone(), &cluster.namespace, &ApiResource::erase::<ChatRoom>(&()))
 }
 
-/// Says why there is no such room.
+/// Builds the error message for a ChatRoom that was not found. It points out a missing CRD, or lists the
+/// other rooms in the namespace.
 pub(super) async fn absence(cluster: &Cluster, name: &str) -> String {
     let missing = format!("there is no ChatRoom {name} in namespace {}", cluster.namespace);
     match cluster.request("list ChatRooms", api(cluster).list(&ListParams::default().limit(SUGGESTED))).await
@@ -110,14 +113,14 @@ pub(super) async fn absence(cluster: &Cluster, name: &str) -> String {
     }
 }
 
-/// The pods of a room's nodes, without those that have ended.
+/// Lists the pods of a room's chat nodes, excluding terminated pods.
 pub(super) async fn node_pods(cluster: &Cluster, room: &str) -> Result<Vec<Pod>, RequestError> {
     let mut all: Vec<Pod> = cluster.list(&labelled(&names::selector_text(room))).await?;
     all.retain(|pod| !pods::has_ended(pod));
     Ok(all)
 }
 
-/// The pod templates of the StatefulSets and Deployments with these labels.
+/// Returns the pod templates of the StatefulSets and Deployments that match the label selector.
 pub(super) async fn templates(
     cluster: &Cluster,
     selector: &str,
@@ -128,7 +131,8 @@ pub(super) async fn templates(
     Ok(of_sets.chain(deployments.into_iter().map(|deployment| deployment.spec.template)).collect())
 }
 
-/// Parses `NAME` or `KIND/NAME`, with the kind in any spelling that kubectl knows.
+/// Parses a room argument, `NAME` or `KIND/NAME`, and returns the name. The kind may use any spelling that
+/// kubectl accepts.
 pub(super) fn name(text: &str) -> Result<String, String> {
     let Some((kind, name)) = text.trim().split_once('/') else { return label(text) };
     let lower = kind.to_ascii_lowercase();
@@ -141,7 +145,7 @@ pub(super) fn name(text: &str) -> Result<String, String> {
     label(name)
 }
 
-/// Parses the name of a room or a namespace.
+/// Validates the name of a room or namespace, and converts it to lowercase.
 pub(super) fn label(text: &str) -> Result<String, String> {
     let name = text.trim().to_ascii_lowercase();
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || char == '-';

@@ -1,4 +1,4 @@
-//! Waits for something in the cluster, and tells what it waits for.
+//! Polls the cluster until an operation completes, and prints its progress.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use super::{cluster::RequestError, output, room};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-// The options of the commands that start something in a room. A doc comment would become their help.
+// Options shared by the commands that start an operation on a room. This is not a doc comment, because clap
+// would use it as their help text.
 #[derive(Args)]
 pub struct Options {
     /// The room: NAME or chatroom/NAME.
@@ -23,15 +24,17 @@ pub struct Options {
     /// The same as --wait=false.
     #[arg(long, conflicts_with_all = ["wait", "timeout"])]
     no_wait: bool,
-    /// How long to wait, such as 10m; 0 for no limit. Default: for a restart 30m, for a backup spec.backup.timeout.
+    /// How long to wait, such as 10m; 0 for no limit. Default: 30m for a restart, spec.backup.timeout for a
+    /// backup.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
 }
 
 impl Options {
-    /// The time limit, or `None` if the command is not to wait.
-    pub(super) fn limit(&self, usual: Duration) -> Option<Duration> {
-        (self.wait && !self.no_wait).then(|| self.timeout.unwrap_or(usual))
+    /// Returns the timeout, or `None` if the command should not wait. `default` applies if `--timeout` is not
+    /// set.
+    pub(super) fn limit(&self, default: Duration) -> Option<Duration> {
+        (self.wait && !self.no_wait).then(|| self.timeout.unwrap_or(default))
     }
 }
 
@@ -44,20 +47,20 @@ pub(super) struct TimedOut {
 
 pub(super) enum Progress<T> {
     Done(T),
-    /// With the state, for people.
+    /// The operation is still in progress. Contains a human-readable description of its state.
     Pending(String),
 }
 
-/// Repeats `look` until it is done or fails, and prints each new state. An API server that is away for a while ends
-/// nothing. A `limit` of zero is none.
+/// Calls `poll` until it returns `Done` or fails, and prints each change of state. Transient API server
+/// errors are retried. A `limit` of zero disables the timeout.
 pub(super) async fn until<T>(
     limit: Duration,
-    mut look: impl AsyncFnMut() -> Result<Progress<T>>,
+    mut poll: impl AsyncFnMut() -> Result<Progress<T>>,
 ) -> Result<T> {
     let mut state = "the cluster has not answered".to_owned();
     let repeat = async {
         loop {
-            let now = match look().await {
+            let now = match poll().await {
                 Ok(Progress::Done(result)) => return Ok(result),
                 Ok(Progress::Pending(now)) => now,
                 Err(error) if error.downcast_ref().is_some_and(RequestError::is_transient) => {

@@ -1,4 +1,4 @@
-//! Charts of a run over time.
+//! SVG time-series charts of a run: nodes, clients and latency.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -11,22 +11,24 @@ use super::{
 };
 
 const HEIGHT: f64 = 150.0;
-/// Space for the title and the labels of the axes.
+/// Top margin in pixels, which leaves room for the title. `LEFT` and `BOTTOM` leave room for the axis labels.
 const TOP: f64 = 20.0;
 const LEFT: f64 = 44.0;
 const BOTTOM: f64 = 20.0;
-/// Distances between the labels of the time axis, of which the first is taken that gives at most six.
+/// Candidate intervals between labels on the time axis, in seconds. The smallest interval that yields at most
+/// six labels is used.
 const TICKS: [u32; 15] =
     [5, 10, 15, 20, 30, 60, 120, 300, 600, 1_800, 3_600, 14_400, 86_400, 604_800, 5_184_000];
-/// The axes, which all arms share, so that they can be compared.
+/// Axis ranges of the charts. All arms of an experiment use the same ranges, so that their charts can be
+/// compared.
 pub(super) struct Scale {
     seconds: f64,
     nodes: f64,
     clients: f64,
     delay_ms: f64,
-    /// The delay that the objective allows.
+    /// Latency limit of the SLO in milliseconds, if the experiment sets one.
     slo_ms: Option<f64>,
-    /// Vertical lines in all charts, at the times of the faults.
+    /// SVG markup that draws a vertical line at the time of each injected fault.
     faults: String,
 }
 
@@ -100,10 +102,11 @@ fn chart(title: &str, most: f64, scale: &Scale, content: &str) -> String {
     svg(title, HEIGHT, &text)
 }
 
-/// Values that each hold for a stretch of the chart: from where, to where, and how high.
+/// A step function as `(start x, end x, y)` segments, in chart coordinates.
 type Steps = Vec<(f64, f64, f64)>;
 
-/// A sample describes the time before it.
+/// Returns the start and end x coordinate of each sample. A sample covers the interval that ends at its
+/// timestamp.
 fn stretches(run: &Run, scale: &Scale) -> Vec<(f64, f64)> {
     let ends = || run.totals().map(|totals| scale.x(totals.seconds));
     [LEFT].into_iter().chain(ends()).zip(ends()).collect()
@@ -117,7 +120,8 @@ fn steps(run: &Run, scale: &Scale, most: f64, value: impl Fn(&Totals) -> f64) ->
         .collect()
 }
 
-/// The commands of a path along these steps. Equal heights make one stroke, which keeps the chart of a day small.
+/// Returns the SVG path data for `steps`, starting with the path command `first`. Consecutive steps of equal
+/// height are merged, which keeps the chart of a day-long run small.
 fn along(steps: impl Iterator<Item = (f64, f64, f64)>, first: char) -> String {
     let (mut path, mut end, mut height) = (String::new(), 0.0, f64::NAN);
     for (from, to, y) in steps {
@@ -127,7 +131,8 @@ fn along(steps: impl Iterator<Item = (f64, f64, f64)>, first: char) -> String {
         } else if y != height {
             write!(path, "H{from:.1}V{y}").expect(FITS);
         }
-        (end, height) = (to, y);
+        end = to;
+        height = y;
     }
     if path.is_empty() { path } else { format!("{path}H{end:.1}") }
 }
@@ -146,7 +151,7 @@ fn area(upper: &Steps, lower: &Steps, colour: &str) -> String {
 
 const DASHED: &str = "stroke=\"#222\" stroke-dasharray=\"4 3\"";
 
-/// Nodes that the clients needed, and nodes that served, with the difference shaded.
+/// Renders the chart of required and serving nodes, with under- and over-provisioning shaded.
 pub(super) fn nodes(run: &Run, scale: &Scale) -> String {
     let of = |value: fn(u32, u32) -> u32| {
         steps(run, scale, scale.nodes, |totals| value(totals.needed(run.capacity), totals.serving).into())
@@ -166,9 +171,9 @@ pub(super) fn nodes(run: &Run, scale: &Scale) -> String {
     )
 }
 
-/// Connections of each node, stacked, below the number of clients.
+/// Renders the chart of the total number of clients, with each node's connections as a stacked area.
 pub(super) fn clients(run: &Run, scale: &Scale) -> String {
-    /// More strokes than that cannot be told apart.
+    /// Maximum number of data points in a stacked chart. Any more would be too dense to read.
     const MAX_STACKED: usize = 5_000;
     let most = scale.clients;
     let all = steps(run, scale, most, |totals| totals.clients.into());
@@ -184,7 +189,7 @@ pub(super) fn clients(run: &Run, scale: &Scale) -> String {
         ];
         return chart("clients (dashed); blue: connected, red: waiting", most, scale, &content.concat());
     }
-    // For each node its upper and lower edge, in the order of their first samples.
+    // The upper and lower edge of each node's band, in the order in which the nodes first appear.
     let mut bands: Vec<(Steps, Steps)> = Vec::new();
     let mut current: BTreeMap<&str, usize> = BTreeMap::new();
     for ((from, to), sample) in stretches(run, scale).into_iter().zip(&run.samples) {
@@ -206,7 +211,7 @@ pub(super) fn clients(run: &Run, scale: &Scale) -> String {
     chart("clients (dashed), and the connections of each node", most, scale, &content)
 }
 
-/// The 99th percentile of the time until a message was acknowledged.
+/// Renders the chart of the p99 latency from sending a message to its acknowledgement.
 pub(super) fn delays(run: &Run, scale: &Scale) -> String {
     let most = scale.delay_ms;
     let mut content = line(steps(run, scale, most, |totals| totals.p99_ms), "stroke=\"#4477aa\"");

@@ -1,4 +1,4 @@
-//! The chart of cost against waiting, with a point for each arm.
+//! Scatter plot of cost against client waiting time, with one point per arm and the Pareto front.
 
 use std::fmt::Write as _;
 
@@ -13,10 +13,11 @@ use super::{
 const HEIGHT: f64 = 380.0;
 const TOP: f64 = 26.0;
 const LEFT: f64 = 54.0;
-/// The legend is to the right of this.
+/// X coordinate of the plot area's right edge. The legend is drawn to the right of it.
 const RIGHT: f64 = WIDTH - 170.0;
 const BOTTOM: f64 = HEIGHT - 36.0;
-/// Waiting has a logarithmic axis, whose lowest line has all that is less.
+/// Values and labels of the grid lines on the logarithmic axis of waiting time, in percent. Smaller values
+/// are drawn on the lowest line.
 const LINES: [(f64, &str); 6] =
     [(0.001, "≤0.001%"), (0.01, "0.01%"), (0.1, "0.1%"), (1.0, "1%"), (10.0, "10%"), (100.0, "100%")];
 const MAX_LEGEND: usize = 20;
@@ -27,7 +28,7 @@ fn y(waiting: f64) -> f64 {
     BOTTOM - 8.0 - (BOTTOM - 8.0 - TOP) * (waiting.max(least) / least).ln() / (most / least).ln()
 }
 
-/// A round distance that gives about five labels.
+/// Returns a round tick interval that divides `range` into about five parts.
 fn tick(range: f64) -> f64 {
     let power = 10_f64.powf((range / 5.0).log10().floor());
     [1.0, 2.0, 5.0]

@@ -4,7 +4,7 @@ fn parse(text: &str) -> Result<Experiment> {
     super::parse(text, Path::new("."))
 }
 
-/// An experiment with nodes for so many clients, and this load and arms.
+/// Builds an experiment from the YAML of its load and arms. Each node accepts `capacity` clients.
 pub(crate) fn experiment(capacity: u32, load: &str, arms: &str) -> Experiment {
     parse(&manifest(capacity, load, arms)).unwrap()
 }

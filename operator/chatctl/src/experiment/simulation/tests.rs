@@ -16,7 +16,8 @@ pub(crate) fn simulated(experiment: &Experiment) -> Results {
     simulate(experiment, ASSUMED_START, &AtomicBool::new(false))
 }
 
-/// Nodes have 100 places. `more` are further fields of the spec.
+/// Simulates an experiment whose nodes accept 100 clients each. `more` contains additional fields of the
+/// spec, as YAML.
 pub(crate) fn results(load: &str, arms: &str, more: &[&str]) -> Results {
     let text = more.iter().fold(manifest(100, load, arms), |text, field| format!("{text}  {field}\n"));
     simulated(&parse(&text, Path::new(".")).unwrap())
@@ -225,7 +226,7 @@ fn an_interrupted_simulation_has_no_incomplete_run() {
     assert!(simulate(&experiment, ASSUMED_START, &AtomicBool::new(true)).runs.is_empty());
 }
 
-/// Results that pass for real ones, in which nodes needed 5 s.
+/// Returns simulated results that are marked as real measurements. Nodes take 5 s to start.
 fn measured(arms: &str) -> Results {
     let experiment = parse(&manifest(100, STEP, arms), Path::new(".")).unwrap();
     let results = simulate(&experiment, StartTime::always(Duration::from_secs(5)), &AtomicBool::new(false));

@@ -1,5 +1,5 @@
-//! The operator's settings for the pod that lists backups, above all its image. They are read from whatever the user may
-//! see: the room's nodes, the operator, or another room.
+//! Discovers the image and other operator settings for the pod that lists backups. They are taken from the
+//! first source that the user may read: the room's nodes, the operator, or another room.
 
 use anyhow::{Context, Result};
 use clap::Args;
@@ -11,10 +11,11 @@ use crate::plugin::{cluster::Cluster, installation, room};
 
 #[derive(Args)]
 pub(super) struct ImageFlags {
-    /// Image of a chat node, 0.4.0 or newer. Default: that of the room, of the operator, or of another room.
+    /// Chat node image, version 0.4.0 or later. Default: the image used by the room, the operator, or another
+    /// room.
     #[arg(long)]
     image: Option<String>,
-    /// Secret with which the image is pulled. Can be given several times.
+    /// Secret for pulling the image. Can be given several times.
     #[arg(long, value_name = "NAME")]
     image_pull_secret: Vec<String>,
 }
@@ -45,7 +46,8 @@ impl ImageFlags {
             node_image: Some(image),
             image_pull_secrets: [self.image_pull_secret.clone(), found.pull_secrets].concat(),
             cluster_assigns_users,
-            // The pod has no store, serves nobody, and needs no certificate.
+            // The remaining settings are unused: the pod has no store, serves no clients, and needs no
+            // certificate.
             store_image: String::new(),
             feature_level: None,
             cluster_prefers_ipv6: false,

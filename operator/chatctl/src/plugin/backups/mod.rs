@@ -1,6 +1,7 @@
-//! `backups`: lists the backups of a room with a short-lived Job, since only a pod has the credentials or the volume.
+//! `backups`: lists the backups of a room. It runs a short-lived Job, because only a pod has access to the
+//! credentials or the volume.
 //!
-//! `source.rs` decides where they are, `image.rs` what the pod runs, and `objects.rs` builds the Job.
+//! `source.rs` locates the backups, `image.rs` selects the pod's image, and `objects.rs` builds the Job.
 
 mod image;
 mod objects;
@@ -109,7 +110,7 @@ async fn list(
 ) -> Result<BackupList> {
     if let Some(policy) = policy {
         let policy = objects::for_job(policy, job);
-        // Most namespaces let the pod out without it.
+        // Only warn on failure: most namespaces allow the pod's egress without this policy.
         if let Err(error) =
             cluster.request("create a NetworkPolicy", cluster.api().create(&post_params(), &policy)).await
         {
@@ -128,7 +129,7 @@ async fn list(
         .and_then(|run| run.pods.iter().find(has_listed))
         .context("somebody has deleted the Job or its pod")?;
     let own = LogParams { container: Some(names::NODE_CONTAINER.into()), ..LogParams::default() };
-    // The log has standard error too.
+    // The log also contains stderr, so look for the last line that parses as a list.
     match cluster.log(pod, &own).await?.lines().rev().find_map(|line| serde_json::from_str(line).ok()) {
         Some(list) => Ok(list),
         None => bail!("the log of pod {} has no list: is its image that of a chat node?", pod.name_any()),

@@ -1,4 +1,4 @@
-//! The Job that lists backups, and its NetworkPolicy, from the operator's builders. Pure.
+//! Builds the Job that lists backups and its NetworkPolicy, using the operator's builders. Performs no I/O.
 
 use std::time::Duration;
 
@@ -22,20 +22,23 @@ use serde_json::{Value, json};
 
 use super::source::Source;
 
-/// Kubernetes removes the Job that long after its end, if the plugin was killed or lost its connection.
+/// Seconds after which Kubernetes deletes the finished Job. This cleans up if the plugin was killed or lost
+/// its connection.
 const KEPT_SECONDS: i32 = 60;
-/// The Job's time limit if the command has none.
+/// Time limit of the Job if the command itself has no timeout.
 const LONGEST: Duration = Duration::from_hours(1);
 
 pub(super) struct Objects {
     pub(super) job: Job,
-    /// It still has to be made [`for_job`].
+    /// The NetworkPolicy for the Job's pod, if one is needed. Pass it to [`scope_policy_to_job`] before
+    /// creating it.
     pub(super) policy: Option<NetworkPolicy>,
-    /// The folder, for people.
+    /// Human-readable location of the backups.
     pub(super) location: String,
 }
 
-/// `has_account` says whether the room's ServiceAccount exists, which goes with the room.
+/// Builds the Job that lists backups, and its NetworkPolicy. `has_account` is whether the room's
+/// ServiceAccount exists, since it is deleted with the room.
 pub(super) fn build(
     source: &Source,
     namespace: &str,
@@ -70,7 +73,7 @@ pub(super) fn build(
         },
         spec: Some(JobSpec {
             backoff_limit: Some(0),
-            // The command's own limit passes first, with a better message.
+            // Add a margin, so that the command's own timeout expires first and gives a better message.
             active_deadline_seconds: i64::try_from(if limit.is_zero() { LONGEST } else { limit }.as_secs())
                 .ok()
                 .map(|seconds| seconds.saturating_add(KEPT_SECONDS.into())),
@@ -94,7 +97,8 @@ pub(super) fn build(
     })
 }
 
-/// Narrows the policy of a room's backups to the pod of one Job, which it then goes with.
+/// Restricts a room's backup NetworkPolicy to the pod of `job`. The Job becomes the policy's owner, so both
+/// are deleted together.
 pub(super) fn for_job(mut policy: NetworkPolicy, job: &Job) -> NetworkPolicy {
     policy.metadata = ObjectMeta {
         name: job.metadata.name.clone(),
@@ -108,10 +112,11 @@ pub(super) fn for_job(mut policy: NetworkPolicy, job: &Job) -> NetworkPolicy {
     policy
 }
 
-/// A room with only the settings that the pod needs, so that a mistake elsewhere in the spec hides no backup.
+/// Builds a validated room with only the settings that the pod needs, so that an error elsewhere in the spec
+/// does not prevent listing backups.
 fn room(source: &Source, namespace: &str, defaults: &Defaults) -> Result<Room> {
     let given = &source.spec;
-    // A quota may demand limits.
+    // A ResourceQuota may require limits.
     let small =
         json!({"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"cpu": "200m", "memory": "128Mi"}});
     let resources = [&given["backup"]["resources"], &given["restore"]["resources"]]
@@ -132,13 +137,14 @@ fn room(source: &Source, namespace: &str, defaults: &Defaults) -> Result<Room> {
         .map_err(|error| anyhow!("spec.{}: {}", error.path(), error.inner()))?;
     let mut chat_room = ChatRoom::new(&source.room, spec);
     chat_room.metadata.namespace = Some(namespace.into());
-    // For owner references, which neither object keeps.
+    // The builders need a UID for owner references, although neither the Job nor the policy keeps those
+    // references.
     chat_room.metadata.uid = Some(String::new());
     validate(&chat_room, &Observed::default(), defaults)
         .map_err(|errors| anyhow!(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")))
 }
 
-/// The API server does the same before it fills in defaults.
+/// Recursively removes null fields from objects, as the API server does before it applies defaults.
 fn remove_nulls(value: &mut Value) {
     if let Value::Object(fields) = value {
         fields.retain(|_, value| !value.is_null());

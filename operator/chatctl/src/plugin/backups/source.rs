@@ -1,4 +1,4 @@
-//! Where the backups are: from flags, from a manifest, or from the room in the cluster.
+//! Determines the location of the backups from flags, a manifest, or the room in the cluster.
 
 use std::{
     fs, io,
@@ -21,19 +21,19 @@ pub(super) struct SourceFlags {
     /// The room: NAME or chatroom/NAME. It need not exist if a file or flags say where its backups are.
     #[arg(value_parser = room::name, required_unless_present = "filename", help_heading = None)]
     room: Option<String>,
-    /// File with the room's manifest, instead of the room in the cluster; - for standard input.
+    /// Read the room from this manifest file instead of the cluster; - for standard input.
     #[arg(short, long, value_name = "FILE")]
     filename: Option<PathBuf>,
-    /// List spec.restore.from, although the room has spec.backup.
+    /// List the backups in spec.restore.from, even if the room has spec.backup.
     #[arg(long)]
     restore_source: bool,
-    /// Namespace of the room that was backed up, if it was another one.
+    /// Namespace of the room that was backed up, if it differs from the room's namespace.
     #[arg(long, value_name = "NAMESPACE", value_parser = room::label)]
     from_namespace: Option<String>,
-    /// PersistentVolumeClaim with the backups.
+    /// PersistentVolumeClaim that contains the backups.
     #[arg(long, value_name = "NAME", conflicts_with = "BucketFlags")]
     claim: Option<String>,
-    /// S3 bucket with the backups.
+    /// S3 bucket that contains the backups.
     #[arg(long, value_name = "NAME", value_parser = bucket)]
     bucket: Option<String>,
     #[command(flatten)]
@@ -43,10 +43,10 @@ pub(super) struct SourceFlags {
 #[derive(Args)]
 #[group(requires = "bucket", conflicts_with = "restore_source")]
 struct BucketFlags {
-    /// Folder in the bucket, as in spec.backup.to.s3.prefix.
+    /// Key prefix in the bucket, as in spec.backup.to.s3.prefix.
     #[arg(long)]
     prefix: Option<String>,
-    /// Endpoint, for object storage other than AWS.
+    /// S3 endpoint URL, for object storage other than AWS.
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
     /// Region of the bucket.
@@ -58,20 +58,20 @@ struct BucketFlags {
     /// ServiceAccount that has a role with access to the bucket.
     #[arg(long, value_name = "NAME")]
     service_account: Option<String>,
-    /// Endpoint of STS, as in spec.backup.to.s3.stsEndpoint.
+    /// STS endpoint URL, as in spec.backup.to.s3.stsEndpoint.
     #[arg(long, value_name = "URL")]
     sts_endpoint: Option<String>,
-    /// CA certificates of the server: configmap/NAME or secret/NAME, and :KEY unless that is ca.crt.
+    /// CA certificates for the endpoint: configmap/NAME or secret/NAME. Append :KEY if the key is not ca.crt.
     #[arg(long, value_name = "KIND/NAME[:KEY]", value_parser = ca_source)]
     ca_from: Option<Value>,
 }
 
 pub(super) struct Source {
-    /// The room whose settings the pod gets.
+    /// Name of the room whose settings apply to the pod that lists the backups.
     pub(super) room: String,
-    /// Its spec; null if only flags describe it.
+    /// The room's spec, or null if the room does not exist and no manifest was given.
     pub(super) spec: Value,
-    /// As in `spec.backup.to`.
+    /// Storage location of the backups, in the format of `spec.backup.to`.
     pub(super) place: Value,
     pub(super) backed_up_namespace: String,
     pub(super) backed_up_room: String,
@@ -141,11 +141,12 @@ impl SourceFlags {
     }
 }
 
-/// Finds the ChatRoom among the documents and lists of a file.
+/// Finds the ChatRoom in a YAML manifest, which may contain several documents and lists. Fails unless exactly
+/// one ChatRoom matches `name`.
 fn room_in(text: &str, name: Option<&str>) -> Result<DynamicObject> {
     let documents: Vec<Value> =
         serde_yaml::from_multiple(text.trim_start_matches('\u{feff}')).map_err(|error| {
-            // The following lines quote the file, which may have Secrets too.
+            // Keep only the first line of the error. The rest quotes the file, which may contain Secrets.
             anyhow!("it is not YAML: {}", error.to_string().lines().next().unwrap_or_default())
         })?;
     let objects = documents.iter().flat_map(|document| match document["items"].as_array() {

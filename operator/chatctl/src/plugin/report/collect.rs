@@ -1,4 +1,5 @@
-//! Reads what belongs into a report. A part that cannot be read is noted.
+//! Collects the objects and logs for a support report. Read errors are recorded instead of failing the
+//! report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,10 +28,10 @@ use crate::plugin::{
 
 const MAX_LOG_BYTES: i64 = 16 << 20;
 
-/// Everything as the cluster has it.
+/// The data collected from the cluster, before redaction.
 #[derive(Default)]
 pub(super) struct Collected {
-    /// Its version.
+    /// The Kubernetes version, or `None` if it could not be read.
     pub(super) kubernetes: Option<String>,
     pub(super) lists: BTreeMap<String, Vec<Value>>,
     pub(super) logs: BTreeMap<String, String>,
@@ -39,7 +40,7 @@ pub(super) struct Collected {
 
 struct Collector<'a> {
     cluster: &'a Cluster,
-    /// Lines of each log.
+    /// Number of lines to read from the end of each log.
     tail: u32,
     found: Collected,
 }
@@ -66,14 +67,15 @@ impl Collector<'_> {
         result.inspect_err(|error| self.found.missing.push(error.to_string())).ok()
     }
 
-    /// Adds the objects of a kind that `which` selects and `belongs` accepts, with the fields of later versions too.
-    async fn add(&mut self, kind: ApiResource, which: &ListParams, belongs: impl Fn(&Value) -> bool) {
+    /// Collects the objects of `kind` that match both `params` and the predicate `belongs`. Objects are read
+    /// untyped, which preserves fields from later Kubernetes versions.
+    async fn add(&mut self, kind: ApiResource, params: &ListParams, belongs: impl Fn(&Value) -> bool) {
         let api = Api::<DynamicObject>::namespaced_with(
             self.cluster.client.clone(),
             &self.cluster.namespace,
             &kind,
         );
-        let listed = self.cluster.request(&format!("list {}", kind.plural), api.list(which)).await;
+        let listed = self.cluster.request(&format!("list {}", kind.plural), api.list(params)).await;
         if let Some(listed) = self.noted(listed) {
             let objects = listed.iter().map(|object| json!(object)).filter(belongs);
             self.found.lists.entry(kind.plural).or_default().extend(objects);
@@ -96,7 +98,7 @@ impl Collector<'_> {
         ] {
             self.add(kind, &of_room, |_| true).await;
         }
-        // People may give a ConfigMap of their own the room's label.
+        // Users may put the room's label on their own ConfigMaps, so also match the name.
         let is_config = |map: &Value| map["metadata"]["name"] == names::config_map(room);
         self.add(ApiResource::erase::<ConfigMap>(&()), &of_room, is_config).await;
         let of_backups = labelled(&format!("{}={room}", names::BACKUP_OF_LABEL));
@@ -134,7 +136,8 @@ impl Collector<'_> {
         }
     }
 
-    /// The logs of a pod by name, also from before a restart. That of a sidecar may hold anything.
+    /// Returns the name and content of a pod's current log, and of its log from before the last restart.
+    /// Sidecar logs are skipped, because they may contain private data.
     async fn logs(&mut self, pod: &Pod) -> Vec<(String, String)> {
         let mut logs = Vec::new();
         let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
@@ -159,7 +162,7 @@ impl Collector<'_> {
         logs
     }
 
-    /// Adds the health of the Kubernetes nodes that these pods run on.
+    /// Collects the health of the Kubernetes nodes that `pods` run on.
     async fn kubernetes_nodes(&mut self, pods: &[Pod]) {
         let hosts: BTreeSet<_> =
             pods.iter().filter_map(|pod| pod.spec.as_ref()?.node_name.as_ref()).collect();
@@ -205,7 +208,8 @@ impl Collector<'_> {
     }
 }
 
-/// `own` has the room's names in the operator's log: `NAMESPACE/NAME`, and `NAME.NAMESPACE` behind the kind.
+/// Returns whether a line of the operator's log is about a different room. `own` contains the two forms in
+/// which the log refers to the reported room: `NAMESPACE/NAME`, and `NAME.NAMESPACE` after the kind.
 fn is_about_another_room(line: &str, own: &[String]) -> bool {
     let names_a_room = ["room=", "\"room\":", "ChatRoom.v1"].iter().any(|mark| line.contains(mark));
     let mut words = line.split(|char: char| !char.is_ascii_alphanumeric() && !"-./".contains(char));

@@ -1,7 +1,7 @@
-//! `report`: one archive for support, without secrets or messages.
+//! `report`: writes a support archive that contains no secrets or chat messages.
 //!
-//! `collect.rs` reads the cluster, and never asks for a Secret. `objects.rs` removes what is private from objects, and
-//! `text.rs` from logs and messages.
+//! `collect.rs` reads from the cluster, and never requests a Secret. `objects.rs` redacts private data in
+//! objects, and `text.rs` in logs and status messages.
 
 mod collect;
 mod objects;
@@ -32,7 +32,7 @@ use super::{
 use collect::Collected;
 use text::Hidden;
 
-/// Stands for what was removed.
+/// Placeholder that replaces redacted values.
 const REDACTED: &str = "[redacted]";
 
 #[derive(Args)]
@@ -43,7 +43,7 @@ pub struct Options {
     /// The file to create. Default: report-NAMESPACE-ROOM-TIME.tar.gz.
     #[arg(short, long)]
     file: Option<PathBuf>,
-    /// Lines from the end of each log; 0 for no logs.
+    /// Number of lines to include from the end of each log; 0 omits the logs.
     #[arg(long, value_name = "LINES", default_value_t = 5_000)]
     tail: u32,
 }
@@ -52,7 +52,7 @@ pub struct Options {
 pub(super) struct Written {
     file: String,
     parts: Vec<String>,
-    /// Why other parts are missing.
+    /// One error message for each part that could not be collected.
     missing: Vec<String>,
 }
 
@@ -83,12 +83,13 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Written>
 /// Name and content of each file of the archive.
 type Parts = Vec<(String, String)>;
 
-/// Returns the files, and why others are missing.
+/// Redacts the collected data. Returns the files of the archive, and an error message for each part that
+/// could not be collected.
 fn parts(room: &Room, collected: Collected, now: Timestamp) -> Result<(Parts, Vec<String>)> {
     let Collected { kubernetes, mut lists, logs, missing } = collected;
     let mut chat_room = serde_json::to_value(&room.object)?;
     let mut hidden = Hidden::except([room.name(), room.namespace()]);
-    // Messages may quote a value of any object, so all values have to be known first.
+    // A message may quote a value from any object, so collect all private values before cleaning messages.
     for object in lists.values_mut().flatten().chain([&mut chat_room]) {
         objects::redact(object, &mut hidden);
     }
@@ -127,7 +128,7 @@ fn node_pods(all: &[Value]) -> Vec<Pod> {
     all.filter(|pod| !pods::has_ended(pod)).collect()
 }
 
-/// Creates the archive. It replaces no file, and only its owner may read it.
+/// Writes the archive with mode 0600. Fails if the file already exists.
 fn write(path: &Path, folder: &str, parts: &Parts, now: Timestamp) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, content) in parts {

@@ -1,7 +1,7 @@
-//! Removes what may be private from objects. Pure.
+//! Redacts potentially private values in Kubernetes objects. Performs no I/O.
 //!
-//! Where people write anything they like (`podTemplate`, sidecars, volumes, annotations), only values that are known to be
-//! harmless stay. Elsewhere the private fields are known by name.
+//! Free-form parts (`podTemplate`, sidecars, volumes, annotations) are filtered with an allowlist of harmless
+//! fields. Everywhere else, a denylist of private fields applies.
 
 use std::sync::LazyLock;
 
@@ -16,11 +16,11 @@ use super::{
 };
 use crate::plugin::installation;
 
-/// Containers whose program is known.
+/// Names of the containers that the operator or its chart defines, as opposed to user-supplied sidecars.
 pub(super) const OWN_CONTAINERS: [&str; 3] =
     [names::NODE_CONTAINER, names::STORE_CONTAINER, installation::CONTAINER];
 
-/// Beginnings of the keys of annotations that programs write.
+/// Key prefixes of machine-written annotations, which are not redacted.
 const PLAIN_ANNOTATIONS: [&str; 9] = [
     "chatroom.dev/",
     "controller.kubernetes.io/",
@@ -33,7 +33,7 @@ const PLAIN_ANNOTATIONS: [&str; 9] = [
     "meta.helm.sh/",
 ];
 
-/// Fields of a pod that name or choose something, with all that is below them.
+/// Pod fields that are not redacted, including everything nested in them. They only name or select things.
 const PLAIN_FIELDS: [&str; 27] = [
     "affinity",
     "claimName",
@@ -64,7 +64,7 @@ const PLAIN_FIELDS: [&str; 27] = [
     "valueFrom",
 ];
 
-/// Variables that operator and charts set.
+/// Names of the environment variables that the operator and the charts set. Their values are not redacted.
 static OWN_VARIABLES: LazyLock<Vec<String>> = LazyLock::new(|| {
     let of_nodes = [
         process::ADVERTISE_VARIABLE,
@@ -79,7 +79,8 @@ static OWN_VARIABLES: LazyLock<Vec<String>> = LazyLock::new(|| {
     of_operator.chain(of_nodes).map(str::to_owned).collect()
 });
 
-/// Replaces the private values of an object, and adds them to `hidden`.
+/// Redacts the private values of an object, and records them in `hidden` so that they can also be removed
+/// from logs.
 pub(super) fn redact(value: &mut Value, hidden: &mut Hidden) {
     let fields = match value {
         Value::Object(fields) => fields,
@@ -106,7 +107,7 @@ pub(super) fn redact(value: &mut Value, hidden: &mut Hidden) {
                 }
             }
             "motd" | "contact" | "binaryData" | "emails" => hide(value, hidden),
-            // Its keys are private too.
+            // The keys of `links` are private too, so replace the whole map.
             "links" => {
                 hide(value, hidden);
                 *value = REDACTED.into();
@@ -117,7 +118,8 @@ pub(super) fn redact(value: &mut Value, hidden: &mut Hidden) {
     }
 }
 
-/// Cleans the texts of an object: messages quote values and logs, and any address may have a password.
+/// Redacts the strings in an object. Status messages may quote private values or logs, and any URL may
+/// contain a password.
 pub(super) fn clean_texts(value: &mut Value, hidden: &Hidden) {
     match value {
         Value::Array(values) => values.iter_mut().for_each(|value| clean_texts(value, hidden)),
@@ -148,13 +150,16 @@ fn container(container: &mut Value, hidden: &mut Hidden) {
     if !is_own(container) {
         return keep_plain_fields(container, hidden);
     }
-    // People add variables and hooks to these containers, but no arguments; to that of the operator only its flags.
+    // Users can add variables and hooks to these containers, but no arguments, except for the operator's own
+    // flags.
     for (field, value) in entries(container) {
         match field.as_str() {
             "env" => {
                 let is_foreign =
                     |variable: &&mut Value| OWN_VARIABLES.iter().all(|own| variable["name"] != *own);
-                elements(value).filter(is_foreign).for_each(|variable| keep_plain_fields(variable, hidden));
+                for variable in elements(value).filter(is_foreign) {
+                    keep_plain_fields(variable, hidden);
+                }
             }
             "lifecycle" => keep_plain_fields(value, hidden),
             _ => {}
@@ -162,13 +167,15 @@ fn container(container: &mut Value, hidden: &mut Hidden) {
     }
 }
 
-/// The message of a container that has ended is the end of its log.
+/// Redacts the termination messages of a sidecar container, because they contain the end of its log.
 fn container_status(status: &mut Value, hidden: &mut Hidden) {
     if is_own(status) {
         return;
     }
     for pointer in ["/state/terminated/message", "/lastState/terminated/message"] {
-        status.pointer_mut(pointer).into_iter().for_each(|message| hide(message, hidden));
+        if let Some(message) = status.pointer_mut(pointer) {
+            hide(message, hidden);
+        }
     }
 }
 
@@ -176,7 +183,8 @@ fn is_own(container: &Value) -> bool {
     OWN_CONTAINERS.iter().any(|name| container["name"] == *name)
 }
 
-/// Replaces a file of a ConfigMap with its redacted content.
+/// Replaces a file in a ConfigMap with its redacted content. Any file other than the chat node's
+/// configuration is redacted entirely.
 fn configuration(name: &str, file: &mut Value, hidden: &mut Hidden) {
     let parsed = file.as_str().and_then(|text| serde_yaml::from_str::<Value>(text).ok());
     match parsed.filter(|parsed| name == names::CONFIG_FILE && parsed.is_object()) {
@@ -195,10 +203,11 @@ fn keep_plain_fields(value: &mut Value, hidden: &mut Hidden) {
         Value::Object(fields) => {
             for (field, value) in fields {
                 match field.as_str() {
-                    // A PIN may be written as a number.
+                    // Redact numbers here too, since a PIN may be written as a number.
                     "value" | "args" | "command" | "volumeAttributes" | "options" => hide(value, hidden),
                     "annotations" => annotations(value, hidden),
-                    // A volume's choice of keys, unlike a `secret: text` that somebody has made up.
+                    // As an object, this is a volume source that only selects keys. A user-defined
+                    // `secret: text` is still redacted.
                     "secret" | "projected" if value.is_object() => {}
                     field if PLAIN_FIELDS.contains(&field) => {}
                     _ => keep_plain_fields(value, hidden),

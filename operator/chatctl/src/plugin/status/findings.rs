@@ -1,4 +1,4 @@
-//! What is wrong with a room, each thing once. Pure.
+//! Derives a deduplicated list of problems and notes from a room's status. Performs no I/O.
 
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::Condition};
@@ -19,9 +19,11 @@ use serde::Serialize;
 
 use crate::plugin::{installation, room::Room};
 
-/// Conditions that are good news when they are true. Any other one, also of a later operator, is a finding.
+/// Condition types for which `True` is the healthy state. Any other condition is reported as a finding,
+/// including unknown types from a later operator version.
 const GOOD: [&str; 5] = [READY, ROLLED_OUT, STORE_REACHABLE, BACKED_UP, RESTORED];
-/// Reasons of states that somebody has asked for, or that harm nobody.
+/// Condition reasons for states that are intentional or harmless. They are reported as notes instead of
+/// problems.
 const HARMLESS: [&str; 8] = [
     HIBERNATED,
     HIBERNATING,
@@ -32,9 +34,10 @@ const HARMLESS: [&str; 8] = [
     EXPIRED_BACKUPS_KEPT,
     ROOM_HAD_DATA,
 ];
-/// Reasons of ordinary changes.
+/// Condition reasons that indicate a routine change in progress.
 const CHANGES: [&str; 5] = [ROLLING, RECONFIGURING, CHANGING_MEMBERS, GROWING, BOOTSTRAPPING];
-/// A shorter end of two messages may be the same by chance.
+/// Minimum length of a message suffix that counts as a repetition of an earlier message. Shorter suffixes may
+/// match by coincidence.
 const REPEATED_BYTES: usize = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -48,9 +51,9 @@ pub(super) enum Severity {
 pub(super) struct Finding {
     pub(super) severity: Severity,
     pub(super) reason: String,
-    /// With the remedy.
+    /// Describes the finding and how to fix it.
     pub(super) message: String,
-    /// The conditions that say so, such as `Ready=False`.
+    /// The conditions that this finding is based on, such as `Ready=False`.
     pub(super) conditions: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) since: Option<Timestamp>,
@@ -68,7 +71,8 @@ impl Finding {
     }
 }
 
-/// Why the status does not describe the present, if that can be seen.
+/// Returns a finding if the room's status is detectably out of date, with respect to either the spec or the
+/// pods.
 pub(super) fn staleness(room: &Room, pods: Option<&[Pod]>) -> Option<Finding> {
     let status = &room.status;
     let is_ready =
@@ -84,7 +88,7 @@ pub(super) fn staleness(room: &Room, pods: Option<&[Pod]>) -> Option<Finding> {
     } else {
         room.holds(READY)?;
         let (pods, serving) = (pods?, || status.nodes.iter().filter(|row| row.state == MemberState::Serving));
-        // During a change the status follows the pods closely, but not at once.
+        // During a change, the status lags slightly behind the pods.
         let is_changing = room.holds(RECONCILING).is_some() && serving().any(|row| is_ready(pods, &row.pod));
         let gone = serving().find(|row| !is_changing && !is_ready(pods, &row.pod))?;
         format!("the status says that node {} serves, but its pod is missing or not ready", gone.pod)
@@ -98,7 +102,7 @@ pub(super) fn staleness(room: &Room, pods: Option<&[Pod]>) -> Option<Finding> {
     Some(Finding::problem("StatusIsStale", message))
 }
 
-/// The findings in a room's status, problems first.
+/// Returns the findings for a room's status, with problems before notes.
 pub(super) fn of(room: &Room) -> Vec<Finding> {
     let mut conditions: Vec<_> =
         room.status.conditions.iter().filter(|condition| !is_good(condition)).collect();
@@ -133,7 +137,7 @@ fn severity(condition: &Condition, room: &Room) -> Severity {
     let reason = condition.reason.as_str();
     let is_stopped = room.holds(HIBERNATED).is_some() || room.status.summary == SCALED_TO_ZERO;
     let is_harmless = match condition.type_.as_str() {
-        // A change that is stuck has the reason of its obstacle.
+        // A stuck change has the reason of whatever blocks it, so it does not match these lists.
         RECONCILING | ROLLED_OUT => CHANGES.contains(&reason) || TRANSIENT_REASONS.contains(&reason),
         // A room without nodes gets no new messages.
         BACKED_UP => reason == BACKUP_SUSPENDED && is_stopped,
@@ -143,7 +147,8 @@ fn severity(condition: &Condition, room: &Room) -> Severity {
     if is_harmless || HARMLESS.contains(&reason) { Severity::Note } else { Severity::Problem }
 }
 
-/// Adds a condition to the finding that says the same, or as a new one.
+/// Merges a condition into an existing finding if one message contains the other. Otherwise adds a new
+/// finding.
 fn add(findings: &mut Vec<Finding>, condition: &Condition, severity: Severity) {
     let Condition { type_, status, reason, message, last_transition_time, .. } = condition;
     let label = format!("{type_}={status}");
@@ -171,7 +176,8 @@ fn add(findings: &mut Vec<Finding>, condition: &Condition, severity: Severity) {
     finding.conditions.push(label);
 }
 
-/// Cuts off the end of a message that an earlier one has too: several conditions end with the same cause.
+/// Replaces the end of a message with "see above" if an earlier finding contains the same text. Several
+/// conditions often end with the same cause.
 fn shorten_repetitions(findings: &mut [Finding]) {
     for at in 1..findings.len() {
         let (earlier, later) = findings.split_at_mut(at);
@@ -189,7 +195,8 @@ fn shorten_repetitions(findings: &mut [Finding]) {
     }
 }
 
-/// No condition reports a room that serves with fewer spare nodes than it declares.
+/// Returns a finding if the room is ready but tolerates fewer failures than its spec declares. No condition
+/// reports this state.
 fn lost_redundancy(room: &Room) -> Option<Finding> {
     room.holds(READY).filter(|_| room.holds(RECONCILING).is_none())?;
     let guarantees = room.status.guarantees.as_ref()?;

@@ -1,4 +1,5 @@
-//! `status`: a room on one screen. `findings.rs` decides what is wrong, and `screen.rs` lays it out.
+//! `status`: prints a one-screen overview of a room. `findings.rs` detects problems, and `screen.rs` formats
+//! the output.
 
 mod findings;
 mod screen;
@@ -31,7 +32,7 @@ pub struct Options {
 pub(super) struct Overview {
     room: String,
     namespace: String,
-    /// Whether no finding is a problem.
+    /// Whether the room is healthy, meaning that no finding has the severity `Problem`.
     healthy: bool,
     /// Whether `status` is known to be out of date.
     stale: bool,
@@ -44,7 +45,7 @@ pub(super) struct Overview {
     now: Timestamp,
 }
 
-/// A node with what its pod adds.
+/// A chat node's row from the room's status, extended with details from its pod.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Node {
@@ -63,7 +64,8 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Overview
 }
 
 impl Overview {
-    /// `pods` are those of the nodes, if they may be read.
+    /// Builds the overview of a room. `pods` contains the pods of its chat nodes, or is `None` if they could
+    /// not be listed.
     pub(super) fn of(room: &Room, pods: Option<&[Pod]>, now: Timestamp) -> Self {
         let staleness = findings::staleness(room, pods);
         let stale = staleness.is_some();

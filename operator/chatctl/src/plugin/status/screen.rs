@@ -1,4 +1,4 @@
-//! The text of `status`. Pure.
+//! Formats the text output of `status`. Performs no I/O.
 
 use contract::backup::size_text;
 use operator::{
@@ -137,7 +137,7 @@ impl Overview {
                     cell(kubernetes_node.as_ref()),
                     cell(*restarts),
                     cell(created_at.map(|at| output::age(at, self.now))),
-                    // A finding may have it already.
+                    // Omit the reason if a finding already contains it.
                     cell(Some(&row.reason).filter(|reason| {
                         !self.findings.iter().any(|finding| finding.message.contains(*reason))
                     })),
@@ -187,7 +187,7 @@ impl Overview {
     }
 }
 
-/// The key and value of an object that stands for a choice.
+/// Returns the key and value of an object that has a single field, such as a serialized enum variant.
 fn only_field(choice: &Value) -> Option<(&str, &Value)> {
     choice.as_object()?.iter().next().map(|(key, value)| (key.as_str(), value))
 }

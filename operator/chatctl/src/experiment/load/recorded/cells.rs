@@ -2,27 +2,31 @@
 
 use super::{dates, numbers, sample, times};
 
-/// The separator of tables that are aligned with blanks.
+/// Separator value that stands for a table whose columns are aligned with whitespace.
 pub(super) const BLANKS: char = ' ';
-/// Commas come after tabs and semicolons, since numbers have them too.
+/// Candidate cell separators, in order of preference. The comma ranks below tab and semicolon because it also
+/// occurs inside numbers.
 const SEPARATORS: [char; 5] = ['\t', ';', ',', '|', BLANKS];
-/// A quote that is not closed within so many lines is a part of the text.
+/// Maximum number of lines that a quoted cell may span. A quote that is not closed by then is treated as
+/// literal text.
 const LINES_OF_A_CELL: usize = 10;
-/// As in `Sat Jan 31 2026 6:00 PM UTC`.
+/// Maximum number of words in a date, as in `Sat Jan 31 2026 6:00 PM UTC`.
 const WORDS_OF_A_DATE: usize = 7;
 
-/// The lines that say something, with their numbers. A cell in quotes may have line breaks.
+/// Splits `csv` into rows with their line numbers, skipping blank and decorative lines. A row spans several
+/// lines if a quoted cell contains line breaks.
 pub(super) fn lines(csv: &str) -> Vec<(usize, &str)> {
     let mut lines = Vec::new();
     let (mut rest, mut number) = (csv, 1);
     while !rest.is_empty() {
         let (end, count) = end_of_row(rest);
-        // Files that were joined have a byte-order mark each, and old programs end with Ctrl-Z.
+        // Concatenated files contain one byte-order mark each, and legacy tools end a file with Ctrl-Z.
         let text = rest[..end].trim_matches(['\u{feff}', '\u{1a}']);
         if !is_decoration(text) {
             lines.push((number, text));
         }
-        (rest, number) = (after_break(&rest[end..]), number + count);
+        rest = after_break(&rest[end..]);
+        number += count;
     }
     lines
 }
@@ -31,7 +35,7 @@ fn after_break(text: &str) -> &str {
     text.strip_prefix("\r\n").or_else(|| text.get(1..)).unwrap_or_default()
 }
 
-/// Where the first row ends, and how many lines it has.
+/// Returns the byte offset at which the first row of `text` ends, and the number of lines that the row spans.
 fn end_of_row(text: &str) -> (usize, usize) {
     let line = |text: &str| text.bytes().position(|byte| matches!(byte, b'\n' | b'\r')).unwrap_or(text.len());
     let is_odd = |text: &str| text.bytes().filter(|byte| *byte == b'"').count() % 2 == 1;
@@ -56,7 +60,8 @@ fn end_of_row(text: &str) -> (usize, usize) {
     (first, 1)
 }
 
-/// Empty lines, rules, and what Excel, databases and typeperf write around a table.
+/// Returns whether `line` carries no data: it is blank, a horizontal rule, or boilerplate that Excel,
+/// database clients or typeperf write around a table.
 fn is_decoration(line: &str) -> bool {
     let line = line.trim().trim_start_matches("```csv");
     let is_count =
@@ -67,7 +72,7 @@ fn is_decoration(line: &str) -> bool {
         || ["Exiting, please wait...", "The command completed successfully."].contains(&line)
 }
 
-/// The separator that gives most lines a time and a number.
+/// Detects the cell separator by choosing the candidate that splits the most lines into a time and a number.
 pub(super) fn separator(lines: &[(usize, &str)]) -> char {
     let score = |separator: &char| -> usize {
         let of_line = |(_, text): &(usize, &str)| {
@@ -88,11 +93,11 @@ pub(super) fn separator(lines: &[(usize, &str)]) -> char {
 pub(super) fn has_time_and_number(cells: &[&str]) -> bool {
     let has_number_beside =
         |time| cells.iter().enumerate().any(|(at, cell)| at != time && numbers::is_number(cell));
-    // With two times, one that is a number has the other beside it.
+    // Two time cells are enough to check: if the first is the only number, it pairs with the second.
     (0..cells.len()).filter(|at| times::is_time(cells[*at])).take(2).any(has_number_beside)
 }
 
-/// The cells of a line, without their quotes.
+/// Splits a line into cells and removes their quotes.
 pub(super) fn split(line: &str, separator: char) -> Vec<&str> {
     if separator == BLANKS {
         return words(line);
@@ -107,13 +112,15 @@ pub(super) fn split(line: &str, separator: char) -> Vec<&str> {
     line.split(ends_cell).map(unquoted).collect()
 }
 
-/// Spreadsheets keep a cell from being converted by `="120"` or `'120`.
+/// Strips whitespace and quotes from a cell, including the forms `="120"` and `'120` that spreadsheets use to
+/// prevent type conversion.
 fn unquoted(cell: &str) -> &str {
     let cell = cell.trim();
     cell.strip_prefix("=\"").unwrap_or(cell).trim_matches(['"', '\'']).trim()
 }
 
-/// The cells between blanks. The words of a date stay together, and a unit with what it follows.
+/// Splits a line into cells at whitespace. The words of a date form one cell, and a unit stays with the
+/// preceding word.
 fn words(line: &str) -> Vec<&str> {
     let mut words: Vec<(usize, usize)> = Vec::new();
     let (mut is_quoted, mut begin) = (false, 0);

@@ -1,4 +1,4 @@
-//! Decides which columns have the time, and which one the clients.
+//! Detects which columns contain the time and which column contains the client counts.
 
 use std::collections::BTreeSet;
 
@@ -12,19 +12,19 @@ use super::{
     times::{self, FIRST_DATE},
 };
 
-/// Messages list no more headings than these.
+/// Maximum number of columns listed in a message.
 const LISTED: usize = 12;
 
 pub(super) struct Columns {
     pub(super) time: usize,
-    /// The time of day or the hour, if `time` has only the date.
+    /// Index of the column with the time of day or the hour, if the `time` column contains only dates.
     pub(super) time_of_day: Option<usize>,
     pub(super) clients: usize,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
-    /// A date at midnight.
+    /// A date without a time of day, or at midnight.
     Day,
     Moment,
     TimeOfDay,
@@ -46,15 +46,15 @@ impl Kind {
     }
 }
 
-/// A column, as a sample of the rows shows it.
+/// Properties of a column, inferred from a sample of its rows.
 struct Column<'a> {
     at: usize,
     heading: &'a str,
     kind: Kind,
     varies: bool,
-    /// Two of the first rows in a sequence are equal.
+    /// Whether two consecutive cells among the first 16 rows are equal.
     repeats: bool,
-    /// Those of the first rows.
+    /// The numeric values in the first 16 rows.
     numbers: Vec<f64>,
 }
 
@@ -108,7 +108,7 @@ impl Columns {
         let width =
             sample(&table.rows).map(|row| row.cells.len()).max().unwrap_or(0).max(table.headings.len());
         let wanted = wanted.map(|wanted| find(table, wanted, width)).transpose()?;
-        // The bound keeps a single very long line from taking long.
+        // Limit the columns, so that a single very long line cannot make detection slow.
         let columns: Vec<_> = (0..width.min(1000)).map(|at| Column::of(table, at)).collect();
         let (time, time_of_day) =
             date_and_time(&columns).unwrap_or_else(|| (later_time(&columns, wanted).unwrap_or(0), None));
@@ -132,9 +132,9 @@ impl Columns {
     }
 }
 
-/// Refuses a number that its own comma has split into two cells.
+/// Fails if a number in `column` contains an unquoted comma and was therefore split into two cells.
 fn ensure_whole(table: &Table<'_>, column: usize) -> Result<()> {
-    // Without headings, the shortest line tells how many cells there should be.
+    // Without headings, the shortest row determines the expected number of cells.
     let shortest = || table.rows.iter().map(|row| row.cells.len()).min().unwrap_or(0);
     let named = table.headings.iter().rposition(|name| !name.is_empty());
     let expected = named.map_or_else(shortest, |last| last + 1).max(column + 1);
@@ -154,7 +154,7 @@ fn ensure_whole(table: &Table<'_>, column: usize) -> Result<()> {
     Ok(())
 }
 
-/// The column that the user named.
+/// Returns the index of the column that `load.column` selects by heading or by 1-based number.
 fn find(table: &Table<'_>, wanted: &str, width: usize) -> Result<usize> {
     let matching = |matches: &dyn Fn(&str) -> bool| -> Vec<usize> {
         (0..table.headings.len()).filter(|at| matches(table.heading(*at))).collect()
@@ -194,7 +194,8 @@ fn list(table: &Table<'_>, columns: impl IntoIterator<Item = usize>) -> String {
     }
 }
 
-/// A column of dates, and the one that has their time of day.
+/// Detects a table that has the date and the time of day in separate columns, and returns the indexes of
+/// both.
 fn date_and_time(columns: &[Column<'_>]) -> Option<(usize, Option<usize>)> {
     let day = columns.iter().filter(|column| column.kind == Kind::Day).min_by_key(|day| !day.varies)?;
     let completes = |column: &&Column<'_>| match column.kind {
@@ -206,7 +207,8 @@ fn date_and_time(columns: &[Column<'_>]) -> Option<(usize, Option<usize>)> {
     (columns.first()?.kind != Kind::Moment).then_some((day.at, Some(clock.at)))
 }
 
-/// The first column is the time, unless it is not clearly one and another column is.
+/// Returns the index of the time column if it is not the first column. That requires that the first column is
+/// not clearly a time and another column is.
 fn later_time(columns: &[Column<'_>], clients: Option<usize>) -> Option<usize> {
     let first = columns.first()?;
     let is_first_clear = match first.kind {
@@ -226,14 +228,14 @@ fn later_time(columns: &[Column<'_>], clients: Option<usize>) -> Option<usize> {
     };
     let dated = best(&|column| column.kind == Kind::Moment || column.is_named() && column.is_epoch())
         .or_else(|| best(&|column| column.kind == Kind::Day && !column.repeats));
-    // An hour beside a day, or a day beside a month, is only a part of the time.
+    // An hour column next to a day column, or a day next to a month, holds only part of the time.
     if dated.is_some() || first.is_named() {
         return dated;
     }
 
     let numeric = columns.iter().filter(|column| column.kind == Kind::Number).count();
-    let is_taken = headings::is_clients(first.heading) || clients == Some(0);
-    let is_doubtful = is_taken || !first.is_sorted() || first.is_index() || numeric == 1;
+    let first_is_clients = headings::is_clients(first.heading) || clients == Some(0);
+    let is_doubtful = first_is_clients || !first.is_sorted() || first.is_index() || numeric == 1;
     let named = |column: &Column<'_>| match column.kind {
         Kind::Text => false,
         Kind::Number if !is_doubtful => {
@@ -245,8 +247,9 @@ fn later_time(columns: &[Column<'_>], clients: Option<usize>) -> Option<usize> {
         matches!(column.kind, Kind::TimeOfDay | Kind::Duration)
             || column.is_epoch() && column.heading.is_empty()
     };
-    // Of `0,100,5` and `1,200,7` without headings, nobody can tell whether the first number is an index.
-    let is_skipped = is_taken || first.kind == Kind::Text && !first.varies || first.is_index() && numeric > 2;
+    // In `0,100,5` and `1,200,7` without headings, it is ambiguous whether the first number is a row index.
+    let is_skipped =
+        first_is_clients || first.kind == Kind::Text && !first.varies || first.is_index() && numeric > 2;
     let is_next = |column: &Column<'_>| {
         let is_even = column.numbers.windows(3).all(|three| three[1] - three[0] == three[2] - three[1]);
         let has_heading = !column.heading.is_empty() && !headings::is_clients(column.heading);
@@ -260,7 +263,8 @@ fn later_time(columns: &[Column<'_>], clients: Option<usize>) -> Option<usize> {
         })
 }
 
-/// The column that is called so, or the only one with numbers.
+/// Returns the index of the column with the client counts: the column with a heading such as `clients`, or
+/// else the only numeric column apart from the time.
 fn clients(
     table: &Table<'_>,
     columns: &[Column<'_>],

@@ -1,4 +1,5 @@
-//! From the time and the number in each row to stages: in order, across gaps, cut and scaled.
+//! Converts the rows' times and client counts to load stages: orders them, interpolates across gaps, selects
+//! the time range and applies the scale.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use super::{
     times::{Times, length},
 };
 
-/// A step that is so many times as long as the usual one has lost its lines.
+/// An interval between rows counts as a gap if it is at least this multiple of the median interval.
 const LONG_STEP: f64 = 10.0;
 
 #[derive(Clone, Copy)]
@@ -18,16 +19,17 @@ struct Point {
     line: usize,
     time: f64,
     clients: f64,
-    /// The rows before this one have no number.
+    /// Whether the row just before this point has no client count.
     ends_gap: bool,
 }
 
 pub(super) struct Curve<'a> {
     times: &'a Times,
-    /// The times of the earliest and the latest row, with or without a number.
+    /// Time of the earliest row in seconds, whether or not the row has a client count. `last` is the same for
+    /// the latest row.
     first: f64,
     last: f64,
-    /// At least two.
+    /// The rows that have a client count, in chronological order. There are at least two.
     points: Vec<Point>,
 }
 
@@ -37,7 +39,7 @@ impl<'a> Curve<'a> {
         let mut rows: Vec<usize> = (0..seconds.len()).collect();
         if let Some(at) = seconds.windows(2).position(|pair| pair[1] < pair[0]) {
             let is_newest_first = seconds.len() > 2 && seconds.is_sorted_by(|newer, older| newer > older);
-            // In a table that begins with the newest line, the fault is where the time rises.
+            // In a table sorted newest first, the misplaced row is where the time increases.
             let rise =
                 seconds.windows(2).position(|pair| pair[1] >= pair[0]).filter(|rise| at == 0 && *rise > 1);
             let (at, cause) = rise.map_or((at, "before"), |rise| (rise, "not before"));
@@ -79,7 +81,7 @@ impl<'a> Curve<'a> {
             self.range(begin.time, end.time)
         );
 
-        // The points that enclose the part. At a jump, it begins after and ends before it.
+        // Find the points that enclose the selected range. A jump exactly at either bound is excluded.
         let low = from.map_or(0, |from| self.points.partition_point(|point| point.time <= from) - 1);
         let high =
             to.map_or(self.points.len() - 1, |to| self.points.partition_point(|point| point.time < to));
@@ -119,7 +121,7 @@ impl<'a> Curve<'a> {
     fn bound(&self, field: &str, text: Option<&str>, earliest: f64) -> Result<Option<f64>> {
         let Some(text) = text else { return Ok(None) };
         let time = self.times.bound(text, self.first, earliest).with_context(|| format!("`{field}`"))?;
-        // Sums of fractions are not exact.
+        // Allow for floating-point rounding errors.
         if !(self.first - 1e-3..=self.last + 1e-3).contains(&time) {
             let range = self.range(self.first, self.last);
             bail!("`{field}`: `{}` is outside the recording, which goes {range}", short(text));
@@ -132,12 +134,13 @@ impl<'a> Curve<'a> {
         format!("from {} to {} ({})", shown(begin), shown(end), length(end - begin))
     }
 
-    /// The note on stages that stand for missing numbers or lines.
+    /// Returns a note for the user about gaps (missing values or rows) that were interpolated, or `None` if
+    /// there are no gaps.
     fn gaps(&self, points: &[Point]) -> Option<String> {
         let step = |pair: &[Point]| pair[1].time - pair[0].time;
         let mut steps: Vec<_> = points.windows(2).map(step).filter(|step| *step > 0.0).collect();
         let middle = steps.len() / 2;
-        // Loads that someone wrote have steps of any length.
+        // Hand-written loads have irregular intervals, so a long interval is not a gap there.
         let is_regular = self.times.has_dates() && steps.len() >= 10;
         let usual = is_regular.then(|| *steps.select_nth_unstable_by(middle, f64::total_cmp).1);
         let is_gap =
@@ -152,7 +155,7 @@ impl<'a> Curve<'a> {
     }
 }
 
-/// The point at a time between two others, which have different times.
+/// Interpolates linearly between two points at `time`. The two points must have different times.
 fn between(before: Point, after: Point, time: f64) -> Point {
     let part = (time - before.time) / (after.time - before.time);
     Point { time, clients: before.clients * (1.0 - part) + after.clients * part, ..after }

@@ -1,4 +1,4 @@
-//! One date or time of day, as any country and program writes it.
+//! Parses a single date or time of day in a wide range of regional and tool-specific formats.
 
 use jiff::{Timestamp, civil, tz::TimeZone};
 
@@ -20,7 +20,8 @@ const MONTHS: [&str; 12] = [
 ];
 const FILLERS: &str =
     "mon tue wed thu fri sat sun monday tuesday wednesday thursday friday saturday sunday at t st nd rd th";
-/// Hours ahead of UTC. Abbreviations with several meanings, such as CST and IST, are left out.
+/// Time zone abbreviations and their UTC offsets in hours. Ambiguous abbreviations, such as CST and IST, are
+/// omitted.
 const ZONES: [(&str, f64); 9] = [
     ("z utc gmt", 0.0),
     ("cet mez", 1.0),
@@ -33,7 +34,7 @@ const ZONES: [(&str, f64); 9] = [
     ("pst", -8.0),
 ];
 
-/// The order of day, month and year where one date does not show it.
+/// The order of day, month and year, used to interpret ambiguous dates such as `01/02/03`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Order {
     DayMonthYear,
@@ -44,7 +45,7 @@ pub(super) enum Order {
 #[derive(Clone, Copy)]
 pub(super) enum Date {
     Known(civil::Date),
-    /// As in `01/02/2026` or `01-02-03`.
+    /// A date whose field order is ambiguous, such as `01/02/2026` or `01-02-03`.
     Open {
         fields: [i16; 3],
         mark: char,
@@ -54,14 +55,15 @@ pub(super) enum Date {
 #[derive(Clone, Copy)]
 pub(super) struct Written {
     pub(super) date: Option<Date>,
-    /// Seconds since midnight. Without a date, there may be more than a day has.
+    /// Seconds since midnight. May exceed 24 hours if there is no date.
     pub(super) clock: f64,
-    /// Seconds ahead of UTC.
+    /// UTC offset in seconds, if the text specifies one.
     pub(super) offset: Option<f64>,
 }
 
 impl Written {
-    /// Seconds since 1970, or since midnight if there is no date.
+    /// Returns the seconds since the Unix epoch, or since midnight if there is no date. Returns `None` if the
+    /// date is invalid in the given field order.
     pub(super) fn seconds(&self, order: Order) -> Option<f64> {
         let date = match self.date {
             None => return Some(self.clock - self.offset.unwrap_or(0.0)),
@@ -87,7 +89,7 @@ fn date(year: i16, month: i16, day: i16) -> Option<civil::Date> {
     civil::Date::new(year, month.try_into().ok()?, day.try_into().ok()?).ok()
 }
 
-/// A date, a time of day, or both. Never a plain number.
+/// Parses a date, a time of day, or both. Returns `None` for anything else, including plain numbers.
 pub(super) fn parse(text: &str) -> Option<Written> {
     if !(4..100).contains(&text.len()) || text.parse::<f64>().is_ok() {
         return None;
@@ -95,7 +97,7 @@ pub(super) fn parse(text: &str) -> Option<Written> {
     local(text).or_else(|| standard(text))
 }
 
-/// The rarer forms of ISO 8601, such as `20260131T180000Z`.
+/// Parses the less common ISO 8601 forms, such as `20260131T180000Z`.
 fn standard(text: &str) -> Option<Written> {
     let text = if text.get(4..5) == Some("/") { text.replacen('/', "-", 2) } else { text.to_owned() };
     let exact = text.parse::<Timestamp>().ok().map(|exact| TimeZone::UTC.to_datetime(exact));
@@ -104,7 +106,7 @@ fn standard(text: &str) -> Option<Written> {
     Some(Written { date: Some(Date::Known(moment.date())), clock, offset: exact.map(|_| 0.0) })
 }
 
-/// `20260131`, also with hours, minutes and seconds.
+/// Parses a digits-only date such as `20260131`, optionally followed by hours, minutes and seconds.
 pub(super) fn compact(text: &str) -> Option<Written> {
     if ![8, 10, 12, 14].contains(&text.len()) || !("1990".."2100").contains(&text) {
         return None;
@@ -163,7 +165,7 @@ fn digits(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
 
-/// The seconds with their fraction, and what follows.
+/// Parses two-digit seconds with an optional fraction. Returns the value and the remaining text.
 fn seconds(text: &str) -> Option<(f64, &str)> {
     let (whole, rest) = digits(text);
     let whole = f64::from(whole.parse::<u8>().ok().filter(|number| *number < 60 && whole.len() == 2)?);
@@ -173,7 +175,7 @@ fn seconds(text: &str) -> Option<(f64, &str)> {
     Some((whole + fraction.parse::<f64>().ok()? / 10_f64.powi(fraction.len().try_into().ok()?), rest))
 }
 
-/// `+01:00`, `-0500` or `GMT+1`, in seconds.
+/// Parses a UTC offset such as `+01:00`, `-0500` or `GMT+1`, and returns it in seconds.
 fn ahead(word: &str) -> Option<f64> {
     let word = word.strip_prefix("GMT").or_else(|| word.strip_prefix("UTC")).unwrap_or(word);
     let sign = if word.starts_with('-') { -1.0 } else { 1.0 };
@@ -184,7 +186,8 @@ fn ahead(word: &str) -> Option<f64> {
     (hours <= 14 && minutes < 60).then_some(sign * (f64::from(hours) * HOUR + f64::from(minutes) * 60.0))
 }
 
-/// A date without its time of day. `year` is one that stood behind that.
+/// Parses the date part of a timestamp. `year` is the year if it followed the time of day, as in
+/// `Feb 1 06:00:00 2026`, and is empty otherwise.
 fn calendar(text: &str, year: &str) -> Option<Date> {
     let (mut numbers, mut month) = (Vec::new(), None);
     let pieces = text.split(|char: char| char.is_whitespace() || "-/.,@:_".contains(char));

@@ -1,10 +1,10 @@
-//! From the bytes of a file to its text.
+//! Detects the encoding of a file and decodes it to text.
 
 use anyhow::{Result, bail, ensure};
 
 const SAVE: &str = "save the sheet as CSV, with a time and a number of clients in each line";
 const UNPACK: &str = "unpack it, and name the file with the lines of the load";
-/// How files begin that are taken for tables, what they are, and the remedy.
+/// Binary formats that users may mistake for CSV, as `(magic bytes, description, remedy)`.
 const BINARY: [(&[u8], &str, &str); 8] = [
     (b"PK\x03\x04", "a workbook (xlsx, ods) or a zip archive", "unpack it, or save the sheet as CSV"),
     (b"\xD0\xCF\x11\xE0", "a workbook (xls)", SAVE),
@@ -15,14 +15,14 @@ const BINARY: [(&[u8], &str, &str); 8] = [
     (b"PAR1", "in the format Parquet", "export it as CSV"),
     (b"%PDF", "a PDF", "export the data as CSV"),
 ];
-/// Bytes 0x80 to 0x9F of Windows-1252. The others are those of Unicode.
+/// The characters for bytes 0x80 to 0x9F in Windows-1252. All other bytes equal their Unicode code points.
 const WINDOWS: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
 pub(super) fn text(bytes: &[u8]) -> Result<String> {
     if let Some((_, kind, remedy)) = BINARY.iter().find(|(magic, ..)| bytes.starts_with(magic)) {
         bail!("the file is {kind}, not lines of text: {remedy}");
     }
-    // Digits and separators have a zero in one half of their unit of UTF-16.
+    // In UTF-16, one byte of each digit or separator is zero. Its position reveals the byte order.
     let is_zero =
         |half| bytes.iter().skip(half).step_by(2).filter(|byte| **byte == 0).count() > bytes.len() / 4;
     let text = match bytes {

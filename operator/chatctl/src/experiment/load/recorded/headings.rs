@@ -1,14 +1,16 @@
-//! What the heading of a column says about it.
+//! Infers the meaning and unit of a column from its heading.
 
-/// The names that monitoring and load generators give the column of clients, without case and punctuation.
+/// Headings that monitoring systems and load generators use for the client count, in lowercase and without
+/// punctuation.
 const CLIENTS: [&str; 7] =
     ["clients", "connections", "chatconnections", "users", "usercount", "sessions", "vus"];
-/// Columns that number the rows. InfluxDB numbers its series in `table`.
+/// Headings of columns that contain row numbers. InfluxDB numbers its series in the column `table`.
 const INDEXES: [&str; 11] = ["", "unnamed0", "index", "idx", "id", "row", "no", "nr", "x", "1", "table"];
 const DATES: &str = "date datetime datum fecha";
 const TIMES: &str =
     "time timestamp t ts elapsed offset epoch unix unixtime zeit uhrzeit zeitstempel heure temps hora";
-/// Words that may stand beside those, unlike `response` in `response time`.
+/// Additional words allowed in the heading of a time column. Any unknown word, as in `response time`, rules
+/// the column out.
 const FILLERS: &str = "in of since from start stamp utc local total relative";
 pub(super) const HOUR: f64 = 3_600.0;
 pub(super) const DAY: f64 = 86_400.0;
@@ -23,7 +25,7 @@ const UNITS: [(&str, f64); 8] = [
     ("week weeks woche wochen", 7.0 * DAY),
 ];
 
-/// Whether a word is one of those in a list with blanks.
+/// Returns whether `word` occurs in the space-separated `list`, ignoring ASCII case.
 pub(super) fn is_among(word: &str, list: &str) -> bool {
     list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
 }
@@ -32,7 +34,8 @@ fn plain(heading: &str) -> String {
     heading.chars().filter(|char| char.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
-/// `elapsed_ms`, `Elapsed (ms)` and `elapsedMs` have the same words.
+/// Splits a heading into words at punctuation and camelCase boundaries, so that `elapsed_ms`, `Elapsed (ms)`
+/// and `elapsedMs` are treated alike.
 fn words(heading: &str) -> Vec<String> {
     let mut spaced = String::new();
     let mut last = ' ';
@@ -69,13 +72,13 @@ pub(super) fn is_time(heading: &str) -> bool {
     words.iter().any(is_time) && words.iter().all(|word| is_time(word) || is_among(word, FILLERS))
 }
 
-/// Months and years, which have no fixed length.
+/// Returns whether the heading is "month" or "year", which are units without a fixed length.
 pub(super) fn is_calendar(heading: &str) -> bool {
     is_among(&plain(heading), "month months year years monat jahr")
 }
 
-/// The seconds that a 1 in this column stands for. `time of day`, `time per 5 min` and a title such as
-/// `Load over one day` name no unit.
+/// Returns the length in seconds of the time unit that the heading specifies. Returns `None` for headings
+/// such as `time of day`, `time per 5 min` or `Load over one day`, where the word is not the column's unit.
 pub(super) fn unit(heading: &str) -> Option<f64> {
     let words = words(heading);
     let ends =
@@ -86,7 +89,8 @@ pub(super) fn unit(heading: &str) -> Option<f64> {
     before_end.enumerate().find_map(|(at, word)| seconds_of(word).filter(|_| stands_out(at)))
 }
 
-/// Such as `min` or `ms`, which measurements are called too.
+/// Returns whether the heading consists only of a unit, such as `min` or `ms`. Such a column may hold
+/// measurements instead of times.
 pub(super) fn is_only_unit(heading: &str) -> bool {
     seconds_of(&plain(heading)).is_some()
 }

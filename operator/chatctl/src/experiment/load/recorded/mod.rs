@@ -1,4 +1,5 @@
-//! Reads a recorded load. The fuzz targets include this module, so it imports nothing of its crate.
+//! Parses a recorded load from CSV. The fuzz targets include this module by path, so it must not import
+//! anything else from this crate.
 
 use std::time::Duration;
 
@@ -20,20 +21,20 @@ mod table;
 mod tests;
 mod times;
 
-/// When a load without dates begins: on a Monday at midnight.
+/// Start time assumed for a load without dates: Monday, 2024-01-01, at midnight UTC.
 pub(super) const MONDAY: Timestamp = Timestamp::constant(1_704_067_200, 0);
 
 /// Duration of each stage, and the number of clients at its end.
 pub(super) type Stages = Vec<(Duration, u32)>;
 
-/// The part of a table that is the load.
+/// Selects the column and time range of a CSV table to use as the load, and how to scale it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Selection<'a> {
-    /// A heading, or a number counted from 1.
+    /// The column with the client counts, as a heading or a 1-based number. `None` detects it automatically.
     pub(super) column: Option<&'a str>,
-    /// Multiplies the numbers before they are rounded.
+    /// Factor applied to the client counts before they are rounded.
     pub(super) scale: f64,
-    /// A date, a time, or a duration since the first line.
+    /// Start of the time range: a date, a time, or a duration since the first row. `to` takes the same forms.
     pub(super) from: Option<&'a str>,
     pub(super) to: Option<&'a str>,
 }
@@ -46,21 +47,22 @@ impl Default for Selection<'_> {
 
 #[derive(Clone, Debug)]
 pub(super) struct Recording {
-    /// The date at the beginning.
+    /// Time at which the load starts.
     pub(super) first: Timestamp,
-    /// The number of clients at the beginning.
+    /// Number of clients when the load starts.
     pub(super) start: u32,
     pub(super) stages: Stages,
-    /// Sentences that tell the user what was assumed.
+    /// Notes for the user about the assumptions made while parsing.
     pub(super) notes: Vec<String>,
 }
 
-/// The text of a file, in whichever encoding it was saved.
+/// Decodes the bytes of a file as text, detecting UTF-8, UTF-16 or Windows-1252.
 pub(super) fn decode(bytes: &[u8]) -> Result<String> {
     encoding::text(bytes)
 }
 
-/// Reads a table with a time and a number of clients in each line, as monitoring and spreadsheets save it.
+/// Parses a table with a time and a client count in each row, as exported by monitoring systems and
+/// spreadsheets.
 pub(super) fn recorded(csv: &str, selection: &Selection<'_>) -> Result<Recording> {
     ensure!(selection.scale.is_finite() && selection.scale > 0.0, "`load.scale` must be a number above 0");
     let mut notes = Vec::new();
@@ -73,7 +75,7 @@ pub(super) fn recorded(csv: &str, selection: &Selection<'_>) -> Result<Recording
     curve.cut(selection, notes)
 }
 
-/// The beginning of a text, to be quoted in a message.
+/// Truncates `text` and replaces its control characters, so that it can be quoted in a message.
 fn short(text: &str) -> String {
     const MOST: usize = 60;
     let mut chars = text.trim().chars().map(|char| if char.is_control() { ' ' } else { char });
@@ -81,7 +83,8 @@ fn short(text: &str) -> String {
     if chars.next().is_some() { shown + "…" } else { shown }
 }
 
-/// Items from all parts of a list. They decide its form, in a time that does not grow with it.
+/// Returns the first 16 items and up to 48 more, evenly spaced. Format detection looks only at this sample,
+/// so its cost does not grow with the input.
 fn sample<T>(items: &[T]) -> impl Iterator<Item = &T> {
     let (first, rest) = items.split_at(items.len().min(16));
     first.iter().chain(rest.iter().skip(rest.len() / 48).step_by(rest.len() / 48 + 1))

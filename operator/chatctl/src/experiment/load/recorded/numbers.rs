@@ -1,4 +1,4 @@
-//! Numbers as people read them: `1,250.5`, `1 250`, `1.25 K`, and the cells that stand for none.
+//! Parses human-formatted numbers such as `1,250.5`, `1 250` and `1.25 K`, and recognizes missing values.
 
 use anyhow::{Error, Result, anyhow, ensure};
 
@@ -8,7 +8,7 @@ use super::{
     table::{Row, Table},
 };
 
-/// What programs write where nothing was measured.
+/// Space-separated placeholders that tools write for a missing value.
 const GAPS: &str =
     r"nan -nan na n/a n.a. <na> #n/a #nv null (null) <null> nil <nil> none undefined \n - -- – —";
 
@@ -16,7 +16,7 @@ pub(super) fn is_gap(cell: &str) -> bool {
     cell.is_empty() || is_among(cell, GAPS) || cell.eq_ignore_ascii_case("no data")
 }
 
-/// The number with a decimal point, or else with a decimal comma.
+/// Parses a number with a decimal point or, failing that, with a decimal comma.
 pub(super) fn either(cell: &str) -> Option<f64> {
     number(cell, '.').or_else(|| number(cell, ','))
 }
@@ -29,12 +29,14 @@ pub(super) fn could_be_clients(cell: &str) -> bool {
     either(cell).is_some_and(|number| number.round() <= f64::from(u32::MAX))
 }
 
-/// The number in each row, or `None` in a gap. Averages are not whole.
+/// Parses the client count of each row, with `None` for a missing value. Counts may be fractional, because
+/// they can be averages.
 pub(super) fn clients(table: &Table<'_>, column: usize) -> Result<Vec<Option<f64>>> {
     let mark = decimal_mark(table, column)?;
     let of_row = |row: &Row<'_>| {
         let cell = row.cell(column);
-        // Editors drop tabs and blanks at the end of a line. Without its comma, a line is damaged.
+        // Editors strip trailing tabs and spaces, so those separators may be missing. A line without any
+        // other separator is malformed.
         ensure!(
             row.cells.len() > 1 || table.separator.is_whitespace(),
             row.refusal("separate the cells as in the other lines")
@@ -52,7 +54,8 @@ pub(super) fn clients(table: &Table<'_>, column: usize) -> Result<Vec<Option<f64
     table.rows.iter().map(of_row).collect()
 }
 
-/// `.` or `,`; the other one separates thousands. One number that can be read in one way only decides.
+/// Returns the column's decimal mark (`.` or `,`), taken from the first number that is valid with only one of
+/// the two. Returns `None` if no number settles the question.
 pub(super) fn evident_mark(table: &Table<'_>, column: usize) -> Option<char> {
     let cells = table.rows.iter().map(|row| row.cell(column));
     cells.filter(|cell| cell.contains(['.', ','])).find_map(|cell| {
@@ -68,7 +71,7 @@ fn decimal_mark(table: &Table<'_>, column: usize) -> Result<char> {
     if let Some(mark) = evident_mark(table, column) {
         return Ok(mark);
     }
-    // Who writes `120` does not write `1.250` for one and a quarter.
+    // In a column that also contains `120`, `1.250` is unlikely to mean 1.25.
     let has_whole = has_whole(table, column);
     unless_unclear(table, column, |cell| match table.separator {
         ';' => false,
@@ -81,7 +84,8 @@ pub(super) fn has_whole(table: &Table<'_>, column: usize) -> bool {
     table.rows.iter().map(|row| row.cell(column)).any(|cell| !cell.contains('.') && !is_gap(cell))
 }
 
-/// The decimal point, unless a cell can be read in two ways and nothing shows that it is English.
+/// Returns `.` as the decimal mark. Fails if a cell's value depends on the mark and `is_english` does not
+/// confirm that the cell uses English notation.
 pub(super) fn unless_unclear(
     table: &Table<'_>,
     column: usize,
@@ -102,7 +106,8 @@ fn unclear(row: &Row<'_>, column: usize) -> Error {
     )
 }
 
-/// A number with this decimal mark. It is finite, and not negative.
+/// Parses a finite, non-negative number that uses `mark` as its decimal mark. Accepts thousands separators
+/// and a `K` suffix.
 pub(super) fn number(text: &str, mark: char) -> Option<f64> {
     if let Ok(whole) = text.parse::<u32>() {
         return Some(whole.into());

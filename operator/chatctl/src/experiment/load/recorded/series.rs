@@ -1,4 +1,4 @@
-//! Tells a jump, written as two lines with one time, from several series in one table.
+//! Handles rows with the same time: distinguishes a jump in the load from a table that mixes several series.
 
 use std::collections::HashSet;
 
@@ -23,7 +23,7 @@ pub(super) fn ensure_one(
         return Ok(());
     };
 
-    // The same two labels at two times are the names of series.
+    // If the same pair of labels occurs at two different times, the labels identify separate series.
     let mut labels = HashSet::new();
     for pair in times.iter().flat_map(|rows| rows.windows(2)) {
         let (one, other) = (&table.rows[pair[0]], &table.rows[pair[1]]);
@@ -47,7 +47,7 @@ pub(super) fn ensure_one(
     };
     let is_stairs =
         times.len() > 1 && times.windows(2).all(holds) && times.iter().all(|rows| rows.len() <= 2);
-    // A load that someone wrote with jumps begins and ends with a single line.
+    // A hand-written load with jumps has a single row for its first and for its last time.
     let is_crowded = times.iter().any(|rows| rows.len() > 2)
         || [times.first(), times.last()].iter().flatten().any(|rows| rows.len() > 1);
     if jumps * 2 > times.len() && is_crowded && !is_stairs {

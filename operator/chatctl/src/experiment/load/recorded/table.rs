@@ -1,4 +1,4 @@
-//! Finds the table in a text: its headings and rows, below titles and between comments.
+//! Extracts the headings and rows of a table from text, skipping titles and comments.
 
 use anyhow::{Error, Result, anyhow, bail, ensure};
 
@@ -9,9 +9,9 @@ use super::{
 
 pub(super) struct Table<'a> {
     pub(super) separator: char,
-    /// Empty if there are none.
+    /// The column headings. Empty if the table has no header row.
     pub(super) headings: Vec<&'a str>,
-    /// At least two.
+    /// The data rows. There are at least two.
     pub(super) rows: Vec<Row<'a>>,
 }
 
@@ -39,7 +39,8 @@ impl<'a> Row<'a> {
         self.cells.iter().filter(|cell| !cell.is_empty()).count()
     }
 
-    /// Also a row whose time is damaged, which must not pass for a title.
+    /// Returns whether this looks like a data row. That includes a row with a malformed time, which must not
+    /// be skipped as a title.
     fn is_data(&self) -> bool {
         let first = self.cell(0);
         let is_damaged = || {
@@ -75,7 +76,8 @@ impl<'a> Table<'a> {
             |at: usize| rows[at].filled() == 1 && rows.get(at + 1).is_some_and(|next| !next.is_data());
         let data =
             (0..rows.len()).find(|at| rows[*at].is_data() && !is_title(*at)).unwrap_or(rows.len().min(1));
-        // Rows between the headings and the first good one belong to the table, and are refused in it.
+        // Rows between the headings and the first valid row belong to the table, so they are rejected later
+        // instead of being skipped.
         let above = rows[..data].iter().rposition(Row::could_be_headings).map_or(data, |at| at + 1);
         let mut titles: Vec<_> = rows.drain(..above).collect();
         let [first, _, ..] = &rows[..] else { return Err(too_short()) };
@@ -93,7 +95,7 @@ impl<'a> Table<'a> {
             notes.push(format!("The text above the table, up to line {}, was skipped.", last.number));
         }
         let headings = heading.map(|row| row.cells).unwrap_or_default();
-        // Exports that were joined have their headings again.
+        // Concatenated exports repeat their header row.
         rows.retain(|row| row.cells != headings);
         if rows.len() < 2 {
             return Err(too_short());
@@ -112,7 +114,7 @@ impl<'a> Table<'a> {
         self.headings.get(column).unwrap_or(&"")
     }
 
-    /// R and pandas may write the numbers of the rows without a heading.
+    /// Returns whether each row starts with a row number that has no heading, as R and pandas may write it.
     fn has_row_names(&self) -> bool {
         let has_name = |row: &Row<'_>| {
             row.cells.len() == self.headings.len() + 1
@@ -126,7 +128,8 @@ impl<'a> Table<'a> {
             && self.rows.iter().any(|row| !row.cell(self.headings.len()).is_empty())
     }
 
-    /// Between blanks, an empty cell cannot be seen, and would move the next ones into its column.
+    /// Matches the headings of a whitespace-separated table to its columns. Fails if rows differ in length,
+    /// because an empty cell is invisible and would shift the following cells.
     fn align(&mut self) -> Result<()> {
         let width = self.rows.iter().find(|row| row.cells.len() > 1).map_or(0, |row| row.cells.len());
         let is_uneven = |row: &&Row<'_>| row.cells.len() != width && (width, row.cells.len()) != (2, 1);
@@ -160,7 +163,8 @@ fn too_short() -> Error {
     )
 }
 
-/// Not the heading `#` of an index, nor what a spreadsheet shows in place of a time: `#N/A`, `#REF!`, `####`.
+/// Returns whether `line` is a `#` comment. An index heading `#` and spreadsheet errors such as `#N/A`,
+/// `#REF!` and `####` do not count.
 fn is_comment(line: &str) -> bool {
     let line = line.trim_start().trim_start_matches('"');
     let Some(rest) = line.strip_prefix('#') else { return false };

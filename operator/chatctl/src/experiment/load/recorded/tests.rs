@@ -6,7 +6,7 @@ fn read(csv: &str, selection: &Selection<'_>) -> Recording {
     recorded(csv, selection).unwrap_or_else(|error| panic!("{csv}: {error:#}"))
 }
 
-/// The seconds since the beginning, and the clients then.
+/// Returns the recording as `(seconds since the start, clients)` pairs.
 fn points(recording: &Recording) -> Vec<(u64, u32)> {
     let stages = recording.stages.iter().scan(Duration::ZERO, |time, (duration, clients)| {
         *time += *duration;
@@ -53,7 +53,7 @@ fn recorded_loads_are_read_as_monitoring_writes_them() {
         "#,time,value\n1,0,100\n2,10,200\n3,20,100",
         "# time,cpu,clients\n0,1,100\n# restart\n10,2,200\n20,3,100",
         "t,n\n0 days 00:00:00,100\n0 days 00:00:10,200\n0 days 00:00:20,100",
-        // Tables for people.
+        // Human-readable tables.
         "clients,seconds\n100,0\n200,10\n100,20",
         "Load of the room,,\n2026-01-31,,\n,,\n,Time,Online\n,0,100\n,10,200\n,20,100",
         "time,\"open\nconnections\",note\n0,100,\"a\nb\"\n10,200,5\" disk\n20,100,",

@@ -9,14 +9,15 @@ use super::super::{
     table::Table,
 };
 
-/// The cell beside that of the date: a time of day, or an hour.
+/// Parses a cell that supplements a separate date column: a time of day, or a whole hour.
 pub(super) fn beside_date(cell: &str) -> Option<Written> {
     let hour =
         || Some(Written { date: None, clock: f64::from(cell.parse::<u8>().ok()?) * HOUR, offset: None });
     dates::parse(cell).or_else(hour).filter(|written| written.date.is_none() && written.clock <= DAY)
 }
 
-/// Carries the times across midnight. Returns whether they are those of a stopwatch instead.
+/// Adjusts times of day in place so that they continue across midnight. Returns `true` if the column turns
+/// out to contain elapsed times (`mm:ss`) instead, which are then converted.
 pub(super) fn settle(
     table: &Table<'_>,
     column: usize,
@@ -29,7 +30,9 @@ pub(super) fn settle(
     if table.rows.iter().all(|row| is_short(row.cell(column))) {
         let says_hours = heading.contains("h:m") || headings::unit(&heading) == Some(HOUR);
         if !says_hours && (heading.contains("m:ss") || headings::unit(&heading) == Some(60.0)) {
-            seconds.iter_mut().for_each(|time| *time /= 60.0);
+            for time in &mut *seconds {
+                *time /= 60.0;
+            }
             return Ok(true);
         }
         if !says_hours {
@@ -51,7 +54,7 @@ pub(super) fn settle(
     if is_newest_first {
         seconds.reverse();
     }
-    // A smaller step back is the end of summer time or a wrong order, and is refused later.
+    // A smaller step back means the end of daylight saving time or unsorted rows, and is rejected later.
     let (mut days, mut last) = (0.0, 0.0);
     for time in &mut *seconds {
         if last - *time >= DAY / 2.0 {

@@ -1,4 +1,5 @@
-//! Times that are plain numbers: of seconds, of the unit in the heading, or of a spreadsheet's days.
+//! Interprets times that are plain numbers: seconds, the unit given in the heading, or spreadsheet serial
+//! dates.
 
 use std::ops::Range;
 
@@ -14,17 +15,17 @@ use super::{
     FIRST_DATE, LAST_DATE, length,
 };
 
-/// The numbers that spreadsheets give the days from 1990 to 2049.
+/// Range of spreadsheet serial dates for the years 1990 to 2049.
 const SERIALS: Range<f64> = 32_874.0..54_789.0;
-/// The number of 1970-01-01.
+/// Spreadsheet serial date of the Unix epoch, 1970-01-01.
 const SERIAL_OF_EPOCH: f64 = 25_569.0;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Meaning {
-    /// So many seconds each.
+    /// A count of time units. The field is the length of one unit in seconds.
     Unit(f64),
     Serial,
-    /// The digits of a date: `20260131`.
+    /// A digits-only date, such as `20260131`.
     Digits,
 }
 
@@ -42,7 +43,8 @@ impl Counting {
         let with = |meaning| Ok(Self { mark, meaning });
         let cells = || table.rows.iter().map(|row| row.cell(column));
         let values: Vec<_> = cells().filter_map(|cell| plain(cell, mark)).collect();
-        // The others are durations, dates, or refused later.
+        // Too few plain numbers to infer a format. The remaining cells are durations or dates, or are
+        // rejected later.
         if values.len() < 2 || values.len() * 2 <= table.rows.len() {
             return with(Meaning::Unit(unit.unwrap_or(1.0)));
         }
@@ -65,7 +67,8 @@ impl Counting {
         let step = (most - least) / changes.max(1) as f64;
         let could_be_serial =
             SERIALS.contains(&least) && SERIALS.contains(&most) && unit.is_none_or(|unit| unit == DAY);
-        // Nobody records a load several times a second, beginning ten hours after an origin.
+        // Read as seconds, these values would mean several samples per second starting about ten hours in,
+        // which is implausible.
         if could_be_serial && (step < 0.9 || unit.is_some() || headings::is_date(heading)) {
             notes.push(format!("Times such as {} were read as a spreadsheet's days.", short(example)));
             return with(Meaning::Serial);
@@ -96,7 +99,8 @@ impl Counting {
         with(Meaning::Unit(unit.unwrap_or(1.0)))
     }
 
-    /// The cell as a date or a time of day.
+    /// Parses the cell as a date or a time of day. Digits-only dates are accepted only if the column uses
+    /// them.
     pub(super) fn date(&self, cell: &str) -> Option<Written> {
         let digits = || dates::compact(cell).filter(|_| self.meaning == Meaning::Digits);
         digits().or_else(|| dates::parse(cell))
@@ -105,7 +109,7 @@ impl Counting {
     pub(super) fn seconds(&self, cell: &str) -> Option<f64> {
         let number = plain(cell, self.mark)?;
         let seconds = match self.meaning {
-            // The last digit of a day is coarse, and would make 18:00:00 into 17:59:59.9.
+            // Serial dates have limited precision. Without rounding, 18:00:00 could become 17:59:59.9.
             Meaning::Serial => ((number - SERIAL_OF_EPOCH) * DAY).round(),
             Meaning::Unit(unit) if unit < 1.0 => number / (1.0 / unit).round(),
             Meaning::Unit(unit) if number < FIRST_DATE => number * unit,
@@ -123,14 +127,15 @@ impl Counting {
     }
 }
 
-/// Unlike a number of clients, a time has no `K` and is never a little below zero.
+/// Parses a numeric time. Unlike a client count, a time may not have a `K` suffix or be slightly negative.
 fn plain(cell: &str, mark: char) -> Option<f64> {
     let is_plain = !cell.ends_with(['k', 'K']) && !cell.contains(':');
     let number = is_plain.then(|| numbers::number(cell, mark))??;
     (!cell.starts_with('-') || cell.parse() == Ok(0.0)).then_some(number)
 }
 
-/// Times often have three decimals, so a point is in doubt only in round numbers beside whole ones.
+/// Detects the decimal mark of a time column. Times often have three decimals, so a point is considered
+/// ambiguous only in round numbers such as `1.000`, in a column that also contains integers.
 fn decimal_mark(table: &Table<'_>, column: usize) -> Result<char> {
     if let Some(mark) = numbers::evident_mark(table, column) {
         return Ok(mark);

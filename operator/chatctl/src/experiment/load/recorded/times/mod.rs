@@ -1,4 +1,4 @@
-//! The times of all rows. What one cell leaves open, the whole column decides.
+//! Parses the time column. Ambiguities in a single cell are resolved by looking at the whole column.
 
 use anyhow::{Context, Error, Result, bail};
 use contract::duration::Span;
@@ -18,13 +18,15 @@ mod clocks;
 mod counted;
 mod order;
 
-/// Larger numbers of seconds count from 1970, and smaller ones from the beginning of the load.
+/// Smallest number of seconds that is interpreted as a Unix timestamp. Smaller numbers are relative to the
+/// start of the load.
 pub(super) const FIRST_DATE: f64 = 1e9;
-/// Larger numbers count fractions of seconds.
+/// Upper bound for a Unix timestamp in seconds. Larger numbers are interpreted as milli-, micro- or
+/// nanoseconds.
 const LAST_DATE: f64 = 1e11;
 const YEAR: f64 = 365.0 * DAY;
 
-/// What the seconds are counted from.
+/// The reference point from which the times in a column are measured.
 #[derive(Clone, Copy, PartialEq)]
 enum Origin {
     Epoch,
@@ -33,12 +35,12 @@ enum Origin {
 }
 
 pub(super) struct Times {
-    /// Of each row.
+    /// The time of each row, in seconds since `origin`.
     pub(super) seconds: Vec<f64>,
     origin: Origin,
     counting: Counting,
     order: Option<Order>,
-    /// The offset from UTC, from each time at which it changes.
+    /// Changes of the UTC offset, as `(time of the change, new offset)` in seconds.
     offsets: Vec<(f64, f64)>,
 }
 
@@ -47,7 +49,8 @@ pub(super) fn is_time(cell: &str) -> bool {
     is_number || duration(cell).is_some() || dates::parse(cell).is_some()
 }
 
-/// `90m`, `1.5 hours`, `PT10M`, or `1 days 02:00:00` of pandas.
+/// Parses a duration such as `90m`, `1.5 hours`, `PT10M` or pandas' `1 days 02:00:00`, and returns it in
+/// seconds.
 fn duration(text: &str) -> Option<f64> {
     if let Some((days, clock)) = text.split_once(" days ").or_else(|| text.split_once(" day ")) {
         let clock = dates::parse(clock).filter(|clock| clock.date.is_none())?.clock;
@@ -93,7 +96,7 @@ impl Times {
             let (seconds, origin) = times.read(cell, *written).ok_or_else(|| refusal(row, cell))?;
             match times.seconds.last() {
                 None => times.origin = origin,
-                // Seconds since 1970 passed `FIRST_DATE` once.
+                // A recording with Unix timestamps may cross `MIN_UNIX_SECONDS`.
                 Some(last) if origin == times.origin || seconds.min(*last) > FIRST_DATE - YEAR => {}
                 Some(_) => return Err(row.refusal("write its time in the same form as in the lines above")),
             }
@@ -120,7 +123,8 @@ impl Times {
         Some((seconds, if self.counting.is_date(seconds) { Origin::Epoch } else { Origin::Any }))
     }
 
-    /// The time that `load.from` or `load.to` means. A time of day is the next one from `earliest` on.
+    /// Parses the value of `load.from` or `load.to` into seconds on this column's time scale. A duration is
+    /// relative to `first`. A time of day means its next occurrence at or after `earliest`.
     pub(super) fn bound(&self, text: &str, first: f64, earliest: f64) -> Result<f64> {
         let text = text.trim();
         if let Some(duration) = duration(text) {
@@ -146,7 +150,7 @@ impl Times {
         let mut readings: Vec<_> = readings.into_iter().filter_map(|order| written.seconds(order)).collect();
         readings.dedup();
         let [seconds] = readings[..] else { bail!(wrong()) };
-        // Without an offset of its own, a time is read from the same clock as those of the table.
+        // A time without a UTC offset uses the offset of the table's rows at that time.
         let offset = |near: f64| {
             let before = self.offsets.iter().filter(|(since, offset)| since + offset <= near);
             let found = before.max_by(|one, other| one.0.total_cmp(&other.0)).or(self.offsets.first());
@@ -162,11 +166,12 @@ impl Times {
         }
     }
 
-    /// The date at a time, in a recording whose first line is at `first`.
+    /// Converts a time of this column to a timestamp. `first` is the time of the earliest row. A recording
+    /// without dates starts on a Monday.
     pub(super) fn date(&self, seconds: f64, first: f64) -> Timestamp {
         let monday = MONDAY.as_duration().as_secs_f64();
         let seconds = match self.origin {
-            // Programs show durations as dates in 1970 or 1900.
+            // Some tools format durations as dates in 1970 or 1900.
             Origin::Epoch if first >= YEAR => seconds,
             Origin::Midnight => monday + seconds,
             Origin::Epoch | Origin::Any => monday + seconds - first,
@@ -174,7 +179,7 @@ impl Times {
         Timestamp::from_second(seconds as i64).unwrap_or(Timestamp::MAX)
     }
 
-    /// A time for a message.
+    /// Formats a time of this column for a message. `first` is the time of the earliest row.
     pub(super) fn shown(&self, seconds: f64, first: f64) -> String {
         match self.origin {
             Origin::Epoch => self.date(seconds, first).to_string(),
@@ -188,7 +193,7 @@ impl Times {
     }
 }
 
-/// A duration for a message, as `load.from` takes it: `1d2h30m`.
+/// Formats a duration in the syntax that `load.from` accepts, such as `1d2h30m`.
 pub(super) fn length(seconds: f64) -> String {
     let mut rest = seconds.round();
     let mut text = String::new();

@@ -9,15 +9,15 @@ use super::super::{
     table::Table,
 };
 
-/// The dates of the column in one order.
+/// One candidate interpretation of a column's dates, using a particular field order.
 struct Reading {
     order: Order,
     seconds: Vec<f64>,
-    /// The sum of all steps, forwards and backwards.
+    /// Sum of the absolute differences between consecutive times, in seconds.
     length: f64,
 }
 
-/// `None` if no date leaves the order open.
+/// Infers the order of day, month and year for a column. Returns `None` if the column has no ambiguous dates.
 pub(super) fn decide(
     table: &Table<'_>,
     column: usize,
@@ -42,7 +42,8 @@ pub(super) fn decide(
     };
     let mut readings: Vec<_> = orders.into_iter().filter_map(reading).collect();
     readings.sort_by(|one, other| one.length.total_cmp(&other.length));
-    // Dates with points begin with the day, and a short year comes last, unless that tears the recording apart.
+    // By convention, dotted dates start with the day and a two-digit year comes last. Other orders are
+    // considered only if the conventional one spreads the dates further apart, or, with dashes, about as far.
     let is_usual = |reading: &Reading| match reading.order {
         Order::DayMonthYear => true,
         Order::MonthDayYear => mark != '.',
@@ -57,7 +58,8 @@ pub(super) fn decide(
 
     let example = short(row.cell(column));
     match &readings[..] {
-        // The order that holds longest makes the refusal name the line that is wrong.
+        // No order fits all rows. Use the order that fits longest, so that the error points to the invalid
+        // row.
         [] => Ok(orders.into_iter().max_by_key(|order| seconds(*order).count())),
         [only] => Ok(Some(only.order)),
         // A recording with several lines a day does not skip a month at midnight.
@@ -78,7 +80,8 @@ pub(super) fn decide(
     }
 }
 
-/// The Performance Monitor of Windows writes the month first in every country.
+/// Returns the date order that the heading specifies, as in `dd/mm/yyyy`. Windows Performance Monitor
+/// (`PDH-CSV`) writes the month first in every locale.
 fn told(heading: &str) -> Option<Order> {
     let letters: String = heading.to_lowercase().chars().filter(|char| char.is_alphabetic()).collect();
     let signs = [

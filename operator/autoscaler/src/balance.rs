@@ -1,37 +1,43 @@
-//! How many clients each node may keep, if some have clearly more than their share. Load balancers choose a
-//! node only once for each connection, and those of a chat last for hours.
+//! Rebalances clients when some chat nodes have significantly more than the average.
+//!
+//! A load balancer picks a node only once per connection, and chat connections last for hours, so an
+//! imbalance does not correct itself quickly.
 
 use std::time::Duration;
 
 use crate::Refusals;
 
-/// Time between two rounds in which nodes send clients to others. A round takes up to four seconds, and the
-/// next one has to see all of its effect in the nodes' status.
+/// Minimum interval between two rebalancing rounds. A round takes up to four seconds, and its full effect
+/// must be visible in the nodes' status before the next round starts.
 pub const MOVE_INTERVAL: Duration = Duration::from_secs(6);
 
-/// A smaller difference than this is not worth a reconnect.
+/// Number of clients above the average that a node may always have. Such a small imbalance does not justify
+/// reconnects.
 const MIN_DIFFERENCE: u32 = 8;
 
-/// Time in seconds in which a node sends its surplus away, unless the rate of the room is lower.
+/// Time in seconds in which a node should shed its surplus clients, unless the room's rate limit makes that
+/// slower.
 const MOVE_WITHIN: u32 = 4;
-/// A few clients per second are always fine.
+/// Minimum rate, in clients per second, at which a node sheds clients, unless the room's rate limit is lower.
 const MIN_RATE: u32 = 50;
 
-/// Clients per second that a node with this surplus sends away, in a room that allows `most`.
-pub fn move_rate(surplus: u32, most: u32) -> u32 {
-    (surplus / MOVE_WITHIN).max(MIN_RATE).min(most)
+/// Returns the rate, in clients per second, at which a node should shed `surplus` clients, capped at
+/// `max_rate`.
+pub fn move_rate(surplus: u32, max_rate: u32) -> u32 {
+    (surplus / MOVE_WITHIN).max(MIN_RATE).min(max_rate)
 }
 
-/// Compares the clients of the nodes. Returns how many each may keep; `None` if no node has clearly more than
-/// its share.
+/// Returns the maximum number of clients that each node should keep, or `None` if no rebalancing is needed.
+/// `clients` is the current client count of each node.
 ///
-/// The load balancer sends a client that leaves to any node, also to the one that it left. To fill one new
-/// node among a hundred, nearly all clients of the room would have to connect again, and the others would
-/// gain one percent. So only the load of the fullest nodes counts, and no more clients leave than it takes to
-/// bring that near the average.
+/// The load balancer sends a disconnected client to any node, including the node that it just left. Filling
+/// one new node among a hundred would make nearly all clients reconnect, and would relieve the other nodes by
+/// only one percent. So only the fullest node is considered, and the result is the highest limit that brings
+/// that node within 10% of the average.
 ///
-/// A node that refuses clients while others have places is relieved of a smaller surplus too. That waits while
-/// the room `has_new_node`: those who were refused may be on their way to it.
+/// If some nodes reject clients while others have capacity, a smaller surplus also triggers rebalancing. That
+/// rule is suspended while `has_new_node` is true, because the rejected clients may be about to connect to
+/// the new node.
 pub fn clients_to_keep(clients: &[u32], refusals: Refusals, has_new_node: bool) -> Option<u32> {
     let nodes = u64::try_from(clients.len()).ok().filter(|nodes| *nodes > 1)?;
     let total: u64 = clients.iter().copied().map(u64::from).sum();
@@ -41,17 +47,19 @@ pub fn clients_to_keep(clients: &[u32], refusals: Refusals, has_new_node: bool) 
     let has_to_move = match refusals {
         Refusals::Nobody => fullest > share.saturating_add(tolerated(share)),
         Refusals::SomeNodes => u64::from(fullest) > limit && !has_new_node,
-        // A client that moves would lose its place to one that waits.
+        // A disconnected client would lose its slot to a waiting client.
         Refusals::Room => false,
     };
     if !has_to_move {
         return None;
     }
-    // Clients of the fullest node, once the load balancer has spread those that leave.
+    // Predicts the client count of the fullest node after the load balancer has spread the shed clients
+    // evenly.
     let after = |keep: u32| {
         let leaving: u64 = clients.iter().map(|clients| u64::from(clients.saturating_sub(keep))).sum();
         u64::from(keep) + leaving.div_ceil(nodes)
     };
+    // Binary search for the highest value of `keep` that stays within the limit.
     let (mut fits, mut exceeds) = (0, fullest);
     while exceeds - fits > 1 {
         let middle = fits + (exceeds - fits) / 2;
@@ -60,8 +68,10 @@ pub fn clients_to_keep(clients: &[u32], refusals: Refusals, has_new_node: bool) 
     Some(fits)
 }
 
-/// So many clients more than its share a node may have: a fifth, what chance explains when a load balancer
-/// draws a node for each connection, and always a few.
+/// Returns how many clients above the average (`share`) a node may have before it is rebalanced.
+///
+/// The tolerance is the largest of 20% of the average, two standard deviations of random load balancing
+/// (`2 * sqrt(share)`), and [`MIN_TOLERATED_SURPLUS`].
 fn tolerated(share: u32) -> u32 {
     (share / 5).max(2 * share.isqrt()).max(MIN_DIFFERENCE)
 }
@@ -84,7 +94,7 @@ mod tests {
         assert_eq!(clients_to_keep(&[400, 400, 0], Refusals::Room, false), None);
     }
 
-    /// The clients of each node after the load balancer has spread those that leave evenly.
+    /// Returns the client count of each node after the load balancer has spread the shed clients evenly.
     fn after_one_round(clients: &[u32], keep: u32) -> Vec<u32> {
         let kept = clients.iter().map(|clients| *clients.min(&keep));
         let leaving = clients.iter().sum::<u32>() - kept.clone().sum::<u32>();

@@ -1,23 +1,28 @@
-//! Foresees how many nodes a room needs, so that they serve in time, and judges its own forecasts: it is used
-//! only while it was clearly closer to the truth than the expectation that nothing changes.
+//! Forecasts the required number of nodes by linear extrapolation, so that new nodes are ready in time.
+//!
+//! The forecast is continuously scored against the naive forecast that the load stays constant, and is used
+//! only while it is clearly more accurate.
 
 use std::{collections::VecDeque, time::Duration};
 
-/// A forecast is used while its errors are at most this part of those of the other expectation.
+/// Maximum ratio of the forecast's error to the naive (constant load) forecast's error at which the forecast
+/// is used. The value is a heuristic.
 const MAX_ERROR: f64 = 0.5;
-/// Old errors lose half of their weight within so many times the period that is foreseen.
+/// Half-life of past forecast errors, as a multiple of the forecast period. The value is a heuristic.
 const HALF_LIFE: f64 = 2.0;
-/// Fewer observations show no trend.
+/// Minimum number of observations required to fit a trend.
 const MIN_OBSERVATIONS: usize = 5;
 
+/// A linear-trend forecaster for the required number of nodes, which tracks its own accuracy.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forecast {
-    /// The need of the last period, as a number of nodes with a fraction.
+    /// The time and the required (fractional) node count of each observation in the last forecast period.
     past: VecDeque<(Duration, f64)>,
-    /// Predictions for times that have not come yet.
+    /// Forecasts whose target time has not been reached, so that they cannot be scored yet.
     expected: VecDeque<Expectation>,
-    /// Weighted sums of the errors of forecasts, and of the expectation that nothing changes.
+    /// Exponentially weighted sum of the absolute forecast errors.
     errors: f64,
+    /// Exponentially weighted sum of the absolute errors of the naive forecast that the load stays constant.
     errors_without: f64,
 }
 
@@ -29,7 +34,10 @@ struct Expectation {
 }
 
 impl Forecast {
-    /// Returns what will be needed after `period`, if that can be foreseen.
+    /// Records the currently `needed` node count and returns the count predicted for `now + period`.
+    ///
+    /// Returns `None` if the history is too short, or if recent forecasts were not clearly better than
+    /// assuming a constant load.
     pub(crate) fn foresee(&mut self, needed: f64, now: Duration, period: Duration) -> Option<f64> {
         self.judge(needed, now, period);
         self.past.push_back((now, needed));
@@ -40,13 +48,14 @@ impl Forecast {
         if !covers || self.past.len() < MIN_OBSERVATIONS {
             return None;
         }
-        let foreseen = (needed + self.slope(now) * period.as_secs_f64()).max(0.0);
-        self.expected.push_back(Expectation { at: now + period, needed: foreseen, needed_before: needed });
+        let predicted = (needed + self.slope(now) * period.as_secs_f64()).max(0.0);
+        self.expected.push_back(Expectation { at: now + period, needed: predicted, needed_before: needed });
         let is_proven = self.errors_without > 0.0 && self.errors <= MAX_ERROR * self.errors_without;
-        is_proven.then_some(foreseen)
+        is_proven.then_some(predicted)
     }
 
-    /// Compares what is needed now with what was expected.
+    /// Scores the forecasts that have become due against the actual node count, `needed`, and updates the
+    /// error sums.
     fn judge(&mut self, needed: f64, now: Duration, period: Duration) {
         while let Some(expectation) = self.expected.pop_front_if(|expectation| expectation.at <= now) {
             let since_last = self.past.back().map_or(0.0, |(at, _)| now.saturating_sub(*at).as_secs_f64());
@@ -56,16 +65,16 @@ impl Forecast {
         }
     }
 
-    /// Change per second: the line that fits the past best.
+    /// Returns the slope of the least-squares line through the history, in nodes per second.
     fn slope(&self, now: Duration) -> f64 {
         let points =
             || self.past.iter().map(|(at, needed)| (-now.saturating_sub(*at).as_secs_f64(), *needed));
         let count = self.past.len() as f64;
         let (times, values) = points().fold((0.0, 0.0), |sums, point| (sums.0 + point.0, sums.1 + point.1));
         let (time, value) = (times / count, values / count);
-        let together: f64 = points().map(|point| (point.0 - time) * (point.1 - value)).sum();
-        let spread: f64 = points().map(|point| (point.0 - time).powi(2)).sum();
-        if spread > 0.0 { together / spread } else { 0.0 }
+        let covariance: f64 = points().map(|point| (point.0 - time) * (point.1 - value)).sum();
+        let variance: f64 = points().map(|point| (point.0 - time).powi(2)).sum();
+        if variance > 0.0 { covariance / variance } else { 0.0 }
     }
 }
 
@@ -75,7 +84,7 @@ mod tests {
 
     const PERIOD: Duration = Duration::from_secs(30);
 
-    /// The forecasts for a load that is given for each second.
+    /// Returns the forecast made at each second, for a load given as a function of time in seconds.
     fn forecasts(load: impl Fn(f64) -> f64, seconds: u32) -> Vec<Option<f64>> {
         let mut forecast = Forecast::default();
         let at =

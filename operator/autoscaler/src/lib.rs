@@ -1,11 +1,12 @@
-//! Decides how many nodes a chat room needs, from the load that its nodes report, and how many clients
-//! each node may keep (`balance.rs`).
+//! Computes how many chat nodes a room needs from the load that the nodes report, and how to rebalance
+//! clients across the nodes (`balance.rs`).
 //!
-//! [`Autoscaler::decide`] has no clock and no I/O: the same observations at the same times give the
-//! same decisions, each with its reason in one line. A room has targets for the load of a node
-//! (`targets.rs`), an objective for its clients (`objective.rs`), or both; then the larger number counts.
-//! It never shrinks while a node is silent or the room is unwell: little load may then just mean that
-//! clients cannot connect.
+//! [`Autoscaler::decide`] is deterministic: it reads no clock and does no I/O. Each decision includes a
+//! one-line reason. A room is scaled by per-node load targets (`targets.rs`), by an objective for client
+//! waiting time (`objective.rs`), or by both, in which case the larger replica count wins.
+//!
+//! A room is not scaled down for low load while it is unhealthy or a node is not reporting, because low load
+//! may then only mean that clients cannot connect.
 
 mod balance;
 mod forecast;
@@ -25,50 +26,53 @@ pub use refusals::Refusals;
 use objective::ByObjective;
 use targets::ByTargets;
 
+/// Suffix for a decision's reason when a scale-down is blocked by a missing node or an unhealthy room.
 const INCOMPLETE: &str = "; the room does not shrink while a node is missing or it is unwell";
 
-/// The bounds and targets of a room, as its author sets them.
+/// The autoscaling settings of a room: replica bounds, load targets and waiting-time objective.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
     pub min: u32,
     pub max: u32,
-    /// Clients that a node accepts.
+    /// Maximum number of client connections per chat node.
     pub max_connections: u32,
     pub objective: Option<Objective>,
-    /// The fields below are about the targets alone.
+    /// Per-node load targets. This field and all following fields apply only to target-based scaling.
     pub targets: Targets,
-    /// The room grows while most of its nodes are later than this, in milliseconds.
+    /// Processing delay in milliseconds. The room scales up while more than half of its nodes exceed this
+    /// delay.
     pub max_delay_ms: Option<u32>,
-    /// The room grows for the load that it will have after this time, if that can be foreseen.
+    /// Forecast horizon. If set, the room scales up for the load predicted this far ahead, provided that
+    /// recent forecasts were accurate.
     pub look_ahead: Option<Duration>,
-    /// Spare capacity for the next clients, in percent of the load.
+    /// Extra capacity reserved for new clients, as a percentage of the current load.
     pub headroom_percent: u32,
-    /// How long more nodes must have been needed before the room grows.
+    /// Scale-up stabilization window: how long more nodes must be needed before the room scales up.
     pub grow_after: Duration,
-    /// How long fewer nodes must have been enough before the room shrinks.
+    /// Scale-down stabilization window: how long fewer nodes must suffice before the room scales down.
     pub shrink_after: Duration,
 }
 
-/// A room at one moment.
+/// A snapshot of a room's size, health and per-node load, which is the input to a scaling decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observation {
-    /// Number of nodes that the room is to have now.
+    /// The room's current desired replica count.
     pub replicas: u32,
-    /// Load of each node; `None` if it does not serve or its last report is old.
+    /// The load of each chat node, or `None` for a node that is not serving or whose last report is stale.
     pub nodes: Vec<Option<Load>>,
-    /// Whether clients can use the room, and no change of its nodes is in progress.
+    /// Whether the room is available to clients and no change to its nodes is in progress.
     pub is_well: bool,
 }
 
-/// The number of nodes that a room should have.
+/// The result of a scaling decision: the desired replica count and the reason for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     pub replicas: u32,
-    /// Why, in one line.
+    /// A one-line, human-readable explanation of the replica count.
     pub reason: String,
 }
 
-/// The observations of one room that still matter.
+/// The autoscaler of one room. Holds the load history that scaling decisions depend on.
 #[derive(Clone, Debug, Default)]
 pub struct Autoscaler {
     by_targets: ByTargets,
@@ -76,7 +80,9 @@ pub struct Autoscaler {
 }
 
 impl Autoscaler {
-    /// Decides on the number of nodes. `now` is the time since any fixed moment; it never goes back.
+    /// Records `observation` and returns the desired replica count.
+    ///
+    /// `now` is a monotonic time, measured from an arbitrary fixed origin.
     pub fn decide(&mut self, policy: &Policy, observation: &Observation, now: Duration) -> Decision {
         let Some(objective) = &policy.objective else {
             self.by_objective = None;
@@ -89,14 +95,15 @@ impl Autoscaler {
             return by_objective;
         }
         let by_targets = self.by_targets.decide(policy, observation, now);
-        // Nodes that were added for late ones stay for a while, or the others would be late again at once.
-        let counts = has_targets || self.by_targets.has_needed_more_than_the_minimum(policy, now);
-        if counts && by_targets.replicas > by_objective.replicas { by_targets } else { by_objective }
+        // Without load targets, the target scaler only reacts to processing delay. Keep the nodes that it
+        // added for the scale-down window, or the remaining nodes would be overloaded again immediately.
+        let targets_apply = has_targets || self.by_targets.has_needed_more_than_the_minimum(policy, now);
+        if targets_apply && by_targets.replicas > by_objective.replicas { by_targets } else { by_objective }
     }
 }
 
 impl Policy {
-    /// The size that an autoscaler without a past gives a room with this load in all.
+    /// Returns the initial replica count for a room with the given total load and no load history.
     pub fn first_size(&self, load: Load) -> u32 {
         let by_objective = self.objective.map_or(0, |objective| objective.first_size(self, load.connections));
         need::need(self, &[Some(load)]).replicas.max(by_objective).min(self.max)
@@ -104,12 +111,12 @@ impl Policy {
 }
 
 impl Observation {
-    /// The nodes that take clients.
+    /// Returns the loads of the nodes that are accepting clients.
     pub fn open(&self) -> impl Iterator<Item = &Load> + Clone {
         self.nodes.iter().flatten().filter(|load| !load.is_closed)
     }
 
-    /// The number of those nodes, and the sum of their connections.
+    /// Returns the number of nodes that are accepting clients, and their total number of connections.
     pub fn serving(&self) -> (u32, u64) {
         self.open()
             .fold((0, 0), |(nodes, connections), load| (nodes + 1, connections + u64::from(load.connections)))
@@ -119,7 +126,8 @@ impl Observation {
         Refusals::of(self.open().map(|load| (load.connections, load.is_overrun)), policy.max_connections)
     }
 
-    /// Whether the load of the nodes is all that there is.
+    /// Returns whether the room is healthy and every replica has reported, so that the observed load is the
+    /// room's entire load.
     fn is_complete(&self) -> bool {
         self.is_well && self.nodes.iter().all(Option::is_some) && self.nodes.len() >= self.replicas as usize
     }

@@ -1,43 +1,56 @@
-//! How many nodes a load needs.
+//! Computes the number of nodes required to keep the average load per node within the targets.
 
 use crate::Policy;
 
-/// Load that a node has on average, for each signal that counts.
+/// Target average load per chat node. A metric whose target is `None` is ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Targets {
     pub connections: Option<u32>,
-    /// Messages delivered to clients per second.
+    /// Target number of messages delivered to clients per second.
     pub deliveries: Option<u32>,
-    /// Thousandths of a core.
+    /// Target CPU usage in millicores.
     pub cpu: Option<u32>,
 }
 
-/// Load of a node.
+/// The load reported by one chat node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
     pub connections: u32,
-    /// The node refuses clients because it is full: more want to connect than the load shows.
+    /// Whether the node is rejecting clients because it is full. If so, demand is higher than `connections`
+    /// shows.
     pub is_overrun: bool,
-    /// The node takes no clients, since it starts or stops.
+    /// Whether the node is closed to new clients because it is starting or shutting down.
     pub is_closed: bool,
     /// Messages delivered to clients per second.
     pub deliveries: u32,
-    /// Thousandths of a core.
+    /// CPU usage in millicores.
     pub cpu: u32,
-    /// How late the node is for what its clients send because it is busy, in milliseconds.
+    /// How long client input waits before the busy node processes it, in milliseconds.
     pub delay_ms: u32,
 }
 
+/// The replica count that a load requires, before stabilization windows and rate limits are applied.
 pub(crate) struct Need {
-    /// Within the bounds of the policy.
+    /// Required replica count, rounded up and clamped to the policy's minimum and maximum.
     pub(crate) replicas: u32,
-    /// With its fraction, and without the bounds.
+    /// Required replica count before rounding and clamping.
     pub(crate) exact: f64,
     pub(crate) reason: String,
 }
 
-/// The nodes that the whole load needs: those of the signal that needs most. It does not matter how
-/// unevenly the load is spread, since the room evens it out.
+/// The number of nodes that one metric requires, with the inputs that a decision's reason quotes.
+struct MetricRequirement {
+    needed: u32,
+    exact: f64,
+    total: u64,
+    target: u32,
+    name: &'static str,
+}
+
+/// Returns the replica count that the total load requires: the maximum of
+/// `ceil(total * (1 + headroom) / target)` over all metrics that have a target.
+///
+/// The distribution of load across nodes is ignored, because the room rebalances its clients.
 pub(crate) fn need(policy: &Policy, nodes: &[Option<Load>]) -> Need {
     let total = |signal: fn(&Load) -> u32| nodes.iter().flatten().map(signal).map(u64::from).sum::<u64>();
     let signals = [
@@ -53,11 +66,17 @@ pub(crate) fn need(policy: &Policy, nodes: &[Option<Load>]) -> Need {
         let with_headroom = u128::from(total) * (100 + u128::from(policy.headroom_percent));
         let needed = with_headroom.div_ceil(100 * u128::from(target));
         let exact = with_headroom as f64 / (100.0 * f64::from(target));
-        Some((u32::try_from(needed).unwrap_or(u32::MAX), exact, total, target, name))
+        Some(MetricRequirement {
+            needed: u32::try_from(needed).unwrap_or(u32::MAX),
+            exact,
+            total,
+            target,
+            name,
+        })
     });
-    // The first one is named if several need as many.
-    let most = needs.reduce(|most, next| if next.0 > most.0 { next } else { most });
-    let Some((needed, exact, total, target, name)) = most else {
+    // On a tie, the reason mentions the first metric.
+    let most = needs.reduce(|most, next| if next.needed > most.needed { next } else { most });
+    let Some(MetricRequirement { needed, exact, total, target, name }) = most else {
         return Need { replicas: policy.min, exact: 0.0, reason: "no target is set".to_owned() };
     };
     let replicas = needed.clamp(policy.min, policy.max);

@@ -1,9 +1,12 @@
-//! Scales a room so that its clients wait for a place no longer than its objective allows.
+//! Scales a room so that the fraction of time that clients wait for a connection stays within an objective.
 //!
-//! New nodes serve only after their start time (`start_time.rs`). So the room needs places for the clients
-//! that it will have then (`outlook.rs`), and spare ones for the error of that forecast. The errors of the past
-//! say how many (`errors.rs`). All of it is learned from connections and refusals (`demand.rs`), since nobody
-//! sees the clients that wait outside.
+//! New nodes serve only after a startup delay (`start_time.rs`). The room therefore needs capacity for the
+//! demand forecast at that horizon (`forecaster.rs`), plus headroom for the forecast error. The headroom is
+//! derived from the distribution of past errors (`error_distribution.rs`). Clients that wait to connect
+//! cannot be observed, so demand is estimated from connections and rejections (`demand.rs`).
+//!
+//! The constants of this module and its submodules are heuristics. The autoscaler was tuned as a whole on
+//! public load traces and synthetic curves; see `docs/benchmarks.md`.
 
 mod demand;
 mod errors;
@@ -19,57 +22,70 @@ use self::{
 };
 use crate::{Decision, INCOMPLETE, Observation, Policy, window::Window};
 
-/// The load is summed up in steps of this length.
+/// Length of one time step. The load is aggregated into one sample per step.
 const STEP: Duration = Duration::from_secs(5);
-/// Old steps lose half of their weight in so many: a day.
+/// Half-life of the exponentially weighted error and waiting statistics, in steps (one day).
 const HALF_LIFE: f64 = 17_280.0;
-/// Once clients have waited for this part of what the objective allows, less is planned for the future.
+/// Fraction of the waiting-time budget above which the autoscaler plans for less waiting than the objective
+/// allows.
+///
+/// Above the threshold, the planned waiting is `allowed / (actual / (threshold * allowed))^2`.
 const SPENT: f64 = 0.8;
-/// After a start, nothing is known of the load's past, and the room keeps its nodes for so many horizons.
+/// Length of the warm-up period, in forecast horizons. The autoscaler has no load history after it starts, so
+/// it does not scale down during this period.
 const WARM_UP: u32 = 4;
-/// Fewer nodes must have been enough for so long before the room shrinks.
+/// Scale-down stabilization window: how long fewer nodes must suffice before the room scales down.
 const HOLD: Duration = Duration::from_secs(30);
-/// In a fuller room, newcomers need several attempts until they meet a node with a place.
+/// Minimum headroom, as a fraction of the current demand. With less headroom, new clients need several
+/// attempts to reach a node with a free connection slot.
 const MIN_SPARE: f64 = 0.03;
-/// A full room gets so many times the places that it has, and more if it is still full with its new nodes.
+/// Factor by which a full room's connection count is multiplied to get the capacity to scale up to.
 const GROWTH_WHEN_FULL: f64 = 1.8;
+/// Growth factor that replaces [`FULL_ROOM_GROWTH_FACTOR`] once the room has been full for as long as new
+/// nodes take to start.
 const GROWTH_WHEN_STILL_FULL: f64 = 2.6;
-/// A node stays although the room could do without it by a margin of so many of its places, or of so many standard
-/// deviations of a number of clients who come by chance.
+/// Cap on the part of the scale-down hysteresis that comes from the forecast error, as a fraction of one
+/// node's capacity.
 const MARGIN_OF_A_NODE: f64 = 0.05;
+/// Minimum scale-down hysteresis, in standard deviations of a Poisson-distributed client count
+/// (`sqrt(clients)`).
 const MARGIN_OF_CHANCE: f64 = 0.6;
 
-/// What a room promises its clients.
+/// A room's service level objective for autoscaling: how long clients may wait, and how many node failures to
+/// tolerate.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Objective {
-    /// Part of their time that clients may spend without a place, in percent.
+    /// Maximum percentage of total client time that may be spent waiting for a connection.
     pub waiting_percent: f64,
-    /// So many nodes may be lost, and the others still have places for all clients.
+    /// Number of nodes that may fail while the remaining nodes still have capacity for all clients.
     pub node_failures: u32,
 }
 
 impl Objective {
     pub(crate) fn first_size(self, policy: &Policy, clients: u32) -> u32 {
-        let places = f64::from(clients) + Prediction::cautious(clients.into()).spare;
-        self.nodes(places, policy.max_connections.max(1).into())
+        let capacity = f64::from(clients) + Prediction::cautious(clients.into()).spare;
+        self.nodes(capacity, policy.max_connections.max(1).into())
     }
 
-    fn nodes(self, places: f64, per_node: f64) -> u32 {
-        ((places / per_node).ceil() as u32).saturating_add(self.node_failures)
+    fn nodes(self, capacity: f64, per_node: f64) -> u32 {
+        ((capacity / per_node).ceil() as u32).saturating_add(self.node_failures)
     }
 }
 
+/// The state of objective-based scaling for one room.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ByObjective {
     demand: Demand,
     start_time: StartTime,
     outlook: Outlook,
     prediction: Option<Prediction>,
-    /// Nodes that the room would keep if it had them.
+    /// Recent replica counts that include the hysteresis margin. The room never scales down below their
+    /// maximum.
     worth_keeping: Window<u32>,
-    /// When the room was first and last full, with no more than [`HOLD`] between any two such times.
+    /// Start and end of the latest period in which the room was full. Interruptions of up to
+    /// [`STABILIZATION_WINDOW`] do not end the period.
     crowd: Option<(Duration, Duration)>,
-    /// The first observation since the last gap.
+    /// Time of the first observation since startup or since the last gap in observations.
     since: Option<Duration>,
 }
 
@@ -85,12 +101,13 @@ impl ByObjective {
             self.resume();
         }
         let replicas = observation.replicas;
-        // With few spare places by design, single nodes are often full.
+        // Headroom is small by design, so individual nodes are often full. The room is full only if all nodes
+        // are.
         let is_full = observation.open().next().is_some()
             && observation.open().all(|load| load.is_overrun || load.connections >= policy.max_connections)
             && observation.open().any(|load| load.is_overrun);
         self.start_time.observe(observation, now);
-        // A decision takes up to a step, and clients need another one to find the new node.
+        // A decision takes up to one step, and clients need another step to reach the new node.
         let horizon = self.start_time.expected() + 2 * STEP;
         if let Some(steps) = self.demand.observe(observation, policy.max_connections, is_full, now) {
             steps.into_iter().for_each(|clients| self.outlook.learn(clients, horizon));
@@ -102,24 +119,25 @@ impl ByObjective {
         let Prediction { change, spare, usual_error } =
             self.prediction.unwrap_or_else(|| Prediction::cautious(clients));
         let expected = (clients + change).max(0.0);
-        let mut places = (expected + spare).max(clients * (1.0 + MIN_SPARE));
+        let mut capacity = (expected + spare).max(clients * (1.0 + MIN_SPARE));
         if is_full {
-            places = places.max(self.demand.connected() * self.growth_when_full(now));
+            capacity = capacity.max(self.demand.connected() * self.growth_when_full(now));
         }
         let per_node = self.demand.places_of_a_node(policy.max_connections);
-        let nodes = |places: f64| objective.nodes(places, per_node);
+        let nodes = |capacity: f64| objective.nodes(capacity, per_node);
         let bounded = |nodes: u32| nodes.clamp(policy.min, policy.max);
-        let needed = nodes(places);
-        // Without this margin, a load at the edge of a node would start and end it again and again.
+        let needed = nodes(capacity);
+        // Hysteresis: without this margin, a load near a multiple of the node capacity would make the replica
+        // count flap.
         let margin = usual_error.min(MARGIN_OF_A_NODE * per_node).max(MARGIN_OF_CHANCE * clients.sqrt());
-        self.worth_keeping.push(bounded(nodes(places + margin)), now, HOLD);
+        self.worth_keeping.push(bounded(nodes(capacity + margin)), now, HOLD);
 
         let mut reason = format!(
             "{:.0} connections, {expected:.0} expected when new nodes serve in {} s, and {:.0} spare places for at most \
              {}% waiting need {} at {per_node:.0} each",
             self.demand.connected(),
             self.start_time.expected().as_secs(),
-            places - expected,
+            capacity - expected,
             objective.waiting_percent,
             counted(needed - objective.node_failures.min(needed)),
         );
@@ -149,13 +167,15 @@ impl ByObjective {
         Decision { replicas, reason: reason + why }
     }
 
+    /// Records that the room is full at `now`, and returns the factor by which to grow its capacity.
     fn growth_when_full(&mut self, now: Duration) -> f64 {
         let first = self.crowd.filter(|(_, last)| now - *last <= HOLD).map_or(now, |(first, _)| first);
         self.crowd = Some((first, now));
         if now - first >= self.start_time.expected() { GROWTH_WHEN_STILL_FULL } else { GROWTH_WHEN_FULL }
     }
 
-    /// Goes on after a time without observations. The errors and start times of the past still hold.
+    /// Resets the short-term state after a gap in observations. Past forecast errors and node start times
+    /// remain valid and are kept.
     fn resume(&mut self) {
         self.outlook.forget_course();
         self.start_time.forget_orders();

@@ -1,29 +1,34 @@
-//! Whether refused clients mean that a room is full, or only that they met a full node.
+//! Determines whether rejected clients mean that the whole room is full, or only individual nodes.
 
-/// A room with fewer free places than one of so many is full: most attempts to connect then meet a full node.
+/// A room counts as full if at most one in this many connection slots is free (5%). Most connection attempts
+/// then reach a full node.
 const PLACES_PER_FREE_ONE: u64 = 20;
 
-/// Who refuses clients.
+/// How much of a room is at capacity and rejecting clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusals {
+    /// No node is rejecting clients.
     Nobody,
-    /// Others have places, which a refused client finds with its next attempts.
+    /// Some nodes are rejecting clients, but other nodes have capacity, so a rejected client can connect by
+    /// retrying.
     SomeNodes,
-    /// Clients wait outside, and nobody knows how many.
+    /// The whole room is full. An unknown number of clients is waiting to connect.
     Room,
 }
 
 impl Refusals {
-    /// Takes the connections of each node that serves, and whether it refuses clients. One that does has no free
-    /// place, however few clients it has: its memory may be the limit.
+    /// Classifies a room from one `(connections, is_rejecting)` pair per serving node.
+    ///
+    /// A node that rejects clients counts as having no free slots even below `max_connections`, because it
+    /// may be limited by memory.
     pub fn of(nodes: impl Iterator<Item = (u32, bool)> + Clone, max_connections: u32) -> Self {
-        if !nodes.clone().any(|(_, refuses)| refuses) {
+        if !nodes.clone().any(|(_, is_rejecting)| is_rejecting) {
             return Self::Nobody;
         }
         let (mut taken, mut free) = (0, 0);
-        for (connections, refuses) in nodes {
+        for (connections, is_rejecting) in nodes {
             taken += u64::from(connections);
-            free += if refuses { 0 } else { u64::from(max_connections.saturating_sub(connections)) };
+            free += if is_rejecting { 0 } else { u64::from(max_connections.saturating_sub(connections)) };
         }
         if free * PLACES_PER_FREE_ONE <= taken + free { Self::Room } else { Self::SomeNodes }
     }

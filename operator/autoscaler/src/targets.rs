@@ -1,10 +1,10 @@
-//! Scales a room by targets for the average load of a node. The rules follow those of Kubernetes'
-//! HorizontalPodAutoscaler where these suit connections that last for hours:
+//! Scales a room to meet targets for the average load per node. The rules follow the Kubernetes
+//! HorizontalPodAutoscaler where that suits connections that last for hours:
 //!
-//! - The room grows as soon as its load needs more nodes, but at most doubles, or gets four more
-//!   nodes, within 15 seconds. While it is full and refuses clients, it grows by half at a time.
-//! - It shrinks to the largest number that was needed within a window, and by at most a quarter each
-//!   minute.
+//! - The room scales up as soon as the load requires it. Within 15 seconds, it at most doubles or gains four
+//!   nodes, whichever is more. While it is full and rejects clients, it grows by 50% at a time.
+//! - The room scales down to the highest recommendation in the stabilization window, by at most 25% (or one
+//!   node) per minute.
 
 use std::time::Duration;
 
@@ -15,13 +15,15 @@ use crate::{
     window::Window,
 };
 
-/// Period in which a room grows at most by [`most_after_growth`].
+/// Period over which the scale-up rate limit, [`scale_up_limit`], applies.
 const GROWTH_PERIOD: Duration = Duration::from_secs(15);
-/// Period in which a room shrinks at most to [`least_after_shrinking`].
+/// Period over which the scale-down rate limit, [`scale_down_limit`], applies.
 const SHRINKING_PERIOD: Duration = Duration::from_secs(60);
-/// Time that new nodes have to relieve those that are late, before more of them are added.
+/// Cooldown after a scale-up, during which high processing delay adds no further nodes. It gives the new
+/// nodes time to take over load.
 const RELIEF_PERIOD: Duration = Duration::from_secs(30);
 
+/// The state of target-based scaling for one room.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ByTargets {
     samples: Window<Sample>,
@@ -38,7 +40,8 @@ impl ByTargets {
     pub(crate) fn decide(&mut self, policy: &Policy, observation: &Observation, now: Duration) -> Decision {
         let Observation { replicas, nodes, is_well } = observation;
         let mut need = need::need(policy, nodes);
-        // Nobody knows how many clients wait outside. A new estimate follows once the next nodes serve.
+        // The number of waiting clients is unknown, so grow by 50% and estimate again once the new nodes
+        // serve.
         if *is_well && observation.refusals(policy) == Refusals::Room {
             let more = (replicas + replicas.div_ceil(2)).min(policy.max);
             if more > need.replicas {
@@ -57,8 +60,9 @@ impl ByTargets {
             return decision(replicas, "; the room is outside of its bounds");
         }
         if need.replicas > *replicas {
-            let lasting = self.samples.within(policy.grow_after, now).map(|sample| sample.needed).min();
-            let wanted = lasting.filter(|_| self.samples.covers(policy.grow_after, now)).unwrap_or(*replicas);
+            let stabilized = self.samples.within(policy.grow_after, now).map(|sample| sample.needed).min();
+            let wanted =
+                stabilized.filter(|_| self.samples.covers(policy.grow_after, now)).unwrap_or(*replicas);
             if wanted <= *replicas {
                 return decision(*replicas, "; the room grows if that lasts");
             }
@@ -71,9 +75,9 @@ impl ByTargets {
             if !observation.is_complete() {
                 return decision(*replicas, INCOMPLETE);
             }
-            let lasting = self.samples.within(policy.shrink_after, now).map(|sample| sample.needed).max();
+            let stabilized = self.samples.within(policy.shrink_after, now).map(|sample| sample.needed).max();
             let wanted =
-                lasting.filter(|_| self.samples.covers(policy.shrink_after, now)).unwrap_or(*replicas);
+                stabilized.filter(|_| self.samples.covers(policy.shrink_after, now)).unwrap_or(*replicas);
             if wanted >= *replicas {
                 return decision(*replicas, "; the room shrinks if that lasts");
             }
@@ -89,7 +93,8 @@ impl ByTargets {
         self.samples.within(policy.shrink_after, now).any(|sample| sample.needed > policy.min)
     }
 
-    /// Asks for more nodes while most are late. The last ones get time to help first.
+    /// Raises the recommendation to 25% above the current replica count if most nodes exceed the maximum
+    /// processing delay. During the cooldown after a scale-up, only holds the current count.
     fn relieve(&self, policy: &Policy, observation: &Observation, now: Duration, need: &mut Need) {
         let Some(max_delay_ms) = policy.max_delay_ms else { return };
         let replicas = observation.replicas;
@@ -105,12 +110,12 @@ impl ByTargets {
         need.reason = format!("{count} of {} nodes are late by up to {longest} ms", observation.nodes.len());
     }
 
-    /// Asks for the nodes that will be needed when new ones serve.
+    /// Raises the recommendation to the replica count forecast for the end of the policy's look-ahead period.
     fn prepare(&mut self, policy: &Policy, now: Duration, need: &mut Need) {
         let Some(look_ahead) = policy.look_ahead.filter(|look_ahead| !look_ahead.is_zero()) else { return };
-        let Some(foreseen) = self.forecast.foresee(need.exact, now, look_ahead) else { return };
-        // Less than a hundredth of a node is not worth one.
-        let replicas = ((foreseen - 0.01).ceil() as u32).clamp(policy.min, policy.max);
+        let Some(predicted) = self.forecast.foresee(need.exact, now, look_ahead) else { return };
+        // Do not add a node for an excess of less than 1% of a node.
+        let replicas = ((predicted - 0.01).ceil() as u32).clamp(policy.min, policy.max);
         if replicas > need.replicas {
             need.replicas = replicas;
             need.reason +=
@@ -126,12 +131,12 @@ impl ByTargets {
     }
 }
 
-/// The largest size of a room [`GROWTH_PERIOD`] after it had this one.
+/// Returns the highest replica count that a room with `replicas` nodes may reach within [`SCALE_UP_PERIOD`].
 fn most_after_growth(replicas: u32) -> u32 {
     replicas.saturating_mul(2).max(replicas.saturating_add(4))
 }
 
-/// The smallest size of a room [`SHRINKING_PERIOD`] after it had this one.
+/// Returns the lowest replica count that a room with `replicas` nodes may reach within [`SCALE_DOWN_PERIOD`].
 fn least_after_shrinking(replicas: u32) -> u32 {
     replicas - (replicas / 4).max(1).min(replicas)
 }

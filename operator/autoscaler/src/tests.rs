@@ -19,7 +19,7 @@ fn policy() -> Policy {
     }
 }
 
-/// A room in which each wish is fulfilled at once, and the load is spread evenly.
+/// A simulated room in which scaling decisions take effect immediately and the load is spread evenly.
 struct Room {
     policy: Policy,
     autoscaler: Autoscaler,
@@ -39,7 +39,8 @@ impl Room {
         decision
     }
 
-    /// Lets the room have this load for one second.
+    /// Simulates one second with the given total number of connections, and returns the autoscaler's
+    /// decision.
     fn second(&mut self, connections: u32) -> Decision {
         let load = Load { connections: connections / self.replicas.max(1), ..Load::default() };
         let rest = connections % self.replicas.max(1);
@@ -201,7 +202,7 @@ fn bounds_are_enforced_at_once() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever the load was, a constant one leads to the number of nodes that it needs.
+    /// After any load history, a constant load converges to the replica count that it requires.
     #[test]
     fn a_constant_load_gets_what_it_needs(
         past in proptest::collection::vec((1..200_u64, 0..6_000_u32), 0..20),

@@ -1,45 +1,56 @@
-//! Estimates how many clients want a place. That is the number of connections, except while the room is full or
-//! the clients of a lost node return. Such steps are held back, and filled in once the number is known again.
+//! Estimates demand: the number of clients that want to be connected.
+//!
+//! Demand equals the connection count, except while the room is full or the clients of a lost node are
+//! reconnecting. Samples from such periods are buffered, and are interpolated once demand can be observed
+//! again.
 
 use std::time::Duration;
 
 use super::{HALF_LIFE, STEP};
 use crate::Observation;
 
-/// Clients of a lost node are expected back for so long.
+/// Time that the clients of a lost node are given to reconnect. Demand counts as unknown during this time.
 const RETURN_WITHIN: Duration = Duration::from_secs(30);
-/// Clients that waited have found their places after this time.
+/// Time that waiting clients need to connect once the room is no longer full.
 const ENTER_WITHIN: Duration = Duration::from_secs(3);
-/// A room may stay full for days at its maximum. After so many steps, its connections are all that is known.
+/// Maximum number of steps buffered while demand is unknown. A room at its maximum size may stay full for
+/// days, so at this limit the connection count is taken as the demand.
 const MAX_HELD_STEPS: usize = 360;
-/// The rise before a room became full is taken from so many steps, and goes on for at most this time.
+/// Number of steps over which the growth rate of demand is measured just before the room became full.
 const RISE_STEPS: usize = 3;
+/// Maximum time for which the growth of demand is extrapolated while the room is full.
 const RISE_FOR: Duration = Duration::from_secs(120);
-/// Nodes that were full below their limit are trusted with it again after this time.
+/// How long a measured node capacity below the connection limit stays in effect. After this time, nodes are
+/// assumed to reach the configured limit again.
 const FEWER_PLACES_FOR: Duration = Duration::from_secs(6 * 3_600);
 
+/// Estimates the number of clients that want to be connected, including clients that are waiting.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Demand {
     connected: f64,
     serving: usize,
-    /// Most connections in the current step, so that clients who move are not missed, and its end.
+    /// Peak connection count in the current step. Using the peak avoids missing clients that are moving
+    /// between nodes.
     most: f64,
+    /// End time of the current step, or `None` before the first observation.
     step_ends: Option<Duration>,
-    /// The last steps that are known, the newest first.
+    /// Demand in the most recent steps for which it is known, latest first.
     known: [Option<f64>; RISE_STEPS + 1],
-    /// Connections in the steps since then.
+    /// Peak connection count of each step since demand was last known.
     held: Vec<f64>,
     unknown_until: Duration,
     full_since: Option<Duration>,
-    /// Whether the room was full in one of the held steps.
+    /// Whether the room was full and rejected clients during any of the pending steps.
     has_refused: bool,
     places: Option<Places>,
-    /// The sums of the clients at each step, and of those among them without a place. Old steps fade.
+    /// Exponentially weighted sum of the demand in each step, in client-steps.
     all: f64,
+    /// Exponentially weighted sum of the number of waiting clients in each step, in client-steps.
     waited: f64,
 }
 
-/// Clients that a node had when the room was last full, which is below its limit if memory was short.
+/// The per-node capacity measured when the room was last full. It is below the configured connection limit if
+/// the nodes ran short of memory.
 #[derive(Clone, Copy, Debug)]
 struct Places {
     clients: f64,
@@ -48,7 +59,8 @@ struct Places {
 }
 
 impl Demand {
-    /// Returns the clients of each step that has become known, if any has.
+    /// Records an observation. Returns the demand of each newly completed step, or `None` if the current step
+    /// has not ended or demand is still unknown.
     pub(super) fn observe(
         &mut self,
         observation: &Observation,
@@ -59,7 +71,7 @@ impl Demand {
         let connections = observation.nodes.iter().flatten().map(|load| u64::from(load.connections));
         self.connected = connections.sum::<u64>() as f64;
         let serving = observation.open().count();
-        // When the operator starts, the nodes report one after the other.
+        // After the operator starts, the nodes' first reports arrive one by one.
         let expected = if self.step_ends.is_none() { usize::MAX } else { self.serving };
         if serving < expected.min(observation.replicas as usize) || serving == 0 {
             self.unknown_until = now + RETURN_WITHIN;
@@ -88,18 +100,21 @@ impl Demand {
         (now >= self.unknown_until || self.held.len() >= MAX_HELD_STEPS).then(|| self.fill_in())
     }
 
-    /// The held steps lie on a line between the known ones around them, unless more clients were connected.
+    /// Drains the pending steps and returns their demand, interpolated linearly between the last known demand
+    /// and the latest step. No step's demand is lower than its observed connection count.
     fn fill_in(&mut self) -> Vec<f64> {
         let mut steps = std::mem::take(&mut self.held);
         let (count, to) = (steps.len() as f64, steps.last().copied().unwrap_or_default());
         let from = self.known[0].unwrap_or(to);
-        // Nobody waits for a place in a room that has some: its nodes were silent, or their clients on the way.
+        // Clients count as waiting only if the room was full. Otherwise, nodes were not reporting or clients
+        // were reconnecting.
         let has_refused = std::mem::take(&mut self.has_refused);
         for (at, clients) in steps.iter_mut().enumerate() {
-            let kept = 1.0 - std::f64::consts::LN_2 / HALF_LIFE;
-            // For this sum, all who are here now came at once.
-            self.waited = self.waited * kept + if has_refused { (to - *clients).max(0.0) } else { 0.0 };
-            self.all = self.all * kept + to.max(*clients);
+            let decay = 1.0 - std::f64::consts::LN_2 / HALF_LIFE;
+            // For the waiting time, assume that all current clients arrived at the start of the pending
+            // steps.
+            self.waited = self.waited * decay + if has_refused { (to - *clients).max(0.0) } else { 0.0 };
+            self.all = self.all * decay + to.max(*clients);
             *clients = clients.max(from + (to - from) * (at + 1) as f64 / count);
             self.known.rotate_right(1);
             self.known[0] = Some(*clients);
@@ -107,7 +122,8 @@ impl Demand {
         steps
     }
 
-    /// The part of their time that clients have been without a place.
+    /// Returns the estimated fraction of client time spent waiting for a connection, weighted towards recent
+    /// steps.
     pub(super) fn waiting(&self) -> f64 {
         self.waited / self.all.max(1.0)
     }
@@ -116,6 +132,8 @@ impl Demand {
         self.connected
     }
 
+    /// Returns the estimated current demand. While the room is full, extrapolates the preceding growth, up to
+    /// twice the last known demand.
     pub(super) fn estimate(&self, now: Duration) -> f64 {
         let last = self.known[0].unwrap_or_default();
         let Some(full_since) = self.full_since else { return self.connected.max(last) };
@@ -125,9 +143,11 @@ impl Demand {
         self.connected.max(last + beyond.min(last))
     }
 
+    /// Returns the number of clients that one node can hold: the observed capacity if that is below 90% of
+    /// `max_connections`, and otherwise `max_connections`.
     pub(super) fn places_of_a_node(&self, max_connections: u32) -> f64 {
         let max = f64::from(max_connections.max(1));
-        // A room counts as full a little before each of its places is taken.
+        // A room counts as full slightly before all its slots are taken, so ignore small shortfalls.
         self.places
             .map(|places| places.clients)
             .filter(|places| (1.0..0.9 * max).contains(places))

@@ -1,26 +1,33 @@
-//! The distribution of a forecast's errors, and the spare places that it calls for.
+//! Tracks the distribution of forecast errors, and derives the required headroom from it.
 //!
-//! An error counts in multiples of the usual error at its time, so that a calm night needs few spare places and
-//! a wild evening many. Taking the same multiple at all times spends places where they save the most waiting.
+//! Each error is normalized by the error scale (the typical error) at the time of the forecast, so a quiet
+//! night needs little headroom and a volatile evening needs more. Using the same multiple of the error scale
+//! at all times puts headroom where it prevents the most waiting.
 
 use super::HALF_LIFE;
 
-/// The multiples that are told apart: this one, and each further one larger by the factor.
+/// Normalized error of the first histogram bucket. Bucket `i` represents
+/// `FIRST_BUCKET_VALUE * BUCKET_GROWTH_FACTOR^i`.
 const SMALLEST: f64 = 0.25;
 const FACTOR: f64 = 1.08;
 const CLASSES: usize = 96;
-/// The past shows the future only roughly, so no more than this part of the allowed waiting is planned.
+/// Fraction of the waiting-time budget that the headroom is sized for. The rest is a safety margin, because
+/// past errors predict future errors only roughly.
 const PLANNED: f64 = 0.7;
-/// Weight of the errors that nobody has seen yet: always this, and 1 more at first, which halves within so many steps.
+/// Minimum weight of the heavy-tailed prior, which accounts for errors larger than any observed so far.
 const UNSEEN: f64 = 0.1;
+/// Number of steps after which the prior's extra weight has fallen from 1 to 1/2. The extra weight is
+/// `PRIOR_DECAY_STEPS / (PRIOR_DECAY_STEPS + steps)`.
 const UNSEEN_STEPS: f64 = 100.0;
 
+/// A histogram of normalized under-forecasts, with logarithmic buckets and exponential forgetting.
 #[derive(Clone, Debug)]
 pub(super) struct Errors {
-    /// For each class, the sum of the usual errors at the times when an error fell into it.
+    /// Weight of each histogram bucket: the decayed sum of the error scales of the samples in that bucket.
     weights: [f64; CLASSES],
-    /// The sums of the usual errors, and of the clients, at all times.
+    /// Exponentially weighted sum of the error scales of all samples.
     usual: f64,
+    /// Exponentially weighted sum of the client counts of all samples.
     clients: f64,
     steps: f64,
 }
@@ -32,37 +39,42 @@ impl Default for Errors {
 }
 
 impl Errors {
-    /// Notes that there were `error` more clients than foreseen.
-    pub(super) fn add(&mut self, error: f64, usual: f64, clients: f64) {
-        let kept = 1.0 - std::f64::consts::LN_2 / HALF_LIFE;
+    /// Records a forecast error. `error` is the actual minus the predicted client count, and `scale` is the
+    /// error scale at the time of the forecast.
+    pub(super) fn add(&mut self, error: f64, scale: f64, clients: f64) {
+        let decay = 1.0 - std::f64::consts::LN_2 / HALF_LIFE;
         for sum in self.weights.iter_mut().chain([&mut self.usual, &mut self.clients, &mut self.steps]) {
-            *sum *= kept;
+            *sum *= decay;
         }
-        self.usual += usual;
+        self.usual += scale;
         self.clients += clients;
         self.steps += 1.0;
         if error > 0.0 {
-            let class = (error / usual / SMALLEST).log(FACTOR).round().max(0.0) as usize;
-            self.weights[class.min(CLASSES - 1)] += usual;
+            let bucket = (error / scale / SMALLEST).log(FACTOR).round().max(0.0) as usize;
+            self.weights[bucket.min(CLASSES - 1)] += scale;
         }
     }
 
-    /// The smallest multiple of the usual error with which at most this part of the clients' time would have been
-    /// without a place.
-    pub(super) fn multiple_for(&self, waiting: f64, usual: f64, clients: f64) -> f64 {
-        let (all_usual, all_clients) = (self.usual + usual, self.clients + clients);
+    /// Returns the smallest headroom, as a multiple `k` of the error scale, that keeps the expected fraction
+    /// of client time spent waiting within `waiting`.
+    ///
+    /// The expected waiting is the shortfall `sum(max(0, error - k * scale))` over past samples, plus the
+    /// shortfall under a heavy-tailed prior. It must not exceed
+    /// `PLANNED_BUDGET_FRACTION * waiting * sum(clients)`.
+    pub(super) fn multiple_for(&self, waiting: f64, scale: f64, clients: f64) -> f64 {
+        let (total_scale, all_clients) = (self.usual + scale, self.clients + clients);
         let allowed = PLANNED * waiting * all_clients;
-        // The worst error may be still to come, above all in the first hours. So a distribution with a heavy tail (Lomax)
-        // is added to the one that was seen.
-        let unseen = all_usual * (UNSEEN + UNSEEN_STEPS / (UNSEEN_STEPS + self.steps));
+        // The worst error may not have occurred yet, especially in the first hours. So a heavy-tailed (Lomax)
+        // prior is added to the observed distribution.
+        let prior_weight = total_scale * (UNSEEN + UNSEEN_STEPS / (UNSEEN_STEPS + self.steps));
         let mut multiple = SMALLEST * FACTOR.powi(CLASSES as i32 - 1);
-        let (mut weight_above, mut seen) = (0.0, 0.0);
+        let (mut weight_above, mut shortfall) = (0.0, 0.0);
         for weight in self.weights.iter().rev() {
             let smaller = multiple / FACTOR;
             weight_above += weight;
-            seen += weight_above * (multiple - smaller);
+            shortfall += weight_above * (multiple - smaller);
             let tail = (1.0 + smaller / 2.0).powi(-3);
-            if seen + unseen * tail / 2.0 > allowed {
+            if shortfall + prior_weight * tail / 2.0 > allowed {
                 break;
             }
             multiple = smaller;

@@ -1,72 +1,87 @@
-//! Foresees the change of the load until new nodes serve, and keeps account of how wrong that was.
+//! Forecasts the change in demand over the time that new nodes need to start, and tracks the forecast errors.
 //!
-//! The forecast is a weighted sum of signs: the trend of the last seconds, that of the last minutes, and the
-//! distance to the average of the last half hour, to which a noisy load returns. The weights are those that would have
-//! been best so far (least squares), so a sign that says nothing about this room's load gets none.
+//! The model is online ridge regression with exponential forgetting: `change = w · x`. The three features `x`
+//! are:
+//!
+//! - the trend over the last [`SHORT_TREND_STEPS`] steps, scaled to the horizon,
+//! - the change over the last horizon,
+//! - the distance to the moving average of about half an hour, to which a noisy load reverts.
+//!
+//! The weights `w` are refitted at every step, so a feature that does not predict this room's load gets a
+//! weight near zero.
 
 use std::{collections::VecDeque, time::Duration};
 
 use super::{STEP, errors::Errors};
 
 const SIGNS: usize = 3;
-/// Steps of the short trend.
+/// Number of steps over which the short-term trend feature is measured.
 const SHORT: usize = 2;
-/// The course of the load is kept for so many steps: twice the longest horizon.
+/// Maximum number of steps kept in the history, which is about twice the longest forecast horizon.
 const MAX_STEPS: usize = 400;
-/// Steps of the average.
+/// Time constant, in steps, of the exponential moving average of demand.
 const AVERAGE_STEPS: f64 = 400.0;
-/// The error that is assumed at first, as a part of the clients.
+/// Forecast error assumed before any error has been measured, as a fraction of the client count.
 const FIRST_ERROR: f64 = 0.05;
-/// Horizons for which the lasting error remembers a burst.
+/// Time constant of the long-term mean absolute error, in forecast horizons.
 const LASTING_HORIZONS: f64 = 20.0;
-/// The parts of the recent error, and of the foreseen change, in the usual error.
+/// Weight of the short-term mean error in the error scale. The long-term mean error has the remaining weight.
 const RECENT_PART: f64 = 0.3;
+/// Fraction of the predicted change that is added to the error scale, so that large predictions get more
+/// headroom.
 const CHANGE_PART: f64 = 0.05;
-/// The usual error is at least so many standard deviations of a number of clients who come by chance.
+/// Lower bound of the error scale, in standard deviations of a Poisson-distributed client count
+/// (`sqrt(clients)`).
 const CHANCE: f64 = 1.75;
-/// Most spare places for each client.
+/// Maximum headroom, in connection slots per client.
 const MAX_SPARE: f64 = 1.1;
-/// A load is expected back at its average only if it was there within so many steps. A single burst is not.
+/// Number of recent steps in which demand must have reached its moving average for the headroom cap to assume
+/// that it may return there. This keeps one old burst from holding the cap high.
 const RETURN_STEPS: usize = 150;
-/// Steps that the fit remembers.
+/// Effective memory of the regression, in steps. The forgetting factor is `1 - 1 / REGRESSION_MEMORY_STEPS`.
 const FIT_STEPS: f64 = 4_000.0;
-/// A step has half of its weight in the fit if its changes are so many usual errors.
+/// Scale of the Cauchy weight function that down-weights outliers in the regression. A sample whose magnitude
+/// is this many error scales gets half weight.
 const OUTLIER: f64 = 5.0;
-/// Evidence against a weight of 0 counts from so many steps on.
+/// Ridge (L2) penalty of the regression. It keeps the weights near zero until roughly this many samples
+/// support other values.
 const PRIOR_STEPS: f64 = 20.0;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Prediction {
-    /// Clients that come within the horizon, less those that go.
+    /// Predicted net change in the number of clients over the forecast horizon.
     pub(super) change: f64,
-    /// Places that keep the objective although that is not exact.
+    /// Extra connection slots needed to meet the waiting-time objective despite forecast errors.
     pub(super) spare: f64,
-    /// The mean absolute error of the last forecasts.
+    /// Typical size of the forecast error, in clients, based on the mean absolute error of recent forecasts.
     pub(super) usual_error: f64,
 }
 
 impl Prediction {
-    /// For a load of which nothing is known but its size.
+    /// Returns the prediction used when there is no load history: no change, and 25% headroom.
     pub(super) fn cautious(clients: f64) -> Self {
         Self { change: 0.0, spare: clients / 4.0, usual_error: 0.0 }
     }
 }
 
+/// Forecasts demand by online ridge regression, and sizes the headroom from past forecast errors.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outlook {
-    /// The last steps, the newest first.
+    /// Demand and forecast of the most recent steps, latest first.
     course: VecDeque<Step>,
-    /// In steps.
+    /// Forecast horizon, in steps.
     horizon: usize,
     average: Option<f64>,
-    /// Means of the absolute errors: one that follows a burst at once, and one that remembers it.
+    /// Moving average of the absolute forecast error over about one horizon, which reacts quickly to a burst.
     recent_error: f64,
+    /// Moving average of the absolute forecast error over [`LONG_TERM_ERROR_HORIZONS`] horizons, which stays
+    /// raised after a burst.
     lasting_error: f64,
     fit: Fit,
     errors: Errors,
 }
 
-/// The clients of a step, and what was foreseen then.
+/// The demand in one time step, together with the features and the forecast computed at that step.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     clients: f64,
@@ -76,7 +91,8 @@ struct Step {
 }
 
 impl Outlook {
-    /// Takes the clients of the next step.
+    /// Adds the demand of the next step: scores the forecast made one horizon ago, updates the regression,
+    /// and makes a new forecast.
     pub(super) fn learn(&mut self, clients: f64, horizon: Duration) {
         let steps = horizon.div_duration_f64(STEP).round() as usize;
         if self.average.is_none() {
@@ -103,23 +119,26 @@ impl Outlook {
         };
         let signs = [trend(SHORT), trend(steps), *average - clients];
         let change = self.fit.weights().iter().zip(signs).map(|(weight, sign)| weight * sign).sum();
+        // error scale = 0.3 * short-term error + 0.7 * long-term error + 0.05 * |predicted change|
         let mixed = RECENT_PART * self.recent_error
             + (1.0 - RECENT_PART) * self.lasting_error
             + CHANGE_PART * f64::abs(change);
-        // Even a load that has not moved for hours consists of people who come and go by chance.
+        // Even a load that has been flat for hours has Poisson noise, because users come and go at random.
         let usual_error = mixed.max(CHANCE * clients.sqrt()).max(1.0);
         self.course.push_front(Step { clients, signs, change, usual_error });
         self.course.truncate(MAX_STEPS);
     }
 
-    /// `waiting` is the part of their time that clients may spend without a place.
+    /// Returns the latest forecast and its headroom, or `None` if the history is empty.
+    ///
+    /// `waiting` is the fraction of client time that may be spent waiting for a connection.
     pub(super) fn predict(&self, waiting: f64) -> Option<Prediction> {
         let Step { clients, change, usual_error, .. } = *self.course.front()?;
         let spare = usual_error * self.errors.multiple_for(waiting, usual_error, clients);
-        // No number of nodes is enough for every surprise, so one of them must not cost without limit.
+        // No amount of headroom covers every spike, so cap the headroom to bound what one spike can cost.
         let recent = self.course.iter().take(RETURN_STEPS).map(|step| step.clients).fold(0.0, f64::max);
-        let most = MAX_SPARE * clients.max(self.average?.max(usual_error).min(recent));
-        Some(Prediction { change, spare: spare.min(most), usual_error })
+        let max_headroom = MAX_SPARE * clients.max(self.average?.max(usual_error).min(recent));
+        Some(Prediction { change, spare: spare.min(max_headroom), usual_error })
     }
 
     pub(super) fn forget_course(&mut self) {
@@ -127,7 +146,8 @@ impl Outlook {
     }
 }
 
-/// Sums for least squares, in which old steps fade.
+/// Online ridge regression with exponential forgetting. Stores the weighted sums `XᵀX` and `Xᵀy` of the
+/// normal equations.
 #[derive(Clone, Debug, Default)]
 struct Fit {
     products: [[f64; SIGNS]; SIGNS],
@@ -135,21 +155,24 @@ struct Fit {
 }
 
 impl Fit {
-    fn add(&mut self, signs: [f64; SIGNS], change: f64) {
-        let kept = 1.0 - 1.0 / FIT_STEPS;
-        // One burst after a calm hour would outweigh all other steps.
-        let size: f64 = signs[..2].iter().chain([&change]).map(|value| value * value).sum();
+    /// Decays the sums and adds one sample. The features and the observed `change` must be normalized by the
+    /// error scale.
+    fn add(&mut self, features: [f64; SIGNS], change: f64) {
+        let decay = 1.0 - 1.0 / FIT_STEPS;
+        // Down-weight outliers. Otherwise, one burst after a quiet hour would outweigh all other samples.
+        let size: f64 = features[..2].iter().chain([&change]).map(|value| value * value).sum();
         let weight = 1.0 / (1.0 + size / OUTLIER.powi(2));
-        for (row, sign) in signs.iter().enumerate() {
-            for (sum, other) in self.products[row].iter_mut().zip(signs) {
-                *sum = *sum * kept + weight * sign * other;
+        for (row, feature) in features.iter().enumerate() {
+            for (sum, other) in self.products[row].iter_mut().zip(features) {
+                *sum = *sum * decay + weight * feature * other;
             }
-            self.with_change[row] = self.with_change[row] * kept + weight * sign * change;
+            self.with_change[row] = self.with_change[row] * decay + weight * feature * change;
         }
     }
 
-    /// Solves the normal equations by elimination. The added diagonal keeps the weights near 0 until there is
-    /// evidence, and every pivot positive.
+    /// Returns the regression weights `w` by solving `(XᵀX + λI) w = Xᵀy` with Gauss-Jordan elimination.
+    ///
+    /// `λ` is [`RIDGE_PENALTY`]. It also keeps every pivot positive, so no row swaps are needed.
     fn weights(&self) -> [f64; SIGNS] {
         let (mut rows, mut weights) = (self.products, self.with_change);
         (0..SIGNS).for_each(|at| rows[at][at] += PRIOR_STEPS);

@@ -1,18 +1,20 @@
-//! Measures how long new nodes need until they serve.
+//! Measures how long new chat nodes take to start serving.
 
 use std::{collections::VecDeque, time::Duration};
 
 use crate::Observation;
 
-/// Before the first node has started: a pod that needs a new Kubernetes node.
+/// Start time assumed until one has been measured. It allows for a pod that needs a new Kubernetes node.
 const ASSUMED: Duration = Duration::from_secs(90);
-/// A node that takes longer waited for a person, such as for a quota.
+/// Longest start time that is recorded. A slower start is assumed to have waited for manual action, such as a
+/// quota increase.
 const LONGEST: Duration = Duration::from_secs(15 * 60);
 const REMEMBERED: usize = 10;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct StartTime {
-    /// Sizes that the room was given and has not reached, each with its time.
+    /// Scale-ups that have not completed yet, each as the requested replica count and the time of the
+    /// request.
     orders: VecDeque<(u32, Duration)>,
     replicas: Option<u32>,
     measured: VecDeque<Duration>,
@@ -42,7 +44,8 @@ impl StartTime {
         self.replicas = None;
     }
 
-    /// The longest of the last starts: where some pods need a new Kubernetes node, the next one may too.
+    /// Returns the expected start time of a new node, which is the maximum of the recent measurements. If
+    /// some pods had to wait for a new Kubernetes node, the next pod may have to as well.
     pub(super) fn expected(&self) -> Duration {
         self.measured.iter().copied().max().unwrap_or(ASSUMED)
     }

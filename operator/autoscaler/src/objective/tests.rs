@@ -3,18 +3,18 @@ use std::collections::VecDeque;
 use super::*;
 use crate::{Autoscaler, Load, Targets};
 
-/// A room whose clients spread evenly over nodes with 100 places.
+/// A simulated room whose clients are spread evenly over nodes with 100 connection slots each.
 struct Room {
     autoscaler: Autoscaler,
     policy: Policy,
     start: u64,
-    /// Clients for which a node has memory.
+    /// Number of clients that fit in a node's memory.
     places: u32,
-    /// When each node serves.
+    /// The time, in seconds, at which each node starts serving.
     nodes: VecDeque<u64>,
     now: u64,
     is_well: bool,
-    /// Nodes whose reports do not arrive.
+    /// Number of nodes whose load reports do not arrive.
     silent: u32,
     changes: Vec<Decision>,
     waited: u64,
@@ -55,7 +55,7 @@ impl Room {
         self.nodes.len() as u32
     }
 
-    /// `clients` gets the seconds since this call.
+    /// Runs the simulation for `seconds`. `clients` maps the seconds elapsed in this call to the demand.
     fn pass(&mut self, seconds: u64, clients: impl Fn(u64) -> u32) {
         for second in 0..seconds {
             self.now += 1;

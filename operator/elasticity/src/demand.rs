@@ -1,4 +1,5 @@
-//! The clients of each second: exactly those of a curve, or visits by chance whose mean is the curve.
+//! Generates the number of clients in each second of a run, either exactly from a load curve or as random
+//! sessions whose mean follows the curve.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use rand_distr::{Binomial, Distribution, Poisson};
 
 use crate::Chance;
 
-/// A number of clients that changes steadily from point to point.
+/// A piecewise linear load curve: the number of clients as a function of time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Curve {
     pub start: u32,
@@ -14,10 +15,10 @@ pub struct Curve {
     pub stages: Vec<(Duration, u32)>,
 }
 
-/// The clients in the second that ends at each whole second of a run.
+/// The client demand of a run, with one sample at the end of each second.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Demand {
-    /// Clients at the beginning.
+    /// Number of clients at the start of the run.
     pub first: u32,
     pub seconds: Vec<Crowd>,
 }
@@ -25,7 +26,7 @@ pub struct Demand {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crowd {
     pub clients: u32,
-    /// Clients of the second before who are gone. Others may have come for them.
+    /// Number of clients that left during this second. New arrivals are not subtracted.
     pub left: u32,
 }
 
@@ -43,7 +44,8 @@ impl Curve {
         jumps.last().map_or(self.start, |(_, target)| *target)
     }
 
-    /// The value at the end of each second. A jump belongs to the second that it begins.
+    /// Returns the curve's value at the end of each second. A jump (a stage of zero duration) on a second
+    /// boundary takes effect in the following second.
     fn each_second(&self) -> impl Iterator<Item = f64> {
         let mut stages = self.stages.iter().peekable();
         let (mut from, mut begin) = (f64::from(self.start), Duration::ZERO);
@@ -51,7 +53,8 @@ impl Curve {
         (1..=end.as_secs_f64().ceil() as u64).map(move |second| {
             let time = Duration::from_secs(second).min(end);
             while let Some((duration, target)) = stages.next_if(|(duration, _)| begin + *duration < time) {
-                (from, begin) = (f64::from(*target), begin + *duration);
+                from = f64::from(*target);
+                begin += *duration;
             }
             stages.peek().map_or(from, |(duration, target)| {
                 from + (f64::from(*target) - from) * (time - begin).div_duration_f64(*duration)
@@ -61,7 +64,7 @@ impl Curve {
 }
 
 impl Demand {
-    /// Clients leave only when the curve falls.
+    /// Creates demand that follows `curve` exactly. Clients leave only when the curve falls.
     pub fn exact(curve: &Curve) -> Self {
         let first = curve.first();
         let mut before = first;
@@ -72,21 +75,24 @@ impl Demand {
         Self { first, seconds: curve.each_second().map(crowd).collect() }
     }
 
-    /// Clients arrive independently of each other (a Poisson process), and stay for an exponentially distributed
-    /// time with the mean `stay`; shorter where the curve falls faster than that allows. So their number has a
-    /// Poisson distribution around the curve.
+    /// Creates random demand whose client count is Poisson-distributed around `curve`.
+    ///
+    /// Clients arrive as a Poisson process, and session lengths are exponentially distributed with mean
+    /// `stay`. Sessions are shortened where the curve falls faster than they would end.
     pub fn visits(curve: &Curve, stay: Duration, seed: u64) -> Self {
-        let mut chance = Chance::Visits.generator(seed);
-        let arrivals =
-            |mean: f64, chance: &mut _| Poisson::new(mean).map_or(0, |of| of.sample(chance) as u32);
-        let leaves = -(-1.0 / stay.as_secs_f64()).exp_m1();
+        let mut rng = Chance::Visits.generator(seed);
+        let arrivals = |mean: f64, rng: &mut _| Poisson::new(mean).map_or(0, |of| of.sample(rng) as u32);
+        let leave_probability = -(-1.0 / stay.as_secs_f64()).exp_m1();
         let mut mean = f64::from(curve.first());
-        let first = arrivals(mean, &mut chance);
+        let first = arrivals(mean, &mut rng);
         let mut clients = first;
         let crowd = |next: f64| {
-            let leaves = if next < mean { leaves.max(1.0 - next / mean) } else { leaves };
-            let left = Binomial::new(clients.into(), leaves).map_or(0, |of| of.sample(&mut chance) as u32);
-            clients = (clients - left).saturating_add(arrivals(next - mean * (1.0 - leaves), &mut chance));
+            let leave_probability =
+                if next < mean { leave_probability.max(1.0 - next / mean) } else { leave_probability };
+            let left =
+                Binomial::new(clients.into(), leave_probability).map_or(0, |of| of.sample(&mut rng) as u32);
+            clients =
+                (clients - left).saturating_add(arrivals(next - mean * (1.0 - leave_probability), &mut rng));
             mean = next;
             Crowd { clients, left }
         };

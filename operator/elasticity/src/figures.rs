@@ -1,78 +1,86 @@
-//! The figures of a run, summed up second by second.
+//! Computes the quality and cost metrics of a run from its per-second samples.
 
 use serde::{Deserialize, Serialize};
 
 use crate::sample::{Node, Totals};
 
-/// Nodes with a lower index of fairness have clearly different numbers of clients.
+/// Value of Jain's fairness index below which the distribution of clients across nodes counts as imbalanced.
 const MIN_FAIRNESS: f64 = 0.95;
-/// Seconds that clients need to enter a new node, and to send what they wrote while they waited.
+/// Time in seconds that clients need to connect to a new node and send the messages that they queued while
+/// waiting.
 const ENTERED_WITHIN: f64 = 2.5;
 
-/// How well an arm kept the service level objective.
+/// Metrics on how well an experiment arm met the service level objective (SLO).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SloSummary {
-    /// Part of the time in which it was missed, in percent.
+    /// Percentage of time in which the SLO was missed.
     pub missed_percent: f64,
-    /// Most connections of a node while it was kept.
+    /// Highest connection count of any node while the SLO was met.
     pub kept_with: u32,
-    /// Part of the time with enough nodes in which messages were too slow all the same, in percent. If that is much,
-    /// a node cannot serve as many clients as it accepts, and nobody knows how many nodes were needed. The first
-    /// seconds of a new node do not count, nor do clients who are on their way in.
+    /// Percentage of the time with enough nodes in which message latency still exceeded the SLO.
+    ///
+    /// A high value means that a node cannot serve as many clients as it accepts, so the number of nodes
+    /// really needed is unknown. The first seconds after a node is added are excluded, and clients that are
+    /// still connecting do not count as a miss.
     pub missed_with_enough_nodes_percent: f64,
 }
 
-/// Quality and cost of an arm.
+/// The quality and cost metrics of one run of an experiment arm.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Summary {
-    /// Part of their time that clients spent without a connection, in percent.
+    /// Percentage of total client time spent waiting for a connection.
     pub waiting_percent: f64,
-    /// Part of the time with fewer nodes than the clients needed, and with more, in percent: SPEC's τU and τO.
+    /// Percentage of time with fewer serving nodes than needed (SPEC's under-provisioning timeshare, τU).
     pub under_percent: f64,
+    /// Percentage of time with more serving nodes than needed (SPEC's over-provisioning timeshare, τO).
     pub over_percent: f64,
-    /// Longest time without enough nodes.
+    /// Longest continuous period of under-provisioning, in seconds.
     pub longest_under_seconds: f64,
-    /// Nodes that were missing on average, in percent of the needed ones: SPEC's θU.
+    /// Average shortfall of nodes, as a percentage of the needed nodes (SPEC's under-provisioning accuracy,
+    /// θU).
     pub missing_percent: f64,
-    /// Nodes too many on average, in percent of the serving ones.
+    /// Average surplus of nodes, as a percentage of the serving nodes.
     pub spare_percent: f64,
-    /// The same in percent of the needed ones: SPEC's θO. This and the next two are missing in older results.
+    /// Average surplus of nodes, as a percentage of the needed nodes (SPEC's over-provisioning accuracy, θO).
+    /// `None` in older result files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub excess_percent: Option<f64>,
-    /// How often the room was given another size.
+    /// Number of times that the desired replica count changed. `None` in older result files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scaling_actions: Option<u32>,
-    /// The node minutes as a multiple of those of an autoscaler that knows the future.
+    /// Node minutes used, as a multiple of the node minutes of an ideal autoscaler that knows future demand.
+    /// `None` if that baseline is unavailable, as in older result files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost_multiple: Option<f64>,
     pub node_minutes: f64,
-    /// How often each client had to connect again per hour, also because it was moved.
+    /// Average number of reconnects per client and hour, including reconnects caused by rebalancing.
     pub reconnects_per_client_hour: f64,
-    /// The 99th percentile of the delays of acknowledgements, as a median over the seconds.
+    /// Median of the per-second 99th percentiles of acknowledgement latency, in milliseconds.
     pub p99_ms: f64,
-    /// Longest time in which the nodes that serve had clearly different numbers of clients: a fairness index
-    /// of Jain below 0.95.
+    /// Longest continuous period of load imbalance, in seconds. The serving nodes count as imbalanced while
+    /// Jain's fairness index of their client counts is below 0.95.
     #[serde(default)]
     pub longest_uneven_seconds: f64,
-    /// Present if the experiment has an objective.
+    /// SLO metrics, or `None` if the experiment defines no SLO.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slo: Option<SloSummary>,
 }
 
-/// What the figures of a run are measured against.
+/// The reference values against which a run's metrics are computed: node capacity, SLO and ideal cost.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Yardstick {
-    /// Clients that a node accepts.
+    /// Maximum number of clients per chat node.
     pub capacity: u32,
     pub has_slo: bool,
     pub acknowledged_within_ms: Option<u32>,
-    /// Mean number of nodes of an autoscaler that knows the future.
+    /// Mean node count of an ideal autoscaler that knows future demand, used as the cost baseline.
     pub hindsight_nodes: Option<f64>,
 }
 
-/// Each sum is weighted with the seconds that its samples stand for.
+/// Running totals from which a run's [`Summary`] is computed. Each sample is weighted by the number of
+/// seconds that it covers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sums {
     time: f64,
@@ -96,7 +104,8 @@ pub(crate) struct Sums {
     slow_with_enough: f64,
 }
 
-/// The time in which something was the case.
+/// Tracks how long a condition was true, in seconds: in total, in the current streak, and in the longest
+/// streak.
 #[derive(Clone, Copy, Debug, Default)]
 struct Spells {
     total: f64,
@@ -105,27 +114,30 @@ struct Spells {
 }
 
 impl Spells {
-    fn add(&mut self, is_the_case: bool, step: f64) {
-        self.current = if is_the_case { self.current + step } else { 0.0 };
-        self.total += if is_the_case { step } else { 0.0 };
+    fn add(&mut self, is_active: bool, step: f64) {
+        self.current = if is_active { self.current + step } else { 0.0 };
+        self.total += if is_active { step } else { 0.0 };
         self.longest = self.longest.max(self.current);
     }
 }
 
-/// Jain's index for the clients of the nodes that serve: 1 if all have equally many.
+/// Returns Jain's fairness index, `(Σx)² / (n · Σx²)`, of the serving nodes' client counts. The index is 1 if
+/// all counts are equal.
 fn fairness(nodes: &[Node]) -> f64 {
     let (mut count, mut sum, mut squares) = (0_u32, 0_u64, 0_u64);
     for clients in nodes.iter().filter(|node| node.serves).map(|node| u64::from(node.connections)) {
-        (count, sum, squares) = (count + 1, sum + clients, squares.saturating_add(clients * clients));
+        count += 1;
+        sum += clients;
+        squares = squares.saturating_add(clients * clients);
     }
     if squares > 0 { (sum as f64).powi(2) / (f64::from(count) * squares as f64) } else { 1.0 }
 }
 
 impl Sums {
-    pub(crate) fn add(&mut self, yardstick: &Yardstick, totals: &Totals, nodes: &[Node], replicas: u32) {
+    pub(crate) fn add(&mut self, config: &Yardstick, totals: &Totals, nodes: &[Node], replicas: u32) {
         let step = totals.seconds - self.time;
         self.time = totals.seconds;
-        let (needed, serving) = (totals.needed(yardstick.capacity), totals.serving);
+        let (needed, serving) = (totals.needed(config.capacity), totals.serving);
         let part = |nodes: u32, of: u32| f64::from(nodes) / f64::from(of.max(1)) * step;
         self.wanted += f64::from(totals.clients) * step;
         self.waited += f64::from(totals.waiting()) * step;
@@ -138,7 +150,7 @@ impl Sums {
         self.running += f64::from(totals.running) * step;
         self.actions += u32::from(self.replicas.replace(replicas).is_some_and(|before| before != replicas));
         self.p99.extend(Some(totals.p99_ms).filter(|delay| *delay > 0.0));
-        if !yardstick.has_slo {
+        if !config.has_slo {
             return;
         }
         if self.serving.replace(serving).is_some_and(|before| serving > before) {
@@ -147,16 +159,16 @@ impl Sums {
         if serving >= needed && totals.seconds >= self.settled_at {
             self.with_enough += step;
             self.slow_with_enough +=
-                if totals.is_slower_than(yardstick.acknowledged_within_ms) { step } else { 0.0 };
+                if totals.is_slower_than(config.acknowledged_within_ms) { step } else { 0.0 };
         }
-        if totals.keeps(yardstick.acknowledged_within_ms) {
+        if totals.keeps(config.acknowledged_within_ms) {
             self.kept_with = nodes.iter().map(|node| node.connections).fold(self.kept_with, u32::max);
         } else {
             self.missed += step;
         }
     }
 
-    pub(crate) fn summary(mut self, yardstick: &Yardstick, reconnects: u64) -> Summary {
+    pub(crate) fn summary(mut self, config: &Yardstick, reconnects: u64) -> Summary {
         let ratio = |part: f64, whole: f64| if whole > 0.0 { part / whole } else { 0.0 };
         let of_time = |part: f64| ratio(100.0 * part, self.time);
         self.p99.sort_by(f64::total_cmp);
@@ -169,12 +181,12 @@ impl Sums {
             spare_percent: of_time(self.spare),
             excess_percent: Some(of_time(self.excess)),
             scaling_actions: Some(self.actions),
-            cost_multiple: yardstick.hindsight_nodes.map(|nodes| ratio(self.running, nodes * self.time)),
+            cost_multiple: config.hindsight_nodes.map(|nodes| ratio(self.running, nodes * self.time)),
             node_minutes: self.running / 60.0,
             reconnects_per_client_hour: ratio(reconnects as f64 * 3600.0, self.wanted),
             p99_ms: self.p99.get(self.p99.len() / 2).copied().unwrap_or_default(),
             longest_uneven_seconds: self.uneven.longest,
-            slo: yardstick.has_slo.then(|| SloSummary {
+            slo: config.has_slo.then(|| SloSummary {
                 missed_percent: of_time(self.missed),
                 kept_with: self.kept_with,
                 missed_with_enough_nodes_percent: ratio(100.0 * self.slow_with_enough, self.with_enough),
@@ -195,13 +207,13 @@ pub(crate) mod tests {
         Node { name: "node".into(), connections, serves }
     }
 
-    fn summary(yardstick: Yardstick, samples: &[Totals]) -> Summary {
+    fn summary(config: Yardstick, samples: &[Totals]) -> Summary {
         let mut sums = Sums::default();
         for totals in samples {
             let nodes = vec![node(totals.connected / totals.serving, true); totals.serving as usize];
-            sums.add(&yardstick, totals, &nodes, totals.running);
+            sums.add(&config, totals, &nodes, totals.running);
         }
-        sums.summary(&yardstick, 7)
+        sums.summary(&config, 7)
     }
 
     fn of_nodes(capacity: u32) -> Yardstick {
@@ -209,8 +221,8 @@ pub(crate) mod tests {
     }
 
     fn slo(capacity: u32, samples: &[Totals]) -> SloSummary {
-        let yardstick = Yardstick { has_slo: true, acknowledged_within_ms: Some(100), ..of_nodes(capacity) };
-        summary(yardstick, samples).slo.unwrap()
+        let config = Yardstick { has_slo: true, acknowledged_within_ms: Some(100), ..of_nodes(capacity) };
+        summary(config, samples).slo.unwrap()
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! An autoscaler that knows the future: it runs exactly the nodes that the clients need, each started just in time.
+//! An ideal (oracle) autoscaler that knows future demand. It runs exactly the nodes that are needed, and
+//! starts each node just in time.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -6,15 +7,19 @@ use crate::demand::Demand;
 
 #[derive(Clone, Debug)]
 pub struct Hindsight {
-    /// The nodes that run in each second.
+    /// Number of running nodes in each second of the run.
     replicas: Vec<u32>,
 }
 
 impl Hindsight {
-    /// `lead` is the time that a node needs until it serves, and `min` the smallest size of the room.
+    /// Computes the ideal replica count for each second of `demand`.
+    ///
+    /// `capacity` is the number of clients per node, `lead` is a node's start time, and `min` is the minimum
+    /// replica count.
     pub fn new(demand: &Demand, capacity: u32, lead: Duration, min: u32) -> Self {
         let lead = lead.as_secs_f64().ceil() as usize;
-        // The needs of the coming seconds that no earlier one of them reaches, the largest first.
+        // Sliding-window maximum over the next `lead` seconds, using a monotonic deque of
+        // `(second, needed nodes)` with the maximum at the front.
         let mut coming: VecDeque<(usize, u32)> = VecDeque::new();
         let mut replicas = vec![0; demand.seconds.len()];
         for (at, crowd) in demand.seconds.iter().enumerate().rev() {
@@ -27,7 +32,7 @@ impl Hindsight {
         Self { replicas }
     }
 
-    /// The size for the second that begins now.
+    /// Returns the replica count for the second that starts at `now`.
     pub fn replicas(&self, now: Duration) -> u32 {
         let at = (now.as_secs() as usize).min(self.replicas.len().saturating_sub(1));
         self.replicas.get(at).copied().unwrap_or(1)

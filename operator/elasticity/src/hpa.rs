@@ -1,9 +1,10 @@
-//! An emulated HorizontalPodAutoscaler on connections. It decides as kube-controller-manager does with its default
-//! flags, and the tests replay recordings of a real one.
+//! Emulates a HorizontalPodAutoscaler (HPA) that scales on connections. It makes the same decisions as
+//! kube-controller-manager with default flags, which the tests verify by replaying recordings of a real
+//! controller.
 //!
-//! A sync turns the metric into a recommendation (`metric.rs`), holds that against the earlier ones (here), and
-//! limits the step (`behavior.rs`). The arithmetic is in `f64` wherever the controller's is, since its rounding
-//! errors are worth a whole pod at times.
+//! Each sync computes a recommendation from the metric (`metric.rs`), stabilizes it against earlier
+//! recommendations (this file), and applies the scaling policies (`behavior.rs`). The arithmetic uses `f64`
+//! wherever the controller does, because rounding errors can change the result by a whole pod.
 
 mod behavior;
 mod metric;
@@ -16,7 +17,7 @@ pub use behavior::{Amount, Behavior, Rules, Select, StepPolicy};
 use behavior::{DOWN_STABILIZATION, Steps};
 pub use metric::Metric;
 
-/// `--horizontal-pod-autoscaler-sync-period`.
+/// Interval between HPA syncs: the default of `--horizontal-pod-autoscaler-sync-period`.
 const SYNC_PERIOD: Duration = Duration::from_secs(15);
 
 /// The `spec` of a HorizontalPodAutoscaler.
@@ -24,21 +25,22 @@ const SYNC_PERIOD: Duration = Duration::from_secs(15);
 pub struct Settings {
     pub min: u32,
     pub max: u32,
-    /// The `averageValue` of the metric: connections of a pod.
+    /// Target number of connections per pod (the metric's `averageValue`).
     pub target: u32,
     pub metric: Metric,
-    /// Without one, Kubernetes uses an older algorithm, which differs from that of `behavior: {}`.
+    /// The HPA's `spec.behavior`. If `None`, Kubernetes uses a legacy algorithm that differs from
+    /// `behavior: {}`.
     pub behavior: Option<Behavior>,
 }
 
-/// What a sync sees.
+/// The state of the scaled workload, as observed by one HPA sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pods {
-    /// `spec.replicas`. As many pods exist.
+    /// The workload's `spec.replicas`, which is also the number of existing pods.
     pub replicas: u32,
-    /// The others are `Pending` and have no metric.
+    /// Number of ready pods. The remaining pods are `Pending` and report no metric.
     pub ready: u32,
-    /// The sum over the ready pods.
+    /// Total number of connections across the ready pods.
     pub connections: u64,
 }
 
@@ -46,7 +48,8 @@ pub struct Pods {
 pub struct Hpa {
     settings: Settings,
     next_sync: Duration,
-    /// What the metric asked for at each sync, oldest first. Empty only before the first sync.
+    /// The time and the recommended replica count of each recent sync, oldest first. Empty only before the
+    /// first sync.
     recommendations: VecDeque<(Duration, u32)>,
     steps: Steps,
 }
@@ -57,7 +60,8 @@ impl Hpa {
         Self { settings, next_sync: SYNC_PERIOD, recommendations: VecDeque::new(), steps: Steps::default() }
     }
 
-    /// Returns the number of replicas to set, which is `pods.replicas` between two syncs.
+    /// Runs a sync if one is due, and returns the desired replica count. Between syncs, returns
+    /// `pods.replicas` unchanged.
     #[inline]
     pub fn decide(&mut self, pods: Pods, now: Duration) -> u32 {
         if now < self.next_sync {
@@ -68,7 +72,8 @@ impl Hpa {
     }
 
     fn sync(&mut self, pods: Pods, now: Duration) -> u32 {
-        // The size that it finds counts as a recommendation, so that a restarted controller does not shrink at once.
+        // The initial replica count is recorded as a recommendation, so that a restarted controller does not
+        // scale down immediately.
         if self.recommendations.is_empty() {
             self.recommendations.push_back((now, pods.replicas));
         }
@@ -82,13 +87,13 @@ impl Hpa {
     fn choose(&mut self, pods: Pods, now: Duration) -> u32 {
         let Settings { min, max, .. } = self.settings;
         let replicas = pods.replicas;
-        // Scaling to zero by hand turns the autoscaler off.
+        // Manually scaling to zero disables the autoscaler.
         if replicas == 0 && min > 0 {
             return 0;
         }
-        // Not `clamp`, which panics if the bounds are crossed.
+        // Avoid `clamp`, which panics if `min > max`.
         let bounded = |replicas: u32| replicas.max(min).min(max);
-        // The bounds come before the metric, the windows and the policies.
+        // The replica bounds take precedence over the metric, the stabilization windows and the policies.
         if bounded(replicas) != replicas {
             return bounded(replicas);
         }
@@ -105,7 +110,7 @@ impl Hpa {
         self.recommendations.push_back((now, recommended));
         bounded(match &self.settings.behavior {
             Some(behavior) => self.steps.limit(behavior, replicas, replicas.clamp(lowest, highest), now),
-            // This even grows towards a peak that is over.
+            // The legacy algorithm can scale up towards a peak that has already passed.
             None => highest.min(replicas.saturating_mul(2).max(4)),
         })
     }
@@ -116,7 +121,8 @@ impl Hpa {
     }
 }
 
-/// What is exactly `window` old no longer counts: real syncs are usually a little more than their period apart.
+/// Returns whether `at` is less than `window` before `now`. The bound is exclusive because real syncs are
+/// usually slightly more than one period apart.
 fn is_recent(at: Duration, window: Duration, now: Duration) -> bool {
     now.saturating_sub(at) < window
 }

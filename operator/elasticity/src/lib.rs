@@ -1,10 +1,12 @@
-//! The models and figures of autoscaling experiments, without a clock or I/O. The same seed gives the same result.
+//! Models and metrics for autoscaling experiments. The crate reads no clock and does no I/O, so the same seed
+//! always gives the same result.
 //!
-//! - What a room meets: its clients (`demand.rs`), and the time that its nodes need (`start_time.rs`).
-//! - What autoscalers are compared with: Kubernetes' (`hpa.rs`), and one that knows the future (`hindsight.rs`).
-//! - A simulated run (`simulation.rs`) of a room that consists of numbers (`room.rs`).
-//! - What real and simulated runs have in common: samples (`sample.rs`, `recorder.rs`), the figures that follow
-//!   from them (`figures.rs`), and whether these differ (`statistics.rs`).
+//! - Inputs: client demand (`demand.rs`) and node start times (`start_time.rs`).
+//! - Baseline autoscalers: the Kubernetes HPA (`hpa.rs`), and an oracle that knows future demand
+//!   (`hindsight.rs`).
+//! - The simulation loop (`simulation.rs`) and its numerical model of a room (`room.rs`).
+//! - Shared by real and simulated runs: samples (`sample.rs`, `recorder.rs`), the metrics computed from them
+//!   (`metrics.rs`), and confidence intervals for comparing runs (`statistics.rs`).
 
 pub mod demand;
 pub mod figures;
@@ -19,7 +21,8 @@ pub mod statistics;
 
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
-/// Each matter of chance has its own numbers, so that an arm that starts more nodes still gets the same clients.
+/// Identifies an independent stream of random numbers. With separate streams, an experiment arm that starts
+/// more nodes still sees the same client arrivals.
 #[derive(Clone, Copy, Debug)]
 pub enum Chance {
     Visits,
@@ -28,7 +31,7 @@ pub enum Chance {
 }
 
 impl Chance {
-    /// A generator whose numbers are the same on every platform.
+    /// Returns this stream's random number generator for `seed`. Its output is the same on every platform.
     pub fn generator(self, seed: u64) -> Xoshiro256PlusPlus {
         Xoshiro256PlusPlus::seed_from_u64(seed.wrapping_mul(8).wrapping_add(self as u64))
     }

@@ -1,5 +1,7 @@
-//! Takes each second of a run. The figures count all of them; where fewer samples are kept, each is the worst of its
-//! interval, so that no crowd and no outage is missing.
+//! Records the per-second samples of a run.
+//!
+//! The metrics use every sample. The stored time series are downsampled by keeping the worst sample of each
+//! interval, so that load spikes and outages stay visible.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -8,15 +10,16 @@ use crate::{
     sample::{Node, Sample, Totals},
 };
 
-/// Rooms with more nodes are not shown node by node.
+/// Maximum number of nodes for which a sample includes per-node connection counts.
 const MAX_SHOWN_NODES: usize = 20;
-/// So many start times of a run are kept.
+/// Maximum number of node start times recorded per run.
 const MAX_STARTS: usize = 100;
 
-/// Each node with its connections.
+/// The name and connection count of each node.
 type Connections = Vec<(Arc<str>, u32)>;
 
-/// Seconds of which one is kept.
+/// Downsampling intervals, in seconds, for a recording's `samples` and `rows`. One sample is kept per
+/// interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Intervals {
     pub samples: usize,
@@ -27,9 +30,9 @@ pub struct Intervals {
 pub struct Recording {
     pub summary: Summary,
     pub samples: Vec<Sample>,
-    /// More often than the samples, but without single nodes.
+    /// Room-wide totals at a finer resolution than `samples`, without per-node data.
     pub rows: Vec<Totals>,
-    /// Seconds that new nodes needed until they served.
+    /// Measured time, in seconds, from each scale-up until the new nodes were serving.
     pub starts: Vec<f64>,
 }
 
@@ -50,7 +53,7 @@ impl Recorder {
         Self { yardstick, intervals, taken: 0, sums, samples, rows, starts }
     }
 
-    /// `replicas` is the size that the room is to have.
+    /// Records the sample for one second. `replicas` is the room's desired replica count.
     pub fn take(&mut self, totals: Totals, nodes: &[Node], replicas: u32) {
         self.sums.add(&self.yardstick, &totals, nodes, replicas);
         self.starts.take(&totals);
@@ -80,11 +83,12 @@ impl Recorder {
     }
 }
 
-/// Measures the time from the growth of a room until its new nodes serve.
+/// Measures the time from each scale-up of a room until the new nodes are serving.
 #[derive(Clone, Debug, Default)]
 pub struct Starts {
     last: Option<Totals>,
-    /// Sizes that are not reached yet, each with the time when it was asked for.
+    /// Scale-ups that have not completed yet, each as the requested replica count and the request time in
+    /// seconds.
     orders: VecDeque<(u32, f64)>,
     pub measured: Vec<f64>,
 }
@@ -94,7 +98,7 @@ impl Starts {
         self.orders.retain(|(size, _)| *size <= totals.running);
         let grown = self.last.replace(*totals).filter(|last| totals.running > last.running);
         if let Some(last) = grown.filter(|_| self.measured.len() + self.orders.len() < MAX_STARTS) {
-            // The node was asked for right after the sample before.
+            // The node was requested right after the previous sample.
             self.orders.push_back((totals.running, last.seconds));
         }
         while let Some((_, at)) = self.orders.pop_front_if(|(size, _)| *size <= totals.serving) {

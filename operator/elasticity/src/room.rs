@@ -1,5 +1,7 @@
-//! A room that consists of numbers. It moves in steps of a second, and its clients behave as those of a real run: a
-//! load balancer takes the nodes in turn, and whoever is refused tries again after a fifth of a second.
+//! A numerical model of a room that advances in steps of one second.
+//!
+//! Clients behave as in a real run: a round-robin load balancer assigns them to nodes, and a rejected client
+//! retries after 200 ms.
 
 use autoscaler::{Load, MOVE_INTERVAL, Observation, Refusals};
 use rand::{RngExt, rngs::Xoshiro256PlusPlus};
@@ -7,22 +9,27 @@ use rand::{RngExt, rngs::Xoshiro256PlusPlus};
 use crate::{count, sample::Node};
 
 const ATTEMPTS_PER_SECOND: usize = 5;
-/// A node reports for so many seconds that it has refused a client.
+/// Number of seconds for which a node keeps reporting that it has rejected a client.
 const OVERRUN_FOR: u64 = 3;
-/// A full node has one more place for each of so many, for clients that resume a session.
+/// Divisor for the extra connection slots that a full node offers to clients that resume a session:
+/// `capacity / 10`, rounded up.
 const PLACES_PER_RETURNING: u32 = 10;
-
+/// Divisor for the margin within which a node counts as nearly full: at most `capacity / 10` slots are free.
+/// Only a nearly full node reports that it is rejecting clients.
+const NEARLY_FULL_MARGIN_DIVISOR: u32 = 10;
 pub(crate) struct Room {
     capacity: u32,
-    /// The oldest first.
+    /// The room's chat nodes, oldest first.
     pub(crate) nodes: Vec<Node>,
-    /// For each node.
+    /// Simulation state of each node, in the same order as `nodes`.
     states: Vec<State>,
     started: u32,
-    /// Clients without a connection: those that never had one, and those that had.
+    /// Number of waiting clients that have never been connected.
     new: u32,
+    /// Number of waiting clients that lost their connection and are reconnecting.
     returning: u32,
-    /// The node that the load balancer takes next.
+    /// Position of the round-robin load balancer. The next connection goes to the first serving node after
+    /// this index.
     turn: usize,
     evened_out_at: Option<u64>,
     pub(crate) connected: u32,
@@ -35,8 +42,9 @@ pub(crate) struct Room {
 struct State {
     serves_at: u64,
     overrun_until: u64,
-    /// Clients that it still has to send away, and how many each second.
+    /// Number of clients that the node still has to disconnect for rebalancing.
     to_move: u32,
+    /// Number of clients that the node disconnects per second while rebalancing.
     rate: u32,
 }
 
@@ -75,7 +83,8 @@ impl Room {
         self.states.push(State { serves_at: self.now.saturating_add(seconds), ..State::default() });
     }
 
-    /// Ends the newest node; or else the one that would serve last, or has the fewest clients.
+    /// Stops one node: the newest if `is_newest_first` is true. Otherwise, stops the starting node that would
+    /// serve last or, if all nodes serve, the node with the fewest clients.
     pub(crate) fn end_node(&mut self, is_newest_first: bool) {
         let worth = |at: &usize| {
             let node = &self.nodes[*at];
@@ -87,7 +96,7 @@ impl Room {
         }
     }
 
-    /// Ends the oldest node that serves. Returns whether there was one.
+    /// Kills the oldest serving node. Returns `false` if no node is serving.
     pub(crate) fn kill_node(&mut self) -> bool {
         self.nodes.iter().position(|node| node.serves).map(|at| self.remove(at)).is_some()
     }
@@ -105,7 +114,7 @@ impl Room {
         self.reconnects += u64::from(clients);
     }
 
-    /// Ends so many of 100 connections. Their clients connect again.
+    /// Drops `percent` percent of the connections. The affected clients then reconnect.
     pub(crate) fn reconnect(&mut self, percent: u32) {
         let clients = (u64::from(self.connected) * u64::from(percent)).div_ceil(100) as u32;
         self.take_from_nodes(clients);
@@ -117,7 +126,8 @@ impl Room {
         self.new += clients;
     }
 
-    /// Every client is as likely to be among them, whether it has a connection or not.
+    /// Removes `clients` clients from the room. Connected and waiting clients are equally likely to be
+    /// removed.
     pub(crate) fn leave(&mut self, mut clients: u32) {
         let mut all = u64::from(self.clients());
         for waiting in [&mut self.new, &mut self.returning] {
@@ -132,7 +142,8 @@ impl Room {
         self.take_from_nodes(clients);
     }
 
-    /// Takes every so-manyth connection, from a first one that chance picks.
+    /// Removes `clients` connections from the nodes in proportion to their load, by systematic sampling with
+    /// a random offset.
     fn take_from_nodes(&mut self, clients: u32) {
         if clients == 0 {
             return;
@@ -149,7 +160,8 @@ impl Room {
         self.connected -= clients;
     }
 
-    /// Lets a second pass, in which clients move and connect. Nodes that serve at its end get clients in the next.
+    /// Advances the simulation by one second, in which clients are rebalanced and connect. A node that
+    /// becomes ready in this second receives clients from the next second on.
     pub(crate) fn pass_second(&mut self) {
         for at in 0..self.nodes.len() {
             let state = &mut self.states[at];
@@ -167,16 +179,17 @@ impl Room {
     }
 
     pub(crate) fn connect(&mut self) {
-        let beyond = self.capacity.saturating_add(self.capacity.div_ceil(PLACES_PER_RETURNING));
+        let resume_capacity = self.capacity.saturating_add(self.capacity.div_ceil(PLACES_PER_RETURNING));
         let serving = count(self.nodes.iter().filter(|node| node.serves).count());
         for _ in 0..ATTEMPTS_PER_SECOND {
-            self.returning -= self.attempt(self.returning, beyond, serving);
+            self.returning -= self.attempt(self.returning, resume_capacity, serving);
             self.new -= self.attempt(self.new, self.capacity, serving);
         }
     }
 
-    /// Each of these clients tries one node. Returns how many got a place.
-    fn attempt(&mut self, clients: u32, places: u32, serving: u32) -> u32 {
+    /// Simulates one connection attempt by each of `clients` clients, and returns how many were admitted.
+    /// Each of the `serving` nodes admits clients until it has `limit` connections.
+    fn attempt(&mut self, clients: u32, limit: u32, serving: u32) -> u32 {
         if clients == 0 || serving == 0 {
             return 0;
         }
@@ -193,7 +206,7 @@ impl Room {
             if node.connections.saturating_add(trying) > self.capacity {
                 self.states[at].overrun_until = self.now + OVERRUN_FOR;
             }
-            let more = trying.min(places.saturating_sub(node.connections));
+            let more = trying.min(limit.saturating_sub(node.connections));
             node.connections += more;
             admitted += more;
             if visited == rest {
@@ -204,9 +217,10 @@ impl Room {
         admitted
     }
 
-    /// Writes what an autoscaler sees. Each client gets so many messages a second.
+    /// Overwrites `observation` with the room's state as an autoscaler sees it. Each client is assumed to
+    /// receive `messages_per_second` messages per second.
     pub(crate) fn observe(&self, messages_per_second: u32, observation: &mut Observation) {
-        let nearly_full = self.capacity - self.capacity / PLACES_PER_RETURNING;
+        let nearly_full = self.capacity - self.capacity / NEARLY_FULL_MARGIN_DIVISOR;
         let load = |(node, state): (&Node, &State)| {
             node.serves.then(|| Load {
                 connections: node.connections,
@@ -221,13 +235,12 @@ impl Room {
         observation.nodes.extend(self.nodes.iter().zip(&self.states).map(load));
     }
 
-    /// Tells nodes with too many clients to send some away, at most `most` each second.
-    pub(crate) fn even_out(&mut self, observation: &Observation, most: u32) {
+    /// Starts a rebalancing round if one is due. Each overloaded node then disconnects at most `max_rate`
+    /// clients per second.
+    pub(crate) fn even_out(&mut self, observation: &Observation, max_rate: u32) {
         let is_recent = |at: u64| self.now < at + MOVE_INTERVAL.as_secs();
-        if !observation.is_well
-            || observation.replicas != self.replicas()
-            || self.evened_out_at.is_some_and(is_recent)
-        {
+        let is_stable = observation.is_well && observation.replicas == self.replicas();
+        if !is_stable || self.evened_out_at.is_some_and(is_recent) {
             return;
         }
         let loads = observation.nodes.iter().flatten().map(|load| (load.connections, load.is_overrun));
@@ -238,7 +251,7 @@ impl Room {
         let Some(keep) = autoscaler::clients_to_keep(&clients, refusals, has_new_node) else { return };
         for (clients, state) in clients.into_iter().zip(&mut self.states) {
             state.to_move = clients.saturating_sub(keep);
-            state.rate = autoscaler::move_rate(state.to_move, most);
+            state.rate = autoscaler::move_rate(state.to_move, max_rate);
         }
         self.evened_out_at = Some(self.now);
     }

@@ -1,25 +1,27 @@
-//! The state of a room in one second.
+//! Per-second samples of a room's state.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-/// The numbers of the whole room. They describe the time since the sample before.
+/// Room-wide measurements for the interval since the previous sample.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Totals {
     pub seconds: f64,
-    /// Clients that want to chat.
+    /// Number of clients that want to be connected, including waiting clients.
     pub clients: u32,
-    /// Clients that have a connection.
+    /// Number of connected clients.
     pub connected: u32,
-    /// Nodes that serve, and all that run.
+    /// Number of nodes that are serving clients.
     pub serving: u32,
+    /// Number of running nodes, including nodes that are not serving yet.
     pub running: u32,
-    /// Delays of the acknowledgements; 0 if there were none.
+    /// Median acknowledgement latency in milliseconds, or 0 if no message was acknowledged.
     pub p50_ms: f64,
+    /// 99th percentile of acknowledgement latency in milliseconds, or 0 if no message was acknowledged.
     pub p99_ms: f64,
-    /// Cores that the process with the clients used.
+    /// CPU usage of the load generator process, in cores.
     #[serde(default)]
     pub clients_cpu: f64,
 }
@@ -28,11 +30,11 @@ pub struct Totals {
 pub struct Sample {
     #[serde(flatten)]
     pub totals: Totals,
-    /// Connections of each node.
+    /// Connection count of each node, keyed by node name.
     pub nodes: BTreeMap<Arc<str>, u32>,
 }
 
-/// A node at one moment.
+/// The state of one chat node at the time of a sample.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Node {
     pub name: Arc<str>,
@@ -45,18 +47,19 @@ impl Totals {
         self.clients.saturating_sub(self.connected)
     }
 
-    /// Nodes that the clients need, if each accepts so many.
+    /// Returns the number of nodes needed for all clients if each node accepts `capacity` clients.
     pub fn needed(&self, capacity: u32) -> u32 {
         self.clients.div_ceil(capacity.max(1))
     }
 
-    /// Whether this one stands for a time in which the other one was taken too: it has more waiting clients, or
-    /// else a longer delay, or else more clients.
+    /// Returns whether this sample is worse than `other`, comparing waiting clients first, then p99 latency,
+    /// then total clients. Downsampling keeps the worst sample of each interval.
     pub fn is_worse_than(&self, other: &Self) -> bool {
         (self.waiting(), self.p99_ms, self.clients) > (other.waiting(), other.p99_ms, other.clients)
     }
 
-    /// Whether 99 % of the clients were connected, and 99 % of the messages no slower than this.
+    /// Returns whether the SLO was met: 99% of clients were connected, and the p99 latency was at most
+    /// `within_ms`, if set.
     pub fn keeps(&self, within_ms: Option<u32>) -> bool {
         !self.is_slower_than(within_ms) && u64::from(self.waiting()) * 100 <= self.clients.into()
     }

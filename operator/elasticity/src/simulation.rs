@@ -1,4 +1,4 @@
-//! Simulates a run: the clients and the autoscaler of a real one, in a room that consists of numbers.
+//! Simulates a run, using the demand and the autoscaler of a real run with a numerical model of the room.
 
 use std::time::Duration;
 
@@ -15,43 +15,47 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// So many of 100 clients lose their connection.
+    /// The given percentage of clients lose their connection and reconnect.
     ReconnectPercent(u32),
-    /// So many nodes end without a warning, and others replace them.
+    /// The given number of nodes crash, and replacement nodes are started.
     KillNodes(u32),
 }
 
-/// All that a run depends on, but for its autoscaler.
+/// All inputs of a simulated run except the autoscaler.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario<'a> {
     pub demand: &'a Demand,
-    /// In the order of their times.
+    /// Faults to inject, each with its time since the start of the run. Must be sorted by time.
     pub faults: &'a [(Duration, Fault)],
     pub seed: u64,
-    /// Nodes that serve at the beginning.
+    /// Number of nodes that are serving at the start of the run.
     pub nodes: u32,
-    /// Clients that a node accepts.
+    /// Maximum number of clients per chat node.
     pub capacity: u32,
     pub start_time: StartTime,
-    /// Clients that a node may send to others per second.
+    /// Maximum number of clients per second that a node disconnects for rebalancing. Zero disables
+    /// rebalancing.
     pub rebalance_rate: u32,
-    /// Messages that each client gets.
+    /// Number of messages that each client receives per second.
     pub messages_per_second: u32,
-    /// A StatefulSet ends its newest node first, and a Deployment the emptiest.
+    /// Whether the room scales down like a StatefulSet (newest node first) rather than like a Deployment
+    /// (least loaded node first).
     pub is_stateful: bool,
 }
 
-/// Gives the number of nodes for what is seen at a time.
+/// An autoscaler callback, which returns the desired replica count for an observation and the simulated time.
 pub type Decide<'a, E> = dyn FnMut(&Observation, Duration) -> Result<u32, E> + 'a;
 
-/// Ends with the first error of `decide`.
+/// Simulates `scenario` with the autoscaler `decide`, and returns the recording. Stops at the first error
+/// from `decide` and returns that error.
 pub fn simulate<E>(
     scenario: &Scenario<'_>,
     recorder: Recorder,
     decide: &mut Decide<'_, E>,
 ) -> Result<Recording, E> {
     let mut error = None;
-    // The loop is no generic code, so that it is optimised in debug builds of other crates too.
+    // `run` is not generic, so it is compiled in this crate and stays optimized in debug builds of other
+    // crates.
     let recording =
         run(scenario, recorder, &mut |seen, now| decide(seen, now).map_err(|why| error = Some(why)).ok());
     error.map_or(Ok(recording), Err)

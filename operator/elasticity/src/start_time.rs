@@ -1,4 +1,4 @@
-//! The time from asking for a node until it serves.
+//! Models the time from requesting a node until the node is serving.
 
 use std::time::Duration;
 
@@ -6,14 +6,15 @@ use rand_distr::{Distribution, StandardNormal};
 
 use crate::Chance;
 
-/// 95 % of a normal distribution are at most so many standard deviations above its mean.
+/// The z-score of the 95th percentile of the standard normal distribution.
 const DEVIATIONS_OF_P95: f64 = 1.644_853_6;
 
-/// A log-normal distribution: most starts are alike, and a few take much longer.
+/// A log-normal distribution of node start times, in which most starts take similarly long and a few take
+/// much longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StartTime {
     pub median: Duration,
-    /// At least the median.
+    /// The 95th percentile of the start time. Must be at least `median`.
     pub p95: Duration,
 }
 
@@ -22,7 +23,7 @@ impl StartTime {
         Self { median: time, p95: time }
     }
 
-    /// The times of the first node that a run starts, of the second, and so on.
+    /// Returns an infinite sequence of random start times, one for each node that a run starts.
     pub fn times(self, seed: u64) -> impl Iterator<Item = Duration> + Send + Sync {
         let spread = if self.median.is_zero() { 1.0 } else { self.p95.div_duration_f64(self.median) };
         let normal = Distribution::<f64>::sample_iter(StandardNormal, Chance::StartTimes.generator(seed));

@@ -1,12 +1,12 @@
-//! Whether arms differ by more than chance.
+//! Confidence intervals for deciding whether experiment arms differ significantly.
 
-/// Probability that the true value lies outside of an interval that is called confident.
+/// Significance level (α): the probability that a confidence interval does not contain the true value.
 const MAX_DOUBT: f64 = 0.05;
 
-/// Student's t for that doubt, from one degree of freedom on.
+/// Two-sided 95% critical values of Student's t-distribution, for 1 to 10 degrees of freedom.
 const T: [f64; 10] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228];
 
-/// The mean of some differences, with its 95 % confidence interval.
+/// The mean difference between paired runs, with its 95% confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Difference {
     pub mean: f64,
@@ -15,14 +15,16 @@ pub struct Difference {
 }
 
 impl Difference {
-    /// Takes the differences within pairs of runs that had the same seed. `None` for fewer than two.
+    /// Computes the paired t-interval from the differences between runs that used the same seed. Returns
+    /// `None` if there are fewer than two differences.
     pub fn paired(differences: &[f64]) -> Option<Self> {
         let freedom = differences.len().checked_sub(1).filter(|freedom| *freedom > 0)?;
         let (count, degrees) = (differences.len() as f64, freedom as f64);
         let mean = differences.iter().sum::<f64>() / count;
         let variance =
             differences.iter().map(|difference| (difference - mean).powi(2)).sum::<f64>() / degrees;
-        // Beyond the table, the first terms of the expansion around the normal distribution are exact to 0.003.
+        // Beyond the table, use the first terms of the expansion around the normal quantile, which are
+        // accurate to 0.003.
         let t = T.get(freedom - 1).copied().unwrap_or(1.96 + 2.372 / degrees + 2.823 / degrees.powi(2));
         let half = t * (variance / count).sqrt();
         Some(Self { mean, least: mean - half, most: mean + half })
@@ -33,27 +35,30 @@ impl Difference {
     }
 }
 
-/// The middle of these sorted values.
+/// Returns the median of `values`, which must be sorted, or `None` if the slice is empty.
 pub fn median(values: &[f64]) -> Option<f64> {
     Some(values.get(values.len().checked_sub(1)? / 2)?.midpoint(values[values.len() / 2]))
 }
 
-/// The smallest interval between two of these sorted values that contains the median of all possible runs with
-/// a confidence of 95%. Fewer than six values have none, and give the smallest and the largest.
+/// Returns a distribution-free 95% confidence interval for the median, based on the sign test. `values` must
+/// be sorted.
+///
+/// Fewer than six values cannot reach 95% confidence, so their full range is returned. Returns `None` if
+/// `values` is empty.
 pub fn interval_of_median(values: &[f64]) -> Option<(f64, f64)> {
     let count = values.len();
-    // Each run is below the median with the same probability as above. So this is how probable it is that no
-    // more than `outside` runs are on one of the sides.
-    let mut doubt = 2.0 * 0.5_f64.powi(i32::try_from(count).ok()?);
-    let mut term = doubt;
+    // Each value is equally likely to be below or above the true median. `tail_probability` is the binomial
+    // probability that at most `outside` values lie on one of the two sides.
+    let mut tail_probability = 2.0 * 0.5_f64.powi(i32::try_from(count).ok()?);
+    let mut term = tail_probability;
     let mut outside = 0;
     loop {
         let next = outside + 1;
         term *= (count - outside) as f64 / next as f64;
-        if doubt + term > MAX_DOUBT || 2 * next >= count {
+        if tail_probability + term > MAX_DOUBT || 2 * next >= count {
             break;
         }
-        doubt += term;
+        tail_probability += term;
         outside = next;
     }
     Some((*values.get(outside)?, *values.get(count - 1 - outside)?))

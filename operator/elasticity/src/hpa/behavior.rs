@@ -1,48 +1,51 @@
-//! The `behavior` of a HorizontalPodAutoscaler, and how far its policies let a sync go.
+//! The `spec.behavior` of a HorizontalPodAutoscaler, and the rate limits that its scaling policies impose.
 
 use std::time::Duration;
 
 use super::is_recent;
 
+/// Relative deviation from the target that the HPA ignores: the default of
 /// `--horizontal-pod-autoscaler-tolerance`.
 pub(super) const TOLERANCE: f64 = 0.1;
-/// `--horizontal-pod-autoscaler-downscale-stabilization`.
+/// Scale-down stabilization window: the default of `--horizontal-pod-autoscaler-downscale-stabilization`.
 pub(super) const DOWN_STABILIZATION: Duration = Duration::from_secs(300);
 
-/// `selectPolicy`.
+/// The HPA's `selectPolicy`, which chooses between several scaling policies for one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Select {
-    /// The policy that allows the largest change.
+    /// Uses the policy that allows the largest change.
     Max,
-    /// The policy that allows the smallest change.
+    /// Uses the policy that allows the smallest change.
     Min,
-    /// No change in this direction.
+    /// Disables scaling in this direction.
     Disabled,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Amount {
     Pods(u32),
-    /// Of the replicas at the start of the period. A fraction of a pod counts as a whole one.
+    /// A percentage of the replica count at the start of the period. The allowed change is rounded up to
+    /// whole pods.
     Percent(u32),
 }
 
-/// The replicas change by at most `amount` within `period`.
+/// An HPA scaling policy, which lets the replica count change by at most `amount` within `period`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StepPolicy {
     pub amount: Amount,
     pub period: Duration,
 }
 
-/// `scaleUp` or `scaleDown`.
+/// The HPA's scaling rules for one direction (`scaleUp` or `scaleDown`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rules {
-    /// It goes only as far as all recommendations of this window agree.
+    /// Stabilization window. The HPA scales only as far as every recommendation within this window allows.
     pub stabilization: Duration,
     pub select: Select,
-    /// If empty, the default ones apply, as when a manifest leaves them out.
+    /// Scaling policies for this direction. If empty, the Kubernetes defaults apply, as when a manifest omits
+    /// them.
     pub policies: Vec<StepPolicy>,
-    /// The share of the target by which the metric may miss it in this direction.
+    /// Fraction by which the metric may deviate from its target in this direction without triggering scaling.
     pub tolerance: f64,
 }
 
@@ -53,7 +56,7 @@ pub struct Behavior {
 }
 
 impl Default for Behavior {
-    /// What Kubernetes fills in for `behavior: {}`.
+    /// Returns the defaults that Kubernetes applies for `behavior: {}`.
     fn default() -> Self {
         let policy = |amount| StepPolicy { amount, period: Duration::from_secs(15) };
         let rules = |stabilization, policies| Rules {
@@ -81,7 +84,8 @@ impl Behavior {
     }
 }
 
-/// When the autoscaler added and removed how many replicas. It does not know of changes by others.
+/// The HPA's own recent scale events, each as a time and a number of replicas. Changes made by other actors
+/// are not included.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Steps {
     added: Vec<(Duration, u32)>,
@@ -96,8 +100,9 @@ impl Steps {
         let (steps, rules) =
             if to > from { (&mut self.added, &behavior.up) } else { (&mut self.removed, &behavior.down) };
         let step = (now, from.abs_diff(to));
-        // The controller overwrites one step that is too old for the policies of its own direction, although a
-        // longer policy of the other direction may still count it. So it matters which one.
+        // Like the real controller, overwrite the last event that has expired for the policies of its own
+        // direction. A longer policy of the other direction may still count that event, so the choice of
+        // event affects the result.
         let is_needed = |at| rules.policies.iter().any(|policy| is_recent(at, policy.period, now));
         match steps.iter_mut().rfind(|(at, _)| !is_needed(*at)) {
             Some(old) => *old = step,
@@ -105,7 +110,8 @@ impl Steps {
         }
     }
 
-    /// How far the policies let `replicas` move towards `wanted`.
+    /// Returns the replica count closest to `wanted` that the scaling policies allow, starting from
+    /// `replicas`.
     pub(super) fn limit(&self, behavior: &Behavior, replicas: u32, wanted: u32, now: Duration) -> u32 {
         if wanted == replicas {
             return replicas;
@@ -118,7 +124,7 @@ impl Steps {
                 Amount::Percent(percent) => start * (1.0 + sign * f64::from(percent) / 100.0),
             };
             let end = if wanted > replicas { end.ceil() } else { end.trunc() };
-            // The cast turns an allowance that is overdrawn into zero.
+            // The saturating cast turns a negative allowance into zero.
             (sign * (end - f64::from(replicas))) as u32
         });
         let step = match rules.select {
@@ -130,7 +136,7 @@ impl Steps {
         wanted.clamp(replicas.saturating_sub(step), replicas.saturating_add(step))
     }
 
-    /// Replicas added less those removed within `period`.
+    /// Returns the net number of replicas added within the last `period`.
     fn growth(&self, period: Duration, now: Duration) -> f64 {
         let sum = |steps: &[(Duration, u32)]| -> f64 {
             steps.iter().filter(|(at, _)| is_recent(*at, period, now)).map(|(_, pods)| f64::from(*pods)).sum()

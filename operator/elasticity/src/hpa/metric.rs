@@ -1,25 +1,27 @@
-//! How many replicas the metric asks for.
+//! Computes the HPA's recommended replica count from its metric.
 
 use std::ops::RangeInclusive;
 
 use super::{Behavior, Pods, Settings, behavior::TOLERANCE};
 
-/// The type of the metric. Both have an `averageValue` as their target.
+/// The type of the HPA's metric source. Both types use an `averageValue` target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Metric {
-    /// One sum, as KEDA reports it, which is divided by all replicas.
+    /// An external metric, as KEDA reports it: one total that is divided by the number of replicas.
     External,
-    /// A value for each ready pod.
+    /// A per-pod metric, with one value for each ready pod.
     Pods,
 }
 
-/// `None` if there is no metric, which leaves the replicas as they are.
+/// Returns the replica count that the metric recommends, or `None` if no pod is ready and the metric is
+/// therefore unavailable.
 pub(super) fn recommend(settings: &Settings, pods: Pods) -> Option<u32> {
-    // This holds for the sum too: the operator reports none for a room of which no node has answered.
+    // This also applies to the external metric: the operator reports none for a room in which no node has
+    // responded.
     if pods.ready == 0 {
         return None;
     }
-    // Kubernetes holds quantities as whole thousandths.
+    // Kubernetes represents metric quantities as integer milli-units.
     let sum = u128::from(pods.connections) * 1000;
     let target = f64::from(settings.target) * 1000.0;
     let tolerated = tolerated(settings.behavior.as_ref());
@@ -34,20 +36,21 @@ pub(super) fn recommend(settings: &Settings, pods: Pods) -> Option<u32> {
             let is_above = ratio_over(pods.ready) > 1.0;
             let counted = if is_above { pods.replicas.max(pods.ready) } else { pods.ready };
             let ratio = ratio_over(counted);
-            // Pods that were only assumed to be idle are no reason to shrink.
+            // Pods that were only assumed to be idle must not cause a scale-down.
             let stays = tolerated.contains(&ratio) || (is_above && ratio < 1.0);
             Some(if stays { pods.replicas } else { (ratio * f64::from(counted)).ceil() as u32 })
         }
     }
 }
 
-/// The ratios of the metric to its target that change nothing.
+/// Returns the range of metric-to-target ratios within which the HPA does not scale.
 fn tolerated(behavior: Option<&Behavior>) -> RangeInclusive<f64> {
     let (down, up) = behavior.map_or((TOLERANCE, TOLERANCE), |it| (it.down.tolerance, it.up.tolerance));
     1.0 - as_quantity(down)..=1.0 + as_quantity(up)
 }
 
-/// The controller reads 0.7 as 700 times 0.001, which is slightly more. That decides a load at the very edge.
+/// Reproduces the rounding error of converting a Kubernetes `Quantity` to a float. The controller reads 0.7
+/// as `700 * 0.001`, which is slightly larger and changes the decision for a load exactly at the tolerance.
 fn as_quantity(tolerance: f64) -> f64 {
     let thousandths = (tolerance * 1000.0).round();
     if thousandths / 1000.0 == tolerance { thousandths * 0.001 } else { tolerance }

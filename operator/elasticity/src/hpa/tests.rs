@@ -1,13 +1,16 @@
-//! The recordings are those of kube-controller-manager 1.34.3 with its default timing, a sync every 15 s, and the
-//! feature gate `HPAConfigurableTolerance`. It ran with etcd and kube-apiserver. A program served the metrics
-//! and the scale subresource as aggregated APIs, and noted what each sync read and wrote. The selector of the
-//! scale picked as many `Running` and `Pending` pods as a line says. While none was ready, the request for the
-//! external metric failed. `keda.csv` is described at its test.
+//! Replays recordings of a real HPA against the emulation.
 //!
-//! A recording has a paragraph for each autoscaler. Its first line is `metric,min,max,target,behavior`, where the
-//! behavior is `none`, `default`, or `up,down`. The rules of a direction are its window in seconds,
-//! `selectPolicy`, the tolerance, and the policies as `amount/seconds`. Each further line is a sync:
-//! `replicas,ready,connections,decided`. Where the replicas are not those last decided, the program set them.
+//! The recordings come from kube-controller-manager 1.34.3 with its default timing (a sync every 15 s) and
+//! the feature gate `HPAConfigurableTolerance`, running with etcd and kube-apiserver. A test harness served
+//! the metrics and the scale subresource as aggregated APIs, and logged what each sync read and wrote. The
+//! scale's selector matched the numbers of `Running` and `Pending` pods given in each line. While no pod was
+//! ready, the request for the external metric failed. `keda.csv` is described at its test.
+//!
+//! A recording has one paragraph per autoscaler. The first line is `metric,min,max,target,behavior`, where
+//! the behavior is `none`, `default`, or `up,down`. The rules of a direction consist of the stabilization
+//! window in seconds, `selectPolicy`, the tolerance, and the policies as `amount/seconds`. Each further line
+//! is one sync: `replicas,ready,connections,decided`. If `replicas` differs from the previous decision, the
+//! harness changed it.
 
 use super::*;
 
@@ -56,13 +59,14 @@ fn parse_hpa(line: &str) -> Hpa {
     Hpa::new(Settings { min, max, target, metric, behavior })
 }
 
-/// What a sync saw, and what it decided.
+/// Parses one line of a recording into the observed pod state and the replica count that the real HPA chose.
 fn parse_sync(line: &str) -> (Pods, u32) {
     let numbers: Vec<u32> = line.split(',').map(|number| number.parse().unwrap()).collect();
     (Pods { replicas: numbers[0], ready: numbers[1], connections: numbers[2].into() }, numbers[3])
 }
 
-/// Returns the number of decisions.
+/// Replays a recording, asserts that the emulation makes the same decisions, and returns the number of
+/// decisions checked.
 fn replay(recording: &str) -> usize {
     let mut decisions = 0;
     for paragraph in recording.split("\n\n") {
@@ -130,8 +134,8 @@ fn it_follows_random_walks_as_a_real_one() {
     assert_eq!(replay(include_str!("recordings/random-walks.csv")), 576);
 }
 
-/// Made by kube-controller-manager 1.37.1 and KEDA 2.21, with a sync every 5 s, for a metric that a program set.
-/// Each line of a sync starts with its time in seconds.
+/// Replays a recording of kube-controller-manager 1.37.1 with KEDA 2.21, a sync every 5 s, and a scripted
+/// metric. Each sync line starts with its time in seconds.
 #[test]
 fn it_decides_as_a_real_one_behind_keda() {
     let (settings, syncs) = include_str!("recordings/keda.csv").split_once('\n').unwrap();
@@ -142,7 +146,8 @@ fn it_decides_as_a_real_one_behind_keda() {
         let (pods, decided) = parse_sync(sync);
         let before = hpa.steps.clone();
         assert_eq!(hpa.sync(pods, now), decided, "{line}");
-        // It notes a step a little later than it measures, which matters if that was a period ago.
+        // The controller timestamps a scale event slightly after it reads the metric, which matters when the
+        // event is exactly one period old.
         hpa.steps = before;
         let behavior = hpa.settings.behavior.as_ref().unwrap();
         hpa.steps.note(behavior, pods.replicas, decided, now + Duration::from_millis(20));

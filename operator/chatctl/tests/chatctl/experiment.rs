@@ -1,4 +1,4 @@
-//! The commands of experiments as processes: with pipes and signals.
+//! Tests how the `experiment` commands handle closed pipes and signals.
 
 use std::{
     fs,
@@ -30,7 +30,7 @@ fn results_and_exit_code_need_no_reader() {
 #[test]
 fn an_interrupted_report_says_so() {
     let directory = tempfile::tempdir().unwrap();
-    // The last arm sends the signal, once there has been time for the first one.
+    // The last arm sends SIGINT after the first arm has had time to finish.
     let script = "sleep 3; kill -INT $PPID; while read line; do sleep 1; echo 2; done";
     let arms = format!(
         "[{{name: done, room: {{replicas: 2}}}}, {{name: late, policy: {{command: [sh, -c, '{script}'], maxReplicas: 2}}}}]"

@@ -1,4 +1,4 @@
-//! Runs the binaries of this package.
+//! Integration tests that run the binaries of this package.
 
 mod experiment;
 mod plugin;

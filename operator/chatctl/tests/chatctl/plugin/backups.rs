@@ -1,4 +1,4 @@
-//! `backups`: which place its Job lists, and that the Job is always deleted.
+//! Tests the `backups` command: which storage location its Job lists, and that the Job is always deleted.
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! kubectl's flags, names of rooms, and what the plugin says when it gets no room.
+//! Tests kubectl's connection flags, the accepted forms of room names, and the errors shown when a room
+//! cannot be fetched.
 
 use std::{io, os::unix::fs::symlink, process::Command};
 

@@ -1,5 +1,5 @@
-//! The program `kubectl-chatroom` against an API server that answers from a table, for what a real cluster does not show
-//! on demand. The scenarios in `dev/e2e` use a real one.
+//! Tests `kubectl-chatroom` against a mock API server with canned responses, to cover situations that are
+//! hard to produce in a real cluster. The scenarios in `dev/e2e` use a real cluster.
 
 mod backups;
 mod connection;

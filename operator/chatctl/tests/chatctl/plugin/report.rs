@@ -1,4 +1,4 @@
-//! `report`. Everything that must not be in it contains the word `private`, in capitals.
+//! Tests the `report` command. Fixture values that must not appear in a report contain the word `PRIVATE`.
 
 use std::{fs::File, io::Read, os::unix::fs::PermissionsExt};
 
@@ -123,7 +123,8 @@ async fn log_of_the_operator_has_no_other_room() {
                failed room=ChatRoom.v1alpha1.chatroom.dev/lounge.team\nPRIVATE room=ChatRoom.v1alpha1.chatroom.dev/my-lounge.team\n";
     server.answer("GET pods/lounge-0/log", 200, log);
     server.run("report lounge --file out.tar.gz").await.expect(0, &[]);
-    // This server gives the node the same log.
+    // The mock server returns the same log for the chat node, so every count is one higher than for the
+    // operator's log alone.
     let all = unpack(&server);
     assert_eq!(
         ["leader", "scaled", "failed room", "PRIVATE"].map(|word| all.matches(word).count()),

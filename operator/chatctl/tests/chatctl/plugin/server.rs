@@ -1,4 +1,5 @@
-//! An API server on loopback, and the plugin with no other surroundings than that.
+//! A mock Kubernetes API server on loopback, and helpers that run the plugin against it in an isolated
+//! environment.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +22,7 @@ pub(crate) const WITHIN: Duration = Duration::from_secs(120);
 
 #[derive(Clone)]
 pub(crate) struct Request {
-    /// Such as `GET pods`.
+    /// The HTTP method and the path relative to the namespace, such as `GET pods`.
     pub(crate) what: String,
     pub(crate) uri: String,
     pub(crate) headers: HeaderMap,
@@ -89,8 +90,8 @@ impl Server {
         fs::write(self.home.path().join(file), text).unwrap();
     }
 
-    pub(crate) fn answer(&self, what: &str, code: u16, body: &str) {
-        self.state.lock().unwrap().answers.insert(what.into(), (code, body.into()));
+    pub(crate) fn answer(&self, route: &str, code: u16, body: &str) {
+        self.state.lock().unwrap().answers.insert(route.into(), (code, body.into()));
     }
 
     pub(crate) fn set(&self, path: &str, object: &Value) {
@@ -101,25 +102,25 @@ impl Server {
         self.set(path, &json!({"metadata": {}, "items": items}));
     }
 
-    pub(crate) fn refuse(&self, what: &str, code: u16) {
-        self.answer(what, code, &failure(code));
+    pub(crate) fn refuse(&self, route: &str, code: u16) {
+        self.answer(route, code, &failure(code));
     }
 
-    pub(crate) fn requests(&self, what: &str) -> Vec<Request> {
+    pub(crate) fn requests(&self, route: &str) -> Vec<Request> {
         self.state
             .lock()
             .unwrap()
             .requests
             .iter()
-            .filter(|request| request.what.contains(what))
+            .filter(|request| request.what.contains(route))
             .cloned()
             .collect()
     }
 
-    pub(crate) async fn wait_for(&self, what: &str) -> Request {
+    pub(crate) async fn wait_for(&self, route: &str) -> Request {
         let arrived = async {
             loop {
-                match self.requests(what).pop() {
+                match self.requests(route).pop() {
                     Some(request) => return request,
                     None => tokio::time::sleep(Duration::from_millis(20)).await,
                 }
@@ -147,7 +148,8 @@ pub(crate) async fn end(child: tokio::process::Child) -> Ended {
 }
 
 impl State {
-    /// Without an entry in the table, a list is empty, an object is missing, and a created one comes back.
+    /// Records a request and returns its canned response. Without a canned response, a list is empty, an
+    /// object is not found, and a POST returns the created object.
     fn answer(&mut self, method: &Method, uri: &Uri, headers: HeaderMap, body: &str) -> (StatusCode, String) {
         let in_namespace = uri.path().split_once("/namespaces/").and_then(|(_, rest)| rest.split_once('/'));
         let path = in_namespace.map_or(uri.path(), |(_, path)| path);
@@ -208,7 +210,7 @@ pub(crate) fn room() -> Value {
     })
 }
 
-/// A pod that is ready.
+/// Returns a running, ready pod with the given name.
 pub(crate) fn pod(name: &str) -> Value {
     json!({
         "metadata": {"name": name, "namespace": "team", "uid": format!("{name}-uid")},
@@ -225,7 +227,7 @@ pub(crate) fn container(name: &str, state: &Value) -> Value {
     json!({"name": name, "image": "", "imageID": "", "ready": true, "restartCount": 0, "state": state})
 }
 
-/// A pod whose program has ended with this message.
+/// Returns a pod whose container has terminated with the given exit code and termination message.
 pub(crate) fn exited(code: i32, message: &str) -> Value {
     let mut pod = pod("job-pod");
     pod["status"]["containerStatuses"] =

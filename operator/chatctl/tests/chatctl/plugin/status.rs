@@ -1,4 +1,4 @@
-//! `status`.
+//! Tests the `status` command.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! `backup` and `restart`: they succeed only on evidence of their own work.
+//! Tests that `backup` and `restart` report success only after observing the result of their own request.
 
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ async fn restart_changes_only_an_annotation_and_waits_for_new_pods() {
     let annotations = &patch.body["metadata"]["annotations"];
     assert_eq!(patch.body, json!({"metadata": {"annotations": annotations}}));
     assert!(patch.uri.contains("fieldManager=chatctl"));
-    // The API server is away for a moment.
+    // The API server is briefly unavailable.
     server.refuse("GET statefulsets", 503);
     server.wait_for("GET statefulsets").await;
     let mut new = pod("lounge-new");

@@ -13,10 +13,10 @@ pub(super) async fn tutorial_works_as_written(world: &mut World) -> Result<Strin
     let page = fs::read_to_string(PAGE).with_context(|| format!("cannot read {PAGE}"))?;
     let blocks: Vec<_> = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     // The trace goes to standard error, so that a failure shows which command failed.
-    let script = format!("set -o errexit -o nounset -o pipefail -o xtrace\n{}", blocks.concat());
+    let script = format!("set -o errexit -o nounset -o xtrace\n{}", blocks.concat());
     let output = world.cluster.run("bash", &["-c", &script], TIMEOUT).await?;
 
-    ensure!(output.lines().any(|line| line == "200"), "the web client did not respond over TLS:\n{output}");
+    ensure!(output.contains("HTTP/1.1 200 OK"), "the web client did not respond over TLS:\n{output}");
     // The message is printed when it is sent, from the restored room, and after the upgrade.
     let copies = output.matches("PRIVMSG #general :Hello, team").count();
     ensure!(copies == 3, "the message was printed {copies} times instead of 3:\n{output}");

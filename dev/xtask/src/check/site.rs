@@ -24,7 +24,7 @@ const SETTINGS: &str = "docs/book.toml";
 const LINKED_DIRECTORIES: [&str; 2] = ["docs", "manifests"];
 
 /// Builds the site and fails if a link within it is broken. Returns the path of the start page, or `None` if
-/// a tool cannot be installed. `devcluster` must be built.
+/// a tool cannot be installed. `devcluster` installs the tools, so it must be built first.
 pub(super) fn build(parts: &Parts) -> Result<Option<PathBuf>> {
     parts.run(TITLE, SHORT, || {
         let Some(mdbook) = MDBOOK.get_for(parts, TITLE)? else { return Ok(None) };
@@ -52,7 +52,8 @@ pub(super) fn build(parts: &Parts) -> Result<Option<PathBuf>> {
     })
 }
 
-/// Replaces the directory `book` with the input of mdBook.
+/// Replaces the directory `book` with the input of mdBook. Fails if a page in `docs/` is missing from the table of
+/// contents.
 fn copy_sources(book: &Path) -> Result<()> {
     if book.exists() {
         fs::remove_dir_all(book).with_context(|| format!("cannot remove {}", book.display()))?;
@@ -63,7 +64,8 @@ fn copy_sources(book: &Path) -> Result<()> {
     }
     fs::rename(sources.join(SETTINGS), book.join("book.toml"))?;
 
-    // mdBook expects the table of contents at the top, so its links must start at the repository's root.
+    // mdBook expects the table of contents at the top, so its links must start at the repository's root:
+    // `tls.md` becomes `docs/tls.md`, and `../README.md` becomes `README.md`. Every link there is a relative path.
     let contents = fs::read_to_string(TABLE_OF_CONTENTS)?.replace("](", "](docs/").replace("docs/../", "");
     fs::remove_file(sources.join(TABLE_OF_CONTENTS))?;
     fs::write(sources.join("SUMMARY.md"), &contents)?;

@@ -57,7 +57,7 @@ spec:
             description: Desired state of the chat service.
             properties:
               autoscaling:
-                description: The built-in autoscaler, which sets `replicas`.
+                description: Settings of the built-in autoscaler, which manages `replicas`.
                 properties:
                   connectionsPerNode:
                     description: Target for the average number of client connections per node.
@@ -69,8 +69,8 @@ spec:
                     - {}
                     - {}
                     description: |-
-                      Target for the average CPU usage per node, such as 500m. Choose clearly more than an idle node uses:
-                      that part does not shrink with more nodes.
+                      Target average CPU usage per node, such as 500m. Set it well above a node's idle usage, which adding
+                      nodes does not reduce.
                     pattern: >-
                       ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                     x-kubernetes-int-or-string: true
@@ -83,21 +83,19 @@ spec:
                     type: integer
                   dryRun:
                     default: false
-                    description: >-
-                      While true, decisions are only written to status.autoscaling, and the room
-                      keeps its size.
+                    description: If true, scaling decisions are reported in status.autoscaling but not applied.
                     type: boolean
                   headroomPercent:
                     default: 0
-                    description: Spare capacity for the next clients, in percent of the load.
+                    description: Spare capacity for new clients, as a percentage of the load.
                     maximum: 1000.0
                     minimum: 0.0
                     type: integer
                   lookAhead:
                     description: |-
-                      Predictive scaling: scale up for the load that is forecast this far ahead, such as 1m; at most 1h.
-                      Choose the time that a new node needs until it serves. A forecast is used only while earlier ones were
-                      right.
+                      Forecast horizon for predictive scaling, such as 1m; at most 1h. The room scales up for the load
+                      forecast this far ahead, so set it to a node's startup time. Forecasts are used only while earlier
+                      ones were accurate.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
@@ -105,8 +103,9 @@ spec:
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   maxDelayMilliseconds:
                     description: |-
-                      Latency limit: the room scales up while most nodes take longer than this to process client input (99th
-                      percentile), because they are busy or get no CPU. It never scales down, so set a target too.
+                      Latency limit in milliseconds. The room scales up while most nodes exceed it when processing client
+                      input (99th percentile), because they are busy or starved of CPU. This limit never triggers a
+                      scale-down, so also set a target.
                     maximum: 60000.0
                     minimum: 1.0
                     type: integer
@@ -118,27 +117,27 @@ spec:
                   minReplicas:
                     default: 1
                     description: >-
-                      Minimum number of nodes. A stateful room always has as many as `tolerate`
+                      Minimum number of nodes. A stateful room never has fewer nodes than `tolerate`
                       requires.
                     maximum: 10000.0
                     minimum: 1.0
                     type: integer
                   objective:
                     description: |-
-                      What the clients get. The autoscaler finds the spare capacity for it by itself, for nodes that accept
-                      `node.maxConnections`. With targets too, the larger number of nodes counts.
+                      Service level objective. The autoscaler derives the required headroom from it, assuming
+                      `node.maxConnections` per node. If per-node targets are also set, the larger node count is used.
                     properties:
                       nodeFailures:
                         description: |-
-                          So many nodes may be lost, and the others still have places for all clients. By default those that a stateful
-                          room tolerates, and 0 in a stateless one.
+                          Number of nodes that may fail while the rest still have capacity for all clients. Defaults to the
+                          number that a stateful room tolerates, and to 0 in a stateless room.
                         maximum: 100.0
                         minimum: 0.0
                         type: integer
                       waitingPercent:
                         description: >-
-                          Part of their time that clients may spend without a place, in percent, such as
-                          0.1.
+                          Maximum percentage of time that clients may spend waiting for a connection
+                          slot, such as 0.1.
                         format: double
                         maximum: 50.0
                         minimum: 0.001
@@ -149,7 +148,7 @@ spec:
                   scaleDownAfter:
                     default: 5m
                     description: >-
-                      How long fewer nodes must have been enough before the room scales down, such as
+                      How long the load must allow fewer nodes before the room scales down, such as
                       5m; at most 1h.
                     maxLength: 12
                     type: string
@@ -159,7 +158,7 @@ spec:
                   scaleUpAfter:
                     default: 0s
                     description: >-
-                      How long more nodes must have been needed before the room scales up, such as
+                      How long the load must require more nodes before the room scales up, such as
                       30s; at most 1h.
                     maxLength: 12
                     type: string
@@ -167,12 +166,12 @@ spec:
                     - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   schedule:
-                    description: "Scheduled scaling: times of the week with a higher minimum than `minReplicas`."
+                    description: Weekly time windows with a higher minimum than `minReplicas`.
                     items:
-                      description: A minimum number of nodes for a part of the day.
+                      description: A minimum number of nodes that applies during a recurring time window.
                       properties:
                         days:
-                          description: Days on which it begins. By default every day.
+                          description: Days of the week on which the window starts. Defaults to every day.
                           items:
                             enum:
                             - Mon
@@ -186,11 +185,11 @@ spec:
                           maxItems: 7
                           type: array
                         from:
-                          description: Time of day at which it begins, such as 18:30.
+                          description: Time of day at which the window starts, such as 18:30.
                           pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
                           type: string
                         minReplicas:
-                          description: Minimum number of nodes in this time. `maxReplicas` still applies.
+                          description: Minimum number of nodes during the window. `maxReplicas` still applies.
                           maximum: 10000.0
                           minimum: 1.0
                           type: integer
@@ -201,8 +200,8 @@ spec:
                           type: string
                         to:
                           description: >-
-                            Time of day at which it ends. If that is not after `from`, it is on the next
-                            day.
+                            Time of day at which the window ends. If it is not later than `from`, the
+                            window ends on the next day.
                           pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
                           type: string
                       required:
@@ -226,14 +225,14 @@ spec:
                 description: Scheduled backups, to S3 or to a volume.
                 properties:
                   encryption:
-                    description: >-
-                      Encrypts the backups to public keys, so that the room cannot read them. If
-                      omitted, they are not encrypted.
+                    description: |-
+                      Encrypts backups with public keys, so that the room itself cannot read them. If omitted, backups are
+                      not encrypted.
                     properties:
                       recipients:
-                        description: >-
-                          Public keys, such as age1..., as `age-keygen -y` prints them. The private key
-                          of each opens a backup.
+                        description: |-
+                          Public keys, such as age1..., as printed by `age-keygen -y`. Any of the matching private keys can
+                          decrypt a backup.
                         items:
                           maxLength: 4096
                           type: string
@@ -251,22 +250,22 @@ spec:
                   keep:
                     default: 14
                     description: |-
-                      Number of backups to keep. A lower number, like a shorter keepFor, takes effect after
-                      chat.deletionGracePeriod. Backups of an earlier room of the same name, or of lost data, are never deleted.
+                      Number of backups to retain. Lowering this or keepFor takes effect after chat.deletionGracePeriod.
+                      Backups of lost data, or of an earlier room with the same name, are never deleted.
                     maximum: 100000.0
                     minimum: 1.0
                     type: integer
                   keepFor:
-                    description: Backups that are younger than this, such as 30d, are kept as well.
+                    description: >-
+                      Backups younger than this duration, such as 30d, are retained even if they
+                      exceed `keep`.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
                     - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   resources:
-                    description: >-
-                      CPU and memory of the pod that takes a backup. If omitted, it has the limits of
-                      a node.
+                    description: CPU and memory of the backup pod. Defaults to the limits of a chat node.
                     properties:
                       limits:
                         additionalProperties:
@@ -288,8 +287,8 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         description: |-
-                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
-                          none, 50m of CPU and 64Mi of memory.
+                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. Defaults to the limits, or to 50m of CPU
+                          and 64Mi of memory where no limit is set.
                         type: object
                     type: object
                   schedule:
@@ -305,7 +304,7 @@ spec:
                       rule: self.matches('^\\s*(@.+|\\S+(\\s+\\S+){4})\\s*$')
                   suspend:
                     default: false
-                    description: While true, no scheduled backup starts.
+                    description: If true, no scheduled backups are started.
                     type: boolean
                   timeZone:
                     default: Etc/UTC
@@ -315,14 +314,14 @@ spec:
                     type: string
                   timeout:
                     default: 1h
-                    description: Time limit for a backup. Until then, one that fails is tried again.
+                    description: Timeout for a backup. A failed backup is retried until the timeout expires.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
                     - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   to:
-                    description: "Where the backups are stored: exactly one of the keys."
+                    description: Destination of the backups. Exactly one field must be set.
                     properties:
                       s3:
                         description: A bucket in S3 or in S3-compatible object storage.
@@ -337,14 +336,14 @@ spec:
                               rule: self.matches('^[-._a-zA-Z0-9]+$')
                           caFrom:
                             description: |-
-                              CA certificates that verify the server's certificate, in addition to the public CAs; or the server's own, if
-                              it is self-signed.
+                              Source of CA certificates that are trusted in addition to the public CAs. For a self-signed server,
+                              use the server's certificate.
                             properties:
                               configMapKeyRef:
-                                description: A key of a ConfigMap in the room's namespace.
+                                description: Selects a key of a ConfigMap in the room's namespace.
                                 properties:
                                   key:
-                                    description: Key in the object.
+                                    description: Key to select.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -352,7 +351,7 @@ spec:
                                     - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
-                                    description: Name of the object.
+                                    description: Name of the Secret or ConfigMap.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -361,10 +360,10 @@ spec:
                                 - name
                                 type: object
                               secretKeyRef:
-                                description: A key of a Secret in the room's namespace.
+                                description: Selects a key of a Secret in the room's namespace.
                                 properties:
                                   key:
-                                    description: Key in the object.
+                                    description: Key to select.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -372,7 +371,7 @@ spec:
                                     - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
-                                    description: Name of the object.
+                                    description: Name of the Secret or ConfigMap.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -392,7 +391,7 @@ spec:
                             - message: write https://HOST or http://HOST:PORT, without credentials
                               rule: self.matches('^https?://[^/@ ]+(/[^ ]*)?$')
                           prefix:
-                            description: Folder in the bucket, such as backups/chat.
+                            description: Key prefix within the bucket, such as backups/chat.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
@@ -400,29 +399,30 @@ spec:
                               rule: self.matches('^[-._=/a-zA-Z0-9]*$')
                           region:
                             description: |-
-                              Region of the bucket. If omitted, that of an EKS cluster with a ServiceAccount's role, otherwise us-east-1,
-                              which most other servers accept.
+                              Region of the bucket. Defaults to the EKS cluster's region when a ServiceAccount role is used, and
+                              otherwise to us-east-1, which most S3-compatible servers accept.
                             maxLength: 100
                             minLength: 1
                             type: string
                           secretName:
                             description: |-
-                              Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become environment variables,
-                              so it may also have HTTPS_PROXY, for example. The nodes never get it.
+                              Name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become
+                              environment variables, so it can also set HTTPS_PROXY, for example. It is never exposed to the chat
+                              nodes.
                             maxLength: 253
                             minLength: 1
                             type: string
                           serviceAccountName:
                             description: >-
-                              ServiceAccount that has a role with access to the bucket (IRSA or EKS Pod
+                              Name of a ServiceAccount whose IAM role can access the bucket (IRSA or EKS Pod
                               Identity).
                             maxLength: 253
                             minLength: 1
                             type: string
                           stsEndpoint:
                             description: |-
-                              URL of STS, where IRSA gets its credentials. If omitted, that of the bucket's region, which a private cluster
-                              in another region may not reach.
+                              URL of the STS endpoint from which IRSA obtains credentials. Defaults to the endpoint in the bucket's
+                              region, which a private cluster in another region may be unable to reach.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
@@ -437,7 +437,7 @@ spec:
                             serviceAccountName, a ServiceAccount with a role
                           rule: has(self.secretName) || has(self.serviceAccountName)
                       volume:
-                        description: A volume that you provide.
+                        description: An existing PersistentVolumeClaim.
                         properties:
                           claimName:
                             description: >-
@@ -476,35 +476,35 @@ spec:
                     nickLength: 30
                     topicLength: 390
                   motd: Welcome.
-                description: "The chat service: message of the day, channels, history."
+                description: Chat settings, such as the message of the day, channels and history.
                 properties:
                   accounts:
                     default:
                       registration: Open
                       required: false
-                    description: "Accounts: names that belong to people, who sign in with a password."
+                    description: Settings for user accounts and sign-in.
                     properties:
                       guests:
                         description: |-
-                          Account in this Secret whose password admits guests when `required` is set. Clients send it as the
-                          server password.
+                          Account in the `secretName` Secret whose password admits guests when `required` is set. Clients send
+                          it as the server password.
                         maxLength: 253
                         minLength: 1
                         type: string
                       offlineMessages:
                         description: |-
-                          Whether direct messages to an offline account are stored for its owner, as long as the history keeps
-                          them. If omitted, true.
+                          Whether direct messages to offline accounts are stored for later delivery, subject to the history
+                          limits. Defaults to true.
                         type: boolean
                       oidc:
                         description: >-
-                          Identity provider (OpenID Connect) that people sign in with. The first sign-in
+                          OpenID Connect identity provider that users sign in with. The first sign-in
                           creates the account.
                         properties:
                           allow:
                             description: |-
-                              Rules of which a person must meet one to sign in, such as `[{domains: [example.org]}]`. If omitted,
-                              everybody whom the provider knows may.
+                              Rules that restrict sign-in, such as `[{domains: [example.org]}]`. A user must match at least one. If
+                              omitted, all users of the provider may sign in.
                             items:
                               description: Conditions on a person's claims. A person meets the rule by meeting all of them.
                               properties:
@@ -544,10 +544,10 @@ spec:
                               trusted. Reloaded when it changes.
                             properties:
                               configMapKeyRef:
-                                description: A key of a ConfigMap in the room's namespace.
+                                description: Selects a key of a ConfigMap in the room's namespace.
                                 properties:
                                   key:
-                                    description: Key in the object.
+                                    description: Key to select.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -555,7 +555,7 @@ spec:
                                     - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
-                                    description: Name of the object.
+                                    description: Name of the Secret or ConfigMap.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -564,10 +564,10 @@ spec:
                                 - name
                                 type: object
                               secretKeyRef:
-                                description: A key of a Secret in the room's namespace.
+                                description: Selects a key of a Secret in the room's namespace.
                                 properties:
                                   key:
-                                    description: Key in the object.
+                                    description: Key to select.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -575,7 +575,7 @@ spec:
                                     - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
-                                    description: Name of the object.
+                                    description: Name of the Secret or ConfigMap.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -588,7 +588,9 @@ spec:
                             - message: set exactly one of secretKeyRef and configMapKeyRef
                               rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
                           clientId:
-                            description: Client ID of the room at the provider. Tokens must name it in the `aud` claim.
+                            description: >-
+                              Client ID of the room at the provider. Tokens must include it in the `aud`
+                              claim.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -598,10 +600,10 @@ spec:
                               client.
                             properties:
                               secretKeyRef:
-                                description: A key of a Secret in the room's namespace.
+                                description: Selects a key of a Secret in the room's namespace.
                                 properties:
                                   key:
-                                    description: Key in the object.
+                                    description: Key to select.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -609,7 +611,7 @@ spec:
                                     - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
-                                    description: Name of the object.
+                                    description: Name of the Secret or ConfigMap.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -622,8 +624,8 @@ spec:
                             type: object
                           idClaim:
                             description: |-
-                              Claim that identifies a person besides `sub`, and stays when the client ID changes. People must not be
-                              able to choose it. If omitted, oid for Microsoft Entra.
+                              Claim that identifies a user in addition to `sub` and is stable across client IDs. Users must not be
+                              able to choose its value. Defaults to oid for Microsoft Entra.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -637,22 +639,22 @@ spec:
                           links:
                             additionalProperties:
                               type: string
-                            description: >-
-                              Accounts by name, each with the claim `sub` (or the idClaim) of the person who
-                              gets it at the next sign-in.
+                            description: |-
+                              Map from account name to the `sub` (or idClaim) value of a user. The account is linked to that user at
+                              the next sign-in.
                             type: object
                           previousIssuers:
-                            description: >-
-                              Earlier issuer URLs of the same provider, whose accounts people keep. Their
-                              tokens are not accepted.
+                            description: |-
+                              Former issuer URLs of the same provider. Users keep the accounts created under these issuers, but
+                              tokens from them are rejected.
                             items:
                               type: string
                             maxItems: 10
                             type: array
                           recheckAfter:
                             description: |-
-                              How long the claims of a sign-in count for the rules, such as 12h. After that, the person signs in with
-                              the provider again. If omitted, 7d.
+                              How long the claims from a sign-in remain valid for the rules, such as 12h. The user must then sign in
+                              with the provider again. Defaults to 7d.
                             maxLength: 12
                             type: string
                             x-kubernetes-validations:
@@ -660,8 +662,8 @@ spec:
                               rule: self.matches('^([0-9]{1,9}[smhd])+$')
                           scopes:
                             description: >-
-                              Scopes that the web client asks for besides openid, profile and email, such as
-                              groups.
+                              Scopes that the web client requests in addition to openid, profile and email,
+                              such as groups.
                             items:
                               type: string
                             maxItems: 100
@@ -678,8 +680,8 @@ spec:
                         type: object
                       operatorRules:
                         description: |-
-                          Rules for people of the identity provider. Somebody who meets one may become a server operator, for as
-                          long as that is so.
+                          Rules that grant server operator rights to users of the identity provider. A user may be a server
+                          operator while matching at least one rule.
                         items:
                           description: Conditions on a person's claims. A person meets the rule by meeting all of them.
                           properties:
@@ -714,8 +716,8 @@ spec:
                         type: array
                       operators:
                         description: |-
-                          Server operators: accounts in this Secret, or of the identity provider, whose owners may moderate
-                          every channel and disconnect people, after the command OPER.
+                          Accounts, from the `secretName` Secret or the identity provider, that may become server operators with
+                          OPER. Server operators can moderate every channel and disconnect users.
                         items:
                           type: string
                         maxItems: 100
@@ -723,28 +725,26 @@ spec:
                         x-kubernetes-list-type: set
                       registration:
                         default: Open
-                        description: Whether people may register accounts for themselves.
+                        description: Whether users may register their own accounts.
                         enum:
                         - Open
                         - Closed
                         type: string
                       required:
                         default: false
-                        description: >-
-                          Whether only people with an account may connect. Requires `secretName` or
-                          `oidc`.
+                        description: Whether an account is required to connect. Requires `secretName` or `oidc`.
                         type: boolean
                       secretName:
                         description: |-
-                          Secret with managed accounts: each key is an account name, and its value the password. Changes take
-                          effect within about a minute.
+                          Name of a Secret with managed accounts. Each key is an account name, and its value is the password.
+                          Changes take effect within about a minute.
                         maxLength: 253
                         minLength: 1
                         type: string
                       staySignedIn:
                         description: |-
-                          How long a browser stays signed in after a sign-in, such as 12h; with 0s, only as long as its tab is
-                          open. If omitted, 30d.
+                          How long a browser stays signed in, such as 12h. With 0s, only until the tab is closed. Defaults to
+                          30d.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
@@ -753,7 +753,9 @@ spec:
                     type: object
                   channels:
                     default: []
-                    description: Channels that exist even when nobody is in them, and keep their history.
+                    description: >-
+                      Permanent channels, which exist and retain their history even when they have no
+                      members.
                     items:
                       description: A channel that exists even when nobody is in it.
                       properties:
@@ -858,9 +860,9 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                   contact:
-                    description: >-
-                      Contact of the room's administrators, such as chat@example.org. The command
-                      ADMIN shows it.
+                    description: |-
+                      Contact information for the room's administrators, such as chat@example.org. Shown by the ADMIN
+                      command.
                     maxLength: 300
                     minLength: 1
                     type: string
@@ -869,8 +871,9 @@ spec:
                       rule: "!self.matches('[[:cntrl:]]')"
                   deletionGracePeriod:
                     description: |-
-                      Time until an account that is missing from its Secret, a channel that is no longer declared, and messages
-                      beyond a lowered history limit are deleted. If they return before, they are whole. If omitted, 7d.
+                      Grace period before deleting an account removed from its Secret, a channel that is no longer declared,
+                      or messages beyond a lowered history limit. Reverting the change within this period preserves the
+                      data. Defaults to 7d.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
@@ -886,7 +889,7 @@ spec:
                     default:
                       maxAge: 7d
                       maxMessages: 10000
-                    description: How much history is kept.
+                    description: Retention limits for message history.
                     properties:
                       maxAge:
                         default: 7d
@@ -976,14 +979,14 @@ spec:
                     type: object
                   motd:
                     default: Welcome.
-                    description: Message of the day; it may have several lines.
+                    description: Message of the day. May span several lines.
                     maxLength: 8192
                     type: string
                 type: object
               hibernated:
                 description: |-
-                  While true, the room has no pods and serves nobody, but keeps its volumes, Service and `replicas`. When it
-                  is false again, the room wakes with all its data. The condition Hibernated reports the progress.
+                  If true, all pods are stopped and the room serves no clients. Its volumes, Service and `replicas` are
+                  retained. Set to false to resume with all data. The Hibernated condition reports progress.
                 type: boolean
               listeners:
                 default:
@@ -1000,7 +1003,7 @@ spec:
                     default:
                       enabled: true
                       port: 6667
-                    description: IRC over TCP, plain text.
+                    description: Listener for plaintext IRC over TCP.
                     properties:
                       enabled:
                         default: true
@@ -1008,33 +1011,33 @@ spec:
                         type: boolean
                       port:
                         default: 6667
-                        description: Port of the Service.
+                        description: Port that the Service exposes for this listener.
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
                     type: object
                   ircs:
-                    description: IRC over TLS; disabled if omitted.
+                    description: Listener for IRC over TLS. Disabled if omitted.
                     properties:
                       certificateSecret:
                         description: |-
-                          Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key (`tls.key`), as
-                          cert-manager and `kubectl create secret tls` create it. The nodes reload a renewed certificate without
-                          a restart.
+                          Name of a Secret in the room's namespace with the certificate (`tls.crt`) and private key (`tls.key`),
+                          as created by cert-manager or `kubectl create secret tls`. The nodes reload a renewed certificate
+                          without a restart.
                         maxLength: 253
                         minLength: 1
                         type: string
                       port:
                         default: 6697
-                        description: Port of the Service.
+                        description: Port that the Service exposes for this listener.
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
                       stsDuration:
                         description: |-
-                          How long clients that support `sts` (strict transport security) connect only over TLS after
-                          they have done so once, such as 30d; with 0s, only that connection moves to TLS. If omitted,
-                          `sts` is not offered.
+                          Duration of the `sts` (strict transport security) policy, such as 30d. After one TLS connection,
+                          clients that support it use only TLS for this long. With 0s, only the current connection is upgraded.
+                          If omitted, `sts` is not advertised.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
@@ -1045,9 +1048,9 @@ spec:
                     type: object
                   trustedProxies:
                     description: |-
-                      Networks, such as 10.0.0.0/8, of the proxies and load balancers that may pass on client addresses: by
-                      the PROXY protocol, or on the web listeners by `Forwarded` or `X-Forwarded-For`. Without this, all
-                      clients of a proxy share its address, and so its limits and bans.
+                      CIDRs, such as 10.0.0.0/8, of proxies and load balancers that are trusted to forward client addresses
+                      through the PROXY protocol or, on web listeners, `Forwarded` or `X-Forwarded-For`. Otherwise all
+                      clients behind a proxy share its address, and therefore its limits and bans.
                     items:
                       maxLength: 64
                       type: string
@@ -1058,13 +1061,13 @@ spec:
                       allowedOrigins: []
                       enabled: true
                       port: 8080
-                    description: The web client and IRC over WebSocket, plain text.
+                    description: Plaintext listener for the web client and IRC over WebSocket.
                     properties:
                       allowedOrigins:
                         default: []
                         description: |-
-                          Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in addition to the
-                          node's own web client.
+                          Origins allowed to open a WebSocket connection, such as https://chat.example.org. The built-in web
+                          client is always allowed.
                         items:
                           maxLength: 253
                           type: string
@@ -1080,19 +1083,19 @@ spec:
                         type: boolean
                       port:
                         default: 8080
-                        description: Port of the Service.
+                        description: Port that the Service exposes for this listener.
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
                     type: object
                   webs:
-                    description: The web client and IRC over WebSocket, over TLS; disabled if omitted.
+                    description: TLS listener for the web client and IRC over WebSocket. Disabled if omitted.
                     properties:
                       allowedOrigins:
                         default: []
                         description: |-
-                          Origins, such as https://chat.example.org, whose pages may open a WebSocket here, in addition to the
-                          node's own web client.
+                          Origins allowed to open a WebSocket connection, such as https://chat.example.org. The built-in web
+                          client is always allowed.
                         items:
                           maxLength: 253
                           type: string
@@ -1104,15 +1107,15 @@ spec:
                           rule: self.all(origin, origin.matches('^https?://[^/[:space:]]+$'))
                       certificateSecret:
                         description: |-
-                          Name of a Secret in the room's namespace with the certificate (`tls.crt`) and its key (`tls.key`), as
-                          cert-manager and `kubectl create secret tls` create it. The nodes reload a renewed certificate without
-                          a restart.
+                          Name of a Secret in the room's namespace with the certificate (`tls.crt`) and private key (`tls.key`),
+                          as created by cert-manager or `kubectl create secret tls`. The nodes reload a renewed certificate
+                          without a restart.
                         maxLength: 253
                         minLength: 1
                         type: string
                       port:
                         default: 8443
-                        description: Port of the Service.
+                        description: Port that the Service exposes for this listener.
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
@@ -1130,27 +1133,26 @@ spec:
                 - message: "webs needs a port of its own: the usual one is 8443"
                   rule: "!has(self.webs) || ((!self.irc.enabled || self.irc.port != self.webs.port) && (!self.web.enabled || self.web.port != self.webs.port) && (!has(self.ircs) || self.ircs.port != self.webs.port))"
               mode:
-                description: |-
-                  Where the room's log is stored: exactly one of the keys, which cannot be replaced by the
-                  other one later.
+                description: >-
+                  Where the room's log is stored. Exactly one mode must be set, and it cannot be
+                  changed later.
                 properties:
                   stateful:
-                    description: >-
-                      The nodes keep the log on their own volumes, each entry on the volumes of a
-                      majority.
+                    description: Stores the log on the nodes' own volumes. Each entry is replicated to a quorum.
                     properties:
                       abandonHistoryOf:
                         description: |-
-                          The room's status.cluster.id. Gives up the history that no node has after an unsafe recovery or an incomplete
-                          restore. It has no effect after the next one, which changes that ID.
+                          Set this to the room's status.cluster.id to abandon history that no node has after an unsafe recovery
+                          or an incomplete restore. The next recovery or restore changes that ID, after which this field has no
+                          effect.
                         pattern: ^[0-9a-f]{16}$
                         type: string
                       replaceAfter:
                         default: 1m
                         description: |-
-                          How long a node may be missing, because its Kubernetes node is lost or its pod is unschedulable,
-                          before another node with a new volume replaces it. Choose more than a new Kubernetes node takes to
-                          start, if an autoscaler adds them.
+                          How long a node may be unavailable, because its Kubernetes node is lost or its pod is unschedulable,
+                          before it is replaced by a node with a new volume. With a cluster autoscaler, set this higher than the
+                          startup time of a Kubernetes node.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
@@ -1169,25 +1171,26 @@ spec:
                           rule: self == oldSelf
                       splitHistory:
                         description: |-
-                          Keeps the history of each shard on its 2f + 1 voters only, so that the room holds more than one volume, and
-                          more nodes hold more. A snapshot of one volume is no backup of such a room. It can be changed without a restart.
+                          Whether each shard's history is stored only on its 2f + 1 voters. History can then exceed the size of
+                          one volume, and capacity grows with the number of nodes. A snapshot of a single volume is then not a
+                          complete backup. Can be changed without a restart.
                         type: boolean
                       storage:
                         default:
                           retain: Retain
                           size: 1Gi
-                        description: Volume of each node.
+                        description: Persistent volume settings for each node.
                         properties:
                           className:
-                            description: StorageClass of the volumes; the cluster's default if omitted. Immutable.
+                            description: StorageClass of the volumes. Defaults to the cluster's default class. Immutable.
                             maxLength: 253
                             minLength: 1
                             type: string
                           retain:
                             default: Retain
                             description: |-
-                              Whether volumes are retained or deleted when the room is deleted, and when it is scaled
-                              down. A new room with the same name finds retained volumes again.
+                              Whether volumes are retained or deleted when the room is deleted or scaled down. A new room with the
+                              same name reuses retained volumes.
                             enum:
                             - Retain
                             - Delete
@@ -1216,9 +1219,9 @@ spec:
                           nodeFailures:
                             default: 1
                             description: |-
-                              Number of nodes, f, that may fail at the same time without interrupting the chat. Every message is on
-                              the disks of f + 1 nodes before its sender sees the acknowledgement, and the room has at least 2f + 1
-                              nodes; 0 allows a room with a single node. It can be changed without downtime.
+                              Number of nodes, f, that may fail simultaneously without interrupting the chat. Every message is
+                              written to the disks of f + 1 nodes before it is acknowledged, and the room has at least 2f + 1 nodes.
+                              0 allows a single-node room. Can be changed without downtime.
                             maximum: 3.0
                             minimum: 0.0
                             type: integer
@@ -1226,8 +1229,8 @@ spec:
                     type: object
                   stateless:
                     description: |-
-                      The log is in a store that all nodes share. The nodes themselves hold no data, so any number
-                      of them can run, and clients can use any of them.
+                      Stores the log in a store shared by all nodes. The nodes hold no data, so any number of them can run,
+                      and clients can connect to any node.
                     properties:
                       shards:
                         default: 4
@@ -1241,24 +1244,26 @@ spec:
                         - message: "shards cannot change once the room exists: set it back, or create another ChatRoom"
                           rule: self == oldSelf
                       store:
-                        description: "The store: exactly one of the keys, which cannot be replaced by another one later."
+                        description: >-
+                          Store that holds the log. Exactly one kind must be set, and the kind cannot be
+                          changed later.
                         properties:
                           jetstream:
                             description: |-
-                              Your own NATS with JetStream: 2.12 or newer in a cluster, 2.9 or newer as a single server. The
-                              nodes create a stream for the room. With `sync_interval: always` and three servers, every
-                              acknowledged message is on the disks of two of them.
+                              An external NATS with JetStream: 2.12 or later as a cluster, or 2.9 or later as a single server. The
+                              nodes create a stream for the room. With `sync_interval: always` and three servers, every acknowledged
+                              message is on the disks of two servers.
                             properties:
                               caFrom:
                                 description: |-
-                                  Source of the CA certificates (PEM) that verify the servers' certificates. If omitted, those in the
-                                  node's image are used; the project's own image has none. Reloaded when it changes.
+                                  Source of the CA certificates (PEM) that verify the servers' certificates. Defaults to the CAs in the
+                                  node image; the project's image contains none. Reloaded on change.
                                 properties:
                                   configMapKeyRef:
-                                    description: A key of a ConfigMap in the room's namespace.
+                                    description: Selects a key of a ConfigMap in the room's namespace.
                                     properties:
                                       key:
-                                        description: Key in the object.
+                                        description: Key to select.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1266,7 +1271,7 @@ spec:
                                         - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
-                                        description: Name of the object.
+                                        description: Name of the Secret or ConfigMap.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1275,10 +1280,10 @@ spec:
                                     - name
                                     type: object
                                   secretKeyRef:
-                                    description: A key of a Secret in the room's namespace.
+                                    description: Selects a key of a Secret in the room's namespace.
                                     properties:
                                       key:
-                                        description: Key in the object.
+                                        description: Key to select.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1286,7 +1291,7 @@ spec:
                                         - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
-                                        description: Name of the object.
+                                        description: Name of the Secret or ConfigMap.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1299,13 +1304,15 @@ spec:
                                 - message: set exactly one of secretKeyRef and configMapKeyRef
                                   rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
                               credentialsFrom:
-                                description: Source of a credentials file (a JWT and its key), if the URL has no user.
+                                description: >-
+                                  Source of a NATS credentials file (a JWT and its key), for URLs without a user
+                                  name.
                                 properties:
                                   secretKeyRef:
-                                    description: A key of a Secret in the room's namespace.
+                                    description: Selects a key of a Secret in the room's namespace.
                                     properties:
                                       key:
-                                        description: Key in the object.
+                                        description: Key to select.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1313,7 +1320,7 @@ spec:
                                         - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
-                                        description: Name of the object.
+                                        description: Name of the Secret or ConfigMap.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1325,9 +1332,7 @@ spec:
                                 - secretKeyRef
                                 type: object
                               replicas:
-                                description: >-
-                                  Number of replicas of the stream. If omitted, one for each server, but at most
-                                  3.
+                                description: Number of stream replicas. Defaults to the number of NATS servers, up to 3.
                                 maximum: 5.0
                                 minimum: 1.0
                                 type: integer
@@ -1337,10 +1342,10 @@ spec:
                                   separated by commas. The nodes reload it when it changes. It must keep pointing to the same account.
                                 properties:
                                   secretKeyRef:
-                                    description: A key of a Secret in the room's namespace.
+                                    description: Selects a key of a Secret in the room's namespace.
                                     properties:
                                       key:
-                                        description: Key in the object.
+                                        description: Key to select.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1348,7 +1353,7 @@ spec:
                                         - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
-                                        description: Name of the object.
+                                        description: Name of the Secret or ConfigMap.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1364,12 +1369,14 @@ spec:
                             type: object
                           managed:
                             description: |-
-                              For evaluation: one small Valkey server that the operator runs, with its own volume and
-                              password. Nobody can send messages while it restarts. Its volume is deleted with the
-                              room, unless `retain` says otherwise. Use `{}`.
+                              A single small Valkey server run by the operator, with its own volume and password. Intended for
+                              evaluation: no messages can be sent while it restarts. Its volume is deleted with the room unless
+                              `retain` says otherwise. Set to `{}` for the defaults.
                             properties:
                               className:
-                                description: StorageClass of the store's volume; the cluster's default if omitted. Immutable.
+                                description: >-
+                                  StorageClass of the store's volume. Defaults to the cluster's default class.
+                                  Immutable.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -1400,7 +1407,7 @@ spec:
                                 self.className == oldSelf.className)
                           postgres:
                             description: |-
-                              Your own PostgreSQL (13 or newer), also behind PgBouncer. The nodes create a schema for the
+                              An external PostgreSQL (13 or later), optionally behind PgBouncer. The nodes create a schema for the
                               room. With `synchronous_standby_names`, every acknowledged message is on the disks of two servers.
                             properties:
                               caFrom:
@@ -1409,10 +1416,10 @@ spec:
                                   `sslmode` decides, as in other PostgreSQL clients. Reloaded when it changes.
                                 properties:
                                   configMapKeyRef:
-                                    description: A key of a ConfigMap in the room's namespace.
+                                    description: Selects a key of a ConfigMap in the room's namespace.
                                     properties:
                                       key:
-                                        description: Key in the object.
+                                        description: Key to select.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1420,7 +1427,7 @@ spec:
                                         - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
-                                        description: Name of the object.
+                                        description: Name of the Secret or ConfigMap.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1429,10 +1436,10 @@ spec:
                                     - name
                                     type: object
                                   secretKeyRef:
-                                    description: A key of a Secret in the room's namespace.
+                                    description: Selects a key of a Secret in the room's namespace.
                                     properties:
                                       key:
-                                        description: Key in the object.
+                                        description: Key to select.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1440,7 +1447,7 @@ spec:
                                         - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
-                                        description: Name of the object.
+                                        description: Name of the Secret or ConfigMap.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1454,15 +1461,15 @@ spec:
                                   rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
                               urlFrom:
                                 description: |-
-                                  Source of the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`, with several hosts,
-                                  separated by commas, if any of them may become the primary. The nodes reload it when it changes, for
-                                  example for a new password. It must keep pointing to the same data.
+                                  Source of the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`. List several hosts,
+                                  separated by commas, if any of them may become the primary. The nodes reload the URL when it changes,
+                                  for example for a new password. It must keep pointing to the same data.
                                 properties:
                                   secretKeyRef:
-                                    description: A key of a Secret in the room's namespace.
+                                    description: Selects a key of a Secret in the room's namespace.
                                     properties:
                                       key:
-                                        description: Key in the object.
+                                        description: Key to select.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1470,7 +1477,7 @@ spec:
                                         - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
-                                        description: Name of the object.
+                                        description: Name of the Secret or ConfigMap.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1486,21 +1493,20 @@ spec:
                             type: object
                           valkey:
                             description: |-
-                              Your own Valkey (7.2 or newer) or Redis (6.2 or newer): one server, a primary with replicas, also
-                              behind Sentinel, or a cluster. It must have `maxmemory-policy noeviction`. With `appendonly yes`
-                              and `appendfsync always`, every acknowledged message is on its disk.
+                              An external Valkey (7.2 or later) or Redis (6.2 or later): a single server, a primary with replicas
+                              (optionally behind Sentinel), or a cluster. Requires `maxmemory-policy noeviction`. With
+                              `appendonly yes` and `appendfsync always`, every acknowledged message is on disk.
                             properties:
                               caFrom:
                                 description: |-
-                                  Source of the CA certificates (PEM) that verify the store's certificate if the URL is `rediss://`. If
-                                  omitted, those in the node's image are used; the project's own image has none. Reloaded when it
-                                  changes.
+                                  Source of the CA certificates (PEM) that verify the store's certificate for `rediss://` URLs. Defaults
+                                  to the CAs in the node image; the project's image contains none. Reloaded on change.
                                 properties:
                                   configMapKeyRef:
-                                    description: A key of a ConfigMap in the room's namespace.
+                                    description: Selects a key of a ConfigMap in the room's namespace.
                                     properties:
                                       key:
-                                        description: Key in the object.
+                                        description: Key to select.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1508,7 +1514,7 @@ spec:
                                         - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
-                                        description: Name of the object.
+                                        description: Name of the Secret or ConfigMap.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1517,10 +1523,10 @@ spec:
                                     - name
                                     type: object
                                   secretKeyRef:
-                                    description: A key of a Secret in the room's namespace.
+                                    description: Selects a key of a Secret in the room's namespace.
                                     properties:
                                       key:
-                                        description: Key in the object.
+                                        description: Key to select.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1528,7 +1534,7 @@ spec:
                                         - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
-                                        description: Name of the object.
+                                        description: Name of the Secret or ConfigMap.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1547,10 +1553,10 @@ spec:
                                   changes, for example for a new password. It must keep pointing to the same data.
                                 properties:
                                   secretKeyRef:
-                                    description: A key of a Secret in the room's namespace.
+                                    description: Selects a key of a Secret in the room's namespace.
                                     properties:
                                       key:
-                                        description: Key in the object.
+                                        description: Key to select.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1558,7 +1564,7 @@ spec:
                                         - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
-                                        description: Name of the object.
+                                        description: Name of the Secret or ConfigMap.
                                         maxLength: 253
                                         minLength: 1
                                         type: string
@@ -1592,10 +1598,12 @@ spec:
               networkPolicy:
                 default:
                   enabled: true
-                description: The NetworkPolicies of the room.
+                description: Settings of the room's NetworkPolicies.
                 properties:
                   egress:
-                    description: "Additional egress rules for the nodes, as in a NetworkPolicy: a sidecar may need one."
+                    description: >-
+                      Additional egress rules for the nodes, as in a NetworkPolicy, for example for a
+                      sidecar.
                     items:
                       description: >-
                         NetworkPolicyEgressRule describes a particular set of traffic that is allowed
@@ -1766,8 +1774,8 @@ spec:
                   enabled:
                     default: true
                     description: |-
-                      Whether the operator creates them. Disable them if the platform has its own, or if a service
-                      mesh needs more.
+                      Whether the operator creates NetworkPolicies. Disable this if the platform provides its own, or if a
+                      service mesh needs additional traffic.
                     type: boolean
                   ingress:
                     description: Additional ingress rules for the nodes, as in a NetworkPolicy.
@@ -1956,17 +1964,21 @@ spec:
                       memory: 64Mi
                   resumeWindow: 5m
                   workers: 1
-                description: "The nodes: image, resources, connection limits."
+                description: Chat node settings, such as image, resources and connection limits.
                 properties:
                   commandBurst:
                     default: 20
-                    description: "Rate limit: commands that a client may send in a burst. Further ones wait."
+                    description: >-
+                      Number of commands that a client may send in a burst. Further commands are
+                      delayed.
                     maximum: 1000000.0
                     minimum: 1.0
                     type: integer
                   commandsPerSecond:
                     default: 5
-                    description: "Rate limit: commands per second after the burst. Raise it for rooms with busy bots."
+                    description: |-
+                      Sustained number of commands per second that a client may send after a burst. Raise it for rooms with
+                      busy bots.
                     maximum: 1000000.0
                     minimum: 1.0
                     type: integer
@@ -1982,15 +1994,15 @@ spec:
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   featureLevel:
                     description: |-
-                      Holds the room's log at this feature level, so that an upgrade can be rolled back to the
-                      previous image. The current level is in status.featureLevel. Below level 3, a room has no
-                      accounts, hides no addresses, and ignores the operators, modes, keys and flood limits of its
-                      channels. Remove this field once the new image has proved itself.
+                      Pins the room's log to this feature level, so that an upgrade can be rolled back to the previous
+                      image. status.featureLevel shows the current level. Below level 3, a room has no accounts, does not
+                      hide addresses, and ignores the operators, modes, keys and flood limits of its channels. Remove this
+                      field once the new image is known to work.
                     maximum: 65535.0
                     minimum: 1.0
                     type: integer
                   image:
-                    description: Image of the nodes; the operator's default image if omitted.
+                    description: Container image of the nodes. Defaults to the operator's default node image.
                     maxLength: 512
                     minLength: 1
                     type: string
@@ -1998,7 +2010,9 @@ spec:
                     - message: "an image name cannot contain white space: write it as registry/name:tag"
                       rule: "!self.matches('[[:space:]]')"
                   imagePullPolicy:
-                    description: "When the image is pulled. If omitted: Always for the tag `latest`, otherwise IfNotPresent."
+                    description: >-
+                      Image pull policy. Defaults to Always for the tag `latest`, otherwise
+                      IfNotPresent.
                     enum:
                     - Always
                     - IfNotPresent
@@ -2024,24 +2038,24 @@ spec:
                   maxConnections:
                     default: 10000
                     description: |-
-                      Maximum number of connections of each node; further clients are refused. Up to a tenth more are
-                      accepted from clients that resume their session.
+                      Maximum number of connections per node. Further clients are rejected, except that up to 10% more are
+                      accepted to resume a session.
                     maximum: 1000000.0
                     minimum: 1.0
                     type: integer
                   maxConnectionsPerAddress:
                     default: 128
                     description: |-
-                      Maximum number of connections from one client address to each node. Raise it if clients
-                      arrive through a proxy or NAT.
+                      Maximum number of connections per client address on each node. Raise it if clients connect through a
+                      proxy or NAT.
                     maximum: 1000000.0
                     minimum: 1.0
                     type: integer
                   rebalanceRate:
                     default: 500
                     description: |-
-                      How many clients each node may send to other nodes per second when these have fewer, as after the
-                      start of a new node; 0 turns this off. Only clients that can resume are moved.
+                      Maximum number of clients per second that each node moves to less loaded nodes, for example after a
+                      scale-up. 0 disables rebalancing. Only clients that support resume are moved.
                     maximum: 10000.0
                     minimum: 0.0
                     type: integer
@@ -2073,13 +2087,13 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         description: |-
-                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
-                          none, 50m of CPU and 64Mi of memory.
+                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. Defaults to the limits, or to 50m of CPU
+                          and 64Mi of memory where no limit is set.
                         type: object
                     type: object
                   resumeWindow:
                     default: 5m
-                    description: How long a session is kept after its connection is lost, such as 5m.
+                    description: How long a session can be resumed after its connection is lost, such as 5m.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
@@ -2098,7 +2112,7 @@ spec:
                   workers:
                     default: 1
                     description: >-
-                      Number of worker threads, each with its own connections; 1 is the
+                      Number of worker threads per node, each serving its own connections. 1 runs a
                       single-threaded server.
                     maximum: 64.0
                     minimum: 1.0
@@ -2106,9 +2120,9 @@ spec:
                 type: object
               paused:
                 default: false
-                description: >-
-                  While true, the operator reports the room's state but changes nothing. Chat
-                  continues.
+                description: |-
+                  If true, the operator keeps reporting status but makes no changes. The room continues to serve
+                  clients.
                 type: boolean
               podTemplate:
                 description: |-
@@ -2132,30 +2146,29 @@ spec:
                     type: object
                   spec:
                     description: |-
-                      Fields of a pod's spec, as in `kubectl explain pod.spec`. Lists of named elements are merged by name:
-                      an element `chat-node` in `containers` adds to the node's own container. Fields that the operator's
-                      guarantees depend on cannot be set here.
+                      Pod spec fields, as in `kubectl explain pod.spec`. Lists of named items are merged by name, so a
+                      container named `chat-node` extends the node's container. Fields that the operator's guarantees depend
+                      on cannot be set.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
               replicas:
                 description: |-
-                  Number of nodes that serve clients. Written by users, `kubectl scale` and autoscalers. If it is
-                  missing, the operator sets it: to 1, or, in a stateful room, to the minimum that `tolerate` requires
-                  (3 by default). A number below that minimum is accepted: the condition ScalingLimited then reports how
-                  many nodes run instead.
+                  Desired number of chat nodes. Set by users, `kubectl scale` and autoscalers. If omitted, the operator
+                  sets it to 1 or, in a stateful room, to the minimum that `tolerate` requires (3 by default). A lower
+                  value is accepted, and the ScalingLimited condition then reports how many nodes actually run.
                 format: int32
                 minimum: 0.0
                 type: integer
               restore:
                 description: >-
-                  The backup that a new room is restored from. A room that has data is never
-                  changed.
+                  Backup from which a new room is restored. A room that already has data is never
+                  modified.
                 properties:
                   backup:
                     description: >-
-                      Name of the backup, as in `status.lastBackup.name` of its room. If omitted, the
-                      newest one.
+                      Name of the backup, as in `status.lastBackup.name` of the source room. Defaults
+                      to the latest backup.
                     maxLength: 200
                     type: string
                     x-kubernetes-validations:
@@ -2164,7 +2177,9 @@ spec:
                         20261225T030000Z-5f3a9c1e.tar.gz, or omit it for the newest backup
                       rule: self.matches('^[-._a-zA-Z0-9]+[.]tar[.]gz([.]age)?$')
                   from:
-                    description: "Where the backup is, as in `backup.to` of its room: exactly one of the keys."
+                    description: >-
+                      Location of the backup, as in `backup.to` of the source room. Exactly one field
+                      must be set.
                     properties:
                       s3:
                         description: A bucket in S3 or in S3-compatible object storage.
@@ -2179,14 +2194,14 @@ spec:
                               rule: self.matches('^[-._a-zA-Z0-9]+$')
                           caFrom:
                             description: |-
-                              CA certificates that verify the server's certificate, in addition to the public CAs; or the server's own, if
-                              it is self-signed.
+                              Source of CA certificates that are trusted in addition to the public CAs. For a self-signed server,
+                              use the server's certificate.
                             properties:
                               configMapKeyRef:
-                                description: A key of a ConfigMap in the room's namespace.
+                                description: Selects a key of a ConfigMap in the room's namespace.
                                 properties:
                                   key:
-                                    description: Key in the object.
+                                    description: Key to select.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -2194,7 +2209,7 @@ spec:
                                     - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
-                                    description: Name of the object.
+                                    description: Name of the Secret or ConfigMap.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -2203,10 +2218,10 @@ spec:
                                 - name
                                 type: object
                               secretKeyRef:
-                                description: A key of a Secret in the room's namespace.
+                                description: Selects a key of a Secret in the room's namespace.
                                 properties:
                                   key:
-                                    description: Key in the object.
+                                    description: Key to select.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -2214,7 +2229,7 @@ spec:
                                     - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
-                                    description: Name of the object.
+                                    description: Name of the Secret or ConfigMap.
                                     maxLength: 253
                                     minLength: 1
                                     type: string
@@ -2234,7 +2249,7 @@ spec:
                             - message: write https://HOST or http://HOST:PORT, without credentials
                               rule: self.matches('^https?://[^/@ ]+(/[^ ]*)?$')
                           prefix:
-                            description: Folder in the bucket, such as backups/chat.
+                            description: Key prefix within the bucket, such as backups/chat.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
@@ -2242,29 +2257,30 @@ spec:
                               rule: self.matches('^[-._=/a-zA-Z0-9]*$')
                           region:
                             description: |-
-                              Region of the bucket. If omitted, that of an EKS cluster with a ServiceAccount's role, otherwise us-east-1,
-                              which most other servers accept.
+                              Region of the bucket. Defaults to the EKS cluster's region when a ServiceAccount role is used, and
+                              otherwise to us-east-1, which most S3-compatible servers accept.
                             maxLength: 100
                             minLength: 1
                             type: string
                           secretName:
                             description: |-
-                              Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become environment variables,
-                              so it may also have HTTPS_PROXY, for example. The nodes never get it.
+                              Name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become
+                              environment variables, so it can also set HTTPS_PROXY, for example. It is never exposed to the chat
+                              nodes.
                             maxLength: 253
                             minLength: 1
                             type: string
                           serviceAccountName:
                             description: >-
-                              ServiceAccount that has a role with access to the bucket (IRSA or EKS Pod
+                              Name of a ServiceAccount whose IAM role can access the bucket (IRSA or EKS Pod
                               Identity).
                             maxLength: 253
                             minLength: 1
                             type: string
                           stsEndpoint:
                             description: |-
-                              URL of STS, where IRSA gets its credentials. If omitted, that of the bucket's region, which a private cluster
-                              in another region may not reach.
+                              URL of the STS endpoint from which IRSA obtains credentials. Defaults to the endpoint in the bucket's
+                              region, which a private cluster in another region may be unable to reach.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
@@ -2279,7 +2295,7 @@ spec:
                             serviceAccountName, a ServiceAccount with a role
                           rule: has(self.secretName) || has(self.serviceAccountName)
                       volume:
-                        description: A volume that you provide.
+                        description: An existing PersistentVolumeClaim.
                         properties:
                           claimName:
                             description: >-
@@ -2296,26 +2312,26 @@ spec:
                     - message: set exactly one of s3 and volume
                       rule: "[has(self.s3), has(self.volume)].exists_one(present, present)"
                   namespace:
-                    description: Namespace of the room that was backed up. If omitted, that of this room.
+                    description: Namespace of the room that was backed up. Defaults to this room's namespace.
                     maxLength: 63
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   optional:
                     default: false
                     description: |-
-                      If true, the room starts empty if the folder of its backups is empty. Any error still holds the room back, and a
-                      backup that is named must exist.
+                      If true, the room starts empty when the backup directory is empty. Errors still block startup, and an
+                      explicitly named backup must exist.
                     type: boolean
                   privateKeyFrom:
                     description: |-
-                      The private key for an encrypted backup: a file of `age-keygen`, with one key or more. Only the pod that restores
-                      the backup gets it, and the Secret need not exist until then.
+                      Source of the private key for an encrypted backup: an `age-keygen` file with one or more keys. Only
+                      the restore pod receives it, and the Secret need not exist before the restore.
                     properties:
                       secretKeyRef:
-                        description: A key of a Secret in the room's namespace.
+                        description: Selects a key of a Secret in the room's namespace.
                         properties:
                           key:
-                            description: Key in the object.
+                            description: Key to select.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -2323,7 +2339,7 @@ spec:
                             - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
                               rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                           name:
-                            description: Name of the object.
+                            description: Name of the Secret or ConfigMap.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -2335,9 +2351,7 @@ spec:
                     - secretKeyRef
                     type: object
                   resources:
-                    description: >-
-                      CPU and memory of the pod that restores the backup. If omitted, it has the
-                      limits of a node.
+                    description: CPU and memory of the restore pod. Defaults to the limits of a chat node.
                     properties:
                       limits:
                         additionalProperties:
@@ -2359,12 +2373,12 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         description: |-
-                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
-                          none, 50m of CPU and 64Mi of memory.
+                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. Defaults to the limits, or to 50m of CPU
+                          and 64Mi of memory where no limit is set.
                         type: object
                     type: object
                   room:
-                    description: Name of the room that was backed up. If omitted, that of this room.
+                    description: Name of the room that was backed up. Defaults to this room's name.
                     maxLength: 63
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
@@ -2386,15 +2400,15 @@ spec:
                     type: object
                   externalTrafficPolicy:
                     description: |-
-                      Whether a Kubernetes node may pass connections on to nodes of the room elsewhere (Cluster),
-                      which hides the addresses of clients, or only to its own (Local). Only for the types
-                      LoadBalancer, where a new Service gets Local if this is omitted, and NodePort.
+                      How external traffic is routed. Cluster may forward connections to pods on other Kubernetes nodes,
+                      which hides client addresses. Local uses only pods on the receiving node. Applies only to types
+                      NodePort and LoadBalancer. A new LoadBalancer Service defaults to Local.
                     enum:
                     - Cluster
                     - Local
                     type: string
                   ipFamilies:
-                    description: "Address families of the Service: IPv4, IPv6 or both; the cluster's default if omitted."
+                    description: "IP families of the Service: IPv4, IPv6 or both. Defaults to the cluster's default."
                     items:
                       enum:
                       - IPv4
@@ -2403,7 +2417,7 @@ spec:
                     maxItems: 2
                     type: array
                   ipFamilyPolicy:
-                    description: Whether the Service has addresses of one family or of both; one if omitted.
+                    description: Whether the Service is single-stack or dual-stack. Defaults to single-stack.
                     enum:
                     - SingleStack
                     - PreferDualStack
@@ -2416,15 +2430,15 @@ spec:
                     type: object
                   loadBalancerClass:
                     description: |-
-                      The load balancer implementation, if the cluster has several. Only for the type LoadBalancer;
-                      immutable in Kubernetes.
+                      Load balancer implementation to use, if the cluster has several. Applies only to type LoadBalancer.
+                      Immutable in Kubernetes.
                     maxLength: 253
                     minLength: 1
                     type: string
                   loadBalancerSourceRanges:
-                    description: |-
-                      Networks from which clients may reach the load balancer, such as 203.0.113.0/24; all if
-                      omitted.
+                    description: >-
+                      Client CIDRs allowed to reach the load balancer, such as 203.0.113.0/24. If
+                      omitted, all are allowed.
                     items:
                       maxLength: 64
                       type: string
@@ -2432,26 +2446,26 @@ spec:
                     type: array
                   nodePorts:
                     description: |-
-                      Fixed ports on the Kubernetes nodes, by listener, such as `irc: 30667`. Kubernetes chooses the
-                      others. Only for the types NodePort and LoadBalancer.
+                      Fixed node ports by listener, such as `irc: 30667`. Kubernetes allocates any that are omitted. Applies
+                      only to types NodePort and LoadBalancer.
                     properties:
                       irc:
-                        description: Port for IRC over TCP.
+                        description: Node port for plaintext IRC.
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
                       ircs:
-                        description: Port for IRC over TLS.
+                        description: Node port for IRC over TLS.
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
                       web:
-                        description: Port for the web client.
+                        description: Node port for the web client.
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
                       webs:
-                        description: Port for the web client over TLS.
+                        description: Node port for the web client over TLS.
                         maximum: 65535.0
                         minimum: 1.0
                         type: integer
@@ -2459,15 +2473,15 @@ spec:
                   sessionAffinity:
                     default: None
                     description: |-
-                      Whether all connections from one client address go to the same node. Not necessary, as
-                      sessions resume on any node.
+                      Session affinity of the Service. ClientIP routes all connections from one address to the same chat
+                      node. Not required, since sessions can resume on any node.
                     enum:
                     - None
                     - ClientIP
                     type: string
                   type:
                     default: ClusterIP
-                    description: Type of the Service, which decides from where it can be reached.
+                    description: Type of the Service, which determines how it is exposed.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -2492,7 +2506,7 @@ spec:
             description: Observed state of the chat service.
             properties:
               autoscaling:
-                description: The last decision of the built-in autoscaler.
+                description: Latest decision of the built-in autoscaler.
                 properties:
                   at:
                     description: >-
@@ -2502,14 +2516,14 @@ spec:
                     format: date-time
                     type: string
                   from:
-                    description: Number of nodes before.
+                    description: Number of nodes before the decision.
                     format: int32
                     type: integer
                   reason:
-                    description: Why, in one line.
+                    description: One-line explanation of the decision.
                     type: string
                   to:
-                    description: Number of nodes that the load needs.
+                    description: Number of nodes that the load requires.
                     format: int32
                     type: integer
                 required:
@@ -2519,16 +2533,18 @@ spec:
                 - to
                 type: object
               backupDeadline:
-                description: When BackedUp turns False, unless a newer backup is stored.
+                description: >-
+                  Time at which the BackedUp condition becomes False unless a newer backup is
+                  stored.
                 format: date-time
                 type: string
               cluster:
                 description: |-
-                  Identity of the stateful room that the nodes' volumes hold. Present once the room is
+                  Identity of the Raft cluster stored on the nodes' volumes. Present once a stateful room is
                   bootstrapped.
                 properties:
                   id:
-                    description: Random ID, drawn when the room is bootstrapped, and again at an unsafe recovery.
+                    description: Random ID, generated at bootstrap and regenerated by an unsafe recovery.
                     type: string
                 required:
                 - id
@@ -2536,11 +2552,12 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  Ready and RolledOut are always present, StoreReachable in stateless rooms, BackedUp and Restored
-                  with their parts of the spec; Reconciling, Stalled, ScalingLimited, FailoverLimited,
-                  AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, DeletionPending,
-                  HistoryLimited, RetentionHeld, VolumeDeleted and DataLost only while they are true.
-                  With `spec.hibernated`, Hibernated is present, and replaces Ready once it is true.
+                  Conditions of the room. Ready and RolledOut are always present. StoreReachable is present in stateless
+                  rooms, BackedUp with `spec.backup`, and Restored with `spec.restore`. Reconciling, Stalled,
+                  ScalingLimited, FailoverLimited, AutoscalerConflict, SettingsIgnored, SignInUnrestricted,
+                  AccountsInvalid, DeletionPending, HistoryLimited, RetentionHeld, VolumeDeleted and DataLost are
+                  present only while true. With `spec.hibernated`, Hibernated is present, and replaces Ready once it is
+                  true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -2592,13 +2609,13 @@ spec:
                 x-kubernetes-list-type: map
               connections:
                 default: 0
-                description: |-
-                  Number of open client connections. Updated when it has changed by a tenth, at most every
-                  30 seconds.
+                description: >-
+                  Number of open client connections. Updated when it changes by 10%, at most
+                  every 30 seconds.
                 minimum: 0.0
                 type: integer
               countersAt:
-                description: When the connection counters were last updated.
+                description: Time at which the connection counts were last updated.
                 format: date-time
                 type: string
               crdRevisions:
@@ -2613,55 +2630,57 @@ spec:
                     type: boolean
                 type: object
               data:
-                description: What the operator recognises the room's data by.
+                description: Identifies the room's data, so that the operator can detect data loss.
                 properties:
                   events:
-                    description: A number of events that the log has reached.
+                    description: Lower bound on the number of events in the room's log.
                     minimum: 0.0
                     type: integer
                   id:
                     description: >-
-                      ID of the data in the store, which the names of its backups contain. Missing
-                      below feature level 5.
+                      ID of the data in the store. It is part of the backup names. Unset below
+                      feature level 5.
                     type: string
                   identity:
-                    description: The identity of the room under which the store has the data.
+                    description: Room identity under which the data is kept in the store.
                     type: string
                   replacedAt:
-                    description: When this data took the place of data that was lost.
+                    description: Time at which this data replaced lost data.
                     format: date-time
                     type: string
                 type: object
               dataLoss:
-                description: "Data that the room has lost. Present until it is back, or the loss is accepted: see the condition DataLost."
+                description: |-
+                  Details of a detected data loss. Present until the data is recovered or the loss is accepted. See the
+                  DataLost condition.
                 properties:
                   data:
-                    description: The lost data.
+                    description: Identifies the data that was lost.
                     properties:
                       events:
-                        description: A number of events that the log has reached.
+                        description: Lower bound on the number of events in the room's log.
                         minimum: 0.0
                         type: integer
                       id:
                         description: >-
-                          ID of the data in the store, which the names of its backups contain. Missing
-                          below feature level 5.
+                          ID of the data in the store. It is part of the backup names. Unset below
+                          feature level 5.
                         type: string
                       identity:
-                        description: The identity of the room under which the store has the data.
+                        description: Room identity under which the data is kept in the store.
                         type: string
                       replacedAt:
-                        description: When this data took the place of data that was lost.
+                        description: Time at which this data replaced lost data.
                         format: date-time
                         type: string
                     type: object
                   lastBackup:
-                    description: Name of its last backup, for `spec.restore.backup`.
+                    description: Name of the last backup of the lost data, for use in `spec.restore.backup`.
                     type: string
                   noticedAt:
-                    description: >-
-                      When the operator noticed the loss. As the annotation
-                      chatroom.dev/accept-data-loss, this value accepts it.
+                    description: |-
+                      Time at which the operator detected the loss. To accept the loss, set the annotation
+                      chatroom.dev/accept-data-loss to this value.
                     format: date-time
                     type: string
                 required:
@@ -2670,15 +2689,15 @@ spec:
                 type: object
               featureLevel:
                 description: |-
-                  Feature level of the room's log: images that only know lower levels cannot read it. See
+                  Feature level of the room's log. Images that support only lower levels cannot read the log. See
                   spec.node.featureLevel.
                 maximum: 65535.0
                 minimum: 0.0
                 type: integer
               founding:
                 description: |-
-                  The member that bootstraps a stateful room. Present from the decision until a node reports
-                  that the bootstrap is done.
+                  Member chosen to bootstrap a stateful room. Present until a node reports that the bootstrap is
+                  complete.
                 properties:
                   member:
                     description: Member ID, which is stored on the member's volume.
@@ -2687,11 +2706,11 @@ spec:
                 - member
                 type: object
               guarantees:
-                description: What the room guarantees, as declared and as it holds right now.
+                description: Ordering, durability and fault tolerance guarantees, both declared and current.
                 properties:
                   durability:
-                    description: |-
-                      Guarantees for a message whose sender has seen the acknowledgement, from the weakest to the
+                    description: >-
+                      Durability guarantee for acknowledged messages, ordered from weakest to
                       strongest.
                     enum:
                     - Memory
@@ -2700,30 +2719,31 @@ spec:
                     - QuorumFsync
                     type: string
                   order:
-                    description: "TotalPerChannel: everybody sees the messages of a channel in the same order."
+                    description: |-
+                      Message ordering guarantee. TotalPerChannel means that all clients see a channel's messages in the
+                      same order.
                     enum:
                     - TotalPerChannel
                     type: string
                   redundancyLostSince:
                     description: |-
-                      Since when the room tolerates fewer failures than declared, or none because no node is
-                      serving. Missing while all is well.
+                      Time since which the room has tolerated fewer failures than declared, or has had no serving node.
+                      Unset while the room is fully redundant.
                     format: date-time
                     type: string
                   tolerates:
                     description: |-
-                      Failures that the chat survives without an interruption: failures of nodes, or, in a
-                      stateful room, of the Kubernetes nodes that they run on, since a failed Kubernetes node
-                      takes all its chat nodes with it.
+                      Number of node failures that the room survives without interruption. A stateful room counts Kubernetes
+                      nodes, since all chat nodes on a Kubernetes node fail with it.
                     properties:
                       declared:
-                        description: As the spec declares it.
+                        description: Number of tolerated failures declared in the spec.
                         format: int32
                         type: integer
                       now:
                         description: |-
-                          As it holds right now. Missing while no node is serving, or while a shard has no leader that
-                          the operator can confirm.
+                          Number of failures that the room can currently tolerate. Unset while no node is serving, or while the
+                          operator cannot confirm a leader for every shard.
                         format: int32
                         type: integer
                     required:
@@ -2734,40 +2754,40 @@ spec:
                 - tolerates
                 type: object
               history:
-                description: Size of the history, as the nodes last reported it.
+                description: Size of the message history, as last reported by the nodes.
                 properties:
                   maxSize:
-                    description: The limit that is in force.
+                    description: Size limit currently in effect.
                     type: string
                   nodes:
-                    description: The part that each node stores, while history is split.
+                    description: History stored on each node. Present only with splitHistory.
                     items:
                       description: >-
-                        The history on the volume of one node. Sizes are after compression, and rounded
-                        up.
+                        Message history stored on one node's volume. Sizes are measured after
+                        compression and rounded up.
                       properties:
                         copying:
-                          description: The shards whose history it is copying.
+                          description: Shards whose history the node is copying.
                           items:
                             maximum: 65535.0
                             minimum: 0.0
                             type: integer
                           type: array
                         name:
-                          description: Name of its pod.
+                          description: Name of the node's pod.
                           type: string
                         remaining:
-                          description: The size of what it has yet to copy.
+                          description: Size of the history that the node has yet to copy.
                           type: string
                         shards:
-                          description: The shards of which it has all history.
+                          description: Shards for which the node has the complete history.
                           items:
                             maximum: 65535.0
                             minimum: 0.0
                             type: integer
                           type: array
                         size:
-                          description: Size of its segments, such as 120Mi.
+                          description: Size of the node's history segments, such as 120Mi.
                           type: string
                       required:
                       - name
@@ -2776,7 +2796,7 @@ spec:
                       type: object
                     type: array
                   size:
-                    description: Rounded up, such as 120Mi.
+                    description: Total size of the history, rounded up, such as 120Mi.
                     type: string
                 required:
                 - maxSize
@@ -2784,43 +2804,45 @@ spec:
                 type: object
               identity:
                 description: |-
-                  Identity of the earlier room that this one continues, if it adopted that room's objects. To
-                  continue this room elsewhere, set the annotation chatroom.dev/identity of the new ChatRoom to
-                  this value, or to this room's uid if it is missing.
+                  Identity inherited from an earlier room whose objects this room adopted. To continue this room
+                  elsewhere, set the annotation chatroom.dev/identity on the new ChatRoom to this value, or to this
+                  room's UID if this field is unset.
                 type: string
               lastBackup:
-                description: The newest backup that was verified and stored.
+                description: Latest backup that was verified and stored.
                 properties:
                   bytes:
-                    description: Size of the file.
+                    description: Size of the backup file in bytes.
                     minimum: 0.0
                     type: integer
                   destination:
-                    description: The bucket or the volume that has it.
+                    description: Bucket or volume in which the backup is stored.
                     type: string
                   job:
-                    description: The Job that took it.
+                    description: Name of the Job that took the backup.
                     type: string
                   name:
-                    description: Name of the file, for `spec.restore.backup`.
+                    description: File name of the backup, for use in `spec.restore.backup`.
                     type: string
                   notDeleted:
-                    description: Why expired backups could not be deleted.
+                    description: Reason why expired backups could not be deleted, if any.
                     type: string
                   others:
-                    description: The newest backup of each other room or history in its folder.
+                    description: Latest backup of each other room or data set found in the same directory.
                     items:
-                      description: A backup of another room or history.
+                      description: >-
+                        A backup in the same directory that belongs to a different room, or to
+                        different data of this room.
                       properties:
                         bytes:
-                          description: Size of the file.
+                          description: Size of the backup file in bytes.
                           minimum: 0.0
                           type: integer
                         name:
-                          description: Name of the file, for `spec.restore.backup`.
+                          description: File name of the backup, for use in `spec.restore.backup`.
                           type: string
                         takenAt:
-                          description: Point in time that the backup contains.
+                          description: Point in time that the backup captures.
                           format: date-time
                           type: string
                       required:
@@ -2830,7 +2852,7 @@ spec:
                       type: object
                     type: array
                   takenAt:
-                    description: Point in time that the backup contains.
+                    description: Point in time that the backup captures.
                     format: date-time
                     type: string
                 required:
@@ -2840,23 +2862,27 @@ spec:
                 - takenAt
                 type: object
               lastFailover:
-                description: "The last failover: shards of a stateful room lost their leader, and other nodes took over."
+                description: >-
+                  Latest failover in a stateful room, in which shards lost their leader and other
+                  nodes took over.
                 properties:
                   at:
-                    description: When all these shards had a new leader.
+                    description: Time by which all affected shards had a new leader.
                     format: date-time
                     type: string
                   from:
-                    description: Node that led the shards before.
+                    description: Node that led the shards before the failover.
                     type: string
                   leaderlessMilliseconds:
                     description: |-
-                      Longest time that one of the shards accepted no messages: from when the old leader was last
-                      heard from until the new one led.
+                      Longest time that any affected shard accepted no messages, from the last contact with the old leader
+                      until the new leader took over.
                     minimum: 0.0
                     type: integer
                   shards:
-                    description: "The shards. Shard 0 is the directory: users, sessions and nodes."
+                    description: >-
+                      Affected shards. Shard 0 is the directory shard, which holds users, sessions
+                      and nodes.
                     items:
                       maximum: 65535.0
                       minimum: 0.0
@@ -2870,22 +2896,22 @@ spec:
                 type: object
               message:
                 default: ""
-                description: >-
-                  What the room is waiting for and where to look, or where clients can connect if
-                  all is well.
+                description: |-
+                  Human-readable status: what the room is waiting for and where to investigate, or where clients can
+                  connect if the room is healthy.
                 type: string
               mode:
                 description: "Where the log is stored: stateful or stateless."
                 type: string
               nextBackupAt:
-                description: When the next scheduled backup starts. Missing while none will.
+                description: Start time of the next scheduled backup. Unset if none is scheduled.
                 format: date-time
                 type: string
               nodes:
                 default: []
-                description: One entry for each node.
+                description: Status of each chat node.
                 items:
-                  description: A node as the operator sees it.
+                  description: Status of one chat node, as observed by the operator.
                   properties:
                     connections:
                       description: Number of open client connections of the node.
@@ -2893,19 +2919,18 @@ spec:
                       type: integer
                     leads:
                       description: |-
-                        Number of shards that the node leads, including the directory (shard 0); only in a stateful
-                        room.
+                        Number of shards that the node leads, including the directory shard (shard 0). Set only in stateful
+                        rooms.
                       maximum: 65535.0
                       minimum: 0.0
                       type: integer
                     member:
                       description: |-
-                        Member ID. In a stateful room it is stored on the volume, so a different ID means a
-                        different, or an emptied, volume; in a stateless room the node gets a new one at every
-                        start.
+                        Member ID of the node. In a stateful room it is stored on the volume, so a new ID means that the
+                        volume was replaced or wiped. In a stateless room it changes at every start.
                       type: string
                     membership:
-                      description: Membership of a node among the nodes that keep the log.
+                      description: Raft membership state of a node in a stateful room.
                       enum:
                       - Member
                       - Waiting
@@ -2917,7 +2942,7 @@ spec:
                       description: Name of the node's pod.
                       type: string
                     reason:
-                      description: Why the node is not serving; empty if it is.
+                      description: Reason why the node is not serving. Empty while it is serving.
                       type: string
                     state:
                       description: State of the node.
@@ -2946,27 +2971,29 @@ spec:
                 type: integer
               pendingDeletions:
                 description: |-
-                  Data that is deleted when its grace period ends, unless the change that dropped it is undone. At most 100,
-                  by deadline.
+                  Data that will be deleted when its grace period expires, unless the change that removed it is
+                  reverted. Lists at most 100 entries, ordered by deadline.
                 items:
-                  description: Data that waits for its deletion.
+                  description: Data that is scheduled for deletion after a grace period.
                   properties:
                     deleteAt:
-                      description: End of the grace period.
+                      description: Time at which the grace period expires.
                       format: date-time
                       type: string
                     id:
-                      description: >-
-                        Value for the annotation chatroom.dev/delete-now, which deletes the data at
-                        once.
+                      description: |-
+                        ID of the deletion. Set the annotation chatroom.dev/delete-now to this value to delete the data
+                        immediately.
                       type: string
                     kind:
                       description: |-
-                        Account (its entry in the Secret is missing or blank), ReplacedAccount (a new entry has taken its name),
-                        Channel (no longer declared), or History (a limit was lowered).
+                        Kind of data: Account (its Secret entry is missing or blank), ReplacedAccount (a new entry has taken
+                        its name), Channel (no longer declared), or History (a limit was lowered).
                       type: string
                     name:
-                      description: Name of the account or channel. For History, the limits that are still in force.
+                      description: >-
+                        Name of the account or channel. For History, the limits that are still in
+                        effect.
                       type: string
                   required:
                   - deleteAt
@@ -2983,40 +3010,44 @@ spec:
               replicas:
                 default: 0
                 description: >-
-                  Number of nodes, without those that are being stopped (for `kubectl scale` and
-                  autoscalers).
+                  Number of nodes, excluding terminating nodes. Used by `kubectl scale` and
+                  autoscalers.
                 format: int32
                 type: integer
               restore:
-                description: Result of `spec.restore`. Once this is present, nothing is restored any more.
+                description: Outcome of `spec.restore`. Once it is set, no further backup is restored.
                 properties:
                   backup:
-                    description: Name of that backup.
+                    description: Name of the restored backup.
                     type: string
                   beganEmpty:
                     description: >-
-                      Whether the room began empty, because the restore is optional and the folder
-                      was empty.
+                      Whether the room started empty because the restore is optional and the backup
+                      directory was empty.
                     type: boolean
                   historyPending:
                     description: >-
-                      Whether the history of that backup has yet to be sent to the nodes, in a room
-                      with splitHistory.
+                      Whether the restored message history has yet to be sent to the nodes. Applies
+                      only with splitHistory.
                     type: boolean
                   others:
-                    description: "If that backup was chosen for being the newest: the newest of each other room or history in its folder."
+                    description: |-
+                      Latest backup of each other room or data set in the same directory. Set only if the restore defaulted
+                      to the latest backup.
                     items:
-                      description: A backup of another room or history.
+                      description: >-
+                        A backup in the same directory that belongs to a different room, or to
+                        different data of this room.
                       properties:
                         bytes:
-                          description: Size of the file.
+                          description: Size of the backup file in bytes.
                           minimum: 0.0
                           type: integer
                         name:
-                          description: Name of the file, for `spec.restore.backup`.
+                          description: File name of the backup, for use in `spec.restore.backup`.
                           type: string
                         takenAt:
-                          description: Point in time that the backup contains.
+                          description: Point in time that the backup captures.
                           format: date-time
                           type: string
                       required:
@@ -3027,8 +3058,8 @@ spec:
                     type: array
                   restored:
                     description: >-
-                      Whether the room was restored from a backup. If not, it had data already, or
-                      there was no backup.
+                      Whether the room was restored from a backup. False if the room already had data
+                      or no backup existed.
                     type: boolean
                 required:
                 - restored
@@ -3045,16 +3076,16 @@ spec:
                 type: string
               terminatingReplicas:
                 default: 0
-                description: >-
-                  Number of nodes that are being stopped and are moving their clients to other
-                  nodes.
+                description: Number of terminating nodes, which are moving their clients to other nodes.
                 format: int32
                 type: integer
               version:
-                description: Version of the nodes; several versions while the nodes differ.
+                description: Version of the nodes. Lists several versions if the nodes differ.
                 type: string
               volumeSize:
-                description: Minimum for `spec.mode.stateful.storage.size`, given by the existing volumes.
+                description: >-
+                  Minimum allowed value of `spec.mode.stateful.storage.size`, determined by the
+                  existing volumes.
                 type: string
             type: object
         required:

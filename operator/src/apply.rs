@@ -32,21 +32,21 @@ use kube::{
 use crate::{
     api::ChatRoom,
     build::{self, Objects},
-    error::{Error, rejection},
+    error::{Error, rejection_message},
     metrics::Metrics,
     names,
     nodes::NodeRequest,
     observe::{Caches, Observed},
     plan::{
-        Certificates, ClaimAnnotations, ClaimOwners, DeletionCost, Plan, Relocation, Step, Target,
-        backup::BackupPlan, difference, hibernation::Notice, object_key,
+        CertificateWrite, ClaimAnnotations, ClaimOwners, DeletionCost, Plan, Relocation, Step, Target,
+        backup::BackupPlan, difference, hibernation::HibernationNotice, object_key,
     },
     validate::Room,
 };
-use obstacle::Written;
+use obstacle::WriteResult;
 use secrets::MissingCertificates;
 
-pub use obstacle::{Cause, Obstacle, Part};
+pub use obstacle::{Cause, Obstacle, Purpose};
 
 /// Result of applying a plan.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -104,11 +104,11 @@ pub async fn apply(
         delete_network_policies,
         default_replicas,
         step,
-        protect_claims,
+        claim_annotations: protect_claims,
         copy_data_record,
-        refreshes,
+        config_refreshes: refreshes,
         relocations,
-        notices,
+        hibernation_notices: notices,
     } = plan;
     let mut writer = Writer {
         client,
@@ -116,7 +116,7 @@ pub async fn apply(
         metrics,
         chat_room,
         namespace: &room.namespace,
-        foreign: &observed.foreign_objects,
+        foreign_objects: &observed.foreign_objects,
         outcome: Outcome::default(),
         error: None,
     };
@@ -134,7 +134,7 @@ pub async fn apply(
         writer.set_default_replicas(chat_room, replicas).await;
     }
     if let Some(step) = step.filter(|step| can_replace_pods || needs_no_new_pod(step)) {
-        writer.step(step).await;
+        writer.execute_step(step).await;
     }
     // These patches come after the step, whose precondition may be the resource version of a PVC.
     for ClaimAnnotations { claim, missing } in &protect_claims {
@@ -142,12 +142,12 @@ pub async fn apply(
     }
     if let Some((config_map, record)) = &copy_data_record {
         let metadata = serde_json::json!({"annotations": {names::DATA_RECORD_ANNOTATION: record}});
-        writer.mark::<ConfigMap>("ConfigMap", config_map, metadata).await;
+        writer.patch_metadata::<ConfigMap>("ConfigMap", config_map, metadata).await;
     }
     for refresh in &refreshes {
         let metadata =
             serde_json::json!({"annotations": {names::REFRESHED_ANNOTATION: refresh.at.to_string()}});
-        writer.mark::<Pod>("Pod", &refresh.pod, metadata).await;
+        writer.patch_metadata::<Pod>("Pod", &refresh.pod, metadata).await;
     }
     writer.move_clients(&relocations).await;
     (writer.outcome, writer.error)
@@ -207,11 +207,11 @@ pub async fn write_scale(
 struct ObjectChanges {
     create_missing_secret: bool,
     adopt_secret: bool,
-    certificates: Option<Certificates>,
+    certificates: Option<CertificateWrite>,
     objects: Objects,
     backup: BackupPlan,
     delete_network_policies: Vec<Target>,
-    notices: Vec<Notice>,
+    notices: Vec<HibernationNotice>,
 }
 
 /// Performs the API writes of one reconcile and collects their results.
@@ -223,7 +223,7 @@ struct Writer<'a> {
     namespace: &'a str,
     /// Objects that have a name the room needs but do not belong to the room. See
     /// [`Observed::foreign_objects`].
-    foreign: &'a [String],
+    foreign_objects: &'a [String],
     outcome: Outcome,
     error: Option<Error>,
 }
@@ -253,28 +253,30 @@ impl Writer<'_> {
         } = changes.objects;
         let found = &observed.objects;
 
-        let missing_certificates = self.certificates(room, changes.certificates).await;
+        let missing_certificates = self.write_certificates(room, changes.certificates).await;
         if missing_certificates != MissingCertificates::default()
             && let Some(config_map) = &mut config_map
         {
             // The annotation would record that the Secrets were written.
-            Arc::make_mut(config_map).annotations_mut().remove(names::CONTROL_ANNOTATION);
+            Arc::make_mut(config_map).annotations_mut().remove(names::CERTIFICATES_HASH_ANNOTATION);
         }
-        let account = self.write(Part::Chat, service_account, found.service_account.as_deref(), None).await;
-        let config = self.write(Part::Chat, config_map, found.config_map.as_deref(), None).await;
+        let account =
+            self.write(Purpose::Chat, service_account, found.service_account.as_deref(), None).await;
+        let config = self.write(Purpose::Chat, config_map, found.config_map.as_deref(), None).await;
         for target in &changes.delete_network_policies {
             self.delete::<NetworkPolicy>("NetworkPolicy", target, DeleteParams::default()).await;
         }
-        let policy = self.write(Part::Chat, network_policy, found.network_policy.as_deref(), None).await;
-        let store_policy =
-            self.write(Part::Chat, store_network_policy, found.store_network_policy.as_deref(), None).await;
+        let policy = self.write(Purpose::Chat, network_policy, found.network_policy.as_deref(), None).await;
+        let store_policy = self
+            .write(Purpose::Chat, store_network_policy, found.store_network_policy.as_deref(), None)
+            .await;
 
         if let Some(store) = room.managed_store()
             && changes.create_missing_secret
         {
-            match password() {
+            match generate_password() {
                 Ok(password) => {
-                    self.create_missing_secret(Part::Chat, &build::store_secret(room, store, &password))
+                    self.create_missing_secret(Purpose::Chat, &build::store_secret(room, store, &password))
                         .await;
                 }
                 Err(bug) => self.error = Some(bug),
@@ -288,38 +290,41 @@ impl Writer<'_> {
             // The Secret is adopted only while the store has no owner, so the store's write must wait.
             unadopted_secret = Some(format!("Secret {}", store.secret));
         }
-        let store_service = self.write(Part::Chat, store_service, found.store_service.as_deref(), None).await;
+        let store_service =
+            self.write(Purpose::Chat, store_service, found.store_service.as_deref(), None).await;
         // The first pod must not start without its NetworkPolicy. Once pods run, blocking updates protects nothing.
         let store_blocker = account
             .missing()
             .or(store_policy.missing().filter(|_| observed.store_pods.is_empty()))
             .or(unadopted_secret.as_deref());
         let store = self
-            .write(Part::Chat, store_stateful_set, found.store_stateful_set.as_deref(), store_blocker)
+            .write(Purpose::Chat, store_stateful_set, found.store_stateful_set.as_deref(), store_blocker)
             .await;
 
-        let peers = self.write(Part::Chat, peer_service, found.peer_service.as_deref(), None).await;
-        self.write(Part::Chat, client_service, found.client_service.as_deref(), None).await;
-        self.write(Part::Upkeep, disruption_budget, found.disruption_budget.as_deref(), None).await;
+        let peers = self.write(Purpose::Chat, peer_service, found.peer_service.as_deref(), None).await;
+        self.write(Purpose::Chat, client_service, found.client_service.as_deref(), None).await;
+        self.write(Purpose::Maintenance, disruption_budget, found.disruption_budget.as_deref(), None).await;
         // A foreign Service with the name of the store's Service would receive the store's password.
-        let log_blocker = account.missing().or(config.behind()).or(store_service.missing());
+        let log_blocker = account.missing().or(config.missing_or_outdated()).or(store_service.missing());
         let nodes_blocker = log_blocker
-            .or(missing_certificates.of_nodes.as_deref())
+            .or(missing_certificates.node_secret.as_deref())
             .or(peers.missing())
             .or(policy.missing().filter(|_| observed.pods.is_empty()));
         if nodes_blocker.is_none() {
             self.announce_hibernation(&changes.notices).await;
         }
         let stateful_set =
-            self.write(Part::Chat, stateful_set, found.stateful_set.as_deref(), nodes_blocker).await;
-        let deployment = self.write(Part::Chat, deployment, found.deployment.as_deref(), nodes_blocker).await;
-        self.outcome.config_written = config == Written::Changed;
-        self.outcome.store_written = store == Written::Changed;
-        self.outcome.workload_written = stateful_set == Written::Changed || deployment == Written::Changed;
+            self.write(Purpose::Chat, stateful_set, found.stateful_set.as_deref(), nodes_blocker).await;
+        let deployment =
+            self.write(Purpose::Chat, deployment, found.deployment.as_deref(), nodes_blocker).await;
+        self.outcome.config_written = config == WriteResult::Changed;
+        self.outcome.store_written = store == WriteResult::Changed;
+        self.outcome.workload_written =
+            stateful_set == WriteResult::Changed || deployment == WriteResult::Changed;
 
-        let backup_blocker = account.missing().or(missing_certificates.of_backups.as_deref());
-        self.backup(changes.backup, &observed.backups.objects, backup_blocker, log_blocker).await;
-        nodes_blocker.or(stateful_set.behind()).or(deployment.behind()).is_none()
+        let backup_blocker = account.missing().or(missing_certificates.backup_secret.as_deref());
+        self.apply_backup_plan(changes.backup, &observed.backups.objects, backup_blocker, log_blocker).await;
+        nodes_blocker.or(stateful_set.missing_or_outdated()).or(deployment.missing_or_outdated()).is_none()
     }
 
     /// Writes `change`, if there is one, with server-side apply. `found` is the object's observed version.
@@ -328,22 +333,25 @@ impl Writer<'_> {
     /// dependency that could not be written.
     async fn write<K>(
         &mut self,
-        part: Part,
+        part: Purpose,
         change: Option<Arc<K>>,
         found: Option<&K>,
         blocked_by: Option<&str>,
-    ) -> Written
+    ) -> WriteResult
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + std::fmt::Debug + serde::Serialize + serde::de::DeserializeOwned,
     {
-        let Some(object) = change else { return Written::Unchanged };
+        let Some(object) = change else { return WriteResult::Unchanged };
         let kind = K::kind(&());
         let name = object.meta().name.clone().unwrap_or_default();
         let (key, foreign) = (format!("{kind} {name}"), format!("{kind} {}/{name}", self.namespace));
-        let unwritten =
-            if found.is_some() { Written::Outdated(key.clone()) } else { Written::Missing(key.clone()) };
-        if self.foreign.contains(&foreign) {
+        let unwritten = if found.is_some() {
+            WriteResult::Outdated(key.clone())
+        } else {
+            WriteResult::Missing(key.clone())
+        };
+        if self.foreign_objects.contains(&foreign) {
             self.outcome.obstacles.push(Obstacle { object: foreign, part, cause: Cause::NameTaken });
             return unwritten;
         }
@@ -351,7 +359,7 @@ impl Writer<'_> {
             self.outcome.obstacles.push(Obstacle {
                 object: key,
                 part,
-                cause: Cause::Needs(other.to_owned()),
+                cause: Cause::BlockedBy(other.to_owned()),
             });
             return unwritten;
         }
@@ -360,16 +368,16 @@ impl Writer<'_> {
         let params = PatchParams::apply(names::OPERATOR).force();
         match self.api::<K>().patch(&name, &params, &Patch::Apply(object.as_ref())).await {
             Ok(stored) => {
-                let mutation = difference::mutation(object.as_ref(), &stored);
+                let mutation = difference::mutation_hash(object.as_ref(), &stored);
                 self.caches.record_mutation(self.chat_room, &object_key(object.as_ref()), mutation);
                 if found.is_some_and(|found| found.resource_version() == stored.resource_version()) {
-                    return Written::Unchanged;
+                    return WriteResult::Unchanged;
                 }
                 self.outcome.written.push(key);
-                Written::Changed
+                WriteResult::Changed
             }
             Err(error) => {
-                self.fail(part, &kind, &name, error);
+                self.record_failure(part, &kind, &name, error);
                 unwritten
             }
         }
@@ -377,8 +385,8 @@ impl Writer<'_> {
 
     /// Records a failed write as an obstacle. Unless the API server rejected the object, also stores the
     /// error so that the reconcile is retried.
-    fn fail(&mut self, part: Part, kind: &str, name: &str, error: kube::Error) {
-        let cause = match (rejection(&error), &error) {
+    fn record_failure(&mut self, part: Purpose, kind: &str, name: &str, error: kube::Error) {
+        let cause = match (rejection_message(&error), &error) {
             (Some(message), _) => Cause::Rejected(message),
             (None, kube::Error::Api(status)) => Cause::Failed(status.message.clone()),
             (None, error) => Cause::Failed(error.to_string()),
@@ -393,11 +401,11 @@ impl Writer<'_> {
     ///
     /// 404 and 409 responses are not recorded: the object was deleted or modified, so the watch triggers
     /// another reconcile.
-    fn is_done<T>(&mut self, kind: &str, target: &Target, result: kube::Result<T>) -> bool {
+    fn check_write_result<T>(&mut self, kind: &str, target: &Target, result: kube::Result<T>) -> bool {
         match result {
             Ok(_) => return true,
             Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
-            Err(error) => self.fail(Part::Upkeep, kind, &target.name, error),
+            Err(error) => self.record_failure(Purpose::Maintenance, kind, &target.name, error),
         }
         false
     }
@@ -410,22 +418,22 @@ impl Writer<'_> {
             Ok(true) => self.outcome.written.push(format!("replicas of ChatRoom {name}")),
             Ok(false) => {}
             Err(Error::Transient { source, .. }) => {
-                self.fail(Part::Upkeep, "replicas of ChatRoom", &name, source);
+                self.record_failure(Purpose::Maintenance, "replicas of ChatRoom", &name, source);
             }
             Err(bug) => self.error = Some(bug),
         }
     }
 
-    async fn step(&mut self, step: Step) {
+    async fn execute_step(&mut self, step: Step) {
         let done = match &step {
             Step::Bootstrap { pod, uid, member } => {
-                self.request(pod, uid, NodeRequest::Bootstrap { member }).await
+                self.send_request(pod, uid, NodeRequest::Bootstrap { member }).await
             }
             Step::RemoveMember { pod, uid, member, .. } => {
-                self.request(pod, uid, NodeRequest::Remove { member }).await
+                self.send_request(pod, uid, NodeRequest::Remove { member }).await
             }
             Step::UnsafeRecovery { pod, uid, request, .. } => {
-                self.request(pod, uid, NodeRequest::UnsafeRecovery(request)).await
+                self.send_request(pod, uid, NodeRequest::UnsafeRecovery(request)).await
             }
             Step::DeleteStuckPod { target, .. }
             | Step::RestartRemoved { target }
@@ -443,7 +451,7 @@ impl Writer<'_> {
             Step::WithdrawExpansion { target, size } => self.withdraw_expansion(target, size).await,
             Step::MarkAdditional { target } => {
                 let mark = serde_json::json!({"labels": {names::ADDITIONAL_LABEL: "true"}});
-                self.mark::<Pod>("Pod", target, mark).await
+                self.patch_metadata::<Pod>("Pod", target, mark).await
             }
             Step::MarkRestored { target } => {
                 self.annotate_claim(target, serde_json::json!({names::USED_CLAIM_ANNOTATION: target.uid}))
@@ -462,7 +470,7 @@ impl Writer<'_> {
     async fn move_clients(&mut self, relocations: &[Relocation]) {
         let Some(first) = relocations.first() else { return };
         self.outcome.is_rebalancing = true;
-        if !first.is_due || !self.caches.node_monitor.may_move_clients(&first.uid) {
+        if !first.is_due || !self.caches.node_monitor.try_start_rebalance(&first.uid) {
             return;
         }
         // Send the requests concurrently, because each request assumes how many clients the other nodes keep.
@@ -479,7 +487,7 @@ impl Writer<'_> {
 
     /// Sends a request to a chat node and returns whether the node accepted it. A failure is recorded in the
     /// outcome, and a later reconcile retries the request.
-    async fn request(&mut self, pod: &str, uid: &str, request: NodeRequest<'_>) -> bool {
+    async fn send_request(&mut self, pod: &str, uid: &str, request: NodeRequest<'_>) -> bool {
         match self.caches.node_monitor.request(uid, request).await {
             Ok(is_new) => {
                 self.outcome.is_duplicate_request = !is_new;
@@ -505,18 +513,18 @@ impl Writer<'_> {
         });
         self.metrics.count_write(kind);
         let result = self.api::<K>().delete(&target.name, &params).await;
-        self.is_done(kind, target, result)
+        self.check_write_result(kind, target, result)
     }
 
     /// Writes the deletion costs of pods. Returns whether any pod was changed.
     async fn set_deletion_costs(&mut self, deletion_costs: &[DeletionCost]) -> bool {
         let mut changed = false;
-        for DeletionCost { pod, cost, at } in deletion_costs {
+        for DeletionCost { pod, cost, computed_at: at } in deletion_costs {
             let annotations = serde_json::json!({"annotations": {
                 names::DELETION_COST_ANNOTATION: cost.to_string(),
                 names::DELETION_COST_TIME_ANNOTATION: at.to_string(),
             }});
-            changed |= self.mark::<Pod>("Pod", pod, annotations).await;
+            changed |= self.patch_metadata::<Pod>("Pod", pod, annotations).await;
         }
         changed
     }
@@ -529,7 +537,8 @@ impl Writer<'_> {
             // changes by other clients.
             let owners =
                 serde_json::json!({"ownerReferences": owners, "resourceVersion": claim.resource_version});
-            changed |= self.mark::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, owners).await;
+            changed |=
+                self.patch_metadata::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, owners).await;
         }
         changed
     }
@@ -538,7 +547,12 @@ impl Writer<'_> {
     ///
     /// The resource version is checked only if `metadata` contains it, because a pod's frequent status
     /// updates would cause needless conflicts.
-    async fn mark<K>(&mut self, kind: &str, target: &Target, mut metadata: serde_json::Value) -> bool
+    async fn patch_metadata<K>(
+        &mut self,
+        kind: &str,
+        target: &Target,
+        mut metadata: serde_json::Value,
+    ) -> bool
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + std::fmt::Debug + serde::de::DeserializeOwned,
@@ -548,12 +562,12 @@ impl Writer<'_> {
         let params = PatchParams { field_manager: Some(names::OPERATOR.into()), ..PatchParams::default() };
         self.metrics.count_write(kind);
         let result = self.api::<K>().patch_metadata(&target.name, &params, &patch).await;
-        self.is_done(kind, target, result)
+        self.check_write_result(kind, target, result)
     }
 
     async fn annotate_claim(&mut self, claim: &Target, annotations: serde_json::Value) -> bool {
         let metadata = serde_json::json!({"annotations": annotations});
-        self.mark::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, metadata).await
+        self.patch_metadata::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, metadata).await
     }
 
     /// Cancels a volume expansion by lowering the PVC's storage request to `size`. Returns whether that
@@ -583,17 +597,17 @@ impl Writer<'_> {
         self.metrics.count_write("PersistentVolumeClaim");
         let claims = self.api::<PersistentVolumeClaim>();
         let result = claims.patch(&target.name, &params, &Patch::Merge(patch)).await;
-        if let Some(message) = result.as_ref().err().and_then(rejection) {
+        if let Some(message) = result.as_ref().err().and_then(rejection_message) {
             let object = format!("PersistentVolumeClaim {}", target.name);
             self.outcome.volume_expansion_rejected = Some(Rejection { object, message });
             return false;
         }
-        self.is_done("PersistentVolumeClaim", target, result)
+        self.check_write_result("PersistentVolumeClaim", target, result)
     }
 }
 
 /// Generates a password of 256 random bits, encoded as hexadecimal digits.
-fn password() -> Result<String, Error> {
+fn generate_password() -> Result<String, Error> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes)
         .map_err(|error| Error::Bug(format!("the operating system provides no random numbers: {error}")))?;

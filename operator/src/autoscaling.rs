@@ -19,7 +19,7 @@ use kube::{
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{
-    api::{self, ChatRoom, ChatRoomSpec, Mode, Revised, ScalingDecision},
+    api::{self, ChatRoom, ChatRoomSpec, HasCrdRevision, Mode, ScalingDecision},
     apply::write_scale,
     controller::Context,
     names::room_key,
@@ -29,22 +29,22 @@ use crate::{
     schedule::Schedule,
 };
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const EVALUATION_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between dry-run decisions for a room with an objective (`spec.autoscaling.objective`).
 ///
 /// A dry run never adds the recommended node, so near a capacity threshold the recommendation would change
 /// with every client.
-const DRY_RUN_INTERVAL: Duration = Duration::from_secs(60);
+const MIN_DRY_RUN_INTERVAL: Duration = Duration::from_secs(60);
 /// Time after a scale-up during which a room with split history is not scaled down. This keeps a fluctuating
 /// load from moving history back and forth between chat nodes.
-const SPLIT_STAYS_LARGE_FOR: Duration = Duration::from_mins(30);
+const SPLIT_HISTORY_SCALE_DOWN_COOLDOWN: Duration = Duration::from_mins(30);
 
 /// Autoscaler state of every autoscaled room, keyed by `namespace/name`.
 #[derive(Debug, Default)]
-pub struct Autoscalers(Mutex<BTreeMap<String, State>>);
+pub struct Autoscalers(Mutex<BTreeMap<String, RoomAutoscaler>>);
 
 #[derive(Debug, Default)]
-struct State {
+struct RoomAutoscaler {
     autoscaler: Autoscaler,
     last: Option<ScalingDecision>,
 }
@@ -52,11 +52,11 @@ struct State {
 impl Autoscalers {
     /// Returns the latest scaling decision for a room, or `None` if there has been none since this operator
     /// became the leader.
-    pub fn last(&self, room: &str) -> Option<ScalingDecision> {
+    pub fn last_decision(&self, room: &str) -> Option<ScalingDecision> {
         self.lock().get(room)?.last.clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, State>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, RoomAutoscaler>> {
         // Poisoning is harmless, because every update is a single statement.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -65,12 +65,12 @@ impl Autoscalers {
 /// Runs the autoscaling loop for all rooms until the future is dropped.
 pub async fn run(context: &Context) -> Infallible {
     let start = Instant::now();
-    let mut ticks = interval(INTERVAL);
+    let mut ticks = interval(EVALUATION_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let rooms = context.caches.rooms.state();
-        let scaled: Vec<&ChatRoom> = rooms.iter().filter_map(|room| scaled_room(room)).collect();
+        let scaled: Vec<&ChatRoom> = rooms.iter().filter_map(|room| autoscaled_room(room)).collect();
         let keys: BTreeSet<String> = scaled.iter().map(|room| room_key(*room)).collect();
         context.autoscalers.lock().retain(|key, _| keys.contains(key));
         if scaled.is_empty() {
@@ -78,14 +78,14 @@ pub async fn run(context: &Context) -> Infallible {
         }
         let mut loads = context.caches.node_monitor.loads();
         for room in scaled {
-            let nodes = loads.remove(&reference(room)).unwrap_or_default();
+            let nodes = loads.remove(&object_ref(room)).unwrap_or_default();
             scale(context, room, nodes, start.elapsed()).await;
         }
     }
 }
 
 /// Returns the room if the built-in autoscaler currently controls its replicas.
-fn scaled_room(stored: &StoredRoom) -> Option<&ChatRoom> {
+fn autoscaled_room(stored: &StoredRoom) -> Option<&ChatRoom> {
     let room = stored.0.as_ref().ok()?;
     let is_scaled = room.spec.autoscaling.is_some()
         && !room.spec.paused
@@ -94,20 +94,23 @@ fn scaled_room(stored: &StoredRoom) -> Option<&ChatRoom> {
     is_scaled.then_some(room)
 }
 
-fn reference(room: &ChatRoom) -> ObjectRef<StoredRoom> {
+fn object_ref(room: &ChatRoom) -> ObjectRef<StoredRoom> {
     ObjectRef::new(&room.name_any()).within(&room.namespace().unwrap_or_default())
 }
 
 async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now: Duration) {
     let now_utc = Timestamp::now();
-    let policy = policy(&room.spec).map(|policy| scheduled(policy, &room.spec, now_utc));
+    let policy = policy(&room.spec).map(|policy| with_scheduled_minimum(policy, &room.spec, now_utc));
     let Some((policy, replicas)) = policy.zip(room.spec.replicas) else { return };
     let namespace = room.metadata.namespace.as_deref().unwrap_or_default();
-    if !room.is_complete() || managed_by_another(&context.caches, namespace).await.is_some() {
+    if !room.has_current_revision() || managed_by_another(&context.caches, namespace).await.is_some() {
         return;
     }
-    let observation =
-        Observation { replicas: u32::try_from(replicas).unwrap_or_default(), nodes, is_well: is_well(room) };
+    let observation = Observation {
+        replicas: u32::try_from(replicas).unwrap_or_default(),
+        nodes,
+        is_healthy: is_stable(room),
+    };
     let key = room_key(room);
     let (decision, last) = {
         let mut states = context.autoscalers.lock();
@@ -115,11 +118,11 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
         (state.autoscaler.decide(&policy, &observation, now), state.last.clone())
     };
     let to = i32::try_from(decision.replicas).unwrap_or(i32::MAX);
-    if to < replicas && stays_large(room, last.as_ref(), now_utc) {
+    if to < replicas && is_in_scale_down_cooldown(room, last.as_ref(), now_utc) {
         return;
     }
     let is_repeated = last.is_some_and(|last| {
-        let is_recent = now_utc.duration_since(last.at.0).unsigned_abs() < DRY_RUN_INTERVAL;
+        let is_recent = now_utc.duration_since(last.at.0).unsigned_abs() < MIN_DRY_RUN_INTERVAL;
         (last.from, last.to) == (replicas, to) || (policy.objective.is_some() && is_recent)
     });
     let dry_run = room.spec.autoscaling.as_ref().is_some_and(|spec| spec.dry_run);
@@ -142,7 +145,7 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
     if let Some(state) = context.autoscalers.lock().get_mut(&key) {
         state.last = Some(decision);
     }
-    context.caches.node_monitor.trigger(reference(room));
+    context.caches.node_monitor.trigger(object_ref(room));
     let event = events::event(EventType::Normal, "Autoscaled", "Scale", &note);
     events::publish(&context.client, room, vec![event]).await;
 }
@@ -150,16 +153,17 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
 /// Returns whether the room has split history and was scaled up too recently to be scaled down.
 ///
 /// If `last` is `None`, uses the decision that a previous operator process recorded in the status.
-fn stays_large(room: &ChatRoom, last: Option<&ScalingDecision>, now: Timestamp) -> bool {
+fn is_in_scale_down_cooldown(room: &ChatRoom, last: Option<&ScalingDecision>, now: Timestamp) -> bool {
     let last = last.or_else(|| room.status.as_ref()?.autoscaling.as_ref());
     matches!(&room.spec.mode, Mode::Stateful(stateful) if stateful.split_history)
         && last.is_some_and(|last| {
-            last.to > last.from && now.duration_since(last.at.0).unsigned_abs() < SPLIT_STAYS_LARGE_FOR
+            last.to > last.from
+                && now.duration_since(last.at.0).unsigned_abs() < SPLIT_HISTORY_SCALE_DOWN_COOLDOWN
         })
 }
 
 /// Extracts the autoscaler's load metrics from a chat node's status report.
-pub fn load(status: &NodeStatus) -> Load {
+pub fn node_load(status: &NodeStatus) -> Load {
     Load {
         connections: status.connections,
         is_overrun: status.is_overrun,
@@ -171,7 +175,7 @@ pub fn load(status: &NodeStatus) -> Load {
 }
 
 /// Returns the number of chat nodes that the room can lose without losing its log.
-fn tolerated(spec: &ChatRoomSpec) -> u32 {
+fn tolerated_node_failures(spec: &ChatRoomSpec) -> u32 {
     match &spec.mode {
         Mode::Stateful(stateful) => stateful.tolerate.node_failures.into(),
         Mode::Stateless(_) => 0,
@@ -181,7 +185,7 @@ fn tolerated(spec: &ChatRoomSpec) -> u32 {
 /// Returns the minimum number of chat nodes regardless of load: `2f + 1` for a room that tolerates `f` node
 /// failures.
 pub fn required_nodes(spec: &ChatRoomSpec) -> u32 {
-    2 * tolerated(spec) + 1
+    2 * tolerated_node_failures(spec) + 1
 }
 
 /// Builds the autoscaling policy from a room's spec. Returns `None` if autoscaling is disabled or its
@@ -213,7 +217,7 @@ pub fn policy(spec: &ChatRoomSpec) -> Option<Policy> {
         max_connections: spec.node.max_connections,
         objective: objective.as_ref().map(|objective| Objective {
             waiting_percent: objective.waiting_percent,
-            node_failures: objective.node_failures.unwrap_or_else(|| tolerated(spec)),
+            node_failures: objective.node_failures.unwrap_or_else(|| tolerated_node_failures(spec)),
         }),
         targets: Targets {
             connections: *connections_per_node,
@@ -229,17 +233,17 @@ pub fn policy(spec: &ChatRoomSpec) -> Option<Policy> {
             None => None,
         },
         headroom_percent: *headroom_percent,
-        grow_after: duration(scale_up_after)?,
-        shrink_after: duration(scale_down_after)?,
+        scale_up_window: duration(scale_up_after)?,
+        scale_down_window: duration(scale_down_after)?,
     })
 }
 
 /// Raises the policy's minimum replicas to the minimum that is scheduled for `now`, capped at the policy's
 /// maximum.
-pub fn scheduled(mut policy: Policy, spec: &ChatRoomSpec, now: Timestamp) -> Policy {
+pub fn with_scheduled_minimum(mut policy: Policy, spec: &ChatRoomSpec, now: Timestamp) -> Policy {
     let schedule = spec.autoscaling.as_ref().map_or(&[][..], |autoscaling| &autoscaling.schedule);
     // An invalid schedule is ignored here, because validation reports it.
-    let minimum = Schedule::of(schedule).map_or(0, |schedule| schedule.minimum(now));
+    let minimum = Schedule::parse(schedule).map_or(0, |schedule| schedule.min_replicas_at(now));
     policy.min = policy.min.max(minimum).min(policy.max);
     policy
 }
@@ -248,7 +252,7 @@ pub fn scheduled(mut policy: Policy, spec: &ChatRoomSpec, now: Timestamp) -> Pol
 ///
 /// Lost and unschedulable pods are ignored, because they can remain for weeks while replacement pods serve
 /// the clients.
-pub(crate) fn is_well(room: &ChatRoom) -> bool {
+pub(crate) fn is_stable(room: &ChatRoom) -> bool {
     let Some(status) = &room.status else { return false };
     let if_true = |type_| {
         condition_types::find(&status.conditions, type_).filter(|condition| condition.status == "True")
@@ -279,7 +283,10 @@ mod tests {
                 autoscaled(&json!({"stateful": {"splitHistory": is_split}}), &json!({"maxReplicas": 8}));
             let last =
                 ScalingDecision { at: Time(Timestamp::UNIX_EPOCH), from: 5, to, reason: String::new() };
-            assert_eq!(stays_large(&room, Some(&last), last.at.0 + Duration::from_mins(minutes)), stays);
+            assert_eq!(
+                is_in_scale_down_cooldown(&room, Some(&last), last.at.0 + Duration::from_mins(minutes)),
+                stays
+            );
         }
     }
 
@@ -296,8 +303,8 @@ mod tests {
             max_delay_ms: None,
             look_ahead: None,
             headroom_percent: 0,
-            grow_after: Duration::ZERO,
-            shrink_after: Duration::from_secs(300),
+            scale_up_window: Duration::ZERO,
+            scale_down_window: Duration::from_secs(300),
         };
         assert_eq!(policy(&room.spec), Some(expected));
         assert_eq!(policy(&testing::small_room().spec), None);
@@ -306,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn objective_keeps_places_for_the_failures_that_a_room_tolerates() {
+    fn objective_reserves_capacity_for_tolerated_failures() {
         let stateless = json!({"stateless": {"store": {"managed": {}}}});
         let stateful = json!({"stateful": {"tolerate": {"nodeFailures": 2}}});
         for (mode, objective, node_failures) in [
@@ -328,7 +335,7 @@ mod tests {
         for hibernated in [false, true] {
             room.spec.hibernated = hibernated;
             let stored = kube::core::DeserializeGuard(Ok(room.clone()));
-            assert_eq!(scaled_room(&stored).is_none(), hibernated);
+            assert_eq!(autoscaled_room(&stored).is_none(), hibernated);
         }
     }
 
@@ -351,7 +358,7 @@ mod tests {
         let min = |replicas: u32, now: &str| {
             let autoscaling = json!({"minReplicas": 2, "maxReplicas": 8, "connectionsPerNode": 500, "schedule": [entry(replicas)]});
             let spec = autoscaled(&stateless, &autoscaling).spec;
-            scheduled(policy(&spec).unwrap(), &spec, now.parse().unwrap()).min
+            with_scheduled_minimum(policy(&spec).unwrap(), &spec, now.parse().unwrap()).min
         };
         assert_eq!(min(5, "2026-01-07T12:00:00Z"), 2);
         assert_eq!(min(5, "2026-01-07T18:00:00Z"), 5);
@@ -368,17 +375,17 @@ mod tests {
     }
 
     #[test]
-    fn room_is_well_only_while_nothing_is_pending() {
+    fn room_is_stable_only_while_nothing_is_pending() {
         let mut room = testing::small_room();
-        assert!(!is_well(&room));
+        assert!(!is_stable(&room));
         let condition = |type_: &str| json!({"type": type_, "status": "True", "reason": "x", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
         room.status = serde_json::from_value(json!({"conditions": [condition("Ready")]})).unwrap();
-        assert!(is_well(&room));
+        assert!(is_stable(&room));
         room.status =
             serde_json::from_value(json!({"conditions": [condition("Ready"), condition("Reconciling")]}))
                 .unwrap();
-        assert!(!is_well(&room));
+        assert!(!is_stable(&room));
         room.status.as_mut().unwrap().conditions[1].reason = condition_types::NODE_LOST.into();
-        assert!(is_well(&room));
+        assert!(is_stable(&room));
     }
 }

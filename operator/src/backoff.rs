@@ -11,19 +11,19 @@ use std::{
 /// Exponential backoff whose delay starts at `initial` and doubles up to `max`.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
-    pub first: Duration,
-    pub last: Duration,
+    pub initial: Duration,
+    pub max: Duration,
 }
 
 /// Backoff for API server requests that must succeed before the operator can continue, such as those at
 /// startup.
-pub const API_SERVER: Backoff = Backoff { first: Duration::from_secs(1), last: Duration::from_secs(10) };
+pub const API_SERVER: Backoff = Backoff { initial: Duration::from_secs(1), max: Duration::from_secs(10) };
 
 impl Backoff {
     /// Returns the retry delay, given the number of earlier consecutive `failures`. Jitter scales the delay
     /// to between 50 % and 100 % of its nominal value.
     pub fn delay(self, failures: u32) -> Duration {
-        let nominal = self.first.saturating_mul(1 << failures.min(20)).min(self.last);
+        let nominal = self.initial.saturating_mul(1 << failures.min(20)).min(self.max);
         nominal.mul_f64(0.5 + random_fraction() / 2.0)
     }
 }
@@ -41,9 +41,9 @@ fn random_fraction() -> f64 {
 
 /// Number of consecutive failed reconciles of each room.
 #[derive(Debug, Default)]
-pub struct Failures(Mutex<BTreeMap<String, u32>>);
+pub struct FailureCounts(Mutex<BTreeMap<String, u32>>);
 
-impl Failures {
+impl FailureCounts {
     /// Records a failure for the room `key` and returns the number of consecutive failures before this one.
     pub fn count_failure(&self, key: &str) -> u32 {
         let mut failures = self.lock();
@@ -52,7 +52,7 @@ impl Failures {
         *count - 1
     }
 
-    pub fn of(&self, key: &str) -> u32 {
+    pub fn get(&self, key: &str) -> u32 {
         self.lock().get(key).copied().unwrap_or_default()
     }
 
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn delays_double_up_to_the_limit_with_jitter() {
-        let backoff = Backoff { first: Duration::from_secs(1), last: Duration::from_secs(60) };
+        let backoff = Backoff { initial: Duration::from_secs(1), max: Duration::from_secs(60) };
         for (failures, nominal) in [(0, 1), (1, 2), (3, 8), (10, 60), (u32::MAX, 60)] {
             for _ in 0..100 {
                 let delay = backoff.delay(failures);
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn success_resets_the_backoff() {
-        let failures = Failures::default();
+        let failures = FailureCounts::default();
         assert_eq!(
             (failures.count_failure("a"), failures.count_failure("a"), failures.count_failure("b")),
             (0, 1, 0)

@@ -62,7 +62,7 @@ pub struct RunOptions {
     #[arg(long, env = "CLUSTER_ASSIGNS_USERS", value_name = "BOOL")]
     pub cluster_assigns_users: Option<bool>,
     /// Watch only this namespace. Can be repeated. Default: all namespaces.
-    #[arg(long = "watch-namespace", env = "WATCH_NAMESPACE", value_name = "NAMESPACE", value_delimiter = ',', value_parser = namespace_name)]
+    #[arg(long = "watch-namespace", env = "WATCH_NAMESPACE", value_name = "NAMESPACE", value_delimiter = ',', value_parser = parse_namespace)]
     pub watch_namespaces: Vec<String>,
     /// Namespace in which the operator runs. The rooms' NetworkPolicies allow traffic from the operator's
     /// pods there.
@@ -107,7 +107,7 @@ pub struct GenerateOptions {
 
 /// Parses and validates a namespace name. Surrounding whitespace is trimmed, so a list may have spaces after
 /// its commas.
-fn namespace_name(text: &str) -> Result<String, String> {
+fn parse_namespace(text: &str) -> Result<String, String> {
     let name = text.trim();
     let is_label = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if name.is_empty() || name.len() > 63 || !name.bytes().all(is_label) {
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_namespace_is_refused() {
+    fn invalid_namespace_is_rejected() {
         for wrong in ["", "one,", "One", "one two", "one/two"] {
             assert!(watched(&["--watch-namespace", wrong]).is_err(), "{wrong:?}");
         }

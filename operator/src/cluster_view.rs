@@ -15,7 +15,7 @@ use crate::{names, nodes::NodeView, observe::Observed, validate::Stateful};
 mod history;
 
 /// Shard number of the directory shard, which stores the client sessions and the list of chat nodes.
-pub const DIRECTORY: u16 = 0;
+pub const DIRECTORY_SHARD: u16 = 0;
 
 /// A pod of the room, with the last known state of the chat node that runs in it.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +43,7 @@ impl<'a> ClusterNode<'a> {
 
     /// Returns the chat node's Raft member ID, or `None` if the node has not reported or has not opened its
     /// log yet.
-    pub fn member(&self) -> Option<&'a str> {
+    pub fn member_id(&self) -> Option<&'a str> {
         self.status().map(|status| status.member.as_str()).filter(|member| !member.is_empty())
     }
 
@@ -57,7 +57,7 @@ impl<'a> ClusterNode<'a> {
     pub fn has_empty_volume(&self) -> bool {
         let has_empty_volume =
             |cluster: &Cluster| cluster.membership == Membership::Waiting && cluster.id.is_empty();
-        self.member().is_some() && self.cluster().is_some_and(has_empty_volume)
+        self.member_id().is_some() && self.cluster().is_some_and(has_empty_volume)
     }
 }
 
@@ -78,7 +78,7 @@ pub struct ClusterView<'a> {
     pub nodes: Vec<ClusterNode<'a>>,
     /// Report from the leader of the directory shard, which has the authoritative member list. `None` while
     /// no leader is confirmed by a majority.
-    pub directory: Option<&'a Cluster>,
+    pub directory_report: Option<&'a Cluster>,
     /// Raft group of each shard as reported by its leader, keyed by shard number. Shards without a
     /// majority-confirmed leader are omitted.
     groups: BTreeMap<u16, &'a Group>,
@@ -91,21 +91,21 @@ pub struct ClusterView<'a> {
 pub fn cluster_view<'a>(room: &str, cluster: Option<&str>, observed: &'a Observed) -> ClusterView<'a> {
     let nodes = nodes(room, observed);
     let reports: Vec<(&str, &Cluster)> =
-        nodes.iter().filter_map(|node| Some((node.member()?, reported_cluster(node, cluster)?))).collect();
+        nodes.iter().filter_map(|node| Some((node.member_id()?, reported_cluster(node, cluster)?))).collect();
     let mut groups = BTreeMap::new();
     let mut directory = None;
     for &(id, reported) in &reports {
         for group in reported.groups.iter().filter(|group| group.leader == id) {
-            if !leads_by_majority(group, &reports) {
+            if !is_leader_confirmed(group, &reports) {
                 continue;
             }
             groups.insert(group.shard, group);
-            if group.shard == DIRECTORY {
+            if group.shard == DIRECTORY_SHARD {
                 directory = Some(reported);
             }
         }
     }
-    ClusterView { nodes, directory, groups, room: room.to_owned() }
+    ClusterView { nodes, directory_report: directory, groups, room: room.to_owned() }
 }
 
 /// Returns a chat node's cluster report if the node participates in the Raft cluster with the given ID.
@@ -118,7 +118,7 @@ fn reported_cluster<'a>(node: &ClusterNode<'a>, id: Option<&str>) -> Option<&'a 
     (takes_part && Some(reported.id.as_str()) == id).then_some(reported)
 }
 
-fn leads_by_majority(group: &Group, reports: &[(&str, &Cluster)]) -> bool {
+fn is_leader_confirmed(group: &Group, reports: &[(&str, &Cluster)]) -> bool {
     let agrees = |id: &str| {
         let reported = reports.iter().find(|(reporter, _)| *reporter == id);
         reported
@@ -131,7 +131,7 @@ fn leads_by_majority(group: &Group, reports: &[(&str, &Cluster)]) -> bool {
 
 impl<'a> ClusterView<'a> {
     pub fn members(&self) -> &'a [Member] {
-        self.directory.map(|directory| directory.members.as_slice()).unwrap_or_default()
+        self.directory_report.map(|directory| directory.members.as_slice()).unwrap_or_default()
     }
 
     pub fn node(&self, ordinal: i32) -> Option<&ClusterNode<'a>> {
@@ -164,7 +164,7 @@ impl<'a> ClusterView<'a> {
         let mut voters_and_learners = reported()
             .flat_map(|reported| &reported.groups)
             .flat_map(|group| group.voters.iter().chain(&group.learners));
-        self.directory.is_some()
+        self.directory_report.is_some()
             && !self.referenced_ordinals(cluster).contains(&ordinal)
             && voters_and_learners.all(|replica| self.member(replica).is_some())
     }
@@ -181,12 +181,12 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns whether every shard has a leader that is confirmed by a majority of its voters.
-    pub fn is_led(&self, stateful: &Stateful) -> bool {
+    pub fn all_shards_have_leader(&self, stateful: &Stateful) -> bool {
         self.first_without_leader(stateful).is_none()
     }
 
     fn first_without_leader(&self, stateful: &Stateful) -> Option<u16> {
-        (DIRECTORY..=stateful.shards).find(|shard| !self.groups.contains_key(shard))
+        (DIRECTORY_SHARD..=stateful.shards).find(|shard| !self.groups.contains_key(shard))
     }
 
     /// Describes why a shard is not fully replicated, or returns `None` if all shards are.
@@ -219,7 +219,7 @@ impl<'a> ClusterView<'a> {
             if let Some(id) = self.voter_without_history(group) {
                 return Some(format!("node {} has not copied the history of {name} yet", self.name_of(id)));
             }
-            let behind = group.voters.iter().find(|id| is_checked(id) && !self.is_current(group, id))?;
+            let behind = group.voters.iter().find(|id| is_checked(id) && !self.is_caught_up(group, id))?;
             Some(format!("node {} has not caught up with {name} yet", self.name_of(behind)))
         })
     }
@@ -229,14 +229,14 @@ impl<'a> ClusterView<'a> {
     /// If the spec raises the number of tolerated failures, the cluster adopts the new value only after the
     /// first chat node has restarted with the new configuration.
     fn expected_voters(&self, stateful: &Stateful) -> usize {
-        let agreed = self.directory.and_then(|directory| directory.tolerate);
+        let agreed = self.directory_report.and_then(|directory| directory.tolerate);
         2 * usize::from(agreed.unwrap_or(stateful.tolerate).min(stateful.tolerate)) + 1
     }
 
     /// Returns how many arbitrary hosts can fail at once while every shard keeps a quorum of up-to-date
     /// voters and a copy of its history. Returns `None` if a shard already has no such quorum.
     pub fn tolerated_failures(&self, stateful: &Stateful) -> Option<i32> {
-        if !self.is_led(stateful) {
+        if !self.all_shards_have_leader(stateful) {
             return None;
         }
         self.groups.values().map(|group| self.group_tolerated_failures(group)).min().flatten()
@@ -244,7 +244,7 @@ impl<'a> ClusterView<'a> {
 
     fn group_tolerated_failures(&self, group: &'a Group) -> Option<i32> {
         let mut on_host: BTreeMap<&str, usize> = BTreeMap::new();
-        for id in group.voters.iter().filter(|id| self.is_current(group, id)) {
+        for id in group.voters.iter().filter(|id| self.is_caught_up(group, id)) {
             // All voters whose host is unknown are assumed to share one host, which is the worst
             // case.
             let host = self.member(id).map_or("", |member| member.host.as_str());
@@ -262,12 +262,12 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns whether every shard keeps a quorum of up-to-date voters without the dead member `id`.
-    pub fn can_spare(&self, id: &str, stateful: &Stateful) -> bool {
-        self.is_led(stateful)
+    pub fn has_quorum_without(&self, id: &str, stateful: &Stateful) -> bool {
+        self.all_shards_have_leader(stateful)
             && self.groups.values().filter(|group| group.voters.iter().any(|voter| voter == id)).all(
                 |group| {
                     let others = group.voters.iter().filter(|voter| *voter != id);
-                    let caught_up = others.filter(|voter| self.is_current(group, voter)).count();
+                    let caught_up = others.filter(|voter| self.is_caught_up(group, voter)).count();
                     2 * caught_up > group.voters.len()
                 },
             )
@@ -275,7 +275,7 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether a voter is alive and has caught up with the group's log. The leader always counts as
     /// caught up.
-    fn is_current(&self, group: &Group, id: &str) -> bool {
+    fn is_caught_up(&self, group: &Group, id: &str) -> bool {
         (group.leader == id || group.current.iter().any(|current| current == id))
             && self.member(id).is_some_and(|member| self.is_alive(member))
     }
@@ -283,7 +283,7 @@ impl<'a> ClusterView<'a> {
     /// Returns whether a member is alive: it either leads the directory shard or its heartbeats reach that
     /// leader.
     pub fn is_alive(&self, member: &Member) -> bool {
-        member.alive || self.leader(DIRECTORY) == Some(member.id.as_str())
+        member.alive || self.leader(DIRECTORY_SHARD) == Some(member.id.as_str())
     }
 
     pub fn member(&self, id: &str) -> Option<&'a Member> {
@@ -304,7 +304,7 @@ impl<'a> ClusterView<'a> {
 }
 
 fn shard_name(shard: u16) -> String {
-    if shard == DIRECTORY { "the directory".into() } else { format!("shard {shard}") }
+    if shard == DIRECTORY_SHARD { "the directory".into() } else { format!("shard {shard}") }
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::{
     api::{ChatRoom, ChatRoomStatus},
     apply::apply,
     autoscaling::Autoscalers,
-    backoff::{self, Backoff, Failures},
+    backoff::{self, Backoff, FailureCounts},
     error::Error,
     managed_rooms::ManagedRooms,
     metrics::Metrics,
@@ -29,15 +29,15 @@ use crate::{
     report::{
         self, condition_types, events, report,
         status::{ReconcileResult, next_status_change, status},
-        unchecked,
+        unverified,
     },
-    upgrades::{Upgrades, Wait},
+    upgrades::{RolloutWait, UpgradeQueue},
     validate::{Defaults, Room, validate},
 };
 
 /// Interval at which every room is reconciled again, because a watch can fail silently.
-const RESYNC: Duration = Duration::from_secs(300);
-const RETRY: Backoff = Backoff { first: Duration::from_millis(500), last: Duration::from_secs(120) };
+const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
+const RETRY_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(120) };
 /// Requeue delay while waiting for a chat node's first status report. The report itself triggers a reconcile,
 /// so this delay is only a fallback for a lost trigger.
 const REQUEUE_FIRST_STATUS: Duration = Duration::from_secs(5);
@@ -48,7 +48,7 @@ const REQUEUE_FOREIGN_OBJECTS: Duration = Duration::from_secs(15);
 const REQUEUE_KUBERNETES_NODES: Duration = Duration::from_secs(15);
 /// Requeue delay while Kubernetes fails to create pods or a backup Job, or rejects a write. Polling is needed
 /// because events and quotas are not watched.
-const REQUEUE_REFUSED_PODS: Duration = Duration::from_secs(15);
+const REQUEUE_REJECTED_OBJECTS: Duration = Duration::from_secs(15);
 /// Requeue delay while a new PVC waits for the scheduler. The scheduler may never update the PVC, so a watch
 /// event is not guaranteed.
 const REQUEUE_NEW_CLAIMS: Duration = Duration::from_secs(15);
@@ -64,7 +64,7 @@ const REQUEUE_REBALANCING: Duration = Duration::from_secs(1);
 const REQUEUE_BUG: Duration = Duration::from_secs(600);
 /// Number of consecutive failed reconciles after which a room's status is set to unknown. With the retry
 /// backoff, this takes about ten seconds.
-const TOLERATED_FAILURES: u32 = 5;
+const MAX_CONSECUTIVE_FAILURES: u32 = 5;
 
 /// Shared state and clients that are passed to every reconcile.
 pub struct Context {
@@ -72,13 +72,13 @@ pub struct Context {
     pub caches: Caches,
     pub defaults: Defaults,
     pub metrics: Metrics,
-    pub failures: Failures,
+    pub failures: FailureCounts,
     pub skipped_rooms: SkippedRooms,
     pub autoscalers: Autoscalers,
     /// The rooms that this process manages, across all watch scopes for which it is the leader.
     pub managed_rooms: Arc<ManagedRooms>,
     /// Queue that rolls out the managed rooms one at a time after an operator upgrade.
-    pub upgrades: Arc<Upgrades>,
+    pub upgrades: Arc<UpgradeQueue>,
 }
 
 /// Rooms that are skipped because another operator manages them. The set ensures that each room is reported
@@ -106,10 +106,16 @@ pub async fn reconcile(stored: Arc<StoredRoom>, context: Arc<Context>) -> Result
         (_, Some(other)) => Ok(skip_room(&stored, &other, &context).await),
         (_, None) => {
             let reconcile = |complete| reconcile_stored(complete, &context);
-            context.metrics.outdated_crds.guard(&context.client, Arc::clone(&stored), reconcile).await
+            context
+                .metrics
+                .outdated_crds
+                .reconcile_if_current(&context.client, Arc::clone(&stored), reconcile)
+                .await
         }
     };
-    context.metrics.count_reconcile(result.as_ref().err().map_or("ok", Error::class), start.elapsed());
+    context
+        .metrics
+        .count_reconcile(result.as_ref().err().map_or("ok", Error::outcome_label), start.elapsed());
     match &result {
         Ok(_) => context.failures.reset(&room_key(stored.as_ref())),
         Err(error @ Error::Bug(_)) => {
@@ -125,7 +131,7 @@ async fn reconcile_stored(stored: Arc<StoredRoom>, context: &Context) -> Result<
     match &stored.0 {
         Ok(room) if room.metadata.deletion_timestamp.is_some() => {
             let now = Timestamp::now();
-            report(&context.client, &context.metrics, room, unchecked::deleting(room, now), now).await?;
+            report(&context.client, &context.metrics, room, unverified::deleting(room, now), now).await?;
             Ok(Action::await_change())
         }
         Ok(room) => reconcile_room(room, context).await,
@@ -135,7 +141,7 @@ async fn reconcile_stored(stored: Arc<StoredRoom>, context: &Context) -> Result<
 
 /// Skips a room that another operator manages. Logs a warning and publishes an event the first time.
 async fn skip_room(room: &StoredRoom, other: &OtherOperator, context: &Context) -> Action {
-    let OtherOperator { why, abandoned_in } = other;
+    let OtherOperator { message: why, abandoned_in } = other;
     let key = room_key(room);
     if context.skipped_rooms.insert(&key) {
         tracing::warn!(room = key, why, "skipped a room that another operator manages");
@@ -152,12 +158,13 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         Ok(observed) => observed,
         Err(error) => return report_unreadable(chat_room, error, context).await,
     };
-    observed.scaling_decision = context.autoscalers.last(&room_key(chat_room));
+    observed.scaling_decision = context.autoscalers.last_decision(&room_key(chat_room));
     let now = Timestamp::now();
     let validated = validate(chat_room, &observed, defaults);
-    let wait = validated.as_ref().ok().and_then(|room| wait_for_turn(chat_room, room, &observed, context));
-    observed.held_by = wait.as_ref().map(|wait| wait.reason.clone());
-    let stateful_view = StatefulView::of(chat_room, &observed, now);
+    let wait =
+        validated.as_ref().ok().and_then(|room| request_rollout_slot(chat_room, room, &observed, context));
+    observed.rollout_hold_reason = wait.as_ref().map(|wait| wait.reason.clone());
+    let stateful_view = StatefulView::from_room(chat_room, &observed, now);
     let stateful_view = stateful_view.as_ref();
     let status_after = |result| status(chat_room, &observed, stateful_view, result, now);
     let mut was_accepted = true;
@@ -173,7 +180,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
             has_obstacles = !outcome.obstacles.is_empty();
             was_accepted = outcome.rejected_request.is_none();
             is_rebalancing = outcome.is_rebalancing;
-            events::publish(client, chat_room, events::of_outcome(&outcome)).await;
+            events::publish(client, chat_room, events::for_outcome(&outcome)).await;
             status_after(ReconcileResult::Applied(&room, &outcome))
         }
     };
@@ -193,14 +200,14 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     let kubernetes_nodes = (!observed.volume_hosts.is_empty()).then_some(REQUEUE_KUBERNETES_NODES);
     let awaits_job =
         observed.backups.awaits_job || (observed.backups.is_incomplete && chat_room.spec.backup.is_some());
-    let refused_pods =
-        (!observed.refused_pods.is_empty() || awaits_job || has_obstacles).then_some(REQUEUE_REFUSED_PODS);
+    let refused_pods = (!observed.pod_creation_errors.is_empty() || awaits_job || has_obstacles)
+        .then_some(REQUEUE_REJECTED_OBJECTS);
     let is_new = |claim: &Arc<_>| storage::awaits_scheduler(claim, now);
     let new_claims = observed.all_claims().any(is_new).then_some(REQUEUE_NEW_CLAIMS);
     let jobs = observed.backups.is_running().then_some(REQUEUE_JOBS);
     let rejected_request = (!was_accepted).then_some(REQUEUE_REJECTED_REQUEST);
     let rebalancing = is_rebalancing.then_some(REQUEUE_REBALANCING);
-    let refresh = settings::behind(&observed).next().map(|_| settings::REFRESH_INTERVAL);
+    let refresh = settings::pods_with_stale_config(&observed).next().map(|_| settings::REFRESH_INTERVAL);
     let upgrade_wait = wait.map(|wait| backoff::with_jitter(wait.requeue));
     let soon = [
         requeue_after,
@@ -223,9 +230,9 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
 /// Handles a failure to read a room's objects, and returns `error`. Sets the room's status to unknown if the
 /// failure is persistent or an internal error.
 async fn report_unreadable(room: &ChatRoom, error: Error, context: &Context) -> Result<Action, Error> {
-    if matches!(error, Error::Bug(_)) || context.failures.of(&room_key(room)) >= TOLERATED_FAILURES {
+    if matches!(error, Error::Bug(_)) || context.failures.get(&room_key(room)) >= MAX_CONSECUTIVE_FAILURES {
         let now = Timestamp::now();
-        report(&context.client, &context.metrics, room, unchecked::unreadable(room, &error, now), now)
+        report(&context.client, &context.metrics, room, unverified::unreadable(room, &error, now), now)
             .await?;
     }
     Err(error)
@@ -236,7 +243,12 @@ async fn report_unreadable(room: &ChatRoom, error: Error, context: &Context) -> 
 ///
 /// A room that is not Ready never waits, because a rollout cannot make it less available. A paused room is
 /// not changed, so it needs no slot.
-fn wait_for_turn(chat_room: &ChatRoom, room: &Room, observed: &Observed, context: &Context) -> Option<Wait> {
+fn request_rollout_slot(
+    chat_room: &ChatRoom,
+    room: &Room,
+    observed: &Observed,
+    context: &Context,
+) -> Option<RolloutWait> {
     let key = room_key(chat_room);
     if room.paused || !upgrade::is_pending(room, observed, Timestamp::now()) {
         context.upgrades.finish(&key, Instant::now());
@@ -253,7 +265,7 @@ fn wait_for_turn(chat_room: &ChatRoom, room: &Room, observed: &Observed, context
 /// Returns the requeue delay: the minimum of `soon`, the time until `status_change`, and the resync interval.
 fn requeue_delay(soon: Option<Duration>, status_change: Option<Timestamp>, now: Timestamp) -> Duration {
     let until_status_change = status_change.map(|at| at.duration_since(now).unsigned_abs());
-    let regular = backoff::with_jitter(RESYNC);
+    let regular = backoff::with_jitter(RESYNC_INTERVAL);
     [soon, until_status_change].into_iter().flatten().fold(regular, Duration::min)
 }
 
@@ -261,11 +273,11 @@ fn requeue_delay(soon: Option<Duration>, status_change: Option<Timestamp>, now: 
 /// operator. Nothing else is modified.
 async fn report_malformed(invalid: &InvalidObject, context: &Context) -> Result<Action, Error> {
     let unreadable: StoredRoom = kube::core::DeserializeGuard(Err(invalid.clone()));
-    let Some(stored) = outdated_crds::read(&context.client, &unreadable).await? else {
+    let Some(stored) = outdated_crds::read_untyped(&context.client, &unreadable).await? else {
         return Ok(Action::await_change());
     };
     let old: ChatRoomStatus = serde_json::from_value(stored.data["status"].clone()).unwrap_or_default();
-    let status = unchecked::malformed(old.clone(), invalid, Timestamp::now());
+    let status = unverified::malformed(old.clone(), invalid, Timestamp::now());
     if status != old && report::write(&context.client, &context.metrics, &stored.metadata, &status).await? {
         let event = events::event(EventType::Warning, condition_types::INVALID_SPEC, "Read", &status.message);
         events::publish(&context.client, &unreadable, vec![event]).await;
@@ -274,10 +286,10 @@ async fn report_malformed(invalid: &InvalidObject, context: &Context) -> Result<
 }
 
 /// Records a failed reconcile and returns when to retry it.
-pub fn after_error(room: &StoredRoom, error: &Error, context: &Context) -> Action {
+pub fn error_policy(room: &StoredRoom, error: &Error, context: &Context) -> Action {
     let failures = context.failures.count_failure(&room_key(room));
     match error {
-        Error::Transient { .. } => Action::requeue(RETRY.delay(failures)),
+        Error::Transient { .. } => Action::requeue(RETRY_BACKOFF.delay(failures)),
         Error::Bug(_) => Action::requeue(backoff::with_jitter(REQUEUE_BUG)),
     }
 }

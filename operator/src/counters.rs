@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 /// Minimum time between two updates of the counters in a room's status.
-pub const REWRITE_AFTER: Duration = Duration::from_secs(30);
+pub const MIN_UPDATE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns whether a counter differs from its last reported value by at least 10 %. Any change from zero is
 /// significant.

@@ -14,10 +14,10 @@ use k8s_openapi::api::batch::v1::CronJob;
 use crate::schedule::time_zone;
 
 /// Number of years to search for the next run. Kubernetes uses the same limit.
-const SEARCHED_YEARS: i16 = 5;
+const MAX_SEARCH_YEARS: i16 = 5;
 /// Minimum interval of an `@every` schedule. Job names are derived from the scheduled minute, so at most one
 /// Job starts per minute.
-const SHORTEST_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
+const MIN_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
@@ -31,17 +31,17 @@ pub enum Cron {
 
 #[derive(Clone, Debug)]
 pub struct Calendar {
-    minutes: Values,
-    hours: Values,
-    days: Values,
-    months: Values,
-    weekdays: Values,
+    minutes: CronField,
+    hours: CronField,
+    days: CronField,
+    months: CronField,
+    weekdays: CronField,
     zone: TimeZone,
 }
 
 /// The set of values that one field of a cron expression matches.
 #[derive(Clone, Debug, Default)]
-struct Values {
+struct CronField {
     listed: Vec<i8>,
     is_wildcard: bool,
 }
@@ -51,14 +51,14 @@ impl Cron {
     /// field: `schedule` or `timeZone`.
     pub fn parse(schedule: &str, zone: &str) -> Result<Self, String> {
         let zone = time_zone(zone).map_err(|problem| format!("timeZone: {problem}"))?;
-        Self::in_zone(schedule.trim(), zone).map_err(|problem| format!("schedule: {problem}"))
+        Self::parse_in_zone(schedule.trim(), zone).map_err(|problem| format!("schedule: {problem}"))
     }
 
-    fn in_zone(schedule: &str, zone: TimeZone) -> Result<Self, String> {
+    fn parse_in_zone(schedule: &str, zone: TimeZone) -> Result<Self, String> {
         if let Some(text) = schedule.strip_prefix("@every ") {
-            let interval =
-                interval(text).ok_or_else(|| format!("`{text}` is no duration: write it as 1h30m"))?;
-            return Ok(Self::Every(interval.max(SHORTEST_INTERVAL)));
+            let interval = parse_go_duration(text)
+                .ok_or_else(|| format!("`{text}` is no duration: write it as 1h30m"))?;
+            return Ok(Self::Every(interval.max(MIN_INTERVAL)));
         }
         let fields = match schedule {
             "@yearly" | "@annually" => "0 0 1 1 *",
@@ -73,41 +73,45 @@ impl Cron {
             return Err("write five fields, such as \"0 3 * * *\", or @hourly, @daily, @weekly".into());
         };
         Ok(Self::Calendar(Calendar {
-            minutes: Values::parse(minutes, "minute", (0, 59), &[])?,
-            hours: Values::parse(hours, "hour", (0, 23), &[])?,
-            days: Values::parse(days, "day of the month", (1, 31), &[])?,
-            months: Values::parse(months, "month", (1, 12), &MONTHS)?,
-            weekdays: Values::parse(weekdays, "day of the week", (0, 6), &WEEKDAYS)?,
+            minutes: CronField::parse(minutes, "minute", (0, 59), &[])?,
+            hours: CronField::parse(hours, "hour", (0, 23), &[])?,
+            days: CronField::parse(days, "day of the month", (1, 31), &[])?,
+            months: CronField::parse(months, "month", (1, 12), &MONTHS)?,
+            weekdays: CronField::parse(weekdays, "day of the week", (0, 6), &WEEKDAYS)?,
             zone,
         }))
     }
 
     /// Returns the first run after `time`, or `None` if the schedule never fires.
-    pub fn after(&self, time: Timestamp) -> Option<Timestamp> {
+    pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
         match self {
             Self::Every(interval) => Timestamp::from_second(time.as_second() + interval.as_secs()).ok(),
             Self::Calendar(calendar) => {
                 let today = calendar.zone.to_datetime(time).date();
                 let dates =
-                    today.series(1.day()).take_while(|date| date.year() <= today.year() + SEARCHED_YEARS);
-                dates.filter(|date| calendar.has_date(*date)).find_map(|date| calendar.first_on(date, time))
+                    today.series(1.day()).take_while(|date| date.year() <= today.year() + MAX_SEARCH_YEARS);
+                dates
+                    .filter(|date| calendar.matches_date(*date))
+                    .find_map(|date| calendar.first_run_on(date, time))
             }
         }
     }
 
     /// Returns the first run in the next year that is skipped because daylight saving time starts. Skipped
     /// runs are ignored if another run follows within an hour of the change.
-    pub fn skipped(&self, now: Timestamp) -> Option<DateTime> {
+    pub fn first_run_skipped_by_dst(&self, now: Timestamp) -> Option<DateTime> {
         let Self::Calendar(calendar) = self else { return None };
         let (zone, second) = (&calendar.zone, SignedDuration::from_secs(1));
         let changes = zone.following(now).map(|change| change.timestamp());
         changes.take_while(|at| at.duration_since(now).as_hours() <= 366 * 24).find_map(|at| {
             let (before, after) = (zone.to_datetime(at - second), zone.to_datetime(at));
-            let dates = [before.date(), after.date()].into_iter().filter(|date| calendar.has_date(*date));
+            let dates = [before.date(), after.date()].into_iter().filter(|date| calendar.matches_date(*date));
             let lost = dates
                 .flat_map(|date| calendar.times_on(date))
                 .find(|time| before < *time && *time < after)?;
-            self.after(at - second).is_none_or(|next| next.duration_since(at).as_hours() >= 1).then_some(lost)
+            self.next_after(at - second)
+                .is_none_or(|next| next.duration_since(at).as_hours() >= 1)
+                .then_some(lost)
         })
     }
 }
@@ -115,25 +119,25 @@ impl Cron {
 /// Returns the earliest scheduled run for which the CronJob has not created a Job yet. The time may be in the
 /// past.
 pub fn pending_run(cron_job: &CronJob) -> Option<Timestamp> {
-    let (cron, last) = active(cron_job)?;
-    cron.after(last)
+    let (cron, last) = active_schedule(cron_job)?;
+    cron.next_after(last)
 }
 
 /// Returns the CronJob's first scheduled run after `now`.
 pub fn next_run(cron_job: &CronJob, now: Timestamp) -> Option<Timestamp> {
-    let (cron, last) = active(cron_job)?;
+    let (cron, last) = active_schedule(cron_job)?;
     match cron {
         Cron::Every(interval) => {
             let passed = now.duration_since(last).as_secs().max(0);
-            cron.after(last + SignedDuration::from_secs(passed - passed % interval.as_secs()))
+            cron.next_after(last + SignedDuration::from_secs(passed - passed % interval.as_secs()))
         }
-        Cron::Calendar(_) => cron.after(now),
+        Cron::Calendar(_) => cron.next_after(now),
     }
 }
 
 /// Returns a CronJob's schedule and the time from which its next run is computed: the last scheduled run, or
 /// else its creation. Returns `None` if the CronJob is suspended or its schedule cannot be parsed.
-fn active(cron_job: &CronJob) -> Option<(Cron, Timestamp)> {
+fn active_schedule(cron_job: &CronJob) -> Option<(Cron, Timestamp)> {
     let spec = Some(&cron_job.spec).filter(|spec| spec.suspend != Some(true))?;
     let scheduled = cron_job.status.as_ref().and_then(|status| status.last_schedule_time.as_ref());
     let last = scheduled.or(cron_job.metadata.creation_timestamp.as_ref())?.0;
@@ -141,7 +145,7 @@ fn active(cron_job: &CronJob) -> Option<(Cron, Timestamp)> {
 }
 
 impl Calendar {
-    fn has_date(&self, date: Date) -> bool {
+    fn matches_date(&self, date: Date) -> bool {
         let day = self.days.listed.contains(&date.day());
         let weekday = self.weekdays.listed.contains(&date.weekday().to_sunday_zero_offset());
         let needs_both = self.days.is_wildcard || self.weekdays.is_wildcard;
@@ -153,7 +157,7 @@ impl Calendar {
         self.hours.listed.iter().flat_map(in_hour)
     }
 
-    fn first_on(&self, date: Date, after: Timestamp) -> Option<Timestamp> {
+    fn first_run_on(&self, date: Date, after: Timestamp) -> Option<Timestamp> {
         let instants = |time: DateTime| {
             let offsets = match self.zone.to_ambiguous_timestamp(time).offset() {
                 AmbiguousOffset::Unambiguous { offset } => [Some(offset), None],
@@ -166,7 +170,7 @@ impl Calendar {
     }
 }
 
-impl Values {
+impl CronField {
     fn parse(field: &str, what: &str, bounds: (i8, i8), names: &[&str]) -> Result<Self, String> {
         let mut values = Self::default();
         for item in field.split(',').filter(|item| !item.is_empty()) {
@@ -208,7 +212,7 @@ impl Values {
 }
 
 /// Parses a Go duration, such as `1.5h` or `1h30m`, and truncates it to whole seconds.
-fn interval(text: &str) -> Option<SignedDuration> {
+fn parse_go_duration(text: &str) -> Option<SignedDuration> {
     let is_numeric = |letter: char| letter.is_ascii_digit() || letter == '.';
     let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
     let mut nanoseconds = 0.0;
@@ -250,7 +254,7 @@ mod tests {
             let [schedule, zone, after, expected] = line.split('|').collect::<Vec<_>>()[..] else {
                 panic!("{line}")
             };
-            let next = Cron::parse(schedule, zone).map(|cron| cron.after(after.parse().unwrap()));
+            let next = Cron::parse(schedule, zone).map(|cron| cron.next_after(after.parse().unwrap()));
             let next =
                 next.map_or("invalid".into(), |next| next.map_or("never".into(), |next| next.to_string()));
             assert_eq!(next, expected, "{line}");
@@ -266,7 +270,7 @@ mod tests {
             ("30 * * * *", "America/New_York", None),
             ("0 3 * * *", "Etc/UTC", None),
         ] {
-            let skipped = Cron::parse(schedule, zone).unwrap().skipped(NOW);
+            let skipped = Cron::parse(schedule, zone).unwrap().first_run_skipped_by_dst(NOW);
             assert_eq!(skipped.map(|time| time.to_string()).as_deref(), expected, "{schedule} in {zone}");
         }
     }
@@ -286,8 +290,8 @@ mod tests {
         #[test]
         fn no_schedule_panics(schedule in "([-0-9*?/,+]{1,4} ){4}[-0-9*,a-z]{1,3}|@every [-0-9.hmsµ]{0,24}|.{0,20}") {
             if let Ok(cron) = Cron::parse(&schedule, "Europe/Berlin") {
-                prop_assert!(cron.after(NOW).is_none_or(|next| next > NOW));
-                cron.skipped(NOW);
+                prop_assert!(cron.next_after(NOW).is_none_or(|next| next > NOW));
+                cron.first_run_skipped_by_dst(NOW);
             }
         }
     }

@@ -20,8 +20,8 @@ pub struct DataRecord {
 }
 
 impl DataRecord {
-    pub fn of(room: &ChatRoom, objects: &Objects) -> Self {
-        let copy = || serde_json::from_str(copy_in(objects)?).ok();
+    pub fn from_room(room: &ChatRoom, objects: &Objects) -> Self {
+        let copy = || serde_json::from_str(current_annotation(objects)?).ok();
         Self::in_status(room).or_else(copy).unwrap_or_default()
     }
 
@@ -39,7 +39,7 @@ impl DataRecord {
 
 /// Returns the desired value of the ConfigMap annotation that holds a copy of the data record. Returns `None`
 /// for a stateful room, or if the status has no record.
-pub fn wanted_copy(room: &ChatRoom) -> Option<String> {
+pub fn desired_annotation(room: &ChatRoom) -> Option<String> {
     let Mode::Stateless(_) = room.spec.mode else { return None };
     let mut record = DataRecord::in_status(room)?;
     // The data ID is sufficient and, unlike `events`, never changes.
@@ -47,6 +47,6 @@ pub fn wanted_copy(room: &ChatRoom) -> Option<String> {
     serde_json::to_string(&record).ok()
 }
 
-pub fn copy_in(objects: &Objects) -> Option<&String> {
+pub fn current_annotation(objects: &Objects) -> Option<&String> {
     objects.config_map.as_ref()?.annotations().get(names::DATA_RECORD_ANNOTATION)
 }

@@ -6,7 +6,7 @@
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A request to the API server failed. It is retried with exponential backoff.
-    #[error("{doing}: {}", with_causes(.source))]
+    #[error("{doing}: {}", format_with_causes(.source))]
     Transient { doing: String, source: kube::Error },
     /// A bug in the operator.
     #[error("this is a bug in chatroom-operator: {0}")]
@@ -15,14 +15,14 @@ pub enum Error {
 
 impl Error {
     pub fn read(kind: &str, name: &str, source: kube::Error) -> Self {
-        Self::of(format!("reading {kind} {name}"), source)
+        Self::classify(format!("reading {kind} {name}"), source)
     }
 
     pub fn write(kind: &str, name: &str, source: kube::Error) -> Self {
-        Self::of(format!("writing {kind} {name}"), source)
+        Self::classify(format!("writing {kind} {name}"), source)
     }
 
-    fn of(doing: String, source: kube::Error) -> Self {
+    fn classify(doing: String, source: kube::Error) -> Self {
         match source {
             // The operator built an invalid request, or cannot parse an object of a kind that it
             // defines or uses.
@@ -34,7 +34,7 @@ impl Error {
     }
 
     /// Returns the value of the `outcome` label in the reconcile metric.
-    pub fn class(&self) -> &'static str {
+    pub fn outcome_label(&self) -> &'static str {
         match self {
             Self::Transient { .. } => "transient",
             Self::Bug(_) => "bug",
@@ -44,7 +44,7 @@ impl Error {
 
 /// Returns the API server's message if it rejected an object permanently (400, 403 or 422), so that a user
 /// has to fix the cause. Returns `None` for errors that may be transient.
-pub fn rejection(error: &kube::Error) -> Option<String> {
+pub fn rejection_message(error: &kube::Error) -> Option<String> {
     match error {
         kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => Some(status.message.clone()),
         _ => None,
@@ -52,7 +52,7 @@ pub fn rejection(error: &kube::Error) -> Option<String> {
 }
 
 /// Formats an error followed by its chain of sources, omitting sources whose text is already included.
-pub fn with_causes(error: impl std::error::Error) -> String {
+pub fn format_with_causes(error: impl std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string);
     causes.fold(
         error.to_string(),
@@ -66,18 +66,18 @@ mod tests {
 
     use super::*;
 
-    fn answer(code: u16) -> kube::Error {
+    fn api_error(code: u16) -> kube::Error {
         kube::Error::Api(Box::new(Status { code, message: "no".into(), ..Status::default() }))
     }
 
     #[test]
     fn transient_errors_are_retried_and_rejections_reported() {
         for code in [409, 429, 500, 503] {
-            assert_eq!(rejection(&answer(code)), None, "{code}");
-            assert_eq!(Error::write("Service", "lounge", answer(code)).class(), "transient");
+            assert_eq!(rejection_message(&api_error(code)), None, "{code}");
+            assert_eq!(Error::write("Service", "lounge", api_error(code)).outcome_label(), "transient");
         }
         for code in [400, 403, 422] {
-            assert_eq!(rejection(&answer(code)).as_deref(), Some("no"), "{code}");
+            assert_eq!(rejection_message(&api_error(code)).as_deref(), Some("no"), "{code}");
         }
     }
 
@@ -85,7 +85,7 @@ mod tests {
     fn serialization_error_is_a_bug() {
         let error = serde_json::from_str::<u8>("x").unwrap_err();
         let error = Error::write("Service", "lounge", kube::Error::SerdeError(error));
-        assert_eq!(error.class(), "bug");
+        assert_eq!(error.outcome_label(), "bug");
         assert!(error.to_string().contains("writing Service lounge"), "{error}");
     }
 }

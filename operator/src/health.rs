@@ -40,12 +40,12 @@ impl Default for Health {
 
 impl Health {
     /// Marks a watch scope as ready: the operator is either its leader or on standby.
-    pub fn ready(&self, scope: &WatchScope) {
+    pub fn set_ready(&self, scope: &WatchScope) {
         self.lock().insert(scope.clone(), None);
     }
 
     /// Marks a watch scope as not ready, and logs the reason if it has changed.
-    pub fn not_ready(&self, scope: &WatchScope, why: String) {
+    pub fn set_not_ready(&self, scope: &WatchScope, why: String) {
         let mut scopes = self.lock();
         if scopes.get(scope).and_then(Option::as_ref) != Some(&why) {
             tracing::error!(why, "cannot manage the rooms of {scope}");
@@ -60,21 +60,21 @@ impl Health {
     /// Records a liveness heartbeat at a fixed interval for as long as the future is polled.
     pub async fn heartbeat(&self) -> ! {
         loop {
-            self.beat_at(Instant::now());
+            self.record_heartbeat(Instant::now());
             tokio::time::sleep(HEARTBEAT_INTERVAL).await;
         }
     }
 
-    fn beat_at(&self, now: Instant) {
-        self.heartbeat_ms.store(self.ms_at(now), Ordering::Relaxed);
+    fn record_heartbeat(&self, now: Instant) {
+        self.heartbeat_ms.store(self.millis_since_start(now), Ordering::Relaxed);
     }
 
-    fn ms_at(&self, now: Instant) -> u64 {
+    fn millis_since_start(&self, now: Instant) -> u64 {
         u64::try_from(now.duration_since(self.start).as_millis()).unwrap_or(u64::MAX)
     }
 
     fn livez(&self, now: Instant) -> (StatusCode, String) {
-        let silence = self.ms_at(now).saturating_sub(self.heartbeat_ms.load(Ordering::Relaxed));
+        let silence = self.millis_since_start(now).saturating_sub(self.heartbeat_ms.load(Ordering::Relaxed));
         if u128::from(silence) > LIVENESS_TIMEOUT.as_millis() {
             return (
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -140,9 +140,9 @@ mod tests {
     fn readyz_reports_the_reason() {
         let health = Health::default();
         assert_eq!(health.readyz(), (StatusCode::SERVICE_UNAVAILABLE, "starting\n".into()));
-        health.ready(&WatchScope::AllNamespaces);
+        health.set_ready(&WatchScope::AllNamespaces);
         assert_eq!(health.readyz(), (StatusCode::OK, "ok\n".into()));
-        health.not_ready(&WatchScope::AllNamespaces, "the CRD is missing".into());
+        health.set_not_ready(&WatchScope::AllNamespaces, "the CRD is missing".into());
         assert_eq!(health.readyz(), (StatusCode::SERVICE_UNAVAILABLE, "the CRD is missing\n".into()));
     }
 
@@ -150,9 +150,9 @@ mod tests {
     fn one_namespace_that_fails_is_named_and_leaves_the_operator_ready() {
         let health = Health::default();
         let [one, two] = ["one", "two"].map(|name| WatchScope::Namespace(name.into()));
-        health.not_ready(&one, "one is forbidden".into());
+        health.set_not_ready(&one, "one is forbidden".into());
         assert_eq!(health.readyz(), (StatusCode::SERVICE_UNAVAILABLE, "one is forbidden\n".into()));
-        health.ready(&two);
+        health.set_ready(&two);
         assert_eq!(health.readyz(), (StatusCode::OK, "ok\none is forbidden\n".into()));
     }
 
@@ -161,7 +161,7 @@ mod tests {
         let health = Health::default();
         let late = health.start + LIVENESS_TIMEOUT + Duration::from_secs(1);
         assert_eq!(health.livez(late).0, StatusCode::SERVICE_UNAVAILABLE);
-        health.beat_at(late);
+        health.record_heartbeat(late);
         assert_eq!(health.livez(late).0, StatusCode::OK);
     }
 }

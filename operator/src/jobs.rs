@@ -22,33 +22,33 @@ pub fn is_complete(job: &Job) -> bool {
 }
 
 pub fn has_ended(job: &Job) -> bool {
-    end(job).is_some()
+    terminal_condition(job).is_some()
 }
 
 pub fn ended_at(job: &Job) -> Option<Timestamp> {
-    Some(end(job)?.last_transition_time.as_ref()?.0)
+    Some(terminal_condition(job)?.last_transition_time.as_ref()?.0)
 }
 
 /// Returns the message or reason of the Job's `Failed` condition, or `None` if the Job has not failed.
-pub fn failure(job: &Job) -> Option<String> {
+pub fn failure_message(job: &Job) -> Option<String> {
     let failed = condition(job, "Failed")?;
     Some(failed.message.clone().or_else(|| failed.reason.clone()).unwrap_or_default())
 }
 
 /// Returns whether a Job has failed, or will be marked as failed once its pods have terminated.
 pub fn is_failing(job: &Job) -> bool {
-    failing(job).is_some()
+    failure_condition(job).is_some()
 }
 
 pub fn has_timed_out(job: &Job) -> bool {
-    failing(job).is_some_and(|failed| failed.reason.as_deref() == Some("DeadlineExceeded"))
+    failure_condition(job).is_some_and(|failed| failed.reason.as_deref() == Some("DeadlineExceeded"))
 }
 
-fn failing(job: &Job) -> Option<&JobCondition> {
+fn failure_condition(job: &Job) -> Option<&JobCondition> {
     condition(job, "Failed").or_else(|| condition(job, "FailureTarget"))
 }
 
-fn end(job: &Job) -> Option<&JobCondition> {
+fn terminal_condition(job: &Job) -> Option<&JobCondition> {
     condition(job, "Complete").or_else(|| condition(job, "Failed"))
 }
 

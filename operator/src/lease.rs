@@ -42,7 +42,7 @@ struct LeaseName {
 }
 
 impl LeaseName {
-    fn of(scope: &WatchScope) -> Self {
+    fn for_scope(scope: &WatchScope) -> Self {
         match scope {
             WatchScope::Namespace(namespace) => {
                 Self { namespace: namespace.clone(), name: names::NAMESPACE_LEASE }
@@ -69,7 +69,7 @@ struct Identity {
 
 impl Identity {
     /// Returns whether `holder` is a replica of the same operator installation.
-    fn is_replica(&self, holder: &str) -> bool {
+    fn is_same_installation(&self, holder: &str) -> bool {
         holder.rsplit_once('/').is_some_and(|(installation, _)| installation == self.installation)
     }
 }
@@ -118,7 +118,7 @@ impl Candidate {
         Self {
             client,
             scope: scope.clone(),
-            lease: LeaseName::of(scope),
+            lease: LeaseName::for_scope(scope),
             identity: Identity {
                 installation: format!("{}/{}", options.namespace, options.installation),
                 pod: options.identity.clone(),
@@ -137,11 +137,11 @@ impl Candidate {
         loop {
             match self.try_campaign(&mut last_change).await {
                 Ok(CampaignResult::Leading(leadership)) => {
-                    health.ready(&self.scope);
+                    health.set_ready(&self.scope);
                     return *leadership;
                 }
-                Ok(CampaignResult::Standby) => health.ready(&self.scope),
-                Ok(CampaignResult::OtherInstallation { holder }) => health.not_ready(
+                Ok(CampaignResult::Standby) => health.set_ready(&self.scope),
+                Ok(CampaignResult::OtherInstallation { holder }) => health.set_not_ready(
                     &self.scope,
                     format!(
                         "the ChatRooms of {} are managed by another operator already: {holder} holds the Lease {}. \
@@ -151,7 +151,7 @@ impl Candidate {
                 ),
                 Err(error) => {
                     let what = format!("Lease {} cannot be read or written", self.lease);
-                    health.not_ready(
+                    health.set_not_ready(
                         &self.scope,
                         match &error {
                             LeaseManagerError::KubeError(kube::Error::Api(status))
@@ -179,7 +179,7 @@ impl Candidate {
 
     /// Returns the Lease, creating it if it is missing. It is created with server-side apply, because RBAC
     /// can restrict that to a single object name.
-    async fn read_lease(&self) -> Result<Lease, kube::Error> {
+    async fn get_or_create_lease(&self) -> Result<Lease, kube::Error> {
         let leases = Api::<Lease>::namespaced(self.client.clone(), &self.lease.namespace);
         if let Some(lease) = leases.get_opt(self.lease.name).await? {
             return Ok(lease);
@@ -190,11 +190,11 @@ impl Candidate {
     }
 
     async fn try_campaign(&self, last_change: &mut LastChange) -> Result<CampaignResult, LeaseManagerError> {
-        let lease = self.read_lease().await?;
+        let lease = self.get_or_create_lease().await?;
         let has_expired = last_change.has_expired(lease.resource_version(), Instant::now());
         let holder = lease.spec.and_then(|spec| spec.holder_identity);
         if let Some(holder) = holder.filter(|holder| !has_expired && *holder != self.identity.to_string()) {
-            return Ok(match self.identity.is_replica(&holder) {
+            return Ok(match self.identity.is_same_installation(&holder) {
                 true => CampaignResult::Standby,
                 false => CampaignResult::OtherInstallation { holder },
             });
@@ -261,9 +261,9 @@ mod tests {
     #[test]
     fn only_replicas_of_one_installation_match() {
         let identity = Identity { installation: "chatroom-system/chatroom-operator".into(), pod: "a".into() };
-        assert!(identity.is_replica("chatroom-system/chatroom-operator/b"));
+        assert!(identity.is_same_installation("chatroom-system/chatroom-operator/b"));
         for other in ["elsewhere/chatroom-operator/b", "chatroom-system/second/b", "b"] {
-            assert!(!identity.is_replica(other), "{other}");
+            assert!(!identity.is_same_installation(other), "{other}");
         }
     }
 
@@ -280,12 +280,12 @@ mod tests {
 
     #[test]
     fn same_watch_scope_uses_the_same_lease() {
-        let of_namespace = |name: &str| LeaseName::of(&WatchScope::Namespace(name.into()));
+        let of_namespace = |name: &str| LeaseName::for_scope(&WatchScope::Namespace(name.into()));
         assert_eq!(of_namespace("team"), of_namespace("team"));
         assert_ne!(of_namespace("team"), of_namespace("other"));
         // Also if the single namespace is the one that holds the Lease for all namespaces.
         let (all, one) =
-            (LeaseName::of(&WatchScope::AllNamespaces), of_namespace(names::CLUSTER_LEASE_NAMESPACE));
+            (LeaseName::for_scope(&WatchScope::AllNamespaces), of_namespace(names::CLUSTER_LEASE_NAMESPACE));
         assert!(all.namespace == one.namespace && all.name != one.name);
     }
 }

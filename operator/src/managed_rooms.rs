@@ -25,7 +25,7 @@ struct ScopeCaches {
 
 /// Guard that keeps a watch scope registered in [`ManagedRooms`]. Dropping it removes the scope's rooms and
 /// stops monitoring their chat nodes.
-pub struct ManagedScope {
+pub struct ManagedScopeGuard {
     managed_rooms: Arc<ManagedRooms>,
     scope: WatchScope,
 }
@@ -38,9 +38,9 @@ impl ManagedRooms {
         scope: &WatchScope,
         rooms: Store<StoredRoom>,
         node_monitor: Arc<NodeMonitor>,
-    ) -> ManagedScope {
+    ) -> ManagedScopeGuard {
         self.lock().insert(scope.clone(), ScopeCaches { rooms, node_monitor });
-        ManagedScope { managed_rooms: Arc::clone(self), scope: scope.clone() }
+        ManagedScopeGuard { managed_rooms: Arc::clone(self), scope: scope.clone() }
     }
 
     /// Returns whether this process manages a room with the given [`crate::names::room_key`].
@@ -74,7 +74,7 @@ impl ManagedRooms {
     }
 }
 
-impl Drop for ManagedScope {
+impl Drop for ManagedScopeGuard {
     fn drop(&mut self) {
         // The monitoring tasks hold references to the monitor, so it must be cleared explicitly to be
         // dropped.

@@ -157,7 +157,7 @@ impl Collector for RoomCollector {
         encode_conditions(&mut encoder, &rooms)?;
         let help = "When the status of a ChatRoom was last checked, in seconds since 1970; 0 if never";
         let times = status_times.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        encode_of_room(
+        encode_room_gauge(
             &mut encoder,
             "chatroom_operator_room_status_timestamp_seconds",
             help,
@@ -167,20 +167,20 @@ impl Collector for RoomCollector {
         let help =
             "When the last good backup of a ChatRoom is too old for its schedule, in seconds since 1970";
         let name = "chatroom_operator_room_backup_deadline_timestamp_seconds";
-        encode_of_status(&mut encoder, name, help, &rooms, |status| {
+        encode_status_gauge(&mut encoder, name, help, &rooms, |status| {
             Some(status.backup_deadline.as_ref()?.0.as_second())
         })?;
         let help = "1 while the condition BackedUp of a ChatRoom is True, 0 while it is False";
-        encode_of_status(&mut encoder, "chatroom_operator_room_backed_up", help, &rooms, |status| {
+        encode_status_gauge(&mut encoder, "chatroom_operator_room_backed_up", help, &rooms, |status| {
             let backed_up = condition_types::find(&status.conditions, condition_types::BACKED_UP)?;
             (backed_up.status != "Unknown").then(|| i64::from(backed_up.status == "True"))
         })?;
         let help = "1 while a ChatRoom has lost its data, and nobody has accepted the loss";
-        encode_of_status(&mut encoder, "chatroom_operator_room_data_lost", help, &rooms, |status| {
+        encode_status_gauge(&mut encoder, "chatroom_operator_room_data_lost", help, &rooms, |status| {
             Some(i64::from(status.data_loss.is_some()))
         })?;
         let help = "When the last good backup of a ChatRoom was taken, in seconds since 1970";
-        encode_of_status(
+        encode_status_gauge(
             &mut encoder,
             "chatroom_operator_room_last_backup_timestamp_seconds",
             help,
@@ -225,17 +225,17 @@ fn encode_conditions(encoder: &mut DescriptorEncoder<'_>, rooms: &[Arc<StoredRoo
 
 /// Encodes a gauge with one series per room, computed from the room's status. Rooms for which `value` returns
 /// `None` are skipped.
-fn encode_of_status(
+fn encode_status_gauge(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
     help: &str,
     rooms: &[Arc<StoredRoom>],
     value: impl Fn(&ChatRoomStatus) -> Option<i64>,
 ) -> fmt::Result {
-    encode_of_room(encoder, name, help, rooms, |stored| value(status_of(stored)?))
+    encode_room_gauge(encoder, name, help, rooms, |stored| value(status_of(stored)?))
 }
 
-fn encode_of_room(
+fn encode_room_gauge(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
     help: &str,

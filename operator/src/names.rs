@@ -40,11 +40,11 @@ pub const STORE_IMAGE: &str = "docker.io/valkey/valkey:8-alpine";
 
 /// Annotation on every object of a room that holds a hash of the applied content. The object is applied again
 /// if the desired content has a different hash.
-pub const APPLIED_ANNOTATION: &str = "chatroom.dev/applied";
+pub const APPLIED_HASH_ANNOTATION: &str = "chatroom.dev/applied";
 
 /// Annotation on the chat nodes' StatefulSet or Deployment that holds a hash of its pod template. If the
 /// desired template has a different hash, a rollout is about to start.
-pub const TEMPLATE_ANNOTATION: &str = "chatroom.dev/template";
+pub const TEMPLATE_HASH_ANNOTATION: &str = "chatroom.dev/template";
 
 /// Annotation on backup Jobs that records where the backup is stored. These Jobs also have
 /// [`TEMPLATE_HASH_ANNOTATION`].
@@ -75,7 +75,7 @@ pub const REFRESHED_ANNOTATION: &str = "chatroom.dev/refreshed-at";
 
 /// Annotation on a room's ConfigMap that holds a hash of the certificate Secrets last applied for the chat
 /// nodes.
-pub const CONTROL_ANNOTATION: &str = "chatroom.dev/control";
+pub const CERTIFICATES_HASH_ANNOTATION: &str = "chatroom.dev/control";
 
 /// Annotation that a user sets on a new ChatRoom to take over the identity of an earlier room. Its value is
 /// the earlier room's UID or `status.identity`.
@@ -214,7 +214,7 @@ pub const CONTAINER_PORTS: [&str; 7] = ["irc", "ircs", "web", "webs", ADMIN_PORT
 /// convention.
 pub const CERTIFICATE_KEY: &str = "tls.crt";
 pub const PRIVATE_KEY_KEY: &str = "tls.key";
-pub const AUTHORITIES_KEY: &str = "ca.crt";
+pub const CA_CERTIFICATES_KEY: &str = "ca.crt";
 
 /// Key in the store's Secret that holds the store's URL.
 pub const STORE_URL_KEY: &str = "url";
@@ -366,15 +366,15 @@ pub fn network_policy(room: &str) -> String {
 /// Returns the label selector for a room's chat node pods. Selectors are immutable, so it must not contain a
 /// version.
 pub fn selector(room: &str) -> BTreeMap<String, String> {
-    app(room, NODE_APP)
+    app_selector(room, NODE_APP)
 }
 
 /// Returns the label selector for the pod of a room's managed store.
 pub fn store_selector(room: &str) -> BTreeMap<String, String> {
-    app(room, STORE_APP)
+    app_selector(room, STORE_APP)
 }
 
-fn app(room: &str, app: &str) -> BTreeMap<String, String> {
+fn app_selector(room: &str, app: &str) -> BTreeMap<String, String> {
     [(APP_LABEL.into(), app.into()), (ROOM_LABEL.into(), room.into())].into()
 }
 
@@ -384,13 +384,13 @@ pub fn selector_text(room: &str) -> String {
 }
 
 /// Returns a node selector for Linux nodes, which the images require.
-pub fn on_linux() -> BTreeMap<String, String> {
+pub fn linux_node_selector() -> BTreeMap<String, String> {
     [("kubernetes.io/os".into(), "linux".into())].into()
 }
 
 /// Returns the pod annotations that prevent the Cluster Autoscaler and Karpenter from removing the pod's
 /// Kubernetes node.
-pub fn keep_running() -> BTreeMap<String, String> {
+pub fn do_not_evict_annotations() -> BTreeMap<String, String> {
     let all = [
         ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
         ("karpenter.sh/do-not-disrupt", "true"),
@@ -399,23 +399,23 @@ pub fn keep_running() -> BTreeMap<String, String> {
 }
 
 /// Returns the labels for the operator's own objects.
-pub fn own_labels() -> BTreeMap<String, String> {
+pub fn operator_labels() -> BTreeMap<String, String> {
     [(APP_LABEL.into(), OPERATOR.into())].into()
 }
 
 /// Returns the labels for every object that belongs to a room's chat nodes.
 pub fn labels(room: &str) -> BTreeMap<String, String> {
-    labelled(selector(room), room)
+    with_common_labels(selector(room), room)
 }
 
 /// Returns the labels for every object that belongs to a room's managed store.
 pub fn store_labels(room: &str) -> BTreeMap<String, String> {
-    labelled(store_selector(room), room)
+    with_common_labels(store_selector(room), room)
 }
 
 /// Returns the labels for a room's backup and restore objects.
 pub fn backup_labels(room: &str) -> BTreeMap<String, String> {
-    labelled(app(room, BACKUP_APP), room)
+    with_common_labels(app_selector(room, BACKUP_APP), room)
 }
 
 /// Returns the labels for backup and restore pods. [`ROOM_LABEL`] is omitted, because older operator versions
@@ -424,7 +424,7 @@ pub fn backup_pod_labels(room: &str) -> BTreeMap<String, String> {
     [(APP_LABEL.into(), BACKUP_APP.into()), (BACKUP_OF_LABEL.into(), room.into())].into()
 }
 
-fn labelled(mut labels: BTreeMap<String, String>, room: &str) -> BTreeMap<String, String> {
+fn with_common_labels(mut labels: BTreeMap<String, String>, room: &str) -> BTreeMap<String, String> {
     labels.insert("app.kubernetes.io/instance".into(), room.into());
     labels.insert("app.kubernetes.io/part-of".into(), "chatroom".into());
     labels.insert(MANAGED_BY_LABEL.into(), OPERATOR.into());
@@ -439,6 +439,6 @@ pub fn is_reserved(key: &str) -> bool {
 }
 
 /// Returns whether an object's labels mark it as part of a room's managed store.
-pub fn is_of_store(object: &impl kube::ResourceExt) -> bool {
+pub fn belongs_to_store(object: &impl kube::ResourceExt) -> bool {
     object.labels().get(APP_LABEL).is_some_and(|app| app == STORE_APP)
 }

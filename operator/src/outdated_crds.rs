@@ -1,7 +1,7 @@
 //! Prevents the operator from modifying a custom resource, or the objects that it owns, while the installed
 //! CRD is older than the operator.
 //!
-//! An outdated CRD is detected from the custom resource itself: see [`Revised`].
+//! An outdated CRD is detected from the custom resource itself: see [`HasCrdRevision`].
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +24,7 @@ use prometheus_client::{
 use serde_json::json;
 
 use crate::{
-    api::{CRD_REVISIONS, ChatExperiment, ChatRoom, Revised},
+    api::{CRD_REVISIONS, ChatExperiment, ChatRoom, HasCrdRevision},
     backoff,
     error::Error,
     names::room_key,
@@ -33,28 +33,28 @@ use crate::{
 
 /// Interval at which an object with an outdated CRD is checked again. Upgrading a CRD modifies no objects, so
 /// it may not produce a watch event.
-const RECHECK: Duration = Duration::from_secs(20);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(20);
 /// Time after the last detection at which a CRD is no longer considered outdated. By then its objects have
 /// been deleted or are managed by another leader.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(120);
+const DETECTION_TTL: Duration = Duration::from_secs(120);
 /// Interval at which the `CrdOutdated` event is published again for an object, because events expire.
-const REPORTED_EVERY: Duration = Duration::from_mins(30);
+const EVENT_REPEAT_INTERVAL: Duration = Duration::from_mins(30);
 
 /// The CRDs that were detected to be older than the operator, keyed by name. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct OutdatedCrds(Arc<Mutex<BTreeMap<&'static str, Finding>>>);
+pub struct OutdatedCrds(Arc<Mutex<BTreeMap<&'static str, Detection>>>);
 
 #[derive(Debug)]
-struct Finding {
+struct Detection {
     last_seen: Instant,
     /// Time at which the `CrdOutdated` event was last published for each object, keyed by `namespace/name`.
-    reported: BTreeMap<String, Instant>,
+    last_event_at: BTreeMap<String, Instant>,
 }
 
 impl OutdatedCrds {
     /// Runs `reconcile` only if the object's CRD is up to date, re-reading the object if the cached copy may
     /// have pruned fields. Otherwise reports the outdated CRD and requeues the object.
-    pub async fn guard<K: Revised, F: Future<Output = Result<Action, Error>>>(
+    pub async fn reconcile_if_current<K: HasCrdRevision, F: Future<Output = Result<Action, Error>>>(
         &self,
         client: &Client,
         cached: Arc<DeserializeGuard<K>>,
@@ -62,10 +62,12 @@ impl OutdatedCrds {
     ) -> Result<Action, Error> {
         // A cached object reflects the CRD that was installed when the object was cached.
         let object =
-            if cached.0.as_ref().is_ok_and(K::is_complete) && !self.contains(K::crd_name()) {
+            if cached.0.as_ref().is_ok_and(K::has_current_revision) && !self.contains(K::crd_name()) {
                 Arc::clone(&cached)
             } else {
-                let Some(stored) = read(client, &cached).await? else { return Ok(Action::await_change()) };
+                let Some(stored) = read_untyped(client, &cached).await? else {
+                    return Ok(Action::await_change());
+                };
                 if stored.data["status"][CRD_REVISIONS][K::revision()].is_null() {
                     return Ok(self.report(client, &cached).await);
                 }
@@ -88,10 +90,10 @@ impl OutdatedCrds {
     }
 
     pub fn contains(&self, crd: &str) -> bool {
-        self.lock().get(crd).is_some_and(|finding| finding.last_seen.elapsed() < FORGOTTEN_AFTER)
+        self.lock().get(crd).is_some_and(|finding| finding.last_seen.elapsed() < DETECTION_TTL)
     }
 
-    async fn report<K: Revised>(&self, client: &Client, object: &DeserializeGuard<K>) -> Action {
+    async fn report<K: HasCrdRevision>(&self, client: &Client, object: &DeserializeGuard<K>) -> Action {
         let (crd, kind, now) = (K::crd_name(), K::kind(&()), Instant::now());
         let message = format!(
             "the CRD {crd} is older than this operator ({}), and hides the fields that it does not know. The operator \
@@ -103,14 +105,16 @@ impl OutdatedCrds {
             let mut findings = self.lock();
             let finding = findings.entry(crd).or_insert_with(|| {
                 tracing::error!("{message}");
-                Finding { last_seen: now, reported: BTreeMap::new() }
+                Detection { last_seen: now, last_event_at: BTreeMap::new() }
             });
             finding.last_seen = now;
             let key = room_key(object);
-            let is_due =
-                finding.reported.get(&key).is_none_or(|at| now.duration_since(*at) >= REPORTED_EVERY);
+            let is_due = finding
+                .last_event_at
+                .get(&key)
+                .is_none_or(|at| now.duration_since(*at) >= EVENT_REPEAT_INTERVAL);
             if is_due {
-                finding.reported.insert(key, now);
+                finding.last_event_at.insert(key, now);
             }
             is_due
         };
@@ -118,17 +122,17 @@ impl OutdatedCrds {
             let event = events::event(EventType::Warning, "CrdOutdated", "Read", &message);
             events::publish(client, object, vec![event]).await;
         }
-        Action::requeue(backoff::with_jitter(RECHECK))
+        Action::requeue(backoff::with_jitter(RECHECK_INTERVAL))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Finding>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Detection>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Reads an object from the API server as untyped JSON, so that it succeeds even if the operator cannot
 /// deserialize the object. Returns `None` if the object does not exist.
-pub async fn read<K: Revised>(
+pub async fn read_untyped<K: HasCrdRevision>(
     client: &Client,
     object: &DeserializeGuard<K>,
 ) -> Result<Option<DynamicObject>, Error> {
@@ -143,7 +147,7 @@ pub async fn read<K: Revised>(
 /// Checks with the API server whether the ChatRoom CRD is up to date. Used before writes, such as to
 /// `/scale`, that cannot include the CRD revision as a guard.
 pub async fn is_current(client: &Client, room: &ChatRoom) -> Result<bool, Error> {
-    let stored = read(client, &DeserializeGuard(Ok(room.clone()))).await?;
+    let stored = read_untyped(client, &DeserializeGuard(Ok(room.clone()))).await?;
     Ok(stored.is_some_and(|stored| !stored.data["status"][CRD_REVISIONS][ChatRoom::revision()].is_null()))
 }
 
@@ -197,7 +201,7 @@ mod tests {
         let pruned = json!(small_room());
         let (mut whole, mut unreadable) = (pruned.clone(), pruned.clone());
         whole["spec"]["backup"] = json!({"to": {"volume": {"claimName": "backups"}}});
-        whole["status"] = ChatRoom::guarded(json!({}));
+        whole["status"] = ChatRoom::status_with_revision(json!({}));
         unreadable["spec"]["mode"] = json!({});
         let served = Served::default();
         let (client, metrics) = (api_server(Arc::clone(&served)).await, Metrics::new(Arc::default()));
@@ -212,10 +216,10 @@ mod tests {
             let status = Status { code: 500, message: message.into(), ..Status::default() };
             Err(Error::write("status of ChatRoom", "lounge", kube::Error::Api(Box::new(status))))
         };
-        crds.guard(&client, stored(&whole), rejected).await.unwrap();
+        crds.reconcile_if_current(&client, stored(&whole), rejected).await.unwrap();
         for cached in [&whole, &pruned, &unreadable] {
             let reconcile = |_| async { Err(Error::Bug("it was reconciled".into())) };
-            crds.guard(&client, stored(cached), reconcile).await.unwrap();
+            crds.reconcile_if_current(&client, stored(cached), reconcile).await.unwrap();
         }
         assert!(is_reported());
         assert!(!crate::apply::write_scale(&client, &metrics, &small_room(), 2).await.unwrap());
@@ -228,7 +232,10 @@ mod tests {
             assert!(room.0.as_ref().unwrap().spec.backup.is_some());
             Ok(Action::await_change())
         };
-        assert_eq!(crds.guard(&client, stored(&pruned), reconcile).await.unwrap(), Action::await_change());
+        assert_eq!(
+            crds.reconcile_if_current(&client, stored(&pruned), reconcile).await.unwrap(),
+            Action::await_change()
+        );
         assert!(!is_reported());
     }
 }

@@ -8,12 +8,12 @@ use kube::ResourceExt;
 
 use crate::{
     names,
-    reason::{ReasonAndMessage, kubectl},
+    reason::{ReasonAndMessage, kubectl_command},
 };
 
 /// Time after the end of its termination grace period at which a pod is considered lost. A healthy kubelet
 /// removes the pod well before that.
-const AFTER_GRACE: SignedDuration = SignedDuration::from_secs(20);
+const LOST_POD_TIMEOUT: SignedDuration = SignedDuration::from_secs(20);
 
 /// Reason reported for every phase of a crash loop: the container has exited, is waiting to restart, or is
 /// running again.
@@ -98,7 +98,7 @@ pub fn is_in_first_run(pod: &Pod) -> bool {
 /// Returns the time at which a terminating pod is considered lost along with its Kubernetes node: shortly
 /// after its grace period ends. Returns `None` if the pod is not terminating.
 pub fn lost_at(pod: &Pod) -> Option<Timestamp> {
-    pod.metadata.deletion_timestamp.as_ref().map(|end| end.0 + AFTER_GRACE)
+    pod.metadata.deletion_timestamp.as_ref().map(|end| end.0 + LOST_POD_TIMEOUT)
 }
 
 pub fn is_lost(pod: &Pod, now: Timestamp) -> bool {
@@ -126,7 +126,7 @@ pub fn unschedulable_since(pod: &Pod) -> Option<Timestamp> {
 
 /// Returns the problem that keeps one of the pod's containers from running, such as an image pull failure or
 /// a crash loop.
-pub fn stuck(pod: &Pod) -> Option<Problem> {
+pub fn container_problem(pod: &Pod) -> Option<Problem> {
     let name = pod.name_any();
     let image = |status: &ContainerStatus| {
         let spec = pod.spec.as_ref();
@@ -189,7 +189,7 @@ pub fn ready_deadline(pod: &Pod) -> Option<Timestamp> {
     // A container that has just exited restarts at once. Only after several exits does the kubelet
     // wait before the restart.
     let waits = |status: &ContainerStatus| status.state.as_ref().is_some_and(|state| state.waiting.is_some());
-    let never_runs = all_containers(pod).any(waits) && stuck(pod).is_some();
+    let never_runs = all_containers(pod).any(waits) && container_problem(pod).is_some();
     Some(if never_runs { since } else { since + READY_TIMEOUT })
 }
 
@@ -199,9 +199,9 @@ pub fn is_past_ready_deadline(pod: &Pod, now: Timestamp) -> bool {
 
 /// Returns advice for fixing an image pull failure. `detail` is the registry's error message.
 fn image_remedy(status: &ContainerStatus, detail: &str) -> &'static str {
-    const WANTS_LOGIN: [&str; 6] = ["401", "403", "authentic", "authoriz", "credentials", "denied"];
+    const AUTH_ERROR_KEYWORDS: [&str; 6] = ["401", "403", "authentic", "authoriz", "credentials", "denied"];
     let detail = detail.to_ascii_lowercase();
-    if WANTS_LOGIN.iter().any(|word| detail.contains(word)) {
+    if AUTH_ERROR_KEYWORDS.iter().any(|word| detail.contains(word)) {
         "its registry wants a login: name a Secret with one in spec.podTemplate.spec.imagePullSecrets"
     } else if status.name == names::STORE_CONTAINER {
         "start the operator with a --store-image (chart value storeImage) that exists"
@@ -213,7 +213,7 @@ fn image_remedy(status: &ContainerStatus, detail: &str) -> &'static str {
 }
 
 /// Returns a crash problem if the previous run of a restarted container exited with a non-zero code.
-pub fn previous_exit(pod: &Pod) -> Option<Problem> {
+pub fn previous_crash(pod: &Pod) -> Option<Problem> {
     containers(pod).find_map(|status| {
         let ended = status.last_state.as_ref()?.terminated.as_ref()?;
         (ended.exit_code != 0).then(|| Problem::temporary(CRASHED, crash_message(pod, status)))
@@ -222,7 +222,7 @@ pub fn previous_exit(pod: &Pod) -> Option<Problem> {
 
 /// Returns the container or scheduling problem that keeps a pod from becoming ready, if there is one.
 pub fn problem(pod: &Pod) -> Option<Problem> {
-    if let Some(stuck) = stuck(pod) {
+    if let Some(stuck) = container_problem(pod) {
         return Some(stuck);
     }
     let name = pod.name_any();
@@ -240,12 +240,12 @@ fn crash_message(pod: &Pod, status: &ContainerStatus) -> String {
     let (pod, namespace) = (pod.name_any(), pod.namespace().unwrap_or_default());
     let is_own = [names::NODE_CONTAINER, names::STORE_CONTAINER].contains(&status.name.as_str());
     let (who, logs) = if is_own {
-        (format!("pod {pod}"), kubectl(&namespace, &format!("logs {pod} --previous")))
+        (format!("pod {pod}"), kubectl_command(&namespace, &format!("logs {pod} --previous")))
     } else {
         let container = &status.name;
         (
             format!("container {container} of pod {pod}"),
-            kubectl(&namespace, &format!("logs {pod} --container {container} --previous")),
+            kubectl_command(&namespace, &format!("logs {pod} --container {container} --previous")),
         )
     };
     let last = status.state.as_ref().and_then(|state| state.terminated.as_ref());
@@ -306,7 +306,7 @@ mod tests {
             .unwrap()
         };
         let crashed = pod(json!({"terminated": {"exitCode": 127, "reason": "Error"}}));
-        let message = stuck(&crashed).unwrap().detail.message;
+        let message = container_problem(&crashed).unwrap().detail.message;
         assert!(message.starts_with("container proxy of pod lounge-0 exited with code 127"), "{message}");
         assert!(
             message.contains("`kubectl logs lounge-0 --container proxy --previous --namespace default`"),
@@ -314,7 +314,8 @@ mod tests {
         );
         assert!(!waits_for_volumes(&crashed));
 
-        let message = stuck(&pod(json!({"waiting": {"reason": "ErrImagePull"}}))).unwrap().detail.message;
+        let message =
+            container_problem(&pod(json!({"waiting": {"reason": "ErrImagePull"}}))).unwrap().detail.message;
         assert!(message.contains("mesh/proxy:1") && message.contains("spec.podTemplate"), "{message}");
         assert!(waits_for_volumes(&pod(json!({"waiting": {"reason": "PodInitializing"}}))));
     }

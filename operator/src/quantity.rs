@@ -7,10 +7,10 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 /// Parses a quantity into thousandths of its unit, rounded up. Returns `None` if the text is not a valid
 /// quantity or is unrealistically large.
-pub fn milli(text: &str) -> Option<i128> {
+pub fn parse_milli(text: &str) -> Option<i128> {
     let digits = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
     let (number, suffix) = text.split_at(digits);
-    let (numerator, denominator) = scale(suffix)?;
+    let (numerator, denominator) = suffix_multiplier(suffix)?;
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if (whole.is_empty() && fraction.is_empty()) || number.len() > 19 {
         return None;
@@ -28,15 +28,15 @@ pub fn millicores(cpu: &IntOrString) -> Option<u32> {
         IntOrString::Int(cores) => cores.to_string(),
         IntOrString::String(text) => text.clone(),
     };
-    u32::try_from(milli(&text)?).ok().filter(|millicores| *millicores > 0)
+    u32::try_from(parse_milli(&text)?).ok().filter(|millicores| *millicores > 0)
 }
 
 /// Returns whether two strings represent the same quantity, such as `1Gi` and `1024Mi`.
-pub fn same(a: &str, b: &str) -> bool {
-    a == b || matches!((milli(a), milli(b)), (Some(a), Some(b)) if a == b)
+pub fn are_equal(a: &str, b: &str) -> bool {
+    a == b || matches!((parse_milli(a), parse_milli(b)), (Some(a), Some(b)) if a == b)
 }
 
-fn scale(suffix: &str) -> Option<(i128, i128)> {
+fn suffix_multiplier(suffix: &str) -> Option<(i128, i128)> {
     Some(match suffix {
         "" => (1, 1),
         "n" => (1, 1_000_000_000),
@@ -66,8 +66,8 @@ fn scale(suffix: &str) -> Option<(i128, i128)> {
 pub fn lower_requests_to_limits(resources: &mut k8s_openapi::api::core::v1::ResourceRequirements) {
     for (name, request) in resources.requests.iter_mut().flatten() {
         let limit = resources.limits.as_ref().and_then(|limits| limits.get(name));
-        if let Some(limit) =
-            limit.filter(|limit| milli(&limit.0).is_some_and(|limit| Some(limit) < milli(&request.0)))
+        if let Some(limit) = limit
+            .filter(|limit| parse_milli(&limit.0).is_some_and(|limit| Some(limit) < parse_milli(&request.0)))
         {
             request.clone_from(limit);
         }
@@ -75,8 +75,8 @@ pub fn lower_requests_to_limits(resources: &mut k8s_openapi::api::core::v1::Reso
 }
 
 /// Parses a quantity into a number of bytes. Returns `None` if it is invalid or too large.
-pub fn bytes(text: &str) -> Option<u64> {
-    u64::try_from(milli(text)? / 1000).ok()
+pub fn parse_bytes(text: &str) -> Option<u64> {
+    u64::try_from(parse_milli(text)? / 1000).ok()
 }
 
 #[cfg(test)]
@@ -87,19 +87,19 @@ mod tests {
     fn equal_quantities_may_have_different_units() {
         for (a, b) in [("1Gi", "1024Mi"), ("1", "1000m"), ("0.5", "500m"), ("1e3", "1k"), ("1.5Gi", "1536Mi")]
         {
-            assert!(same(a, b), "{a} {b}");
+            assert!(are_equal(a, b), "{a} {b}");
         }
         for (a, b) in [("1Gi", "1G"), ("1", "1001m"), ("x", "y"), ("1Qi", "1")] {
-            assert!(!same(a, b), "{a} {b}");
+            assert!(!are_equal(a, b), "{a} {b}");
         }
     }
 
     #[test]
     fn quantities_are_ordered_by_value() {
-        assert!(milli("1Gi") < milli("2G"));
-        assert!(milli("999Mi") < milli("1Gi"));
-        assert_eq!(milli(""), None);
-        assert_eq!(milli("Gi"), None);
-        assert_eq!(milli("1.2.3"), None);
+        assert!(parse_milli("1Gi") < parse_milli("2G"));
+        assert!(parse_milli("999Mi") < parse_milli("1Gi"));
+        assert_eq!(parse_milli(""), None);
+        assert_eq!(parse_milli("Gi"), None);
+        assert_eq!(parse_milli("1.2.3"), None);
     }
 }

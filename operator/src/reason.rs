@@ -17,6 +17,6 @@ impl ReasonAndMessage {
 
 /// Formats a `kubectl` command for use in a message. It always includes `--namespace`, because the user's
 /// current context may have a different namespace.
-pub fn kubectl(namespace: &str, arguments: &str) -> String {
+pub fn kubectl_command(namespace: &str, arguments: &str) -> String {
     format!("`kubectl {arguments} --namespace {namespace}`")
 }

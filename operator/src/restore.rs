@@ -12,7 +12,7 @@ use kube::{Resource, ResourceExt};
 
 use crate::{
     api::{ChatRoom, OtherBackup, Restore, RestoreResult},
-    build::backup::Stage,
+    build::backup::RestoreStage,
     names,
     observe::{JobRun, Observed},
 };
@@ -21,7 +21,8 @@ use crate::{
 /// pending or was never requested.
 pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult> {
     if let Some(recorded) = chat_room.status.as_ref().and_then(|status| status.restore.clone()) {
-        let has_sent = |run: &JobRun| Stage::of(&run.job) == Stage::History && run.has_succeeded();
+        let has_sent =
+            |run: &JobRun| RestoreStage::from_job(&run.job) == RestoreStage::History && run.has_succeeded();
         let history_pending =
             recorded.history_pending && !observed.backups.restore.as_ref().is_some_and(has_sent);
         return Some(RestoreResult { history_pending, ..recorded });
@@ -36,19 +37,19 @@ pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult
             Some(Report::Restored { name, others }) => Some(RestoreResult {
                 backup: Some(name),
                 others: OtherBackup::from_report(others),
-                history_pending: Stage::of(&run.job) == Stage::WithoutHistory,
+                history_pending: RestoreStage::from_job(&run.job) == RestoreStage::WithoutHistory,
                 ..restored
             }),
             // The Job's pod was deleted, so its report is lost. An optional restore runs again to find out
             // whether a backup exists. A restore without history also runs again, because the history must
             // come from the same backup.
-            Some(Report::Stored { .. }) | None => {
-                (!spec.optional && Stage::of(&run.job) != Stage::WithoutHistory).then_some(restored)
-            }
+            Some(Report::Stored { .. }) | None => (!spec.optional
+                && RestoreStage::from_job(&run.job) != RestoreStage::WithoutHistory)
+                .then_some(restored),
         },
         // Leftover objects of a deleted room with the same name do not show that this room has run.
         _ if !observed.terminating.is_empty() => None,
-        _ => has_begun(chat_room, observed).then_some(had_data),
+        _ => has_had_nodes(chat_room, observed).then_some(had_data),
     }
 }
 
@@ -56,7 +57,7 @@ pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult
 /// history is pending.
 ///
 /// The backup is pinned by name, because the backup location may contain a newer backup by now.
-pub fn pending_history(chat_room: &ChatRoom, observed: &Observed) -> Option<Restore> {
+pub fn pending_history_restore(chat_room: &ChatRoom, observed: &Observed) -> Option<Restore> {
     // The first Job must be kept until its result is recorded in the status.
     chat_room.status.as_ref()?.restore.as_ref()?;
     let result = result(chat_room, observed).filter(|result| result.history_pending)?;
@@ -64,7 +65,7 @@ pub fn pending_history(chat_room: &ChatRoom, observed: &Observed) -> Option<Rest
 }
 
 /// Returns whether the spec requests a restore whose final result is not yet recorded in the status.
-pub fn is_unrecorded(chat_room: &ChatRoom) -> bool {
+pub fn is_pending(chat_room: &ChatRoom) -> bool {
     chat_room.spec.restore.is_some()
         && chat_room
             .status
@@ -76,9 +77,10 @@ pub fn is_unrecorded(chat_room: &ChatRoom) -> bool {
 ///
 /// Existing data in a shared store, or on the first volume if there is no other, is not considered here: the
 /// restore Job checks for that itself.
-fn has_begun(chat_room: &ChatRoom, observed: &Observed) -> bool {
+fn has_had_nodes(chat_room: &ChatRoom, observed: &Observed) -> bool {
     let first = names::claim(&names::pod(&chat_room.name_any(), 0));
-    let mut claims = observed.claims.iter().filter(|claim| !is_going(claim, chat_room.uid().as_deref()));
+    let mut claims =
+        observed.claims.iter().filter(|claim| !is_pending_deletion(claim, chat_room.uid().as_deref()));
     observed.objects.stateful_set.is_some()
         || observed.objects.deployment.is_some()
         || chat_room
@@ -90,7 +92,7 @@ fn has_begun(chat_room: &ChatRoom, observed: &Observed) -> bool {
 
 /// Returns whether a PVC is being deleted, or will be garbage-collected because it is owned by an earlier
 /// room with the same name.
-pub fn is_going(claim: &PersistentVolumeClaim, room_uid: Option<&str>) -> bool {
+pub fn is_pending_deletion(claim: &PersistentVolumeClaim, room_uid: Option<&str>) -> bool {
     let mut owners = claim.owner_references().iter();
     claim.metadata.deletion_timestamp.is_some()
         || owners.any(|owner| owner.kind == ChatRoom::kind(&()) && Some(owner.uid.as_str()) != room_uid)

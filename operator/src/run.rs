@@ -22,8 +22,8 @@ use crate::{
     lease::{self, Candidate},
     managed_rooms::ManagedRooms,
     metrics::Metrics,
-    scope_controller::lead,
-    upgrades::Upgrades,
+    scope_controller::run_controllers,
+    upgrades::UpgradeQueue,
     watch_scope::WatchScope,
 };
 
@@ -35,7 +35,7 @@ pub struct Operator {
     pub health: Arc<Health>,
     pub metrics: Metrics,
     pub managed_rooms: Arc<ManagedRooms>,
-    pub upgrades: Arc<Upgrades>,
+    pub upgrades: Arc<UpgradeQueue>,
 }
 
 /// Runs the operator until it receives SIGTERM or SIGINT.
@@ -48,7 +48,7 @@ pub fn run(options: RunOptions) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let ended = tokio::select! {
-            ended = operate(options, Arc::clone(&health), metrics, managed_rooms) => ended,
+            ended = run_scopes(options, Arc::clone(&health), metrics, managed_rooms) => ended,
             never = health.heartbeat() => never,
         };
         tracing::info!("stopped");
@@ -56,7 +56,7 @@ pub fn run(options: RunOptions) -> anyhow::Result<()> {
     })
 }
 
-async fn operate(
+async fn run_scopes(
     options: RunOptions,
     health: Arc<Health>,
     metrics: Metrics,
@@ -76,24 +76,28 @@ async fn operate(
     // An idle watch is closed after 290 s, so a longer silence means that the connection to the API server is
     // dead.
     config.read_timeout = Some(Duration::from_secs(295));
-    let scopes = WatchScope::of(&options.watch_namespaces);
+    let scopes = WatchScope::from_namespaces(&options.watch_namespaces);
     let operator = Arc::new(Operator {
         client: Client::try_from(config.clone())?,
         lease_client: lease::lease_client(&config)?,
-        upgrades: Arc::new(Upgrades::new(Duration::from_secs(options.rollout_pause.as_secs()))),
+        upgrades: Arc::new(UpgradeQueue::new(Duration::from_secs(options.rollout_pause.as_secs()))),
         options,
         health,
         metrics,
         managed_rooms,
     });
-    let scopes = scopes.into_iter().map(|scope| manage(Arc::clone(&operator), scope, shutdown.clone()));
+    let scopes = scopes.into_iter().map(|scope| manage_scope(Arc::clone(&operator), scope, shutdown.clone()));
     scopes.collect::<JoinSet<()>>().join_all().await;
     Ok(())
 }
 
 /// Manages the rooms of one watch scope whenever this operator holds the scope's Lease, until `shutdown`
 /// resolves. A failure in one scope does not affect other scopes.
-async fn manage(operator: Arc<Operator>, scope: WatchScope, mut shutdown: Shared<BoxFuture<'static, ()>>) {
+async fn manage_scope(
+    operator: Arc<Operator>,
+    scope: WatchScope,
+    mut shutdown: Shared<BoxFuture<'static, ()>>,
+) {
     let Operator { lease_client, options, health, .. } = operator.as_ref();
     tokio::select! {
         () = &mut shutdown => return,
@@ -107,7 +111,7 @@ async fn manage(operator: Arc<Operator>, scope: WatchScope, mut shutdown: Shared
         };
         tracing::info!("became the leader for {scope}");
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-        let mut leading = pin!(lead(&operator, &scope, stopped.map(|_| ())));
+        let mut leading = pin!(run_controllers(&operator, &scope, stopped.map(|_| ())));
         let lost = tokio::select! {
             () = &mut shutdown => false,
             () = leadership.lost() => true,
@@ -137,7 +141,7 @@ async fn wait_for_crd(client: &Client, scope: &WatchScope, health: &Health) {
             }
             Err(error) => scope.describe_failure("ChatRooms cannot be listed", &error),
         };
-        health.not_ready(scope, why);
+        health.set_not_ready(scope, why);
         tokio::time::sleep(backoff::API_SERVER.delay(failures)).await;
         failures = failures.saturating_add(1);
     }

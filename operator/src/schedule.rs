@@ -23,21 +23,21 @@ struct Entry {
 impl Schedule {
     /// Parses the schedule entries of a spec. On failure, returns the index of the first invalid entry and an
     /// error message.
-    pub fn of(written: &[ScheduledMinimum]) -> Result<Self, (usize, String)> {
-        let entry = |(at, entry)| Entry::of(entry).map_err(|problem| (at, problem));
+    pub fn parse(written: &[ScheduledMinimum]) -> Result<Self, (usize, String)> {
+        let entry = |(at, entry)| Entry::parse(entry).map_err(|problem| (at, problem));
         written.iter().enumerate().map(entry).collect::<Result<_, _>>().map(Self)
     }
 
     /// Returns the highest minimum replicas among the entries that are active at `now`, or 0 if no entry is
     /// active.
-    pub fn minimum(&self, now: Timestamp) -> u32 {
+    pub fn min_replicas_at(&self, now: Timestamp) -> u32 {
         let current = self.0.iter().filter(|entry| entry.contains(now));
         current.map(|entry| entry.min_replicas).max().unwrap_or_default()
     }
 }
 
 impl Entry {
-    fn of(written: &ScheduledMinimum) -> Result<Self, String> {
+    fn parse(written: &ScheduledMinimum) -> Result<Self, String> {
         let ScheduledMinimum { from, to, days, time_zone, min_replicas } = written;
         let time = |text: &str| {
             let numbers = text.split_once(':').and_then(|(hour, minute)| {
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     fn schedule(entries: serde_json::Value) -> Result<Schedule, (usize, String)> {
-        Schedule::of(&serde_json::from_value::<Vec<_>>(entries).unwrap())
+        Schedule::parse(&serde_json::from_value::<Vec<_>>(entries).unwrap())
     }
 
     #[test]
@@ -115,7 +115,7 @@ mod tests {
             ("2026-01-11T02:00:00Z", 0),
             ("2026-01-11T22:30:00Z", 0),
         ] {
-            assert_eq!(schedule.minimum(time.parse().unwrap()), minimum, "{time}");
+            assert_eq!(schedule.min_replicas_at(time.parse().unwrap()), minimum, "{time}");
         }
     }
 

@@ -10,10 +10,10 @@ use kube::{
 
 use crate::{
     autoscaling::{self, Autoscalers},
-    backoff::{self, Failures},
+    backoff::{self, FailureCounts},
     cli::RunOptions,
-    controller::{Context, SkippedRooms, after_error, reconcile},
-    experiments::{self, Runner},
+    controller::{Context, SkippedRooms, error_policy, reconcile},
+    experiments::{self, RunnerConfig},
     health::Health,
     names,
     node_tls::{self, MasterKey},
@@ -25,11 +25,11 @@ use crate::{
 };
 
 /// Maximum number of rooms that are reconciled concurrently.
-const CONCURRENCY: u16 = 16;
+const MAX_CONCURRENT_RECONCILES: u16 = 16;
 
 /// Runs the room controller, the autoscaler and the experiment controller until `stopped` resolves, then
 /// waits for running reconciles to finish.
-pub async fn lead(
+pub async fn run_controllers(
     operator: &Operator,
     scope: &WatchScope,
     stopped: impl Future<Output = ()> + Send + 'static,
@@ -63,7 +63,7 @@ pub async fn lead(
             master_key,
         },
         metrics: metrics.clone(),
-        failures: Failures::default(),
+        failures: FailureCounts::default(),
         skipped_rooms: SkippedRooms::default(),
         autoscalers: Autoscalers::default(),
         managed_rooms: Arc::clone(managed_rooms),
@@ -77,19 +77,19 @@ pub async fn lead(
     let (autoscaling_context, experiments_context) = (Arc::clone(&context), Arc::clone(&context));
     let reconciles = runtime::applier(
         |room, context| reconcile(room, context).boxed(),
-        |room, error, context| after_error(&room, error, &context),
+        |room, error, context| error_policy(&room, error, &context),
         context,
         rooms,
         queue,
-        controller::Config::default().concurrency(CONCURRENCY),
+        controller::Config::default().concurrency(MAX_CONCURRENT_RECONCILES),
     )
     .for_each(|result| {
-        log(result);
+        log_reconcile_result(result);
         futures::future::ready(())
     });
     let experiments = async {
         if let Some(image) = options.experiment_image.clone().filter(|image| !image.is_empty()) {
-            let runner = Runner { image, role: options.experiment_role.clone() };
+            let runner = RunnerConfig { image, role: options.experiment_role.clone() };
             experiments::run(experiments_context, scope, runner, stopped.clone()).await;
         }
     };
@@ -106,7 +106,7 @@ pub type Reconciled<K, E> =
     Result<(runtime::reflector::ObjectRef<K>, controller::Action), controller::Error<crate::error::Error, E>>;
 
 /// Logs the outcome of a reconcile.
-pub fn log<K: kube::Resource, E: std::error::Error + 'static>(result: Reconciled<K, E>)
+pub fn log_reconcile_result<K: kube::Resource, E: std::error::Error + 'static>(result: Reconciled<K, E>)
 where
     K::DynamicType: std::fmt::Debug,
 {
@@ -167,11 +167,11 @@ async fn load_master_key(
     loop {
         match node_tls::load_or_create(client, &options.namespace, &name).await {
             Ok(master_key) => {
-                health.ready(scope);
+                health.set_ready(scope);
                 return master_key;
             }
             Err(error) => {
-                health.not_ready(scope, error.to_string());
+                health.set_not_ready(scope, error.to_string());
                 tokio::time::sleep(backoff::API_SERVER.delay(failures)).await;
                 failures = failures.saturating_add(1);
             }

@@ -13,18 +13,18 @@ use std::{
 /// Requeue delay per waiting room. A waiting room's delay is this value multiplied by the number of waiting
 /// rooms.
 const REQUEUE_PER_ROOM: Duration = Duration::from_secs(2);
-const REQUEUE: std::ops::RangeInclusive<Duration> = Duration::from_secs(4)..=Duration::from_secs(60);
+const REQUEUE_RANGE: std::ops::RangeInclusive<Duration> = Duration::from_secs(4)..=Duration::from_secs(60);
 
 /// Queue that lets only one room at a time roll out its pods after an operator upgrade.
 #[derive(Debug)]
-pub struct Upgrades {
+pub struct UpgradeQueue {
     /// Time between the end of one room's rollout and the start of the next.
     pause: Duration,
-    turns: Mutex<Turns>,
+    state: Mutex<QueueState>,
 }
 
 #[derive(Debug, Default)]
-struct Turns {
+struct QueueState {
     current: Option<String>,
     /// Earliest time at which the next room may start its rollout.
     next_at: Option<Instant>,
@@ -33,23 +33,23 @@ struct Turns {
 
 /// The reason why a room's rollout has to wait, and when to check again.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wait {
+pub struct RolloutWait {
     pub reason: String,
     /// Delay after which the room should request the rollout slot again.
     pub requeue: Duration,
 }
 
-impl Upgrades {
+impl UpgradeQueue {
     pub fn new(pause: Duration) -> Self {
-        Self { pause, turns: Mutex::default() }
+        Self { pause, state: Mutex::default() }
     }
 
     /// Requests the single rollout slot for `room`. Returns `None` if the room may roll out, or the reason
     /// why it must wait.
     ///
     /// `exists` returns whether a room still exists, and is used to drop deleted rooms from the queue.
-    pub fn request(&self, room: &str, now: Instant, exists: impl Fn(&str) -> bool) -> Option<Wait> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn request(&self, room: &str, now: Instant, exists: impl Fn(&str) -> bool) -> Option<RolloutWait> {
+        let mut turns = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let turns = &mut *turns;
         turns.current.take_if(|current| !exists(current.as_str()));
         turns.waiting.retain(|room| exists(room.as_str()));
@@ -68,14 +68,15 @@ impl Upgrades {
         };
         turns.waiting.insert(room.to_owned());
         let waiting = u32::try_from(turns.waiting.len()).unwrap_or(u32::MAX);
-        let requeue = REQUEUE_PER_ROOM.saturating_mul(waiting).clamp(*REQUEUE.start(), *REQUEUE.end());
-        Some(Wait { reason, requeue })
+        let requeue =
+            REQUEUE_PER_ROOM.saturating_mul(waiting).clamp(*REQUEUE_RANGE.start(), *REQUEUE_RANGE.end());
+        Some(RolloutWait { reason, requeue })
     }
 
     /// Removes a room from the queue because it has no pending rollout. If the room held the rollout slot,
     /// releases the slot and starts the pause before the next room.
     pub fn finish(&self, room: &str, now: Instant) {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         turns.waiting.remove(room);
         if turns.current.take_if(|current| current == room).is_some() {
             turns.next_at = Some(now + self.pause);
@@ -89,7 +90,7 @@ mod tests {
 
     #[test]
     fn rooms_take_turns_with_a_pause() {
-        let upgrades = Upgrades::new(Duration::from_secs(10));
+        let upgrades = UpgradeQueue::new(Duration::from_secs(10));
         let start = Instant::now();
         let request = |room: &str, seconds| {
             let wait = upgrades.request(room, start + Duration::from_secs(seconds), |_| true);
@@ -107,7 +108,7 @@ mod tests {
 
     #[test]
     fn deleted_room_loses_its_turn() {
-        let upgrades = Upgrades::new(Duration::ZERO);
+        let upgrades = UpgradeQueue::new(Duration::ZERO);
         assert_eq!(upgrades.request("a/one", Instant::now(), |_| true), None);
         assert_eq!(upgrades.request("a/two", Instant::now(), |room| room != "a/one"), None);
     }

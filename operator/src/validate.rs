@@ -10,9 +10,9 @@ mod backup;
 mod chat;
 mod listeners;
 mod node_config;
-mod other_versions;
 mod pod_template;
 mod restarts;
+mod version_skew;
 
 use contract::{config::NodeConfig, duration::Span, ports, status::UnsafeRecoveryRequest};
 use jiff::SignedDuration;
@@ -26,8 +26,8 @@ use k8s_openapi::{
 use kube::{Resource, ResourceExt};
 
 pub use backup::Backup;
-use node_config::{log, node_config};
-use pod_template::pod_template;
+use node_config::{log_config, node_config};
+use pod_template::parse_pod_template;
 
 pub(crate) use self::chat::confirmed_deletions;
 use crate::{
@@ -100,10 +100,10 @@ pub struct Room {
     /// Value of the restart annotation from the latest user-requested restart, if any.
     pub restarted_at: Option<String>,
     /// Whether the restart request in `restarted_at` has yet to be written to the pod template.
-    pub is_restart_new: bool,
+    pub is_restart_pending: bool,
     /// Number of seconds for which a node keeps serving after its pod is deleted.
     pub stop_delay_seconds: i64,
-    pub shape: Shape,
+    pub mode: RoomMode,
     /// Ports of the client Service.
     pub ports: ClientPorts,
     pub certificates: ClientCertificates,
@@ -115,14 +115,14 @@ pub struct Room {
     pub operator_namespace: Option<String>,
     pub backup: Option<Backup>,
     /// Serialized record of the room's data, which is stored outside the status to detect data loss. See
-    /// [`data_record::wanted_copy`].
+    /// [`data_record::desired_annotation`].
     pub data_record: Option<String>,
     /// Name of the Job that took the backup in `status.lastBackup`.
     pub last_backup_job: Option<String>,
     /// Restore that must complete before the nodes start, if any.
     pub pending_restore: Option<api::Restore>,
     /// Restore whose message history has yet to be sent to the running nodes, if any.
-    pub pending_history: Option<api::Restore>,
+    pub pending_history_restore: Option<api::Restore>,
     /// Whether the outcome of `spec.restore` has yet to be recorded in the status.
     pub is_restore_unrecorded: bool,
     /// Certificate authority of the room.
@@ -140,7 +140,7 @@ pub struct ClientPorts {
 }
 
 impl ClientPorts {
-    fn of(listeners: &api::Listeners) -> Self {
+    fn from_listeners(listeners: &api::Listeners) -> Self {
         Self {
             irc: listeners.irc.enabled.then_some(listeners.irc.port),
             ircs: listeners.ircs.as_ref().map(|listener| listener.port),
@@ -150,14 +150,14 @@ impl ClientPorts {
     }
 
     /// Returns the name and Service port of each enabled listener, in the order used in status messages.
-    pub fn named(&self) -> Vec<(&'static str, u16)> {
+    pub fn service_ports(&self) -> Vec<(&'static str, u16)> {
         let Self { irc, ircs, web, webs } = *self;
         let all = [("irc", irc), ("ircs", ircs), ("web", web), ("webs", webs)];
         all.into_iter().filter_map(|(name, port)| port.map(|port| (name, port))).collect()
     }
 
     /// Returns the name and container port of each enabled listener.
-    pub fn of_pods(&self) -> Vec<(&'static str, u16)> {
+    pub fn container_ports(&self) -> Vec<(&'static str, u16)> {
         let Self { irc, ircs, web, webs } = self;
         let all = [
             ("irc", irc, ports::IRC),
@@ -181,7 +181,7 @@ pub struct ClientCertificates {
 }
 
 impl ClientCertificates {
-    fn of(listeners: &api::Listeners) -> Self {
+    fn from_listeners(listeners: &api::Listeners) -> Self {
         Self {
             ircs: listeners.ircs.as_ref().map(|listener| listener.certificate_secret.clone()),
             webs: listeners.webs.as_ref().map(|listener| listener.certificate_secret.clone()),
@@ -191,7 +191,7 @@ impl ClientCertificates {
 
 /// Validated `spec.mode`, which determines where the room's log is stored.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Shape {
+pub enum RoomMode {
     /// The log is stored on the nodes' own volumes.
     Stateful(Stateful),
     /// The log is stored in a store shared by all nodes.
@@ -240,12 +240,12 @@ pub struct Stateful {
     pub shards: u16,
     pub splits_history: bool,
     /// Raft cluster ID stored on the room's volumes, or `None` before bootstrap.
-    pub cluster: Option<String>,
+    pub cluster_id: Option<String>,
     /// ID of the member that bootstraps the room, once it is recorded in the status.
     pub bootstrap_member: Option<String>,
     /// Creation time of the ChatRoom. PVCs older than this are left over from an earlier room of the same
     /// name.
-    pub created: Option<Time>,
+    pub created_at: Option<Time>,
     /// Unsafe recovery that an administrator has requested through an annotation, if any.
     pub unsafe_recovery: Option<UnsafeRecoveryRequest>,
 }
@@ -253,7 +253,7 @@ pub struct Stateful {
 impl Stateful {
     /// Reads the settings of a stateful room from its spec, status and annotations, which need no validation.
     /// Returns `None` for a stateless room.
-    pub fn of(chat_room: &ChatRoom, observed: &Observed) -> Option<Self> {
+    pub fn from_chat_room(chat_room: &ChatRoom, observed: &Observed) -> Option<Self> {
         let api::Mode::Stateful(api::Stateful {
             shards,
             tolerate,
@@ -272,16 +272,16 @@ impl Stateful {
                 class_name: storage.class_name.clone(),
                 retain: storage.retain,
             },
-            tolerate: other_versions::configured_tolerance(chat_room, tolerate.node_failures, observed),
+            tolerate: version_skew::configured_tolerance(chat_room, tolerate.node_failures, observed),
             declared_tolerance: tolerate.node_failures,
             replace_after: replace_after.0.parse().map_or(SignedDuration::MAX, |span: Span| {
                 SignedDuration::from_secs(i64::try_from(span.as_secs()).unwrap_or(i64::MAX))
             }),
             splits_history: *split_history,
             shards: *shards,
-            cluster: status.and_then(|status| Some(status.cluster.as_ref()?.id.clone())),
+            cluster_id: status.and_then(|status| Some(status.cluster.as_ref()?.id.clone())),
             bootstrap_member: status.and_then(|status| Some(status.bootstrap.as_ref()?.member.clone())),
-            created: chat_room.creation_timestamp(),
+            created_at: chat_room.creation_timestamp(),
             unsafe_recovery: chat_room.annotations().get(names::UNSAFE_RECOVERY_ANNOTATION).and_then(
                 |annotation| {
                     let (member, abandoned_cluster) = annotation.split_once('@')?;
@@ -335,7 +335,7 @@ impl std::fmt::Display for UserError {
 
 /// Upper limit for `drainDeadline` and `stopDelay`. These delay pod termination, and therefore also the
 /// draining of a Kubernetes node.
-const MAX_DRAIN: Span = Span::from_secs(600);
+const MAX_DRAIN_DURATION: Span = Span::from_secs(600);
 
 /// Validates a ChatRoom and converts it into a [`Room`]. Returns all errors at once, so that the user can fix
 /// them together.
@@ -344,7 +344,7 @@ pub fn validate(
     observed: &Observed,
     defaults: &Defaults,
 ) -> Result<Room, Vec<UserError>> {
-    let mut errors = Errors(taken_workloads(chat_room, observed));
+    let mut errors = Errors(workload_name_conflicts(chat_room, observed));
 
     let api::ChatRoomSpec {
         replicas,
@@ -361,37 +361,42 @@ pub fn validate(
         paused,
         hibernated,
     } = &chat_room.spec;
-    let (image, keeps_newer_image) = image(chat_room, observed, defaults, &mut errors);
+    let (image, keeps_newer_image) = resolve_image(chat_room, observed, defaults, &mut errors);
     let name = chat_room.metadata.name.clone().unwrap_or_default();
     let namespace = chat_room.metadata.namespace.clone().unwrap_or_default();
     let identity = observed.identity.as_deref().or(chat_room.metadata.uid.as_deref()).unwrap_or_default();
-    let stateful = Stateful::of(chat_room, observed);
-    let log = log(mode, stateful.as_ref(), &name, &namespace, identity);
+    let stateful = Stateful::from_chat_room(chat_room, observed);
+    let log = log_config(mode, stateful.as_ref(), &name, &namespace, identity);
     let mut config = node_config(&chat_room.spec, &name, &namespace, log, defaults, &mut errors);
-    config.chat.delete_now = chat::delete_now(chat_room);
+    config.chat.delete_now = chat::deletions_for_config(chat_room);
     if let Some(autoscaling) = autoscaling {
         autoscaling::check(autoscaling, &mut errors);
     }
     if let api::Mode::Stateful(stateful) = mode {
-        errors.span("spec.mode.stateful.replaceAfter", &stateful.replace_after);
+        errors.parse_duration("spec.mode.stateful.replaceAfter", &stateful.replace_after);
     }
     let stop_delay_seconds = listeners::stop_delay_seconds(node, service, &mut errors);
-    let pod_template = pod_template(template.as_ref(), &defaults.image_pull_secrets, &mut errors);
+    let pod_template = parse_pod_template(template.as_ref(), &defaults.image_pull_secrets, &mut errors);
     let is_in_operator_namespace = defaults.operator_namespace.as_ref() == Some(&namespace);
     if let Some(template) = template.as_ref().filter(|_| is_in_operator_namespace) {
-        pod_template::refuse_rights_of_operator(template, &defaults.installation, &mut errors);
+        pod_template::reject_operator_credentials(template, &defaults.installation, &mut errors);
     }
-    let backup =
-        backup::backup(chat_room, observed, config.chat.deletion_grace_period, defaults, &mut errors);
+    let backup = backup::validate_backup(
+        chat_room,
+        observed,
+        config.chat.deletion_grace_period,
+        defaults,
+        &mut errors,
+    );
     backup::check_restore(chat_room, defaults, &mut errors);
     if !errors.0.is_empty() {
         return Err(errors.0);
     }
-    let shape = shape(mode, stateful, &name, identity, defaults);
+    let shape = room_mode(mode, stateful, &name, identity, defaults);
     let authority = defaults.master_key.authority(&namespace, identity);
     let generation = chat_room.metadata.generation.unwrap_or_default();
     let status = chat_room.status.as_ref();
-    let new_restart = restarts::new_request(chat_room, observed);
+    let new_restart = restarts::pending_request(chat_room, observed);
     Ok(Room {
         owner: OwnerReference {
             block_owner_deletion: None,
@@ -414,21 +419,21 @@ pub fn validate(
         cluster_assigns_users: defaults.cluster_assigns_users,
         uses_ipv6: defaults.cluster_prefers_ipv6 || service.uses_ipv6(),
         config_hash: restarts::config_hash(&config, observed),
-        is_restart_new: new_restart.is_some(),
-        restarted_at: new_restart.or_else(|| restarts::last_request(observed)),
+        is_restart_pending: new_restart.is_some(),
+        restarted_at: new_restart.or_else(|| restarts::applied_request(observed)),
         config,
         stop_delay_seconds,
-        shape,
-        ports: ClientPorts::of(listeners),
-        certificates: ClientCertificates::of(listeners),
+        mode: shape,
+        ports: ClientPorts::from_listeners(listeners),
+        certificates: ClientCertificates::from_listeners(listeners),
         accounts_secret: chat.accounts.secret_name.clone(),
         identity_provider: chat.accounts.oidc.clone(),
         backup,
-        data_record: data_record::wanted_copy(chat_room),
+        data_record: data_record::desired_annotation(chat_room),
         last_backup_job: status.and_then(|status| Some(status.last_backup.as_ref()?.job.clone())),
         pending_restore: restore.clone().filter(|_| restore::result(chat_room, observed).is_none()),
-        pending_history: restore::pending_history(chat_room, observed),
-        is_restore_unrecorded: restore::is_unrecorded(chat_room),
+        pending_history_restore: restore::pending_history_restore(chat_room, observed),
+        is_restore_unrecorded: restore::is_pending(chat_room),
         authority,
         service: service.clone(),
         network_policy: network_policy.clone(),
@@ -439,30 +444,30 @@ pub fn validate(
 impl Room {
     /// Returns whether a backup or restore pod needs to connect to the nodes' control ports.
     pub fn has_backup_clients(&self) -> bool {
-        self.backup.is_some() || self.pending_history.is_some()
+        self.backup.is_some() || self.pending_history_restore.is_some()
     }
 
     /// Returns the operator-managed store, or `None` if the room is stateful or uses an external store.
     pub fn managed_store(&self) -> Option<&ManagedStore> {
-        match &self.shape {
-            Shape::Stateless(Store::Managed(store)) => Some(store),
-            Shape::Stateless(Store::External(_)) | Shape::Stateful(_) => None,
+        match &self.mode {
+            RoomMode::Stateless(Store::Managed(store)) => Some(store),
+            RoomMode::Stateless(Store::External(_)) | RoomMode::Stateful(_) => None,
         }
     }
 
     /// Returns the nodes' volume settings, or `None` for a stateless room.
     pub fn volume(&self) -> Option<&Volume> {
-        match &self.shape {
-            Shape::Stateful(stateful) => Some(&stateful.volume),
-            Shape::Stateless(_) => None,
+        match &self.mode {
+            RoomMode::Stateful(stateful) => Some(&stateful.volume),
+            RoomMode::Stateless(_) => None,
         }
     }
 
     /// Returns the settings of a stateful room, or `None` for a stateless room.
     pub fn stateful(&self) -> Option<&Stateful> {
-        match &self.shape {
-            Shape::Stateful(stateful) => Some(stateful),
-            Shape::Stateless(_) => None,
+        match &self.mode {
+            RoomMode::Stateful(stateful) => Some(stateful),
+            RoomMode::Stateless(_) => None,
         }
     }
 }
@@ -472,7 +477,7 @@ impl Room {
 ///
 /// The pods of that workload may use other objects with the same name, so this conflict blocks all writes.
 /// Other name conflicts block only the objects that depend on them.
-fn taken_workloads(chat_room: &ChatRoom, observed: &Observed) -> Vec<UserError> {
+fn workload_name_conflicts(chat_room: &ChatRoom, observed: &Observed) -> Vec<UserError> {
     let (namespace, name) = (chat_room.namespace().unwrap_or_default(), chat_room.name_any());
     let workloads = [
         format!("StatefulSet {namespace}/{}", names::stateful_set(&name)),
@@ -484,35 +489,35 @@ fn taken_workloads(chat_room: &ChatRoom, observed: &Observed) -> Vec<UserError> 
 
 /// Returns the image for the nodes, and whether it is a deployed image that is kept because the operator's
 /// default image is too old to read the log.
-fn image(
+fn resolve_image(
     chat_room: &ChatRoom,
     observed: &Observed,
     defaults: &Defaults,
     errors: &mut Errors,
 ) -> (String, bool) {
     let chosen = &chat_room.spec.node.image;
-    let newer = other_versions::newer_image(chat_room, observed).filter(|_| chosen.is_none());
+    let newer = version_skew::newer_image(chat_room, observed).filter(|_| chosen.is_none());
     let keeps_newer = newer.is_some() && newer != defaults.node_image;
     let image = chosen.clone().or(newer).or_else(|| defaults.node_image.clone());
     if image.is_none() {
         let problem = "set an image: this operator was started without --default-node-image";
-        errors.spec("spec.node.image", problem.to_owned());
+        errors.add("spec.node.image", problem.to_owned());
     }
     (image.unwrap_or_default(), keeps_newer)
 }
 
-fn shape(
+fn room_mode(
     mode: &api::Mode,
     stateful: Option<Stateful>,
     room: &str,
     identity: &str,
     defaults: &Defaults,
-) -> Shape {
+) -> RoomMode {
     let store = match mode {
-        api::Mode::Stateful(_) => return Shape::Stateful(stateful.expect("the mode is stateful")),
+        api::Mode::Stateful(_) => return RoomMode::Stateful(stateful.expect("the mode is stateful")),
         api::Mode::Stateless(api::Stateless { store, shards: _ }) => store,
     };
-    Shape::Stateless(match store {
+    RoomMode::Stateless(match store {
         api::Store::Managed(api::ManagedStore { size, class_name, retain }) => Store::Managed(ManagedStore {
             retain: *retain,
             size: Quantity(size.clone()),
@@ -538,30 +543,30 @@ struct Errors(Vec<UserError>);
 
 impl Errors {
     /// Records an error for the spec field at path `field`.
-    fn spec(&mut self, field: &'static str, problem: String) {
+    fn add(&mut self, field: &'static str, problem: String) {
         self.0.push(UserError::Spec { field, problem });
     }
 
     /// Parses a duration. If it is invalid, records an error and returns zero.
-    fn span(&mut self, field: &'static str, text: &DurationText) -> Span {
+    fn parse_duration(&mut self, field: &'static str, text: &DurationText) -> Span {
         text.0.parse().unwrap_or_else(|problem| {
-            self.spec(field, problem);
+            self.add(field, problem);
             Span::from_secs(0)
         })
     }
 
     /// Parses a duration, and records an error unless it is between one second and `max`, the range that
     /// nodes accept.
-    fn span_up_to(&mut self, field: &'static str, text: &DurationText, max: Span) -> Span {
+    fn parse_bounded_duration(&mut self, field: &'static str, text: &DurationText, max: Span) -> Span {
         let errors_before = self.0.len();
-        let span = self.span(field, text);
+        let span = self.parse_duration(field, text);
         if self.0.len() > errors_before {
             return span;
         }
         if span > max {
-            self.spec(field, format!("{span} is too long: write at most {max}"));
+            self.add(field, format!("{span} is too long: write at most {max}"));
         } else if span.as_secs() == 0 {
-            self.spec(field, format!("{span} is too short: write at least 1s"));
+            self.add(field, format!("{span} is too short: write at least 1s"));
         }
         span
     }

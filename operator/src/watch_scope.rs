@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt};
 
 use kube::{Api, Client, Resource, core::NamespaceResourceScope};
 
-use crate::error::with_causes;
+use crate::error::format_with_causes;
 
 /// The set of rooms that one leader election Lease covers: one namespace, or all namespaces.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,7 +16,7 @@ pub enum WatchScope {
 
 impl WatchScope {
     /// Returns one scope per namespace, or the single cluster-wide scope if `namespaces` is empty.
-    pub fn of(namespaces: &[String]) -> BTreeSet<Self> {
+    pub fn from_namespaces(namespaces: &[String]) -> BTreeSet<Self> {
         if namespaces.is_empty() {
             return [Self::AllNamespaces].into();
         }
@@ -46,7 +46,7 @@ impl WatchScope {
                     status.message
                 )
             }
-            _ => format!("{what}: {}", with_causes(error)),
+            _ => format!("{what}: {}", format_with_causes(error)),
         }
     }
 }
@@ -69,9 +69,9 @@ mod tests {
     #[test]
     fn each_namespace_is_a_scope_of_its_own() {
         let namespace = |name: &str| WatchScope::Namespace(name.into());
-        assert_eq!(WatchScope::of(&[]), [WatchScope::AllNamespaces].into());
+        assert_eq!(WatchScope::from_namespaces(&[]), [WatchScope::AllNamespaces].into());
         let twice = ["b".to_owned(), "a".into(), "b".into()];
-        assert_eq!(WatchScope::of(&twice), [namespace("a"), namespace("b")].into());
+        assert_eq!(WatchScope::from_namespaces(&twice), [namespace("a"), namespace("b")].into());
     }
 
     #[tokio::test]

@@ -38,20 +38,24 @@ spec:
         description: "An autoscaling experiment: several rooms that scale in different ways get the same load, one after the other. A change of the spec starts it again."
         properties:
           spec:
-            description: Several rooms that get the same load, one after the other.
+            description: >-
+              Specification of an experiment, which runs the same load against several rooms
+              in sequence.
             properties:
               arms:
-                description: The rooms to compare.
+                description: Room configurations to compare.
                 items:
-                  description: A room of an experiment.
+                  description: "One variant that an experiment compares: a room configuration and its scaling strategy."
                   properties:
                     hindsight:
-                      description: "An autoscaler that knows the future: exactly the nodes that the clients need, each started just in time."
+                      description: |-
+                        Ideal autoscaler that knows the future load. It runs exactly the required nodes and starts each just
+                        in time.
                       properties:
                         lead:
                           description: |-
-                            How long before a node is needed it is started. By default the 95th percentile of `nodeStart`; in a cluster,
-                            give the time that its pods need.
+                            How far in advance a node is started before it is needed. Defaults to the 95th percentile of
+                            `nodeStart`. In a cluster, set this to the pod startup time.
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
@@ -63,30 +67,30 @@ spec:
                       properties:
                         behavior:
                           description: |-
-                            As in a HorizontalPodAutoscaler, with the same defaults. Set its `scaleDown.stabilizationWindowSeconds` or
-                            `scaleDownStabilization`, not both.
+                            Scaling behavior, with the same fields and defaults as in a HorizontalPodAutoscaler. Do not set both
+                            `behavior.scaleDown.stabilizationWindowSeconds` and `scaleDownStabilization`.
                           properties:
                             scaleDown:
-                              description: Rules for shrinking.
+                              description: Rules for scaling down.
                               properties:
                                 policies:
-                                  description: Limits for the change within a period.
+                                  description: Policies that limit how much the replica count may change per period.
                                   items:
-                                    description: A limit for the change within a period.
+                                    description: A limit on how much the replica count may change within a period.
                                     properties:
                                       periodSeconds:
-                                        description: Length of the period.
+                                        description: Length of the period, in seconds.
                                         maximum: 1800.0
                                         minimum: 1.0
                                         type: integer
                                       type:
-                                        description: The unit of `value`.
+                                        description: "Unit of `value`: a number of pods or a percentage."
                                         enum:
                                         - Pods
                                         - Percent
                                         type: string
                                       value:
-                                        description: The largest change.
+                                        description: Maximum change in replicas per period.
                                         minimum: 1.0
                                         type: integer
                                     required:
@@ -98,44 +102,46 @@ spec:
                                   minItems: 1
                                   type: array
                                 selectPolicy:
-                                  description: "Which of the policies counts: the one that allows the largest change, the smallest, or no change at all."
+                                  description: |-
+                                    Selects the policy to apply: Max allows the largest change, Min the smallest, and Disabled prevents
+                                    scaling.
                                   enum:
                                   - Max
                                   - Min
                                   - Disabled
                                   type: string
                                 stabilizationWindowSeconds:
-                                  description: How long the change must have been recommended.
+                                  description: Number of seconds for which a change must be recommended before it is applied.
                                   maximum: 3600.0
                                   minimum: 0.0
                                   type: integer
                                 tolerance:
-                                  description: >-
-                                    Relative distance from the target that changes nothing, such as 0.05 or 50m;
-                                    0.1 by default.
+                                  description: |-
+                                    Relative deviation from the target that is tolerated without scaling, such as 0.05 or 50m. Defaults to
+                                    0.1.
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                             scaleUp:
-                              description: Rules for growing.
+                              description: Rules for scaling up.
                               properties:
                                 policies:
-                                  description: Limits for the change within a period.
+                                  description: Policies that limit how much the replica count may change per period.
                                   items:
-                                    description: A limit for the change within a period.
+                                    description: A limit on how much the replica count may change within a period.
                                     properties:
                                       periodSeconds:
-                                        description: Length of the period.
+                                        description: Length of the period, in seconds.
                                         maximum: 1800.0
                                         minimum: 1.0
                                         type: integer
                                       type:
-                                        description: The unit of `value`.
+                                        description: "Unit of `value`: a number of pods or a percentage."
                                         enum:
                                         - Pods
                                         - Percent
                                         type: string
                                       value:
-                                        description: The largest change.
+                                        description: Maximum change in replicas per period.
                                         minimum: 1.0
                                         type: integer
                                     required:
@@ -147,34 +153,36 @@ spec:
                                   minItems: 1
                                   type: array
                                 selectPolicy:
-                                  description: "Which of the policies counts: the one that allows the largest change, the smallest, or no change at all."
+                                  description: |-
+                                    Selects the policy to apply: Max allows the largest change, Min the smallest, and Disabled prevents
+                                    scaling.
                                   enum:
                                   - Max
                                   - Min
                                   - Disabled
                                   type: string
                                 stabilizationWindowSeconds:
-                                  description: How long the change must have been recommended.
+                                  description: Number of seconds for which a change must be recommended before it is applied.
                                   maximum: 3600.0
                                   minimum: 0.0
                                   type: integer
                                 tolerance:
-                                  description: >-
-                                    Relative distance from the target that changes nothing, such as 0.05 or 50m;
-                                    0.1 by default.
+                                  description: |-
+                                    Relative deviation from the target that is tolerated without scaling, such as 0.05 or 50m. Defaults to
+                                    0.1.
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                           type: object
                         connectionsPerNode:
                           description: |-
-                            Target for the average number of connections. Clusters have no such metric by themselves, so the
+                            Target average number of connections per node. Kubernetes has no such metric built in, so the
                             autoscaler is emulated.
                           minimum: 1.0
                           type: integer
                         cpuPercent:
-                          description: >-
-                            Target for the CPU of the nodes, in percent of the CPU request. Needs a cluster
-                            with a metrics server.
+                          description: |-
+                            Target CPU utilization of the nodes, as a percentage of the CPU request. Requires a cluster with a
+                            metrics server.
                           minimum: 1.0
                           type: integer
                         maxReplicas:
@@ -183,8 +191,8 @@ spec:
                           type: integer
                         metricType:
                           description: |-
-                            The type of the metric for `connectionsPerNode`: `External`, the default, is the sum of the room, as with
-                            KEDA. `Pods` is that of each pod, as with the Prometheus adapter.
+                            Metric type for `connectionsPerNode`. `External` (default) uses the room's total, as KEDA does. `Pods`
+                            uses per-pod values, as the Prometheus adapter does.
                           enum:
                           - External
                           - Pods
@@ -195,17 +203,17 @@ spec:
                           type: integer
                         scaleDownStabilization:
                           description: |-
-                            How long fewer nodes must have been enough before the room scales down, such as 5m; at most 1h. In a
-                            HorizontalPodAutoscaler this is `behavior.scaleDown.stabilizationWindowSeconds`.
+                            Stabilization window for scaling down, such as 5m; at most 1h. Corresponds to
+                            `behavior.scaleDown.stabilizationWindowSeconds` of a HorizontalPodAutoscaler.
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
                           - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         withoutBehavior:
-                          description: >-
-                            A HorizontalPodAutoscaler without any `behavior`, which grows to at most twice
-                            its size or 4 at a time.
+                          description: |-
+                            Whether the HorizontalPodAutoscaler has no `behavior` at all. Each scale-up is then limited to twice
+                            the current size or 4 replicas, whichever is larger.
                           type: boolean
                       required:
                       - maxReplicas
@@ -219,10 +227,10 @@ spec:
                       minLength: 1
                       type: string
                     nodeStart:
-                      description: Replaces `spec.nodeStart` for this arm.
+                      description: Overrides `spec.nodeStart` for this arm.
                       properties:
                         median:
-                          description: Half of the nodes serve within this time, such as 90s.
+                          description: Median startup time, such as 90s.
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
@@ -230,8 +238,8 @@ spec:
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         p95:
                           description: >-
-                            95 of 100 nodes serve within this time. By default the median, so that all need
-                            equally long.
+                            95th percentile of the startup time. Defaults to the median, which makes the
+                            startup time constant.
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
@@ -241,12 +249,14 @@ spec:
                       - median
                       type: object
                     policy:
-                      description: A program that scales the room. It runs only on the user's host.
+                      description: >-
+                        External command that scales the room. It runs only on the user's host, never
+                        in a cluster.
                       properties:
                         command:
                           description: >-
-                            The program and its arguments. It starts in the directory of the experiment's
-                            file.
+                            Executable and arguments. The working directory is the directory of the
+                            experiment's file.
                           items:
                             type: string
                           maxItems: 100
@@ -261,7 +271,7 @@ spec:
                           minimum: 1.0
                           type: integer
                         parameters:
-                          description: Settings of the program, which it gets with each observation.
+                          description: Arbitrary parameters that are passed to the command with each observation.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                       required:
@@ -270,8 +280,8 @@ spec:
                       type: object
                     room:
                       description: |-
-                        Additions to `spec.room`, and changes of it: fields of a ChatRoom's spec. `replicas` is a
-                        fixed number of nodes, and `autoscaling` the built-in autoscaler.
+                        ChatRoom spec fields that extend or override `spec.room` for this arm. Set `replicas` for a fixed
+                        number of nodes, or `autoscaling` for the built-in autoscaler.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                   required:
@@ -285,8 +295,8 @@ spec:
                 type: array
               begin:
                 description: |-
-                  How the rooms begin. `warm`, the default: with the nodes that their autoscalers choose for the first load, and
-                  its clients connected. `cold`: with their minimum, and empty.
+                  Initial state of the rooms. `warm` (default): scaled by their autoscalers for the initial load, with
+                  its clients connected. `cold`: at their minimum size, with no clients.
                 enum:
                 - warm
                 - cold
@@ -294,10 +304,12 @@ spec:
               faults:
                 description: Faults that are injected into every room at given times.
                 items:
-                  description: A fault at a certain time. Several at the same time are several entries.
+                  description: A fault to inject at a given time. Use several entries for simultaneous faults.
                   properties:
                     at:
-                      description: Time since the clients began to arrive, such as 30s.
+                      description: >-
+                        Time at which the fault is injected, measured from the start of the load, such
+                        as 30s.
                       maxLength: 12
                       type: string
                       x-kubernetes-validations:
@@ -305,13 +317,13 @@ spec:
                         rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     killNodes:
                       description: >-
-                        Number of nodes that are killed without a graceful shutdown. Kubernetes
-                        replaces them.
+                        Number of chat nodes to kill without a graceful shutdown. Kubernetes replaces
+                        them.
                       maximum: 100.0
                       minimum: 1.0
                       type: integer
                     reconnectPercent:
-                      description: Percentage of the clients that lose their connection at the same moment.
+                      description: Percentage of clients to disconnect simultaneously.
                       maximum: 100.0
                       minimum: 1.0
                       type: integer
@@ -324,11 +336,11 @@ spec:
                 maxItems: 100
                 type: array
               load:
-                description: The clients, which are the same for every arm.
+                description: Client load to generate. Every arm gets the same load.
                 properties:
                   channelSize:
                     default: 20
-                    description: Number of clients in each channel, one of which writes.
+                    description: Number of clients per channel. One client in each channel sends messages.
                     maximum: 100.0
                     minimum: 2.0
                     type: integer
@@ -336,37 +348,39 @@ spec:
                     anyOf:
                     - {}
                     - {}
-                    description: "The column of a recorded load that counts the clients: its heading, or its number from 1."
+                    description: >-
+                      Column of the recorded load that contains the client count, as a header name or
+                      a 1-based index.
                     x-kubernetes-int-or-string: true
                   csv:
                     description: |-
-                      A recorded load: lines with a time and the number of clients, such as `10,250`. Times are seconds,
-                      durations such as 90m, or dates such as 2026-01-31T18:00:00Z; the first one is the beginning.
+                      Recorded load as CSV lines of time and client count, such as `10,250`. A time is a number of seconds,
+                      a duration such as 90m, or a timestamp such as 2026-01-31T18:00:00Z. The first line marks the start.
                     maxLength: 500000
                     minLength: 1
                     type: string
                   file:
-                    description: >-
-                      A file with a recorded load, relative to the experiment. `chatctl experiment
-                      manifest` turns it into `csv`.
+                    description: |-
+                      Path of a file with a recorded load, relative to the experiment's file. `chatctl experiment manifest`
+                      inlines it as `csv`.
                     maxLength: 4096
                     minLength: 1
                     type: string
                   from:
-                    description: "Beginning of the part of a recorded load that is used: a date, or the time since its first line, such as 6h."
+                    description: |-
+                      Start of the range of the recorded load to replay: a timestamp, or an offset from the first line, such
+                      as 6h.
                     maxLength: 100
                     minLength: 1
                     type: string
                   messagesPerSecond:
                     default: 1
-                    description: Number of messages in each channel per second.
+                    description: Number of messages sent per second in each channel.
                     maximum: 3.0
                     minimum: 1.0
                     type: integer
                   resources:
-                    description: >-
-                      CPU and memory of the pod that runs the clients. It has no effect outside of a
-                      cluster.
+                    description: CPU and memory of the load generator pod. Ignored outside a cluster.
                     properties:
                       limits:
                         additionalProperties:
@@ -388,38 +402,36 @@ spec:
                             ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           x-kubernetes-int-or-string: true
                         description: |-
-                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. If omitted: the limits, and where there is
-                          none, 50m of CPU and 64Mi of memory.
+                          Resource requests, such as `cpu: 100m` and `memory: 128Mi`. Defaults to the limits, or to 50m of CPU
+                          and 64Mi of memory where no limit is set.
                         type: object
                     type: object
                   scale:
-                    description: Factor for the numbers of clients.
+                    description: Factor by which all client counts are multiplied.
                     format: double
                     minimum: 0.0
                     type: number
                   speed:
-                    description: |-
-                      How many times faster than written the load changes: 60 replays an hour within a minute. The times of
-                      faults are those of the experiment.
+                    description: "Speed-up factor for the load profile: 60 replays an hour in one minute. Fault times are not scaled."
                     maximum: 100000.0
                     minimum: 1.0
                     type: integer
                   stages:
                     description: >-
-                      The number of clients changes steadily to `target` within `duration`, stage by
-                      stage.
+                      Load stages, run in order. Each ramps the number of clients linearly to
+                      `target` over `duration`.
                     items:
-                      description: A part of the load.
+                      description: A stage of the load profile, which ramps the number of clients to a target.
                       properties:
                         duration:
-                          description: How long it lasts, such as 90s.
+                          description: Duration of the stage, such as 90s.
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
                           - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         target:
-                          description: Number of clients at its end.
+                          description: Number of clients at the end of the stage.
                           minimum: 0.0
                           type: integer
                       required:
@@ -431,21 +443,21 @@ spec:
                     type: array
                   start:
                     default: 0
-                    description: Number of clients at the beginning of the stages.
+                    description: Number of clients at the start of the first stage.
                     minimum: 0.0
                     type: integer
                   to:
-                    description: End of that part, written as `from` is.
+                    description: End of the range of the recorded load to replay, in the same format as `from`.
                     maxLength: 100
                     minLength: 1
                     type: string
                   visits:
-                    description: >-
-                      Clients arrive and leave by chance, and the stages or the recording give their
-                      mean number.
+                    description: |-
+                      If set, clients arrive and leave at random, and the stages or the recorded load define the mean client
+                      count.
                     properties:
                       stay:
-                        description: Mean length of a visit, such as 20m. Lengths are distributed exponentially.
+                        description: Mean session duration, such as 20m. Durations are exponentially distributed.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
@@ -461,12 +473,12 @@ spec:
                 - message: "a cluster cannot read load.file: apply the output of `chatctl experiment manifest FILE`"
                   rule: "!has(self.file)"
               nodeStart:
-                description: >-
-                  Time that a new node needs until it serves, in a simulation and on a host. Pods
-                  take their own time.
+                description: |-
+                  Startup time of a new node in simulations and single-host runs. It does not apply to pods in a
+                  cluster.
                 properties:
                   median:
-                    description: Half of the nodes serve within this time, such as 90s.
+                    description: Median startup time, such as 90s.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
@@ -474,8 +486,8 @@ spec:
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   p95:
                     description: >-
-                      95 of 100 nodes serve within this time. By default the median, so that all need
-                      equally long.
+                      95th percentile of the startup time. Defaults to the median, which makes the
+                      startup time constant.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
@@ -486,24 +498,24 @@ spec:
                 type: object
               repeats:
                 default: 1
-                description: How often each arm runs.
+                description: Number of times that each arm runs.
                 maximum: 100.0
                 minimum: 1.0
                 type: integer
               room:
                 description: |-
-                  Spec of a ChatRoom that all arms have in common. `node.maxConnections` is required, and the
-                  mode is `stateless` with a managed store if it is missing.
+                  ChatRoom spec shared by all arms. `node.maxConnections` is required. The mode defaults to `stateless`
+                  with a managed store.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               seed:
                 description: |-
-                  Seed of all that is left to chance in the first repeat; each further repeat takes the next number. All arms
-                  get the same seeds.
+                  Random seed of the first repeat. Each further repeat increments it by one. All arms use the same
+                  seeds.
                 minimum: 0.0
                 type: integer
               slo:
-                description: The service level objective (SLO). The results show for how long it was missed.
+                description: Service level objective (SLO). The results report how long it was violated.
                 properties:
                   acknowledgedWithinMilliseconds:
                     description: |-
@@ -514,42 +526,46 @@ spec:
                     type: integer
                   waitingPercent:
                     description: |-
-                      Part of their time that clients may spend without a connection, in percent; 0.1 by default. The results name
-                      the cheapest arm that keeps it.
+                      Maximum percentage of time that clients may spend without a connection. Defaults to 0.1. The results
+                      report the cheapest arm that meets this objective.
                     format: double
                     maximum: 100.0
                     minimum: 0.0
                     type: number
                 type: object
               thresholds:
-                description: Limits for figures of the results. An experiment that exceeds one fails.
+                description: >-
+                  Pass/fail limits on result metrics. The experiment fails if any limit is
+                  violated.
                 items:
-                  description: A limit for a figure of the results. An experiment that exceeds one fails.
+                  description: >-
+                    A pass/fail limit on a result metric. The experiment fails if the limit is
+                    violated.
                   properties:
                     arm:
-                      description: Name of the arm. By default every arm.
+                      description: Name of the arm to check. Defaults to all arms.
                       maxLength: 100
                       minLength: 1
                       type: string
                     figure:
                       description: |-
-                        A key of a run's summary in results.json, such as waitingPercent or nodeMinutes. The median of the repeats
-                        counts.
+                        Metric to check: a key of the run summary in results.json, such as waitingPercent or nodeMinutes. The
+                        median across repeats is used.
                       maxLength: 100
                       minLength: 1
                       type: string
                     max:
-                      description: Largest value that passes.
+                      description: Maximum allowed value of the metric.
                       format: double
                       type: number
                     min:
-                      description: Smallest value that passes.
+                      description: Minimum allowed value of the metric.
                       format: double
                       type: number
                     versus:
                       description: |-
-                        Name of another arm. The limits then apply to the difference to it, and are crossed only if its whole 95%
-                        interval is beyond them.
+                        Name of a baseline arm. If set, the limits apply to the difference from that arm, and are violated
+                        only if the whole 95% confidence interval lies outside them.
                       maxLength: 100
                       minLength: 1
                       type: string
@@ -573,8 +589,8 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  Complete is True once the experiment has its results. Reconciling is present while it runs, and
-                  Stalled if it failed.
+                  Conditions of the experiment. Complete is True once results are available. Reconciling is present
+                  while the experiment runs, and Stalled if it failed.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -638,8 +654,8 @@ spec:
               message:
                 default: ""
                 description: >-
-                  Current step of the experiment, the reason of its failure, or the location of
-                  its results.
+                  Current step of the experiment, the reason it failed, or the location of its
+                  results.
                 type: string
               observedGeneration:
                 default: 0
@@ -648,7 +664,7 @@ spec:
                 type: integer
               progress:
                 default: ""
-                description: Number of complete runs, and of all, such as 3/6.
+                description: Completed runs out of the total, such as 3/6.
                 type: string
               summary:
                 default: ""

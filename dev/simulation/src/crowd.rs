@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use autoscaler::{MOVE_INTERVAL, Refusals, clients_to_keep};
+use autoscaler::{REBALANCE_INTERVAL, Saturation, clients_to_keep};
 use chat_protocol::{Framed, LineFramer};
 use chat_session::{
     BackgroundJobs, ClientInfo, ConnectionId, Framing, Newcomers, Now, SettingsRevision, Worker,
@@ -155,7 +155,7 @@ fn run(stalled_ms: u64, newcomer_cost: u64) -> Outcome {
         }
         if now_ms == next_round_ms {
             let moves = room.balance(now_ms);
-            next_round_ms += if moves { MOVE_INTERVAL.as_millis() as u64 } else { 1_000 };
+            next_round_ms += if moves { REBALANCE_INTERVAL.as_millis() as u64 } else { 1_000 };
         }
         for (client, answer) in room.step(now_ms, Some(newcomer_cost)) {
             match answer {
@@ -257,7 +257,7 @@ impl Room {
             (!node.newcomers.is_crowd(now_ms)).then_some(movable)
         };
         let movable: Option<Vec<u32>> = self.nodes.iter().map(|node| movable(node.as_ref()?)).collect();
-        let Some(keep) = movable.and_then(|movable| clients_to_keep(&movable, Refusals::Nobody, false))
+        let Some(keep) = movable.and_then(|movable| clients_to_keep(&movable, Saturation::NoNodes, false))
         else {
             return false;
         };

@@ -5,26 +5,26 @@
 
 use std::time::Duration;
 
-use crate::Refusals;
+use crate::Saturation;
 
 /// Minimum interval between two rebalancing rounds. A round takes up to four seconds, and its full effect
 /// must be visible in the nodes' status before the next round starts.
-pub const MOVE_INTERVAL: Duration = Duration::from_secs(6);
+pub const REBALANCE_INTERVAL: Duration = Duration::from_secs(6);
 
 /// Number of clients above the average that a node may always have. Such a small imbalance does not justify
 /// reconnects.
-const MIN_DIFFERENCE: u32 = 8;
+const MIN_TOLERATED_SURPLUS: u32 = 8;
 
 /// Time in seconds in which a node should shed its surplus clients, unless the room's rate limit makes that
 /// slower.
-const MOVE_WITHIN: u32 = 4;
+const SHED_DURATION_SECS: u32 = 4;
 /// Minimum rate, in clients per second, at which a node sheds clients, unless the room's rate limit is lower.
-const MIN_RATE: u32 = 50;
+const MIN_SHED_RATE: u32 = 50;
 
 /// Returns the rate, in clients per second, at which a node should shed `surplus` clients, capped at
 /// `max_rate`.
 pub fn move_rate(surplus: u32, max_rate: u32) -> u32 {
-    (surplus / MOVE_WITHIN).max(MIN_RATE).min(max_rate)
+    (surplus / SHED_DURATION_SECS).max(MIN_SHED_RATE).min(max_rate)
 }
 
 /// Returns the maximum number of clients that each node should keep, or `None` if no rebalancing is needed.
@@ -38,17 +38,17 @@ pub fn move_rate(surplus: u32, max_rate: u32) -> u32 {
 /// If some nodes reject clients while others have capacity, a smaller surplus also triggers rebalancing. That
 /// rule is suspended while `has_new_node` is true, because the rejected clients may be about to connect to
 /// the new node.
-pub fn clients_to_keep(clients: &[u32], refusals: Refusals, has_new_node: bool) -> Option<u32> {
+pub fn clients_to_keep(clients: &[u32], refusals: Saturation, has_new_node: bool) -> Option<u32> {
     let nodes = u64::try_from(clients.len()).ok().filter(|nodes| *nodes > 1)?;
     let total: u64 = clients.iter().copied().map(u64::from).sum();
     let share = u32::try_from(total.div_ceil(nodes)).ok()?;
     let fullest = clients.iter().copied().max()?;
     let limit = u64::from(share) + u64::from(share) / 10;
     let has_to_move = match refusals {
-        Refusals::Nobody => fullest > share.saturating_add(tolerated(share)),
-        Refusals::SomeNodes => u64::from(fullest) > limit && !has_new_node,
+        Saturation::NoNodes => fullest > share.saturating_add(tolerated_surplus(share)),
+        Saturation::SomeNodes => u64::from(fullest) > limit && !has_new_node,
         // A disconnected client would lose its slot to a waiting client.
-        Refusals::Room => false,
+        Saturation::WholeRoom => false,
     };
     if !has_to_move {
         return None;
@@ -72,26 +72,26 @@ pub fn clients_to_keep(clients: &[u32], refusals: Refusals, has_new_node: bool) 
 ///
 /// The tolerance is the largest of 20% of the average, two standard deviations of random load balancing
 /// (`2 * sqrt(share)`), and [`MIN_TOLERATED_SURPLUS`].
-fn tolerated(share: u32) -> u32 {
-    (share / 5).max(2 * share.isqrt()).max(MIN_DIFFERENCE)
+fn tolerated_surplus(share: u32) -> u32 {
+    (share / 5).max(2 * share.isqrt()).max(MIN_TOLERATED_SURPLUS)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn keep_in_calm(clients: &[u32]) -> Option<u32> {
-        clients_to_keep(clients, Refusals::Nobody, false)
+    fn keep_without_rejections(clients: &[u32]) -> Option<u32> {
+        clients_to_keep(clients, Saturation::NoNodes, false)
     }
 
     #[test]
     fn a_full_node_is_relieved_while_others_have_places() {
         let clients = [40, 40, 40, 15, 15];
-        assert_eq!(keep_in_calm(&clients), None);
-        let keep = clients_to_keep(&clients, Refusals::SomeNodes, false).unwrap();
+        assert_eq!(keep_without_rejections(&clients), None);
+        let keep = clients_to_keep(&clients, Saturation::SomeNodes, false).unwrap();
         assert!(after_one_round(&clients, keep).iter().all(|clients| *clients <= 33), "{keep}");
-        assert_eq!(clients_to_keep(&clients, Refusals::SomeNodes, true), None);
-        assert_eq!(clients_to_keep(&[400, 400, 0], Refusals::Room, false), None);
+        assert_eq!(clients_to_keep(&clients, Saturation::SomeNodes, true), None);
+        assert_eq!(clients_to_keep(&[400, 400, 0], Saturation::WholeRoom, false), None);
     }
 
     /// Returns the client count of each node after the load balancer has spread the shed clients evenly.
@@ -109,9 +109,9 @@ mod tests {
             (&[1_300, 1_000, 700], 1_000, &[1_100, 1_100, 800]),
             (&[500, 500, 500, 500, 0], 200, &[440, 440, 440, 440, 240]),
         ] {
-            assert_eq!(keep_in_calm(uneven), Some(keep), "{uneven:?}");
+            assert_eq!(keep_without_rejections(uneven), Some(keep), "{uneven:?}");
             assert_eq!(after_one_round(uneven, keep), after);
-            assert_eq!(keep_in_calm(after), None);
+            assert_eq!(keep_without_rejections(after), None);
         }
     }
 
@@ -119,17 +119,17 @@ mod tests {
     fn a_new_node_in_a_large_room_moves_nobody() {
         let mut clients = vec![5_000; 20];
         clients.push(0);
-        assert_eq!(keep_in_calm(&clients), None);
+        assert_eq!(keep_without_rejections(&clients), None);
         // But a node that has far too many is relieved by its surplus alone.
         clients[0] = 9_000;
-        let keep = keep_in_calm(&clients).unwrap();
+        let keep = keep_without_rejections(&clients).unwrap();
         assert!((5_000..5_500).contains(&keep), "{keep}");
     }
 
     #[test]
     fn differences_that_chance_explains_are_left_alone() {
         for even in [&[16, 0][..], &[40, 30, 20], &[1_150, 850], &[11_500, 8_500], &[7], &[]] {
-            assert_eq!(keep_in_calm(even), None, "{even:?}");
+            assert_eq!(keep_without_rejections(even), None, "{even:?}");
         }
     }
 }

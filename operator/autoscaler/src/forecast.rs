@@ -7,9 +7,9 @@ use std::{collections::VecDeque, time::Duration};
 
 /// Maximum ratio of the forecast's error to the naive (constant load) forecast's error at which the forecast
 /// is used. The value is a heuristic.
-const MAX_ERROR: f64 = 0.5;
+const MAX_ERROR_RATIO: f64 = 0.5;
 /// Half-life of past forecast errors, as a multiple of the forecast period. The value is a heuristic.
-const HALF_LIFE: f64 = 2.0;
+const ERROR_HALF_LIFE_PERIODS: f64 = 2.0;
 /// Minimum number of observations required to fit a trend.
 const MIN_OBSERVATIONS: usize = 5;
 
@@ -17,20 +17,20 @@ const MIN_OBSERVATIONS: usize = 5;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forecast {
     /// The time and the required (fractional) node count of each observation in the last forecast period.
-    past: VecDeque<(Duration, f64)>,
+    history: VecDeque<(Duration, f64)>,
     /// Forecasts whose target time has not been reached, so that they cannot be scored yet.
-    expected: VecDeque<Expectation>,
+    pending: VecDeque<PendingForecast>,
     /// Exponentially weighted sum of the absolute forecast errors.
     errors: f64,
     /// Exponentially weighted sum of the absolute errors of the naive forecast that the load stays constant.
-    errors_without: f64,
+    naive_errors: f64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Expectation {
+struct PendingForecast {
     at: Duration,
-    needed: f64,
-    needed_before: f64,
+    predicted: f64,
+    naive_prediction: f64,
 }
 
 impl Forecast {
@@ -38,38 +38,38 @@ impl Forecast {
     ///
     /// Returns `None` if the history is too short, or if recent forecasts were not clearly better than
     /// assuming a constant load.
-    pub(crate) fn foresee(&mut self, needed: f64, now: Duration, period: Duration) -> Option<f64> {
-        self.judge(needed, now, period);
-        self.past.push_back((now, needed));
-        while self.past.get(1).is_some_and(|(at, _)| now.saturating_sub(*at) >= period) {
-            self.past.pop_front();
+    pub(crate) fn predict(&mut self, needed: f64, now: Duration, period: Duration) -> Option<f64> {
+        self.score_due_forecasts(needed, now, period);
+        self.history.push_back((now, needed));
+        while self.history.get(1).is_some_and(|(at, _)| now.saturating_sub(*at) >= period) {
+            self.history.pop_front();
         }
-        let covers = self.past.front().is_some_and(|(at, _)| now.saturating_sub(*at) >= period);
-        if !covers || self.past.len() < MIN_OBSERVATIONS {
+        let covers = self.history.front().is_some_and(|(at, _)| now.saturating_sub(*at) >= period);
+        if !covers || self.history.len() < MIN_OBSERVATIONS {
             return None;
         }
         let predicted = (needed + self.slope(now) * period.as_secs_f64()).max(0.0);
-        self.expected.push_back(Expectation { at: now + period, needed: predicted, needed_before: needed });
-        let is_proven = self.errors_without > 0.0 && self.errors <= MAX_ERROR * self.errors_without;
+        self.pending.push_back(PendingForecast { at: now + period, predicted, naive_prediction: needed });
+        let is_proven = self.naive_errors > 0.0 && self.errors <= MAX_ERROR_RATIO * self.naive_errors;
         is_proven.then_some(predicted)
     }
 
     /// Scores the forecasts that have become due against the actual node count, `needed`, and updates the
     /// error sums.
-    fn judge(&mut self, needed: f64, now: Duration, period: Duration) {
-        while let Some(expectation) = self.expected.pop_front_if(|expectation| expectation.at <= now) {
-            let since_last = self.past.back().map_or(0.0, |(at, _)| now.saturating_sub(*at).as_secs_f64());
-            let weight = 0.5_f64.powf(since_last / (HALF_LIFE * period.as_secs_f64()));
-            self.errors = self.errors * weight + (needed - expectation.needed).abs();
-            self.errors_without = self.errors_without * weight + (needed - expectation.needed_before).abs();
+    fn score_due_forecasts(&mut self, needed: f64, now: Duration, period: Duration) {
+        while let Some(expectation) = self.pending.pop_front_if(|expectation| expectation.at <= now) {
+            let since_last = self.history.back().map_or(0.0, |(at, _)| now.saturating_sub(*at).as_secs_f64());
+            let weight = 0.5_f64.powf(since_last / (ERROR_HALF_LIFE_PERIODS * period.as_secs_f64()));
+            self.errors = self.errors * weight + (needed - expectation.predicted).abs();
+            self.naive_errors = self.naive_errors * weight + (needed - expectation.naive_prediction).abs();
         }
     }
 
     /// Returns the slope of the least-squares line through the history, in nodes per second.
     fn slope(&self, now: Duration) -> f64 {
         let points =
-            || self.past.iter().map(|(at, needed)| (-now.saturating_sub(*at).as_secs_f64(), *needed));
-        let count = self.past.len() as f64;
+            || self.history.iter().map(|(at, needed)| (-now.saturating_sub(*at).as_secs_f64(), *needed));
+        let count = self.history.len() as f64;
         let (times, values) = points().fold((0.0, 0.0), |sums, point| (sums.0 + point.0, sums.1 + point.1));
         let (time, value) = (times / count, values / count);
         let covariance: f64 = points().map(|point| (point.0 - time) * (point.1 - value)).sum();
@@ -88,7 +88,7 @@ mod tests {
     fn forecasts(load: impl Fn(f64) -> f64, seconds: u32) -> Vec<Option<f64>> {
         let mut forecast = Forecast::default();
         let at =
-            |second: u32| forecast.foresee(load(second.into()), Duration::from_secs(second.into()), PERIOD);
+            |second: u32| forecast.predict(load(second.into()), Duration::from_secs(second.into()), PERIOD);
         (0..seconds).map(at).collect()
     }
 

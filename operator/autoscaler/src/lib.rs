@@ -10,24 +10,24 @@
 
 mod balance;
 mod forecast;
-mod need;
 mod objective;
-mod refusals;
+mod recommendation;
+mod saturation;
 mod targets;
 mod window;
 
 use std::time::Duration;
 
-pub use balance::{MOVE_INTERVAL, clients_to_keep, move_rate};
-pub use need::{Load, Targets};
+pub use balance::{REBALANCE_INTERVAL, clients_to_keep, move_rate};
 pub use objective::Objective;
-pub use refusals::Refusals;
+pub use recommendation::{Load, Targets};
+pub use saturation::Saturation;
 
-use objective::ByObjective;
-use targets::ByTargets;
+use objective::ObjectiveScaler;
+use targets::TargetScaler;
 
 /// Suffix for a decision's reason when a scale-down is blocked by a missing node or an unhealthy room.
-const INCOMPLETE: &str = "; the room does not shrink while a node is missing or it is unwell";
+const SCALE_DOWN_BLOCKED_REASON: &str = "; the room does not shrink while a node is missing or it is unwell";
 
 /// The autoscaling settings of a room: replica bounds, load targets and waiting-time objective.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,9 +48,9 @@ pub struct Policy {
     /// Extra capacity reserved for new clients, as a percentage of the current load.
     pub headroom_percent: u32,
     /// Scale-up stabilization window: how long more nodes must be needed before the room scales up.
-    pub grow_after: Duration,
+    pub scale_up_window: Duration,
     /// Scale-down stabilization window: how long fewer nodes must suffice before the room scales down.
-    pub shrink_after: Duration,
+    pub scale_down_window: Duration,
 }
 
 /// A snapshot of a room's size, health and per-node load, which is the input to a scaling decision.
@@ -61,7 +61,7 @@ pub struct Observation {
     /// The load of each chat node, or `None` for a node that is not serving or whose last report is stale.
     pub nodes: Vec<Option<Load>>,
     /// Whether the room is available to clients and no change to its nodes is in progress.
-    pub is_well: bool,
+    pub is_healthy: bool,
 }
 
 /// The result of a scaling decision: the desired replica count and the reason for it.
@@ -75,8 +75,8 @@ pub struct Decision {
 /// The autoscaler of one room. Holds the load history that scaling decisions depend on.
 #[derive(Clone, Debug, Default)]
 pub struct Autoscaler {
-    by_targets: ByTargets,
-    by_objective: Option<Box<ByObjective>>,
+    by_targets: TargetScaler,
+    by_objective: Option<Box<ObjectiveScaler>>,
 }
 
 impl Autoscaler {
@@ -97,39 +97,45 @@ impl Autoscaler {
         let by_targets = self.by_targets.decide(policy, observation, now);
         // Without load targets, the target scaler only reacts to processing delay. Keep the nodes that it
         // added for the scale-down window, or the remaining nodes would be overloaded again immediately.
-        let targets_apply = has_targets || self.by_targets.has_needed_more_than_the_minimum(policy, now);
+        let targets_apply = has_targets || self.by_targets.recently_needed_more_than_min(policy, now);
         if targets_apply && by_targets.replicas > by_objective.replicas { by_targets } else { by_objective }
     }
 }
 
 impl Policy {
     /// Returns the initial replica count for a room with the given total load and no load history.
-    pub fn first_size(&self, load: Load) -> u32 {
-        let by_objective = self.objective.map_or(0, |objective| objective.first_size(self, load.connections));
-        need::need(self, &[Some(load)]).replicas.max(by_objective).min(self.max)
+    pub fn initial_replicas(&self, load: Load) -> u32 {
+        let by_objective =
+            self.objective.map_or(0, |objective| objective.initial_replicas(self, load.connections));
+        recommendation::recommend(self, &[Some(load)]).replicas.max(by_objective).min(self.max)
     }
 }
 
 impl Observation {
     /// Returns the loads of the nodes that are accepting clients.
-    pub fn open(&self) -> impl Iterator<Item = &Load> + Clone {
+    pub fn accepting_nodes(&self) -> impl Iterator<Item = &Load> + Clone {
         self.nodes.iter().flatten().filter(|load| !load.is_closed)
     }
 
     /// Returns the number of nodes that are accepting clients, and their total number of connections.
-    pub fn serving(&self) -> (u32, u64) {
-        self.open()
+    pub fn serving_totals(&self) -> (u32, u64) {
+        self.accepting_nodes()
             .fold((0, 0), |(nodes, connections), load| (nodes + 1, connections + u64::from(load.connections)))
     }
 
-    fn refusals(&self, policy: &Policy) -> Refusals {
-        Refusals::of(self.open().map(|load| (load.connections, load.is_overrun)), policy.max_connections)
+    fn saturation(&self, policy: &Policy) -> Saturation {
+        Saturation::from_nodes(
+            self.accepting_nodes().map(|load| (load.connections, load.is_overrun)),
+            policy.max_connections,
+        )
     }
 
     /// Returns whether the room is healthy and every replica has reported, so that the observed load is the
     /// room's entire load.
     fn is_complete(&self) -> bool {
-        self.is_well && self.nodes.iter().all(Option::is_some) && self.nodes.len() >= self.replicas as usize
+        self.is_healthy
+            && self.nodes.iter().all(Option::is_some)
+            && self.nodes.len() >= self.replicas as usize
     }
 }
 

@@ -9,23 +9,23 @@
 use std::time::Duration;
 
 use crate::{
-    Decision, INCOMPLETE, Observation, Policy, Refusals,
+    Decision, Observation, Policy, SCALE_DOWN_BLOCKED_REASON, Saturation,
     forecast::Forecast,
-    need::{self, Need},
+    recommendation::{self, Recommendation},
     window::Window,
 };
 
 /// Period over which the scale-up rate limit, [`scale_up_limit`], applies.
-const GROWTH_PERIOD: Duration = Duration::from_secs(15);
+const SCALE_UP_PERIOD: Duration = Duration::from_secs(15);
 /// Period over which the scale-down rate limit, [`scale_down_limit`], applies.
-const SHRINKING_PERIOD: Duration = Duration::from_secs(60);
+const SCALE_DOWN_PERIOD: Duration = Duration::from_secs(60);
 /// Cooldown after a scale-up, during which high processing delay adds no further nodes. It gives the new
 /// nodes time to take over load.
-const RELIEF_PERIOD: Duration = Duration::from_secs(30);
+const DELAY_SCALE_UP_COOLDOWN: Duration = Duration::from_secs(30);
 
 /// The state of target-based scaling for one room.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ByTargets {
+pub(crate) struct TargetScaler {
     samples: Window<Sample>,
     forecast: Forecast,
 }
@@ -36,13 +36,13 @@ struct Sample {
     needed: u32,
 }
 
-impl ByTargets {
+impl TargetScaler {
     pub(crate) fn decide(&mut self, policy: &Policy, observation: &Observation, now: Duration) -> Decision {
-        let Observation { replicas, nodes, is_well } = observation;
-        let mut need = need::need(policy, nodes);
+        let Observation { replicas, nodes, is_healthy: is_well } = observation;
+        let mut need = recommendation::recommend(policy, nodes);
         // The number of waiting clients is unknown, so grow by 50% and estimate again once the new nodes
         // serve.
-        if *is_well && observation.refusals(policy) == Refusals::Room {
+        if *is_well && observation.saturation(policy) == Saturation::WholeRoom {
             let more = (replicas + replicas.div_ceil(2)).min(policy.max);
             if more > need.replicas {
                 need.replicas = more;
@@ -50,9 +50,9 @@ impl ByTargets {
             }
         }
         if *is_well {
-            self.relieve(policy, observation, now, &mut need);
+            self.adjust_for_delay(policy, observation, now, &mut need);
         }
-        self.prepare(policy, now, &mut need);
+        self.adjust_for_forecast(policy, now, &mut need);
         self.record(policy, Sample { replicas: *replicas, needed: need.replicas }, now);
         let decision = |replicas, why: &str| Decision { replicas, reason: need.reason + why };
         if *replicas < policy.min || *replicas > policy.max {
@@ -60,42 +60,51 @@ impl ByTargets {
             return decision(replicas, "; the room is outside of its bounds");
         }
         if need.replicas > *replicas {
-            let stabilized = self.samples.within(policy.grow_after, now).map(|sample| sample.needed).min();
+            let stabilized =
+                self.samples.within(policy.scale_up_window, now).map(|sample| sample.needed).min();
             let wanted =
-                stabilized.filter(|_| self.samples.covers(policy.grow_after, now)).unwrap_or(*replicas);
+                stabilized.filter(|_| self.samples.covers(policy.scale_up_window, now)).unwrap_or(*replicas);
             if wanted <= *replicas {
                 return decision(*replicas, "; the room grows if that lasts");
             }
-            let before = self.samples.within(GROWTH_PERIOD, now).map(|sample| sample.replicas).min();
-            let most = most_after_growth(before.unwrap_or(*replicas)).max(*replicas);
+            let before = self.samples.within(SCALE_UP_PERIOD, now).map(|sample| sample.replicas).min();
+            let most = scale_up_limit(before.unwrap_or(*replicas)).max(*replicas);
             let limited = if wanted > most { "; not all of them at once" } else { "" };
             return decision(wanted.min(most), limited);
         }
         if need.replicas < *replicas {
             if !observation.is_complete() {
-                return decision(*replicas, INCOMPLETE);
+                return decision(*replicas, SCALE_DOWN_BLOCKED_REASON);
             }
-            let stabilized = self.samples.within(policy.shrink_after, now).map(|sample| sample.needed).max();
-            let wanted =
-                stabilized.filter(|_| self.samples.covers(policy.shrink_after, now)).unwrap_or(*replicas);
+            let stabilized =
+                self.samples.within(policy.scale_down_window, now).map(|sample| sample.needed).max();
+            let wanted = stabilized
+                .filter(|_| self.samples.covers(policy.scale_down_window, now))
+                .unwrap_or(*replicas);
             if wanted >= *replicas {
                 return decision(*replicas, "; the room shrinks if that lasts");
             }
-            let before = self.samples.within(SHRINKING_PERIOD, now).map(|sample| sample.replicas).max();
-            let least = least_after_shrinking(before.unwrap_or(*replicas)).min(*replicas);
+            let before = self.samples.within(SCALE_DOWN_PERIOD, now).map(|sample| sample.replicas).max();
+            let least = scale_down_limit(before.unwrap_or(*replicas)).min(*replicas);
             let limited = if wanted < least { "; not all of them at once" } else { "" };
             return decision(wanted.max(least), limited);
         }
         decision(*replicas, "")
     }
 
-    pub(crate) fn has_needed_more_than_the_minimum(&self, policy: &Policy, now: Duration) -> bool {
-        self.samples.within(policy.shrink_after, now).any(|sample| sample.needed > policy.min)
+    pub(crate) fn recently_needed_more_than_min(&self, policy: &Policy, now: Duration) -> bool {
+        self.samples.within(policy.scale_down_window, now).any(|sample| sample.needed > policy.min)
     }
 
     /// Raises the recommendation to 25% above the current replica count if most nodes exceed the maximum
     /// processing delay. During the cooldown after a scale-up, only holds the current count.
-    fn relieve(&self, policy: &Policy, observation: &Observation, now: Duration, need: &mut Need) {
+    fn adjust_for_delay(
+        &self,
+        policy: &Policy,
+        observation: &Observation,
+        now: Duration,
+        need: &mut Recommendation,
+    ) {
         let Some(max_delay_ms) = policy.max_delay_ms else { return };
         let replicas = observation.replicas;
         let late =
@@ -104,16 +113,17 @@ impl ByTargets {
         if 2 * count <= observation.nodes.len() || need.replicas > replicas {
             return;
         }
-        let is_new = self.samples.within(RELIEF_PERIOD, now).any(|sample| sample.replicas < replicas);
+        let is_new =
+            self.samples.within(DELAY_SCALE_UP_COOLDOWN, now).any(|sample| sample.replicas < replicas);
         let more = if is_new { 0 } else { replicas.div_ceil(4) };
         need.replicas = (replicas + more).min(policy.max);
         need.reason = format!("{count} of {} nodes are late by up to {longest} ms", observation.nodes.len());
     }
 
     /// Raises the recommendation to the replica count forecast for the end of the policy's look-ahead period.
-    fn prepare(&mut self, policy: &Policy, now: Duration, need: &mut Need) {
+    fn adjust_for_forecast(&mut self, policy: &Policy, now: Duration, need: &mut Recommendation) {
         let Some(look_ahead) = policy.look_ahead.filter(|look_ahead| !look_ahead.is_zero()) else { return };
-        let Some(predicted) = self.forecast.foresee(need.exact, now, look_ahead) else { return };
+        let Some(predicted) = self.forecast.predict(need.exact, now, look_ahead) else { return };
         // Do not add a node for an excess of less than 1% of a node.
         let replicas = ((predicted - 0.01).ceil() as u32).clamp(policy.min, policy.max);
         if replicas > need.replicas {
@@ -127,16 +137,20 @@ impl ByTargets {
         if self.samples.has_gap(now) {
             *self = Self::default();
         }
-        self.samples.push(sample, now, policy.grow_after.max(policy.shrink_after).max(SHRINKING_PERIOD));
+        self.samples.push(
+            sample,
+            now,
+            policy.scale_up_window.max(policy.scale_down_window).max(SCALE_DOWN_PERIOD),
+        );
     }
 }
 
 /// Returns the highest replica count that a room with `replicas` nodes may reach within [`SCALE_UP_PERIOD`].
-fn most_after_growth(replicas: u32) -> u32 {
+fn scale_up_limit(replicas: u32) -> u32 {
     replicas.saturating_mul(2).max(replicas.saturating_add(4))
 }
 
 /// Returns the lowest replica count that a room with `replicas` nodes may reach within [`SCALE_DOWN_PERIOD`].
-fn least_after_shrinking(replicas: u32) -> u32 {
+fn scale_down_limit(replicas: u32) -> u32 {
     replicas - (replicas / 4).max(1).min(replicas)
 }

@@ -14,8 +14,8 @@ fn policy() -> Policy {
         max_delay_ms: None,
         look_ahead: None,
         headroom_percent: 0,
-        grow_after: Duration::ZERO,
-        shrink_after: 5 * MINUTE,
+        scale_up_window: Duration::ZERO,
+        scale_down_window: 5 * MINUTE,
     }
 }
 
@@ -41,58 +41,58 @@ impl Room {
 
     /// Simulates one second with the given total number of connections, and returns the autoscaler's
     /// decision.
-    fn second(&mut self, connections: u32) -> Decision {
+    fn run_one_second(&mut self, connections: u32) -> Decision {
         let load = Load { connections: connections / self.replicas.max(1), ..Load::default() };
         let rest = connections % self.replicas.max(1);
         let mut nodes = vec![Some(load); self.replicas as usize];
         if let Some(Some(first)) = nodes.first_mut() {
             first.connections += rest;
         }
-        self.observe(&Observation { replicas: self.replicas, nodes, is_well: true })
+        self.observe(&Observation { replicas: self.replicas, nodes, is_healthy: true })
     }
 
-    fn pass(&mut self, time: Duration, connections: u32) -> Decision {
-        (0..time.as_secs()).map(|_| self.second(connections)).last().expect("at least a second")
+    fn run_for(&mut self, time: Duration, connections: u32) -> Decision {
+        (0..time.as_secs()).map(|_| self.run_one_second(connections)).last().expect("at least a second")
     }
 }
 
 #[test]
 fn a_room_grows_at_once_but_not_without_limit() {
     let mut room = Room::new(policy(), 1);
-    let decision = room.second(350);
+    let decision = room.run_one_second(350);
     assert_eq!(decision.replicas, 4);
     assert_eq!(decision.reason, "350 connections need 4 nodes at 100 each");
     let mut room = Room::new(policy(), 3);
-    let decision = room.second(4_000);
+    let decision = room.run_one_second(4_000);
     assert_eq!(decision.replicas, 7);
     assert!(decision.reason.ends_with("need 40 nodes at 100 each; not all of them at once"));
-    assert_eq!(room.pass(Duration::from_secs(14), 4_000).replicas, 7);
-    assert_eq!(room.pass(Duration::from_secs(2), 4_000).replicas, 14);
-    assert_eq!(room.pass(MINUTE, 9_000).replicas, 50);
-    assert!(room.second(9_000).reason.contains("need 90 nodes at 100 each, but the maximum is 50"));
+    assert_eq!(room.run_for(Duration::from_secs(14), 4_000).replicas, 7);
+    assert_eq!(room.run_for(Duration::from_secs(2), 4_000).replicas, 14);
+    assert_eq!(room.run_for(MINUTE, 9_000).replicas, 50);
+    assert!(room.run_one_second(9_000).reason.contains("need 90 nodes at 100 each, but the maximum is 50"));
 }
 
 #[test]
 fn a_room_shrinks_slowly_to_what_was_needed_lately() {
     let mut room = Room::new(policy(), 10);
-    room.second(1_000);
-    assert_eq!(room.pass(2 * MINUTE, 100).replicas, 10);
-    assert_eq!(room.second(600).replicas, 10);
-    let decision = room.pass(Duration::from_secs(178), 100);
+    room.run_one_second(1_000);
+    assert_eq!(room.run_for(2 * MINUTE, 100).replicas, 10);
+    assert_eq!(room.run_one_second(600).replicas, 10);
+    let decision = room.run_for(Duration::from_secs(178), 100);
     assert_eq!((decision.replicas, decision.reason.contains("shrinks if that lasts")), (10, true));
     // The first observation is five minutes old by now, and the peak of 600 is not.
-    assert_eq!(room.pass(Duration::from_secs(2), 100).replicas, 8);
-    assert_eq!(room.pass(MINUTE + Duration::from_secs(1), 100).replicas, 6);
-    assert_eq!(room.pass(10 * MINUTE, 100).replicas, 1);
+    assert_eq!(room.run_for(Duration::from_secs(2), 100).replicas, 8);
+    assert_eq!(room.run_for(MINUTE + Duration::from_secs(1), 100).replicas, 6);
+    assert_eq!(room.run_for(10 * MINUTE, 100).replicas, 1);
 }
 
 #[test]
 fn a_room_does_not_shrink_while_something_is_wrong() {
-    let policy = Policy { shrink_after: Duration::ZERO, ..policy() };
+    let policy = Policy { scale_down_window: Duration::ZERO, ..policy() };
     let idle = Some(Load::default());
-    let well = Observation { replicas: 3, nodes: vec![idle; 3], is_well: true };
+    let well = Observation { replicas: 3, nodes: vec![idle; 3], is_healthy: true };
     for wrong in [
-        Observation { is_well: false, ..well.clone() },
+        Observation { is_healthy: false, ..well.clone() },
         Observation { nodes: vec![idle, idle, None], ..well.clone() },
         Observation { nodes: vec![idle, idle], ..well.clone() },
     ] {
@@ -104,18 +104,18 @@ fn a_room_does_not_shrink_while_something_is_wrong() {
 #[test]
 fn the_window_begins_anew_after_a_gap() {
     let mut room = Room::new(policy(), 2);
-    room.pass(4 * MINUTE, 50);
+    room.run_for(4 * MINUTE, 50);
     room.now += MINUTE;
-    assert_eq!(room.pass(4 * MINUTE, 50).replicas, 2, "the load during the gap is unknown");
-    assert_eq!(room.pass(MINUTE + Duration::from_secs(1), 50).replicas, 1);
+    assert_eq!(room.run_for(4 * MINUTE, 50).replicas, 2, "the load during the gap is unknown");
+    assert_eq!(room.run_for(MINUTE + Duration::from_secs(1), 50).replicas, 1);
 }
 
 #[test]
 fn growth_can_wait_for_a_lasting_load() {
-    let mut room = Room::new(Policy { grow_after: MINUTE, ..policy() }, 1);
-    room.pass(2 * MINUTE, 50);
-    assert_eq!(room.pass(Duration::from_secs(59), 200).replicas, 1);
-    assert_eq!(room.pass(Duration::from_secs(2), 200).replicas, 2);
+    let mut room = Room::new(Policy { scale_up_window: MINUTE, ..policy() }, 1);
+    room.run_for(2 * MINUTE, 50);
+    assert_eq!(room.run_for(Duration::from_secs(59), 200).replicas, 1);
+    assert_eq!(room.run_for(Duration::from_secs(2), 200).replicas, 2);
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn the_signal_that_needs_most_decides() {
     ] {
         let nodes = vec![Some(Load { connections: 100, deliveries, cpu, ..Load::default() })];
         let decision =
-            Room::new(policy.clone(), 1).observe(&Observation { replicas: 1, nodes, is_well: true });
+            Room::new(policy.clone(), 1).observe(&Observation { replicas: 1, nodes, is_healthy: true });
         assert_eq!((decision.replicas, &*decision.reason), (replicas, reason));
     }
 }
@@ -136,11 +136,11 @@ fn the_signal_that_needs_most_decides() {
 #[test]
 fn a_room_that_refuses_clients_grows_although_its_load_is_low() {
     let full = Some(Load { connections: 80, is_overrun: true, ..Load::default() });
-    let mut observation = Observation { replicas: 2, nodes: vec![full; 2], is_well: true };
+    let mut observation = Observation { replicas: 2, nodes: vec![full; 2], is_healthy: true };
     let decision = Room::new(policy(), 2).observe(&observation);
     assert_eq!(decision.replicas, 3);
     assert!(decision.reason.contains("more clients want to connect"), "{}", decision.reason);
-    observation.is_well = false;
+    observation.is_healthy = false;
     assert_eq!(Room::new(policy(), 2).observe(&observation).replicas, 2, "a node is starting already");
 }
 
@@ -150,7 +150,7 @@ fn one_newcomer_at_a_full_node_does_not_grow_a_room_with_free_places() {
     let policy = Policy { max_connections: 40, targets, ..policy() };
     let node = |connections| Some(Load { connections, is_overrun: connections == 40, ..Load::default() });
     let decide = |nodes: Vec<Option<Load>>| {
-        Room::new(policy.clone(), 5).observe(&Observation { replicas: 5, nodes, is_well: true }).replicas
+        Room::new(policy.clone(), 5).observe(&Observation { replicas: 5, nodes, is_healthy: true }).replicas
     };
     assert_eq!(decide([40, 40, 40, 16, 15].map(node).into()), 5);
     assert_eq!(decide([40, 40, 40, 39, 38].map(node).into()), 8);
@@ -164,7 +164,7 @@ fn a_room_grows_while_most_of_its_nodes_are_late() {
     let late = |delay_ms| Some(Load { connections: 60, delay_ms, ..Load::default() });
     let observe = |room: &mut Room, delay_ms: &[u32]| {
         let nodes = delay_ms.iter().map(|delay_ms| late(*delay_ms)).collect();
-        room.observe(&Observation { replicas: room.replicas, nodes, is_well: true })
+        room.observe(&Observation { replicas: room.replicas, nodes, is_healthy: true })
     };
     assert_eq!(
         observe(&mut Room::new(policy.clone(), 4), &[80, 90, 10, 50]).replicas,
@@ -186,7 +186,7 @@ fn a_room_grows_before_a_rising_load_needs_it() {
     let rise = |look_ahead| {
         let mut room = Room::new(Policy { look_ahead, ..policy() }, 1);
         // One connection more every second; the third node is needed after 201 seconds.
-        (1..).find(|second| room.second(*second).replicas == 3).expect("it grows in the end")
+        (1..).find(|second| room.run_one_second(*second).replicas == 3).expect("it grows in the end")
     };
     assert_eq!(rise(None), 201);
     let early = rise(Some(MINUTE));
@@ -195,8 +195,8 @@ fn a_room_grows_before_a_rising_load_needs_it() {
 
 #[test]
 fn bounds_are_enforced_at_once() {
-    assert_eq!(Room::new(Policy { min: 3, ..policy() }, 1).second(0).replicas, 3);
-    assert_eq!(Room::new(Policy { max: 4, ..policy() }, 9).second(900).replicas, 4);
+    assert_eq!(Room::new(Policy { min: 3, ..policy() }, 1).run_one_second(0).replicas, 3);
+    assert_eq!(Room::new(Policy { max: 4, ..policy() }, 9).run_one_second(900).replicas, 4);
 }
 
 proptest! {
@@ -211,10 +211,10 @@ proptest! {
     ) {
         let mut room = Room::new(policy(), replicas);
         for (seconds, connections) in past {
-            let decision = room.pass(Duration::from_secs(seconds), connections);
+            let decision = room.run_for(Duration::from_secs(seconds), connections);
             prop_assert!((1..=50).contains(&decision.replicas));
         }
-        room.pass(30 * MINUTE, connections);
+        room.run_for(30 * MINUTE, connections);
         prop_assert_eq!(room.replicas, connections.div_ceil(100).clamp(1, 50));
     }
 }

@@ -8,10 +8,10 @@ const MAX_GAP: Duration = Duration::from_secs(10);
 /// A sliding window of timestamped values. The values are run-length encoded, so even a long window is small
 /// while the load is stable.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Window<T>(VecDeque<Stretch<T>>);
+pub(crate) struct Window<T>(VecDeque<Run<T>>);
 
 #[derive(Clone, Debug)]
-struct Stretch<T> {
+struct Run<T> {
     from: Duration,
     to: Duration,
     value: T,
@@ -22,7 +22,7 @@ impl<T: Copy + PartialEq> Window<T> {
     pub(crate) fn push(&mut self, value: T, now: Duration, retention: Duration) {
         match self.0.back_mut() {
             Some(last) if last.value == value => last.to = now,
-            _ => self.0.push_back(Stretch { from: now, to: now, value }),
+            _ => self.0.push_back(Run { from: now, to: now, value }),
         }
         // Keep one older run, so that `covers` can tell that the history spans the whole window.
         while self.0.get(1).is_some_and(|second| now.saturating_sub(second.from) > retention) {

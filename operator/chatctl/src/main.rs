@@ -65,10 +65,10 @@ enum Experiment {
 }
 
 /// Exit code for an experiment that completed, but whose results violate one of its thresholds.
-const THRESHOLDS_CROSSED: u8 = 3;
+const EXIT_THRESHOLDS_CROSSED: u8 = 3;
 
 fn main() -> ExitCode {
-    if env::args_os().next().is_some_and(|program| Path::new(&program).ends_with(plugin::PROGRAM)) {
+    if env::args_os().next().is_some_and(|program| Path::new(&program).ends_with(plugin::BINARY_NAME)) {
         return plugin::main();
     }
     let experiment = match Arguments::parse().command {
@@ -79,7 +79,11 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
-            if error.is::<experiment::Crossed>() { THRESHOLDS_CROSSED.into() } else { ExitCode::FAILURE }
+            if error.is::<experiment::ThresholdsViolated>() {
+                EXIT_THRESHOLDS_CROSSED.into()
+            } else {
+                ExitCode::FAILURE
+            }
         }
     }
 }
@@ -92,7 +96,7 @@ fn run(experiment: Experiment) -> Result<()> {
         Experiment::Simulate(options) => runtime()?.block_on(experiment::simulate(&options)),
         Experiment::Manifest { file } => experiment::print_manifest(&file),
         Experiment::Compare { before, after } => experiment::compare(&before, &after),
-        Experiment::Report { directory } => experiment::report_again(&directory),
+        Experiment::Report { directory } => experiment::regenerate_report(&directory),
     }
 }
 

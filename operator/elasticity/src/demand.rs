@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand_distr::{Binomial, Distribution, Poisson};
 
-use crate::Chance;
+use crate::RandomStream;
 
 /// A piecewise linear load curve: the number of clients as a function of time.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,15 +19,15 @@ pub struct Curve {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Demand {
     /// Number of clients at the start of the run.
-    pub first: u32,
-    pub seconds: Vec<Crowd>,
+    pub initial_clients: u32,
+    pub seconds: Vec<DemandSample>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Crowd {
+pub struct DemandSample {
     pub clients: u32,
     /// Number of clients that left during this second. New arrivals are not subtracted.
-    pub left: u32,
+    pub departures: u32,
 }
 
 impl Curve {
@@ -35,11 +35,11 @@ impl Curve {
         self.stages.iter().fold(Duration::ZERO, |sum, (duration, _)| sum.saturating_add(*duration))
     }
 
-    pub fn most_clients(&self) -> u32 {
+    pub fn peak_clients(&self) -> u32 {
         self.stages.iter().map(|(_, target)| *target).fold(self.start, u32::max)
     }
 
-    fn first(&self) -> u32 {
+    fn initial_clients(&self) -> u32 {
         let jumps = self.stages.iter().take_while(|(duration, _)| duration.is_zero());
         jumps.last().map_or(self.start, |(_, target)| *target)
     }
@@ -66,24 +66,27 @@ impl Curve {
 impl Demand {
     /// Creates demand that follows `curve` exactly. Clients leave only when the curve falls.
     pub fn exact(curve: &Curve) -> Self {
-        let first = curve.first();
+        let first = curve.initial_clients();
         let mut before = first;
         let crowd = |clients: f64| {
             let clients = clients.round() as u32;
-            Crowd { clients, left: std::mem::replace(&mut before, clients).saturating_sub(clients) }
+            DemandSample {
+                clients,
+                departures: std::mem::replace(&mut before, clients).saturating_sub(clients),
+            }
         };
-        Self { first, seconds: curve.each_second().map(crowd).collect() }
+        Self { initial_clients: first, seconds: curve.each_second().map(crowd).collect() }
     }
 
     /// Creates random demand whose client count is Poisson-distributed around `curve`.
     ///
     /// Clients arrive as a Poisson process, and session lengths are exponentially distributed with mean
     /// `stay`. Sessions are shortened where the curve falls faster than they would end.
-    pub fn visits(curve: &Curve, stay: Duration, seed: u64) -> Self {
-        let mut rng = Chance::Visits.generator(seed);
+    pub fn random_sessions(curve: &Curve, stay: Duration, seed: u64) -> Self {
+        let mut rng = RandomStream::Sessions.generator(seed);
         let arrivals = |mean: f64, rng: &mut _| Poisson::new(mean).map_or(0, |of| of.sample(rng) as u32);
         let leave_probability = -(-1.0 / stay.as_secs_f64()).exp_m1();
-        let mut mean = f64::from(curve.first());
+        let mut mean = f64::from(curve.initial_clients());
         let first = arrivals(mean, &mut rng);
         let mut clients = first;
         let crowd = |next: f64| {
@@ -94,13 +97,13 @@ impl Demand {
             clients =
                 (clients - left).saturating_add(arrivals(next - mean * (1.0 - leave_probability), &mut rng));
             mean = next;
-            Crowd { clients, left }
+            DemandSample { clients, departures: left }
         };
-        Self { first, seconds: curve.each_second().map(crowd).collect() }
+        Self { initial_clients: first, seconds: curve.each_second().map(crowd).collect() }
     }
 
-    pub fn most_clients(&self) -> u32 {
-        self.seconds.iter().map(|crowd| crowd.clients).fold(self.first, u32::max)
+    pub fn peak_clients(&self) -> u32 {
+        self.seconds.iter().map(|crowd| crowd.clients).fold(self.initial_clients, u32::max)
     }
 }
 
@@ -120,28 +123,29 @@ pub(crate) mod tests {
     #[test]
     fn every_target_is_reached_also_the_last() {
         let demand = Demand::exact(&curve(10, &[(2, 30), (0, 100), (1, 100), (2, 0)]));
-        assert_eq!((demand.first, clients(&demand)), (10, vec![20, 30, 100, 50, 0]));
-        assert_eq!(demand.seconds[3].left, 50);
-        assert_eq!(Demand::exact(&curve(0, &[(0, 70), (1, 70)])).first, 70);
+        assert_eq!((demand.initial_clients, clients(&demand)), (10, vec![20, 30, 100, 50, 0]));
+        assert_eq!(demand.seconds[3].departures, 50);
+        assert_eq!(Demand::exact(&curve(0, &[(0, 70), (1, 70)])).initial_clients, 70);
     }
 
     #[test]
     fn visits_scatter_around_the_curve_and_last_as_long_as_they_should() {
         let day = curve(400, &[(86_400, 400)]);
-        let demand = Demand::visits(&day, Duration::from_secs(60), 1);
+        let demand = Demand::random_sessions(&day, Duration::from_secs(60), 1);
         let all = || demand.seconds.iter().map(|crowd| f64::from(crowd.clients));
         let mean = all().sum::<f64>() / 86_400.0;
         let variance = all().map(|clients| (clients - mean).powi(2)).sum::<f64>() / 86_400.0;
         assert!((mean - 400.0).abs() < 3.0 && (variance - 400.0).abs() < 60.0, "{mean}, {variance}");
-        let visits: f64 = demand.seconds.iter().map(|crowd| f64::from(crowd.left)).sum();
+        let visits: f64 = demand.seconds.iter().map(|crowd| f64::from(crowd.departures)).sum();
         assert!((all().sum::<f64>() / visits - 60.0).abs() < 1.0);
-        assert_eq!(demand, Demand::visits(&day, Duration::from_secs(60), 1));
-        assert_ne!(demand, Demand::visits(&day, Duration::from_secs(60), 2));
+        assert_eq!(demand, Demand::random_sessions(&day, Duration::from_secs(60), 1));
+        assert_ne!(demand, Demand::random_sessions(&day, Duration::from_secs(60), 2));
     }
 
     #[test]
     fn visits_follow_a_curve_that_falls_faster_than_they_end() {
-        let demand = Demand::visits(&curve(10_000, &[(10, 1_000), (5, 0)]), Duration::from_secs(3_600), 1);
+        let demand =
+            Demand::random_sessions(&curve(10_000, &[(10, 1_000), (5, 0)]), Duration::from_secs(3_600), 1);
         assert!(demand.seconds[9].clients.abs_diff(1_000) < 130, "{:?}", clients(&demand));
         assert_eq!(demand.seconds[14].clients, 0);
     }

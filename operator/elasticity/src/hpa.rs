@@ -14,7 +14,7 @@ mod tests;
 use std::{collections::VecDeque, time::Duration};
 
 pub use behavior::{Amount, Behavior, Rules, Select, StepPolicy};
-use behavior::{DOWN_STABILIZATION, Steps};
+use behavior::{DOWN_STABILIZATION, ScaleEvents};
 pub use metric::Metric;
 
 /// Interval between HPA syncs: the default of `--horizontal-pod-autoscaler-sync-period`.
@@ -51,13 +51,18 @@ pub struct Hpa {
     /// The time and the recommended replica count of each recent sync, oldest first. Empty only before the
     /// first sync.
     recommendations: VecDeque<(Duration, u32)>,
-    steps: Steps,
+    scale_events: ScaleEvents,
 }
 
 impl Hpa {
     pub fn new(mut settings: Settings) -> Self {
-        settings.behavior = settings.behavior.map(Behavior::completed);
-        Self { settings, next_sync: SYNC_PERIOD, recommendations: VecDeque::new(), steps: Steps::default() }
+        settings.behavior = settings.behavior.map(Behavior::with_default_policies);
+        Self {
+            settings,
+            next_sync: SYNC_PERIOD,
+            recommendations: VecDeque::new(),
+            scale_events: ScaleEvents::default(),
+        }
     }
 
     /// Runs a sync if one is due, and returns the desired replica count. Between syncs, returns
@@ -77,14 +82,14 @@ impl Hpa {
         if self.recommendations.is_empty() {
             self.recommendations.push_back((now, pods.replicas));
         }
-        let decided = self.choose(pods, now);
+        let decided = self.desired_replicas(pods, now);
         if let Some(behavior) = &self.settings.behavior {
-            self.steps.note(behavior, pods.replicas, decided, now);
+            self.scale_events.record(behavior, pods.replicas, decided, now);
         }
         decided
     }
 
-    fn choose(&mut self, pods: Pods, now: Duration) -> u32 {
+    fn desired_replicas(&mut self, pods: Pods, now: Duration) -> u32 {
         let Settings { min, max, .. } = self.settings;
         let replicas = pods.replicas;
         // Manually scaling to zero disables the autoscaler.
@@ -105,17 +110,19 @@ impl Hpa {
         while self.recommendations.front().is_some_and(|(at, _)| !is_recent(*at, up.max(down), now)) {
             self.recommendations.pop_front();
         }
-        let lowest = self.recent(up, now).fold(recommended, u32::min);
-        let highest = self.recent(down, now).fold(recommended, u32::max);
+        let lowest = self.recent_recommendations(up, now).fold(recommended, u32::min);
+        let highest = self.recent_recommendations(down, now).fold(recommended, u32::max);
         self.recommendations.push_back((now, recommended));
         bounded(match &self.settings.behavior {
-            Some(behavior) => self.steps.limit(behavior, replicas, replicas.clamp(lowest, highest), now),
+            Some(behavior) => {
+                self.scale_events.limit(behavior, replicas, replicas.clamp(lowest, highest), now)
+            }
             // The legacy algorithm can scale up towards a peak that has already passed.
             None => highest.min(replicas.saturating_mul(2).max(4)),
         })
     }
 
-    fn recent(&self, window: Duration, now: Duration) -> impl Iterator<Item = u32> {
+    fn recent_recommendations(&self, window: Duration, now: Duration) -> impl Iterator<Item = u32> {
         let newest_first = self.recommendations.iter().rev();
         newest_first.take_while(move |(at, _)| is_recent(*at, window, now)).map(|(_, replicas)| *replicas)
     }

@@ -9,9 +9,9 @@
 //!   (`metrics.rs`), and confidence intervals for comparing runs (`statistics.rs`).
 
 pub mod demand;
-pub mod figures;
 pub mod hindsight;
 pub mod hpa;
+pub mod metrics;
 pub mod recorder;
 mod room;
 pub mod sample;
@@ -24,19 +24,19 @@ use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 /// Identifies an independent stream of random numbers. With separate streams, an experiment arm that starts
 /// more nodes still sees the same client arrivals.
 #[derive(Clone, Copy, Debug)]
-pub enum Chance {
-    Visits,
+pub enum RandomStream {
+    Sessions,
     StartTimes,
-    WhoLeaves,
+    Departures,
 }
 
-impl Chance {
+impl RandomStream {
     /// Returns this stream's random number generator for `seed`. Its output is the same on every platform.
     pub fn generator(self, seed: u64) -> Xoshiro256PlusPlus {
         Xoshiro256PlusPlus::seed_from_u64(seed.wrapping_mul(8).wrapping_add(self as u64))
     }
 }
 
-fn count(count: usize) -> u32 {
+fn saturating_u32(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }

@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
-    figures::{Summary, Sums, Yardstick},
+    metrics::{MetricsAccumulator, MetricsConfig, Summary},
     sample::{Node, Sample, Totals},
 };
 
@@ -38,44 +38,44 @@ pub struct Recording {
 
 #[derive(Clone, Debug)]
 pub struct Recorder {
-    yardstick: Yardstick,
+    config: MetricsConfig,
     intervals: Intervals,
-    taken: usize,
-    sums: Sums,
+    sample_count: usize,
+    metrics: MetricsAccumulator,
     samples: Vec<(Totals, Connections)>,
     rows: Vec<Totals>,
-    starts: Starts,
+    starts: StartTimeTracker,
 }
 
 impl Recorder {
-    pub fn new(yardstick: Yardstick, intervals: Intervals) -> Self {
+    pub fn new(yardstick: MetricsConfig, intervals: Intervals) -> Self {
         let (sums, samples, rows, starts) = Default::default();
-        Self { yardstick, intervals, taken: 0, sums, samples, rows, starts }
+        Self { config: yardstick, intervals, sample_count: 0, metrics: sums, samples, rows, starts }
     }
 
     /// Records the sample for one second. `replicas` is the room's desired replica count.
-    pub fn take(&mut self, totals: Totals, nodes: &[Node], replicas: u32) {
-        self.sums.add(&self.yardstick, &totals, nodes, replicas);
-        self.starts.take(&totals);
-        match self.rows.get_mut(self.taken / self.intervals.rows) {
+    pub fn record(&mut self, totals: Totals, nodes: &[Node], replicas: u32) {
+        self.metrics.add(&self.config, &totals, nodes, replicas);
+        self.starts.record(&totals);
+        match self.rows.get_mut(self.sample_count / self.intervals.rows) {
             Some(row) if totals.is_worse_than(row) => *row = totals,
             Some(_) => {}
             None => self.rows.push(totals),
         }
-        let at = self.taken / self.intervals.samples;
+        let at = self.sample_count / self.intervals.samples;
         if self.samples.get(at).is_none_or(|(worst, _)| totals.is_worse_than(worst)) {
             let shown = if nodes.len() <= MAX_SHOWN_NODES { nodes } else { &[] };
             self.samples.truncate(at);
             self.samples
                 .push((totals, shown.iter().map(|node| (node.name.clone(), node.connections)).collect()));
         }
-        self.taken += 1;
+        self.sample_count += 1;
     }
 
     pub fn finish(self, reconnects: u64) -> Recording {
         let sample = |(totals, nodes): (_, Vec<_>)| Sample { totals, nodes: nodes.into_iter().collect() };
         Recording {
-            summary: self.sums.summary(&self.yardstick, reconnects),
+            summary: self.metrics.summary(&self.config, reconnects),
             samples: self.samples.into_iter().map(sample).collect(),
             rows: self.rows,
             starts: self.starts.measured,
@@ -85,23 +85,24 @@ impl Recorder {
 
 /// Measures the time from each scale-up of a room until the new nodes are serving.
 #[derive(Clone, Debug, Default)]
-pub struct Starts {
+pub struct StartTimeTracker {
     last: Option<Totals>,
     /// Scale-ups that have not completed yet, each as the requested replica count and the request time in
     /// seconds.
-    orders: VecDeque<(u32, f64)>,
+    pending_scale_ups: VecDeque<(u32, f64)>,
     pub measured: Vec<f64>,
 }
 
-impl Starts {
-    pub fn take(&mut self, totals: &Totals) {
-        self.orders.retain(|(size, _)| *size <= totals.running);
+impl StartTimeTracker {
+    pub fn record(&mut self, totals: &Totals) {
+        self.pending_scale_ups.retain(|(size, _)| *size <= totals.running);
         let grown = self.last.replace(*totals).filter(|last| totals.running > last.running);
-        if let Some(last) = grown.filter(|_| self.measured.len() + self.orders.len() < MAX_STARTS) {
+        if let Some(last) = grown.filter(|_| self.measured.len() + self.pending_scale_ups.len() < MAX_STARTS)
+        {
             // The node was requested right after the previous sample.
-            self.orders.push_back((totals.running, last.seconds));
+            self.pending_scale_ups.push_back((totals.running, last.seconds));
         }
-        while let Some((_, at)) = self.orders.pop_front_if(|(size, _)| *size <= totals.serving) {
+        while let Some((_, at)) = self.pending_scale_ups.pop_front_if(|(size, _)| *size <= totals.serving) {
             self.measured.push(totals.seconds - at);
         }
     }
@@ -110,15 +111,15 @@ impl Starts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::figures::tests::totals;
+    use crate::metrics::tests::totals;
 
     #[test]
     fn a_short_crowd_is_in_the_samples_of_a_day() {
-        let yardstick = Yardstick { capacity: 100, ..Yardstick::default() };
+        let yardstick = MetricsConfig { capacity: 100, ..MetricsConfig::default() };
         let mut recorder = Recorder::new(yardstick, Intervals { samples: 87, rows: 1 });
         for second in 1..=86_400 {
             let clients = if second == 40_000 { 900 } else { 50 };
-            recorder.take(totals(second.into(), clients, clients.min(100), 1), &[], 1);
+            recorder.record(totals(second.into(), clients, clients.min(100), 1), &[], 1);
         }
         let Recording { samples, rows, .. } = recorder.finish(0);
         assert_eq!((samples.len(), rows.len()), (994, 86_400));
@@ -127,9 +128,9 @@ mod tests {
 
     #[test]
     fn a_start_lasts_from_the_decision_until_the_node_serves() {
-        let mut starts = Starts::default();
+        let mut starts = StartTimeTracker::default();
         for (second, (serving, running)) in (1..).zip([(1, 1), (1, 2), (1, 3), (2, 3), (2, 2), (3, 3)]) {
-            starts.take(&Totals { running, ..totals(second.into(), 0, 0, serving) });
+            starts.record(&Totals { running, ..totals(second.into(), 0, 0, serving) });
         }
         assert_eq!(
             starts.measured,

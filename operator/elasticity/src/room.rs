@@ -3,17 +3,17 @@
 //! Clients behave as in a real run: a round-robin load balancer assigns them to nodes, and a rejected client
 //! retries after 200 ms.
 
-use autoscaler::{Load, MOVE_INTERVAL, Observation, Refusals};
+use autoscaler::{Load, Observation, REBALANCE_INTERVAL, Saturation};
 use rand::{RngExt, rngs::Xoshiro256PlusPlus};
 
-use crate::{count, sample::Node};
+use crate::{sample::Node, saturating_u32};
 
 const ATTEMPTS_PER_SECOND: usize = 5;
 /// Number of seconds for which a node keeps reporting that it has rejected a client.
-const OVERRUN_FOR: u64 = 3;
+const OVERRUN_REPORT_SECS: u64 = 3;
 /// Divisor for the extra connection slots that a full node offers to clients that resume a session:
 /// `capacity / 10`, rounded up.
-const PLACES_PER_RETURNING: u32 = 10;
+const RESUME_RESERVE_DIVISOR: u32 = 10;
 /// Divisor for the margin within which a node counts as nearly full: at most `capacity / 10` slots are free.
 /// Only a nearly full node reports that it is rejecting clients.
 const NEARLY_FULL_MARGIN_DIVISOR: u32 = 10;
@@ -22,24 +22,24 @@ pub(crate) struct Room {
     /// The room's chat nodes, oldest first.
     pub(crate) nodes: Vec<Node>,
     /// Simulation state of each node, in the same order as `nodes`.
-    states: Vec<State>,
+    states: Vec<NodeState>,
     started: u32,
     /// Number of waiting clients that have never been connected.
-    new: u32,
+    waiting_new: u32,
     /// Number of waiting clients that lost their connection and are reconnecting.
-    returning: u32,
+    waiting_returning: u32,
     /// Position of the round-robin load balancer. The next connection goes to the first serving node after
     /// this index.
-    turn: usize,
-    evened_out_at: Option<u64>,
+    round_robin_cursor: usize,
+    last_rebalance_at: Option<u64>,
     pub(crate) connected: u32,
     pub(crate) reconnects: u64,
     pub(crate) now: u64,
-    chance: Xoshiro256PlusPlus,
+    rng: Xoshiro256PlusPlus,
 }
 
 #[derive(Clone, Copy, Default)]
-struct State {
+struct NodeState {
     serves_at: u64,
     overrun_until: u64,
     /// Number of clients that the node still has to disconnect for rebalancing.
@@ -55,37 +55,37 @@ impl Room {
             nodes: Vec::new(),
             states: Vec::new(),
             started: 0,
-            new: 0,
-            returning: 0,
-            turn: 0,
-            evened_out_at: None,
+            waiting_new: 0,
+            waiting_returning: 0,
+            round_robin_cursor: 0,
+            last_rebalance_at: None,
             connected: 0,
             reconnects: 0,
             now: 0,
-            chance,
+            rng: chance,
         };
         (0..nodes).for_each(|_| room.start_node(0));
         room
     }
 
     pub(crate) fn clients(&self) -> u32 {
-        self.connected + self.new + self.returning
+        self.connected + self.waiting_new + self.waiting_returning
     }
 
     pub(crate) fn replicas(&self) -> u32 {
-        count(self.nodes.len())
+        saturating_u32(self.nodes.len())
     }
 
     pub(crate) fn start_node(&mut self, seconds: u64) {
         self.started += 1;
         let name = format!("node-{}", self.started).into();
         self.nodes.push(Node { name, connections: 0, serves: seconds == 0 });
-        self.states.push(State { serves_at: self.now.saturating_add(seconds), ..State::default() });
+        self.states.push(NodeState { serves_at: self.now.saturating_add(seconds), ..NodeState::default() });
     }
 
     /// Stops one node: the newest if `is_newest_first` is true. Otherwise, stops the starting node that would
     /// serve last or, if all nodes serve, the node with the fewest clients.
-    pub(crate) fn end_node(&mut self, is_newest_first: bool) {
+    pub(crate) fn stop_node(&mut self, is_newest_first: bool) {
         let worth = |at: &usize| {
             let node = &self.nodes[*at];
             (node.serves, node.connections, std::cmp::Reverse(self.states[*at].serves_at))
@@ -110,46 +110,46 @@ impl Room {
     fn disconnect(&mut self, at: usize, clients: u32) {
         self.nodes[at].connections -= clients;
         self.connected -= clients;
-        self.returning += clients;
+        self.waiting_returning += clients;
         self.reconnects += u64::from(clients);
     }
 
     /// Drops `percent` percent of the connections. The affected clients then reconnect.
     pub(crate) fn reconnect(&mut self, percent: u32) {
         let clients = (u64::from(self.connected) * u64::from(percent)).div_ceil(100) as u32;
-        self.take_from_nodes(clients);
-        self.returning += clients;
+        self.remove_connections(clients);
+        self.waiting_returning += clients;
         self.reconnects += u64::from(clients);
     }
 
-    pub(crate) fn arrive(&mut self, clients: u32) {
-        self.new += clients;
+    pub(crate) fn add_clients(&mut self, clients: u32) {
+        self.waiting_new += clients;
     }
 
     /// Removes `clients` clients from the room. Connected and waiting clients are equally likely to be
     /// removed.
-    pub(crate) fn leave(&mut self, mut clients: u32) {
+    pub(crate) fn remove_clients(&mut self, mut clients: u32) {
         let mut all = u64::from(self.clients());
-        for waiting in [&mut self.new, &mut self.returning] {
+        for waiting in [&mut self.waiting_new, &mut self.waiting_returning] {
             if *waiting > 0 && clients > 0 {
-                let part = ((u64::from(clients) * u64::from(*waiting) + self.chance.random_range(0..all))
-                    / all) as u32;
+                let part =
+                    ((u64::from(clients) * u64::from(*waiting) + self.rng.random_range(0..all)) / all) as u32;
                 all -= u64::from(*waiting);
                 *waiting -= part;
                 clients -= part;
             }
         }
-        self.take_from_nodes(clients);
+        self.remove_connections(clients);
     }
 
     /// Removes `clients` connections from the nodes in proportion to their load, by systematic sampling with
     /// a random offset.
-    fn take_from_nodes(&mut self, clients: u32) {
+    fn remove_connections(&mut self, clients: u32) {
         if clients == 0 {
             return;
         }
         let all = u64::from(self.connected);
-        let mut rest = self.chance.random_range(0..all);
+        let mut rest = self.rng.random_range(0..all);
         for node in &mut self.nodes {
             rest += u64::from(node.connections) * u64::from(clients);
             if rest >= all {
@@ -162,7 +162,7 @@ impl Room {
 
     /// Advances the simulation by one second, in which clients are rebalanced and connect. A node that
     /// becomes ready in this second receives clients from the next second on.
-    pub(crate) fn pass_second(&mut self) {
+    pub(crate) fn advance_one_second(&mut self) {
         for at in 0..self.nodes.len() {
             let state = &mut self.states[at];
             if state.to_move > 0 {
@@ -179,22 +179,23 @@ impl Room {
     }
 
     pub(crate) fn connect(&mut self) {
-        let resume_capacity = self.capacity.saturating_add(self.capacity.div_ceil(PLACES_PER_RETURNING));
-        let serving = count(self.nodes.iter().filter(|node| node.serves).count());
+        let resume_capacity = self.capacity.saturating_add(self.capacity.div_ceil(RESUME_RESERVE_DIVISOR));
+        let serving = saturating_u32(self.nodes.iter().filter(|node| node.serves).count());
         for _ in 0..ATTEMPTS_PER_SECOND {
-            self.returning -= self.attempt(self.returning, resume_capacity, serving);
-            self.new -= self.attempt(self.new, self.capacity, serving);
+            self.waiting_returning -=
+                self.attempt_connections(self.waiting_returning, resume_capacity, serving);
+            self.waiting_new -= self.attempt_connections(self.waiting_new, self.capacity, serving);
         }
     }
 
     /// Simulates one connection attempt by each of `clients` clients, and returns how many were admitted.
     /// Each of the `serving` nodes admits clients until it has `limit` connections.
-    fn attempt(&mut self, clients: u32, limit: u32, serving: u32) -> u32 {
+    fn attempt_connections(&mut self, clients: u32, limit: u32, serving: u32) -> u32 {
         if clients == 0 || serving == 0 {
             return 0;
         }
         let (each, rest) = (clients / serving, clients % serving);
-        let (mut at, mut visited, mut admitted) = (self.turn, 0, 0);
+        let (mut at, mut visited, mut admitted) = (self.round_robin_cursor, 0, 0);
         while visited < serving.min(clients) {
             at = if at + 1 < self.nodes.len() { at + 1 } else { 0 };
             let node = &mut self.nodes[at];
@@ -204,13 +205,13 @@ impl Room {
             visited += 1;
             let trying = each + u32::from(visited <= rest);
             if node.connections.saturating_add(trying) > self.capacity {
-                self.states[at].overrun_until = self.now + OVERRUN_FOR;
+                self.states[at].overrun_until = self.now + OVERRUN_REPORT_SECS;
             }
             let more = trying.min(limit.saturating_sub(node.connections));
             node.connections += more;
             admitted += more;
             if visited == rest {
-                self.turn = at;
+                self.round_robin_cursor = at;
             }
         }
         self.connected += admitted;
@@ -221,7 +222,7 @@ impl Room {
     /// receive `messages_per_second` messages per second.
     pub(crate) fn observe(&self, messages_per_second: u32, observation: &mut Observation) {
         let nearly_full = self.capacity - self.capacity / NEARLY_FULL_MARGIN_DIVISOR;
-        let load = |(node, state): (&Node, &State)| {
+        let load = |(node, state): (&Node, &NodeState)| {
             node.serves.then(|| Load {
                 connections: node.connections,
                 deliveries: node.connections.saturating_mul(messages_per_second),
@@ -230,29 +231,29 @@ impl Room {
             })
         };
         observation.replicas = self.replicas();
-        observation.is_well = self.nodes.iter().all(|node| node.serves);
+        observation.is_healthy = self.nodes.iter().all(|node| node.serves);
         observation.nodes.clear();
         observation.nodes.extend(self.nodes.iter().zip(&self.states).map(load));
     }
 
     /// Starts a rebalancing round if one is due. Each overloaded node then disconnects at most `max_rate`
     /// clients per second.
-    pub(crate) fn even_out(&mut self, observation: &Observation, max_rate: u32) {
-        let is_recent = |at: u64| self.now < at + MOVE_INTERVAL.as_secs();
-        let is_stable = observation.is_well && observation.replicas == self.replicas();
-        if !is_stable || self.evened_out_at.is_some_and(is_recent) {
+    pub(crate) fn rebalance(&mut self, observation: &Observation, max_rate: u32) {
+        let is_recent = |at: u64| self.now < at + REBALANCE_INTERVAL.as_secs();
+        let is_stable = observation.is_healthy && observation.replicas == self.replicas();
+        if !is_stable || self.last_rebalance_at.is_some_and(is_recent) {
             return;
         }
         let loads = observation.nodes.iter().flatten().map(|load| (load.connections, load.is_overrun));
-        let refusals = Refusals::of(loads, self.capacity);
+        let refusals = Saturation::from_nodes(loads, self.capacity);
         let has_new_node =
-            refusals != Refusals::Nobody && self.states.iter().any(|state| is_recent(state.serves_at));
+            refusals != Saturation::NoNodes && self.states.iter().any(|state| is_recent(state.serves_at));
         let clients: Vec<u32> = self.nodes.iter().map(|node| node.connections).collect();
         let Some(keep) = autoscaler::clients_to_keep(&clients, refusals, has_new_node) else { return };
         for (clients, state) in clients.into_iter().zip(&mut self.states) {
             state.to_move = clients.saturating_sub(keep);
             state.rate = autoscaler::move_rate(state.to_move, max_rate);
         }
-        self.evened_out_at = Some(self.now);
+        self.last_rebalance_at = Some(self.now);
     }
 }

@@ -48,7 +48,7 @@ impl Totals {
     }
 
     /// Returns the number of nodes needed for all clients if each node accepts `capacity` clients.
-    pub fn needed(&self, capacity: u32) -> u32 {
+    pub fn needed_nodes(&self, capacity: u32) -> u32 {
         self.clients.div_ceil(capacity.max(1))
     }
 
@@ -60,7 +60,7 @@ impl Totals {
 
     /// Returns whether the SLO was met: 99% of clients were connected, and the p99 latency was at most
     /// `within_ms`, if set.
-    pub fn keeps(&self, within_ms: Option<u32>) -> bool {
+    pub fn meets_slo(&self, within_ms: Option<u32>) -> bool {
         !self.is_slower_than(within_ms) && u64::from(self.waiting()) * 100 <= self.clients.into()
     }
 

@@ -5,11 +5,12 @@ use std::time::Duration;
 use autoscaler::Observation;
 
 use crate::{
-    Chance, count,
-    demand::{Crowd, Demand},
+    RandomStream,
+    demand::{Demand, DemandSample},
     recorder::{Recorder, Recording},
     room::Room,
     sample::Totals,
+    saturating_u32,
     start_time::StartTime,
 };
 
@@ -66,19 +67,20 @@ fn run(
     mut recorder: Recorder,
     decide: &mut dyn FnMut(&Observation, Duration) -> Option<u32>,
 ) -> Recording {
-    let mut room = Room::new(scenario.capacity, scenario.nodes, Chance::WhoLeaves.generator(scenario.seed));
-    let mut times = scenario.start_time.times(scenario.seed);
+    let mut room =
+        Room::new(scenario.capacity, scenario.nodes, RandomStream::Departures.generator(scenario.seed));
+    let mut times = scenario.start_time.samples(scenario.seed);
     let mut start_node = |room: &mut Room| {
         let seconds = times.next().map_or(1, |time| time.as_secs_f64().round() as u64);
         room.start_node(seconds.max(1));
     };
     let mut faults = scenario.faults.iter().peekable();
-    let mut observation = Observation { replicas: 0, nodes: Vec::new(), is_well: true };
-    room.arrive(scenario.demand.first);
+    let mut observation = Observation { replicas: 0, nodes: Vec::new(), is_healthy: true };
+    room.add_clients(scenario.demand.initial_clients);
     room.connect();
-    for Crowd { clients, left } in &scenario.demand.seconds {
-        room.leave(*left);
-        room.arrive(clients - room.clients());
+    for DemandSample { clients, departures: left } in &scenario.demand.seconds {
+        room.remove_clients(*left);
+        room.add_clients(clients - room.clients());
         while let Some((_, fault)) = faults.next_if(|(at, _)| at.as_secs() <= room.now) {
             match fault {
                 Fault::ReconnectPercent(percent) => room.reconnect(*percent),
@@ -88,22 +90,22 @@ fn run(
                 }
             }
         }
-        room.pass_second();
+        room.advance_one_second();
         let totals = Totals {
             seconds: room.now as f64,
             clients: *clients,
             connected: room.connected,
-            serving: count(room.nodes.iter().filter(|node| node.serves).count()),
+            serving: saturating_u32(room.nodes.iter().filter(|node| node.serves).count()),
             running: room.replicas(),
             ..Totals::default()
         };
-        recorder.take(totals, &room.nodes, room.replicas());
+        recorder.record(totals, &room.nodes, room.replicas());
         room.observe(scenario.messages_per_second, &mut observation);
         let Some(replicas) = decide(&observation, Duration::from_secs(room.now)) else { break };
         (room.replicas()..replicas).for_each(|_| start_node(&mut room));
-        (replicas..room.replicas()).for_each(|_| room.end_node(scenario.is_stateful));
+        (replicas..room.replicas()).for_each(|_| room.stop_node(scenario.is_stateful));
         if scenario.rebalance_rate > 0 {
-            room.even_out(&observation, scenario.rebalance_rate);
+            room.rebalance(&observation, scenario.rebalance_rate);
         }
     }
     recorder.finish(room.reconnects)

@@ -1,17 +1,17 @@
 //! Confidence intervals for deciding whether experiment arms differ significantly.
 
 /// Significance level (α): the probability that a confidence interval does not contain the true value.
-const MAX_DOUBT: f64 = 0.05;
+const SIGNIFICANCE_LEVEL: f64 = 0.05;
 
 /// Two-sided 95% critical values of Student's t-distribution, for 1 to 10 degrees of freedom.
-const T: [f64; 10] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228];
+const T_CRITICAL_VALUES: [f64; 10] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228];
 
 /// The mean difference between paired runs, with its 95% confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Difference {
     pub mean: f64,
-    pub least: f64,
-    pub most: f64,
+    pub lower: f64,
+    pub upper: f64,
 }
 
 impl Difference {
@@ -25,13 +25,16 @@ impl Difference {
             differences.iter().map(|difference| (difference - mean).powi(2)).sum::<f64>() / degrees;
         // Beyond the table, use the first terms of the expansion around the normal quantile, which are
         // accurate to 0.003.
-        let t = T.get(freedom - 1).copied().unwrap_or(1.96 + 2.372 / degrees + 2.823 / degrees.powi(2));
+        let t = T_CRITICAL_VALUES
+            .get(freedom - 1)
+            .copied()
+            .unwrap_or(1.96 + 2.372 / degrees + 2.823 / degrees.powi(2));
         let half = t * (variance / count).sqrt();
-        Some(Self { mean, least: mean - half, most: mean + half })
+        Some(Self { mean, lower: mean - half, upper: mean + half })
     }
 
     pub fn is_significant(&self) -> bool {
-        self.least > 0.0 || self.most < 0.0
+        self.lower > 0.0 || self.upper < 0.0
     }
 }
 
@@ -45,7 +48,7 @@ pub fn median(values: &[f64]) -> Option<f64> {
 ///
 /// Fewer than six values cannot reach 95% confidence, so their full range is returned. Returns `None` if
 /// `values` is empty.
-pub fn interval_of_median(values: &[f64]) -> Option<(f64, f64)> {
+pub fn median_confidence_interval(values: &[f64]) -> Option<(f64, f64)> {
     let count = values.len();
     // Each value is equally likely to be below or above the true median. `tail_probability` is the binomial
     // probability that at most `outside` values lie on one of the two sides.
@@ -55,7 +58,7 @@ pub fn interval_of_median(values: &[f64]) -> Option<(f64, f64)> {
     loop {
         let next = outside + 1;
         term *= (count - outside) as f64 / next as f64;
-        if tail_probability + term > MAX_DOUBT || 2 * next >= count {
+        if tail_probability + term > SIGNIFICANCE_LEVEL || 2 * next >= count {
             break;
         }
         tail_probability += term;
@@ -70,7 +73,7 @@ mod tests {
 
     #[test]
     fn interval_is_that_of_the_median() {
-        let of = |count: u32| interval_of_median(&(1..=count).map(f64::from).collect::<Vec<_>>());
+        let of = |count: u32| median_confidence_interval(&(1..=count).map(f64::from).collect::<Vec<_>>());
         // As in tables of the sign test.
         for (count, least, most) in
             [(1, 1, 1), (5, 1, 5), (6, 1, 6), (8, 1, 8), (9, 2, 8), (12, 3, 10), (20, 6, 15), (25, 8, 18)]
@@ -85,11 +88,11 @@ mod tests {
     fn paired_interval_is_students() {
         // The additional hours of sleep in Student's paper of 1908.
         let sleep = Difference::paired(&[1.2, 2.4, 1.3, 1.3, 0.0, 1.0, 1.8, 0.8, 4.6, 1.4]).unwrap();
-        assert!((sleep.least - 0.700).abs() < 0.001 && (sleep.most - 2.460).abs() < 0.001, "{sleep:?}");
+        assert!((sleep.lower - 0.700).abs() < 0.001 && (sleep.upper - 2.460).abs() < 0.001, "{sleep:?}");
         assert!(sleep.is_significant());
         // With 29 degrees of freedom, t is 2.045.
         let noise = Difference::paired(&[1.0, -1.0].repeat(15)).unwrap();
-        assert!((noise.most * 29_f64.sqrt() - 2.045).abs() < 0.001 && !noise.is_significant(), "{noise:?}");
+        assert!((noise.upper * 29_f64.sqrt() - 2.045).abs() < 0.001 && !noise.is_significant(), "{noise:?}");
         assert_eq!(Difference::paired(&[1.0]), None);
     }
 }

@@ -11,7 +11,7 @@ use super::{DurationText, shared_schemas};
 pub const MAX_SCALING_DELAY: Span = Span::from_secs(3600);
 
 /// Valid range of `objective.waitingPercent`.
-pub const WAITING_PERCENT: std::ops::RangeInclusive<f64> = 0.001..=50.0;
+pub const WAITING_PERCENT_RANGE: std::ops::RangeInclusive<f64> = 0.001..=50.0;
 
 /// Settings of the built-in autoscaler, which sets `spec.replicas` from the load that the nodes report every
 /// second. Do not use another autoscaler for the same room.
@@ -101,7 +101,7 @@ pub struct Autoscaling {
 #[serde(rename_all = "camelCase")]
 pub struct ScalingObjective {
     /// Maximum percentage of time that clients may spend waiting for a connection slot, such as 0.1.
-    #[schemars(range(min = *WAITING_PERCENT.start(), max = *WAITING_PERCENT.end()))]
+    #[schemars(range(min = *WAITING_PERCENT_RANGE.start(), max = *WAITING_PERCENT_RANGE.end()))]
     pub waiting_percent: f64,
 
     /// Number of nodes that may fail while the rest still have capacity for all clients. Defaults to the

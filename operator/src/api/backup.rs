@@ -17,7 +17,7 @@ use super::{CaSource, DurationText, Resources, SecretSource};
 #[serde(rename_all = "camelCase")]
 pub struct Backup {
     /// Destination of the backups. Exactly one field must be set.
-    pub to: BackupPlace,
+    pub to: BackupLocation,
 
     /// Cron schedule, as in a CronJob: minute, hour, day of the month, month, day of the week; or @hourly,
     /// @daily, @weekly.
@@ -85,7 +85,7 @@ pub struct BackupEncryption {
 #[serde(rename_all = "camelCase")]
 pub struct Restore {
     /// Location of the backup, as in `backup.to` of the source room. Exactly one field must be set.
-    pub from: BackupPlace,
+    pub from: BackupLocation,
 
     /// Namespace of the room that was backed up. Defaults to this room's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -126,14 +126,14 @@ const DNS_LABEL_PATTERN: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
 /// A location where backups are stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub enum BackupPlace {
+pub enum BackupLocation {
     /// A bucket in S3 or in S3-compatible object storage.
     S3(S3Bucket),
     /// An existing PersistentVolumeClaim.
     Volume(BackupVolume),
 }
 
-impl BackupPlace {
+impl BackupLocation {
     /// Returns a human-readable description of the location, without credentials or other access settings.
     pub fn describe(&self) -> String {
         match self {

@@ -6,7 +6,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 
 use super::{
-    CRD_REVISIONS, ChatExperiment, ChatRoom, Revised, crd_revision,
+    CRD_REVISIONS, ChatExperiment, ChatRoom, HasCrdRevision, crd_revision,
     validation_rules::{experiment_rules, validation_rules},
 };
 
@@ -24,7 +24,7 @@ const COLUMNS: [Column; 8] = [
     ("Version", "string", ".status.version", "Version of the nodes"),
     ("Message", "string", ".status.message", "What the room is waiting for, or where clients can connect"),
 ];
-const NARROW_COLUMNS: usize = 6;
+const DEFAULT_COLUMN_COUNT: usize = 6;
 
 const EXPERIMENT_COLUMNS: [Column; 4] = [
     ("Runs", "string", ".status.progress", "Complete runs, and all"),
@@ -35,20 +35,20 @@ const EXPERIMENT_COLUMNS: [Column; 4] = [
 
 /// Returns the ChatRoom CRD, including printer columns and object-level validation rules.
 pub fn custom_resource_definition() -> CustomResourceDefinition {
-    completed::<ChatRoom>(&COLUMNS, &validation_rules())
+    build_crd::<ChatRoom>(&COLUMNS, &validation_rules())
 }
 
 /// Returns the ChatExperiment CRD.
 pub fn experiment_definition() -> CustomResourceDefinition {
-    completed::<ChatExperiment>(&EXPERIMENT_COLUMNS, &experiment_rules())
+    build_crd::<ChatExperiment>(&EXPERIMENT_COLUMNS, &experiment_rules())
 }
 
 /// Returns the derived CRD of `K`, extended with printer columns, object-level validation rules and status
 /// defaults.
-fn completed<K: Revised>(columns: &[Column], rules: &[ValidationRule]) -> CustomResourceDefinition {
+fn build_crd<K: HasCrdRevision>(columns: &[Column], rules: &[ValidationRule]) -> CustomResourceDefinition {
     let mut crd = K::crd();
     for version in &mut crd.spec.versions {
-        version.additional_printer_columns = Some(with_paths(columns));
+        version.additional_printer_columns = Some(printer_columns(columns));
         let root = version
             .schema
             .as_mut()
@@ -64,7 +64,7 @@ fn completed<K: Revised>(columns: &[Column], rules: &[ValidationRule]) -> Custom
                 .get_or_insert_default()
                 .insert(CRD_REVISIONS.into(), crd_revision::schema::<K>());
         }
-        tidy(root);
+        normalize_schema(root);
     }
     crd
 }
@@ -72,7 +72,7 @@ fn completed<K: Revised>(columns: &[Column], rules: &[ValidationRule]) -> Custom
 /// Removes the parts of a schemars schema that Kubernetes does not need, recursively: unsigned integer
 /// formats (the bounds remain), `null` for optional fields (the API server prunes nulls), and defaults inside
 /// lists. Also replaces `oneOf` with a CEL rule.
-fn tidy(schema: &mut JSONSchemaProps) {
+fn normalize_schema(schema: &mut JSONSchemaProps) {
     if schema.format.as_deref().is_some_and(|format| format.starts_with("uint")) {
         schema.format = None;
     }
@@ -80,13 +80,13 @@ fn tidy(schema: &mut JSONSchemaProps) {
     if let Some(values) = &mut schema.enum_ {
         values.retain(|value| !value.0.is_null());
     }
-    if let Some(rule) = one_key(schema) {
+    if let Some(rule) = exactly_one_key_rule(schema) {
         schema.one_of = None;
         schema.x_kubernetes_validations.get_or_insert_default().insert(0, rule);
     }
-    schema.properties.iter_mut().flat_map(|properties| properties.values_mut()).for_each(tidy);
+    schema.properties.iter_mut().flat_map(|properties| properties.values_mut()).for_each(normalize_schema);
     if let Some(JSONSchemaPropsOrArray::Schema(items)) = &mut schema.items {
-        tidy(items);
+        normalize_schema(items);
         // A list-map key that is not required must have a default, so keep it. It never applies to a valid
         // item.
         let keys = schema.x_kubernetes_list_map_keys.clone().unwrap_or_default();
@@ -108,7 +108,7 @@ fn remove_defaults(schema: &mut JSONSchemaProps) {
 /// set. Returns `None` for any other schema.
 ///
 /// The rule replaces `oneOf` because the API server's error for `oneOf` mentions neither the keys nor a fix.
-fn one_key(schema: &JSONSchemaProps) -> Option<ValidationRule> {
+fn exactly_one_key_rule(schema: &JSONSchemaProps) -> Option<ValidationRule> {
     let required = |alternative: &JSONSchemaProps| match alternative.required.as_deref() {
         Some([key]) => Some(key.clone()),
         _ => None,
@@ -121,26 +121,26 @@ fn one_key(schema: &JSONSchemaProps) -> Option<ValidationRule> {
     let example = keys.iter().find(may_be_empty).map(|key| format!(", for example `{key}: {{}}`"));
     Some(ValidationRule {
         rule: format!("[{}].exists_one(present, present)", has.join(", ")),
-        message: Some(format!("set exactly one of {}{}", enumerated(&keys), example.unwrap_or_default())),
+        message: Some(format!("set exactly one of {}{}", join_with_and(&keys), example.unwrap_or_default())),
         ..ValidationRule::default()
     })
 }
 
 /// Joins words into an English list, such as "a, b and c".
-fn enumerated(words: &[String]) -> String {
+fn join_with_and(words: &[String]) -> String {
     match words {
         [most @ .., last] if !most.is_empty() => format!("{} and {last}", most.join(", ")),
         _ => words.concat(),
     }
 }
 
-fn with_paths(columns: &[Column]) -> Vec<CustomResourceColumnDefinition> {
+fn printer_columns(columns: &[Column]) -> Vec<CustomResourceColumnDefinition> {
     let column = |(at, (name, type_, path, description)): (usize, &Column)| CustomResourceColumnDefinition {
         name: (*name).into(),
         type_: (*type_).into(),
         json_path: (*path).into(),
         description: Some((*description).into()),
-        priority: (at >= NARROW_COLUMNS).then_some(1),
+        priority: (at >= DEFAULT_COLUMN_COUNT).then_some(1),
         format: None,
     };
     columns.iter().enumerate().map(column).collect()

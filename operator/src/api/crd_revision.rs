@@ -27,12 +27,12 @@ pub type CrdRevisions = BTreeMap<String, bool>;
 
 /// A custom resource whose status carries a hash of the CRD's schema (its revision), so that the operator can
 /// detect an outdated CRD.
-pub trait Revised:
+pub trait HasCrdRevision:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + CustomResourceExt + Clone + DeserializeOwned
 {
     /// CRD revisions of released operator versions, which also work with the current CRD. The compatibility
     /// tests report any missing revision.
-    const RELEASED: &[&str];
+    const RELEASED_REVISIONS: &[&str];
 
     /// Returns the CRD revision that this operator version requires.
     fn revision() -> &'static str;
@@ -41,21 +41,21 @@ pub trait Revised:
     fn revisions(&self) -> Option<&CrdRevisions>;
 
     /// Returns whether the object was read through a CRD that has every field known to this operator.
-    fn is_complete(&self) -> bool {
+    fn has_current_revision(&self) -> bool {
         self.revisions().is_some_and(|revisions| revisions.contains_key(Self::revision()))
     }
 
     /// Serializes `status` for a server-side apply and adds the current revision, so that an outdated CRD
     /// rejects the write.
-    fn guarded(status: impl Serialize) -> Value {
+    fn status_with_revision(status: impl Serialize) -> Value {
         let mut status = json!(status);
         status[CRD_REVISIONS] = json!({Self::revision(): true});
         status
     }
 }
 
-impl Revised for ChatRoom {
-    const RELEASED: &[&str] = &["r23f452d1"];
+impl HasCrdRevision for ChatRoom {
+    const RELEASED_REVISIONS: &[&str] = &["r23f452d1"];
 
     fn revision() -> &'static str {
         static REVISION: LazyLock<String> = LazyLock::new(|| revision_of(&ChatRoom::crd()));
@@ -67,8 +67,8 @@ impl Revised for ChatRoom {
     }
 }
 
-impl Revised for ChatExperiment {
-    const RELEASED: &[&str] = &["r14eba808"];
+impl HasCrdRevision for ChatExperiment {
+    const RELEASED_REVISIONS: &[&str] = &["r14eba808"];
 
     fn revision() -> &'static str {
         static REVISION: LazyLock<String> = LazyLock::new(|| revision_of(&ChatExperiment::crd()));
@@ -81,14 +81,14 @@ impl Revised for ChatExperiment {
 }
 
 /// Returns the schema of the `status.crdRevisions` field.
-pub(super) fn schema<K: Revised>() -> JSONSchemaProps {
+pub(super) fn schema<K: HasCrdRevision>() -> JSONSchemaProps {
     let field = |type_: &str, default, description: &str| JSONSchemaProps {
         type_: Some(type_.into()),
         default: Some(JSON(default)),
         description: Some(description.into()),
         ..JSONSchemaProps::default()
     };
-    let revisions = K::RELEASED.iter().copied().chain([K::revision()]);
+    let revisions = K::RELEASED_REVISIONS.iter().copied().chain([K::revision()]);
     let revisions = revisions.map(|name| (name.to_owned(), field("boolean", json!(true), "Always true.")));
     let description = "Set by the API server. An operator that misses its revision here is newer than the CRD, and \
                        changes nothing.";
@@ -99,16 +99,16 @@ pub(super) fn schema<K: Revised>() -> JSONSchemaProps {
 fn revision_of(crd: &CustomResourceDefinition) -> String {
     let schemas =
         crd.spec.versions.iter().filter_map(|version| version.schema.as_ref()?.open_api_v3_schema.as_ref());
-    format!("r{}", &hash(&schemas.map(shape).collect::<Vec<_>>())[..8])
+    format!("r{}", &hash(&schemas.map(field_structure).collect::<Vec<_>>())[..8])
 }
 
 /// Returns the field names and enum values of a schema, recursively. Descriptions and validation rules are
 /// omitted.
-fn shape(schema: &JSONSchemaProps) -> Value {
+fn field_structure(schema: &JSONSchemaProps) -> Value {
     let fields: Vec<_> =
-        schema.properties.iter().flatten().map(|(name, field)| (name, shape(field))).collect();
+        schema.properties.iter().flatten().map(|(name, field)| (name, field_structure(field))).collect();
     let items = match &schema.items {
-        Some(JSONSchemaPropsOrArray::Schema(items)) => shape(items),
+        Some(JSONSchemaPropsOrArray::Schema(items)) => field_structure(items),
         _ => Value::Null,
     };
     json!([fields, items, schema.enum_])

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Arm, DurationText, NodeStart, Resources, shared_schemas};
+use super::{Arm, DurationText, NodeStartupTime, Resources, shared_schemas};
 
 /// Specification of an experiment, which runs the same load against several rooms in sequence.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -57,12 +57,12 @@ pub struct ChatExperimentSpec {
     /// Initial state of the rooms. `warm` (default): scaled by their autoscalers for the initial load, with
     /// its clients connected. `cold`: at their minimum size, with no clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub begin: Option<Begin>,
+    pub begin: Option<InitialState>,
 
     /// Startup time of a new node in simulations and single-host runs. It does not apply to pods in a
     /// cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node_start: Option<NodeStart>,
+    pub node_start: Option<NodeStartupTime>,
 
     /// Pass/fail limits on result metrics. The experiment fails if any limit is violated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -72,7 +72,7 @@ pub struct ChatExperimentSpec {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub enum Begin {
+pub enum InitialState {
     Warm,
     Cold,
 }
@@ -160,7 +160,7 @@ pub struct Load {
     /// If set, clients arrive and leave at random, and the stages or the recorded load define the mean client
     /// count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub visits: Option<Visits>,
+    pub visits: Option<RandomSessions>,
 
     /// Speed-up factor for the load profile: 60 replays an hour in one minute. Fault times are not scaled.
     #[serde(default = "one", skip_serializing_if = "is_one")]
@@ -175,7 +175,7 @@ pub struct Load {
 /// Random client sessions that start independently of each other.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct Visits {
+pub struct RandomSessions {
     /// Mean session duration, such as 20m. Durations are exponentially distributed.
     pub stay: DurationText,
 }
@@ -257,11 +257,11 @@ fn is_one(number: &u32) -> bool {
 
 impl Load {
     /// Default number of clients per channel (`channelSize`).
-    pub const CHANNEL_SIZE: u32 = 20;
+    pub const DEFAULT_CHANNEL_SIZE: u32 = 20;
 }
 
 fn default_channel_size() -> u32 {
-    Load::CHANNEL_SIZE
+    Load::DEFAULT_CHANNEL_SIZE
 }
 
 /// Progress of an experiment.

@@ -30,7 +30,7 @@ pub struct Arm {
 
     /// External command that scales the room. It runs only on the user's host, never in a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub policy: Option<Program>,
+    pub policy: Option<ExternalPolicy>,
 
     /// Ideal autoscaler that knows the future load. It runs exactly the required nodes and starts each just
     /// in time.
@@ -39,7 +39,7 @@ pub struct Arm {
 
     /// Overrides `spec.nodeStart` for this arm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node_start: Option<NodeStart>,
+    pub node_start: Option<NodeStartupTime>,
 }
 
 /// Settings of the HorizontalPodAutoscaler that scales an arm's room.
@@ -89,11 +89,11 @@ pub struct Hpa {
     /// Metric type for `connectionsPerNode`. `External` (default) uses the room's total, as KEDA does. `Pods`
     /// uses per-pod values, as the Prometheus adapter does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub metric_type: Option<HpaMetric>,
+    pub metric_type: Option<HpaMetricType>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum HpaMetric {
+pub enum HpaMetricType {
     External,
     Pods,
 }
@@ -123,7 +123,7 @@ pub struct HpaRules {
     /// Selects the policy to apply: Max allows the largest change, Min the smallest, and Disabled prevents
     /// scaling.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub select_policy: Option<HpaSelect>,
+    pub select_policy: Option<HpaSelectPolicy>,
 
     /// Policies that limit how much the replica count may change per period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -134,20 +134,20 @@ pub struct HpaRules {
     /// 0.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "shared_schemas::any_value")]
-    pub tolerance: Option<Tolerance>,
+    pub tolerance: Option<HpaTolerance>,
 }
 
 /// Scaling tolerance of a HorizontalPodAutoscaler, written as a number (`0.05`) or a Kubernetes quantity
 /// (`50m`).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "must be a number such as 0.05")]
-pub enum Tolerance {
+pub enum HpaTolerance {
     Number(f64),
     Text(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum HpaSelect {
+pub enum HpaSelectPolicy {
     Max,
     Min,
     Disabled,
@@ -180,7 +180,7 @@ pub enum HpaPolicyType {
 /// line that contains the desired number of nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct Program {
+pub struct ExternalPolicy {
     /// Executable and arguments. The working directory is the directory of the experiment's file.
     #[schemars(length(min = 1, max = 100))]
     pub command: Vec<String>,
@@ -213,7 +213,7 @@ pub struct Hindsight {
 /// Log-normal distribution of the time from requesting a node until it serves clients.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct NodeStart {
+pub struct NodeStartupTime {
     /// Median startup time, such as 90s.
     pub median: DurationText,
 

@@ -30,27 +30,28 @@ mod status;
 mod validation_rules;
 
 pub use autoscaling::{
-    Autoscaling, Day, MAX_SCALING_DELAY, ScalingDecision, ScalingObjective, ScheduledMinimum, WAITING_PERCENT,
+    Autoscaling, Day, MAX_SCALING_DELAY, ScalingDecision, ScalingObjective, ScheduledMinimum,
+    WAITING_PERCENT_RANGE,
 };
 pub use backup::{
-    Backup, BackupEncryption, BackupPlace, BackupVolume, LastBackup, OtherBackup, Restore, RestoreResult,
+    Backup, BackupEncryption, BackupLocation, BackupVolume, LastBackup, OtherBackup, Restore, RestoreResult,
     S3Bucket,
 };
 pub use chat::{Accounts, Chat, IdentityProvider, Registration};
 pub use crd::{custom_resource_definition, experiment_definition};
-pub use crd_revision::{CRD_REVISIONS, CrdRevisions, Revised};
+pub use crd_revision::{CRD_REVISIONS, CrdRevisions, HasCrdRevision};
 pub use data::{DataLoss, RoomData};
 pub use experiment::{
-    Begin, ChatExperiment, ChatExperimentSpec, ChatExperimentStatus, Fault, Load, Slo, Stage, Threshold,
-    Visits,
+    ChatExperiment, ChatExperimentSpec, ChatExperimentStatus, Fault, InitialState, Load, RandomSessions, Slo,
+    Stage, Threshold,
 };
 pub use experiment_arm::{
-    Arm, Hindsight, Hpa, HpaBehavior, HpaMetric, HpaPolicy, HpaPolicyType, HpaRules, HpaSelect, NodeStart,
-    Program, Tolerance,
+    Arm, ExternalPolicy, Hindsight, Hpa, HpaBehavior, HpaMetricType, HpaPolicy, HpaPolicyType, HpaRules,
+    HpaSelectPolicy, HpaTolerance, NodeStartupTime,
 };
 pub use mode::{
-    CaSource, JetStreamStore, KeyRef, ManagedStore, Mode, PostgresStore, Retain, SecretSource, Stateful,
-    Stateless, Storage, Store, Tolerate, ValkeyStore,
+    CaSource, FaultTolerance, JetStreamStore, KeyRef, ManagedStore, Mode, PostgresStore, Retain,
+    SecretSource, Stateful, Stateless, Storage, Store, ValkeyStore,
 };
 pub use network::{
     ExternalTrafficPolicy, IpFamily, IpFamilyPolicy, IrcListener, Listeners, NetworkPolicy,
@@ -63,5 +64,5 @@ pub use shared_schemas::DurationText;
 pub use spec::{ChatRoom, ChatRoomSpec};
 pub use status::{
     Bootstrap, ChatRoomStatus, ClusterIdentity, Durability, Failover, Guarantees, History, MemberState,
-    Membership, NodeHistory, NodeRow, Order, PendingDeletion, Tolerates,
+    Membership, NodeHistory, NodeSummary, Order, PendingDeletion, ToleratedFailures,
 };

@@ -34,7 +34,7 @@ pub struct Stateful {
     pub shards: u16,
 
     /// Failures that the room must survive.
-    pub tolerate: Tolerate,
+    pub tolerate: FaultTolerance,
 
     /// Persistent volume settings for each node.
     pub storage: Storage,
@@ -62,7 +62,7 @@ impl Default for Stateful {
     fn default() -> Self {
         Self {
             shards: default_shards(),
-            tolerate: Tolerate::default(),
+            tolerate: FaultTolerance::default(),
             storage: Storage::default(),
             split_history: false,
             abandon_history_of: None,
@@ -74,7 +74,7 @@ impl Default for Stateful {
 /// Fault tolerance that a stateful room must provide.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Tolerate {
+pub struct FaultTolerance {
     /// Number of nodes, f, that may fail simultaneously without interrupting the chat. Every message is
     /// written to the disks of f + 1 nodes before it is acknowledged, and the room has at least 2f + 1 nodes.
     /// 0 allows a single-node room. Can be changed without downtime.
@@ -82,7 +82,7 @@ pub struct Tolerate {
     pub node_failures: u16,
 }
 
-impl Default for Tolerate {
+impl Default for FaultTolerance {
     fn default() -> Self {
         Self { node_failures: config::DEFAULT_TOLERATED }
     }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::shared_schemas;
 use crate::quantity;
 
-type Amounts = BTreeMap<String, IntOrString>;
+type ResourceList = BTreeMap<String, IntOrString>;
 
 /// CPU and memory requests and limits, as in a container's `resources`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -22,26 +22,26 @@ pub struct Resources {
     /// and 64Mi of memory where no limit is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "shared_schemas::quantities")]
-    pub requests: Option<Amounts>,
+    pub requests: Option<ResourceList>,
 
     /// Resource limits.
     #[serde(default)]
     #[schemars(schema_with = "shared_schemas::quantities")]
-    pub limits: Amounts,
+    pub limits: ResourceList,
 }
 
 impl Default for Resources {
     fn default() -> Self {
-        Self::requesting("50m", "64Mi")
+        Self::with_requests("50m", "64Mi")
     }
 }
 
 impl Resources {
-    pub fn requesting(cpu: &str, memory: &str) -> Self {
+    pub fn with_requests(cpu: &str, memory: &str) -> Self {
         let text = |value: &str| IntOrString::String(value.into());
         Self {
             requests: Some([("cpu".into(), text(cpu)), ("memory".into(), text(memory))].into()),
-            limits: Amounts::new(),
+            limits: ResourceList::new(),
         }
     }
 
@@ -66,7 +66,7 @@ impl Resources {
     }
 }
 
-fn quantities(amounts: &Amounts) -> Option<BTreeMap<String, Quantity>> {
+fn quantities(amounts: &ResourceList) -> Option<BTreeMap<String, Quantity>> {
     let text = |value: &IntOrString| match value {
         IntOrString::Int(number) => number.to_string(),
         IntOrString::String(text) => text.clone(),

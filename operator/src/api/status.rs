@@ -94,7 +94,7 @@ pub struct ChatRoomStatus {
 
     /// Status of each chat node.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["pod"]))]
-    pub nodes: Vec<NodeRow>,
+    pub nodes: Vec<NodeSummary>,
 
     /// Ordering, durability and fault tolerance guarantees, both declared and current.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -210,7 +210,7 @@ pub struct ClusterIdentity {
 /// Status of one chat node, as observed by the operator.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct NodeRow {
+pub struct NodeSummary {
     /// Name of the node's pod.
     pub pod: String,
 
@@ -319,7 +319,7 @@ pub struct Guarantees {
 
     /// Number of node failures that the room survives without interruption. A stateful room counts Kubernetes
     /// nodes, since all chat nodes on a Kubernetes node fail with it.
-    pub tolerates: Tolerates,
+    pub tolerates: ToleratedFailures,
 
     /// Time since which the room has tolerated fewer failures than declared, or has had no serving node.
     /// Unset while the room is fully redundant.
@@ -360,7 +360,7 @@ impl From<contract::status::Durability> for Durability {
 /// Number of simultaneous failures that a room tolerates, both declared and current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct Tolerates {
+pub struct ToleratedFailures {
     /// Number of tolerated failures declared in the spec.
     pub declared: i32,
 

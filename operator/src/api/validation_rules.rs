@@ -9,7 +9,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::Validati
 /// The API server evaluates every rule on every write, including writes to labels, `/scale` and the status. A
 /// rule that compares with `oldSelf` or the status must therefore fail only when its own field changes,
 /// because volumes can also be expanded manually or by an autoscaler.
-const RULES: &[(Option<&str>, &str, &str)] = &[
+const CHAT_ROOM_RULES: &[(Option<&str>, &str, &str)] = &[
     (
         None,
         "self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
@@ -38,14 +38,14 @@ const EXPERIMENT_RULES: &[(Option<&str>, &str, &str)] = &[(
 
 /// Returns the object-level CEL validation rules of ChatRoom.
 pub(super) fn validation_rules() -> Vec<ValidationRule> {
-    of(RULES)
+    to_validation_rules(CHAT_ROOM_RULES)
 }
 
 pub(super) fn experiment_rules() -> Vec<ValidationRule> {
-    of(EXPERIMENT_RULES)
+    to_validation_rules(EXPERIMENT_RULES)
 }
 
-fn of(rules: &[(Option<&str>, &str, &str)]) -> Vec<ValidationRule> {
+fn to_validation_rules(rules: &[(Option<&str>, &str, &str)]) -> Vec<ValidationRule> {
     let rule = |(field, rule, message): &(Option<&str>, &str, &str)| ValidationRule {
         field_path: field.map(Into::into),
         rule: (*rule).into(),

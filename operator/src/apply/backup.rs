@@ -7,7 +7,7 @@ use k8s_openapi::api::{
 };
 use kube::api::DeleteParams;
 
-use super::{Part, Writer};
+use super::{Purpose, Writer};
 use crate::{build::backup::BackupObjects, plan::backup::BackupPlan};
 
 impl Writer<'_> {
@@ -15,7 +15,7 @@ impl Writer<'_> {
     ///
     /// `backup_blocker` and `restore_blocker` each name a dependency of the backup or restore pods that could
     /// not be written.
-    pub(super) async fn backup(
+    pub(super) async fn apply_backup_plan(
         &mut self,
         plan: BackupPlan,
         found: &BackupObjects,
@@ -44,7 +44,7 @@ impl Writer<'_> {
         if let Some(target) = &delete_backup_job
             && self.delete::<Job>("Job", target, DeleteParams::background()).await
         {
-            self.write(Part::Backup, replacement_job, None, None).await;
+            self.write(Purpose::Backup, replacement_job, None, None).await;
         }
         if let Some(target) = &delete_restore_job {
             // Foreground deletion keeps the Job until its pod is gone, so that neither the next Job nor a
@@ -52,15 +52,20 @@ impl Writer<'_> {
             self.delete::<Job>("Job", target, DeleteParams::foreground()).await;
         }
         let BackupObjects { cron_job, service, network_policy, restore_job, restore_claim } = write;
-        let policy = self.write(Part::Backup, network_policy, found.network_policy.as_deref(), None).await;
-        let service = self.write(Part::Backup, service, found.service.as_deref(), None).await;
-        let claim = self.write(Part::Chat, restore_claim, None, None).await;
-        self.write(Part::Chat, restore_job, None, restore_blocker.or(policy.missing()).or(claim.missing()))
-            .await;
+        let policy = self.write(Purpose::Backup, network_policy, found.network_policy.as_deref(), None).await;
+        let service = self.write(Purpose::Backup, service, found.service.as_deref(), None).await;
+        let claim = self.write(Purpose::Chat, restore_claim, None, None).await;
+        self.write(
+            Purpose::Chat,
+            restore_job,
+            None,
+            restore_blocker.or(policy.missing()).or(claim.missing()),
+        )
+        .await;
         // An existing CronJob is never blocked: it starts pods regardless, and it must remain possible to
         // suspend it.
         let needs =
             backup_blocker.or(policy.missing()).or(service.missing()).filter(|_| found.cron_job.is_none());
-        self.write(Part::Backup, cron_job, found.cron_job.as_deref(), needs).await;
+        self.write(Purpose::Backup, cron_job, found.cron_job.as_deref(), needs).await;
     }
 }

@@ -9,19 +9,19 @@ use crate::validate::UserError;
 pub struct Obstacle {
     /// Kind and name of the object, such as `Service lounge`.
     pub object: String,
-    pub part: Part,
+    pub part: Purpose,
     pub cause: Cause,
 }
 
 /// The functionality of a room that depends on an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum Purpose {
     /// The object is required to serve clients as specified.
     Chat,
     Backup,
     /// The object supports operations only, such as a PodDisruptionBudget or a pod annotation. Clients do not
     /// notice if it is missing.
-    Upkeep,
+    Maintenance,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Cause {
     /// The write failed with this error, which may be transient.
     Failed(String),
     /// The write was skipped because it is unsafe without the named dependency, which could not be written.
-    Needs(String),
+    BlockedBy(String),
 }
 
 impl fmt::Display for Obstacle {
@@ -43,14 +43,14 @@ impl fmt::Display for Obstacle {
             Cause::NameTaken => UserError::NameTaken { object: object.clone() }.fmt(f),
             Cause::Rejected(message) => write!(f, "the API server rejected {object}: {message}"),
             Cause::Failed(message) => write!(f, "{object} cannot be written at the moment: {message}"),
-            Cause::Needs(other) => write!(f, "{object} waits for {other}"),
+            Cause::BlockedBy(other) => write!(f, "{object} waits for {other}"),
         }
     }
 }
 
 /// The state of an object after an attempt to write it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Written {
+pub(super) enum WriteResult {
     /// The object is already up to date, or is not needed.
     Unchanged,
     Changed,
@@ -59,7 +59,7 @@ pub(super) enum Written {
     Missing(String),
 }
 
-impl Written {
+impl WriteResult {
     /// Returns the object's kind and name if it was not written and does not exist.
     pub(super) fn missing(&self) -> Option<&str> {
         match self {
@@ -69,7 +69,7 @@ impl Written {
     }
 
     /// Returns the object's kind and name if it was not written, and is therefore missing or outdated.
-    pub(super) fn behind(&self) -> Option<&str> {
+    pub(super) fn missing_or_outdated(&self) -> Option<&str> {
         match self {
             Self::Missing(object) | Self::Outdated(object) => Some(object),
             Self::Unchanged | Self::Changed => None,

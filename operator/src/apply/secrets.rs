@@ -6,34 +6,38 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
 };
 
-use super::{Part, Writer};
-use crate::{names, plan::Certificates, validate::Room};
+use super::{Purpose, Writer};
+use crate::{names, plan::CertificateWrite, validate::Room};
 
 /// The certificate Secrets that could not be applied, for the chat nodes and for the backup Jobs.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct MissingCertificates {
-    pub(super) of_nodes: Option<String>,
-    pub(super) of_backups: Option<String>,
+    pub(super) node_secret: Option<String>,
+    pub(super) backup_secret: Option<String>,
 }
 
 impl Writer<'_> {
-    pub(super) async fn certificates(
+    pub(super) async fn write_certificates(
         &mut self,
         room: &Room,
-        plan: Option<Certificates>,
+        plan: Option<CertificateWrite>,
     ) -> MissingCertificates {
         let backup_secret_name = names::backup_secret(&room.name, &room.identity);
-        let part =
-            |secret: &Secret| if secret.name_any() == backup_secret_name { Part::Backup } else { Part::Chat };
+        let part = |secret: &Secret| {
+            if secret.name_any() == backup_secret_name { Purpose::Backup } else { Purpose::Chat }
+        };
         let mut missing = MissingCertificates::default();
         match plan {
-            Some(Certificates::Apply(secrets)) => {
+            Some(CertificateWrite::Apply(secrets)) => {
                 let before = self.outcome.written.len();
                 for secret in &secrets {
                     if !self.apply_secret(part(secret), secret).await {
-                        let is_backup_secret = part(secret) == Part::Backup;
-                        let slot =
-                            if is_backup_secret { &mut missing.of_backups } else { &mut missing.of_nodes };
+                        let is_backup_secret = part(secret) == Purpose::Backup;
+                        let slot = if is_backup_secret {
+                            &mut missing.backup_secret
+                        } else {
+                            &mut missing.node_secret
+                        };
                         *slot = Some(format!("Secret {}", secret.name_any()));
                     }
                 }
@@ -44,7 +48,7 @@ impl Writer<'_> {
             }
             // A failure here blocks nothing, because an exhausted quota also rejects the creation of a Secret
             // that already exists.
-            Some(Certificates::CreateMissing(secrets)) => {
+            Some(CertificateWrite::CreateMissing(secrets)) => {
                 for secret in &secrets {
                     self.create_missing_secret(part(secret), secret).await;
                 }
@@ -55,7 +59,7 @@ impl Writer<'_> {
     }
 
     /// Writes a Secret with server-side apply, and returns whether the API server accepted it.
-    async fn apply_secret(&mut self, part: Part, secret: &Secret) -> bool {
+    async fn apply_secret(&mut self, part: Purpose, secret: &Secret) -> bool {
         let name = secret.name_any();
         self.metrics.count_write("Secret");
         let params = PatchParams::apply(names::OPERATOR).force();
@@ -65,21 +69,21 @@ impl Writer<'_> {
                 true
             }
             Err(error) => {
-                self.fail(part, "Secret", &name, error);
+                self.record_failure(part, "Secret", &name, error);
                 false
             }
         }
     }
 
     /// Creates a Secret if it does not exist. An existing Secret with the same name is left unchanged.
-    pub(super) async fn create_missing_secret(&mut self, part: Part, secret: &Secret) {
+    pub(super) async fn create_missing_secret(&mut self, part: Purpose, secret: &Secret) {
         let name = secret.name_any();
         let params = PostParams { field_manager: Some(names::OPERATOR.into()), ..PostParams::default() };
         self.metrics.count_write("Secret");
         match self.api::<Secret>().create(&params, secret).await {
             Ok(_) => self.outcome.written.push(format!("Secret {name}")),
             Err(kube::Error::Api(status)) if status.code == 409 => {}
-            Err(error) => self.fail(part, "Secret", &name, error),
+            Err(error) => self.record_failure(part, "Secret", &name, error),
         }
     }
 
@@ -93,7 +97,7 @@ impl Writer<'_> {
             Ok(_) => self.outcome.written.push(format!("Secret {name}")),
             Err(kube::Error::Api(status)) if status.code == 404 => {}
             Err(error) => {
-                self.fail(Part::Chat, "Secret", name, error);
+                self.record_failure(Purpose::Chat, "Secret", name, error);
                 return false;
             }
         }

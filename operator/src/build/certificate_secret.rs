@@ -3,17 +3,17 @@
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 
 use super::metadata;
-use crate::{names, node_tls::NodeFiles, validate::Room};
+use crate::{names, node_tls::TlsFiles, validate::Room};
 
-pub(super) fn build(room: &Room, name: String, files: &NodeFiles) -> Secret {
-    let NodeFiles { certificate, key, authorities } = files;
+pub(super) fn build(room: &Room, name: String, files: &TlsFiles) -> Secret {
+    let TlsFiles { certificate, key, ca_bundle: authorities } = files;
     let data = [
         (names::CERTIFICATE_KEY, certificate),
         (names::PRIVATE_KEY_KEY, key),
-        (names::AUTHORITIES_KEY, authorities),
+        (names::CA_CERTIFICATES_KEY, authorities),
     ];
     Secret {
-        metadata: metadata::of(room, name),
+        metadata: metadata::for_room(room, name),
         type_: Some("kubernetes.io/tls".into()),
         data: Some(
             data.into_iter().map(|(key, text)| (key.into(), ByteString(text.clone().into_bytes()))).collect(),

@@ -14,7 +14,7 @@ use crate::{
 
 pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> Service {
     let api::Service { load_balancer_class, load_balancer_source_ranges, ip_families, .. } = &room.service;
-    let mut metadata = metadata::of(room, names::client_service(&room.name));
+    let mut metadata = metadata::for_room(room, names::client_service(&room.name));
     metadata.labels.get_or_insert_default().extend(room.service.labels.clone());
     if !room.service.annotations.is_empty() {
         metadata.annotations = Some(room.service.annotations.clone());
@@ -33,8 +33,8 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> Service {
             session_affinity: Some(affinity_name(room.service.session_affinity).into()),
             external_traffic_policy: build_inputs.traffic_policy.clone(),
             load_balancer_class: load_balancer_class.clone(),
-            load_balancer_source_ranges: some(load_balancer_source_ranges.clone()),
-            ip_families: some(ip_families.iter().map(|&family| family_name(family).into()).collect()),
+            load_balancer_source_ranges: non_empty(load_balancer_source_ranges.clone()),
+            ip_families: non_empty(ip_families.iter().map(|&family| family_name(family).into()).collect()),
             ip_family_policy: room.service.ip_family_policy.map(|policy| family_policy_name(policy).into()),
             selector: Some(names::selector(&room.name)),
             ports: Some(
@@ -62,7 +62,7 @@ fn service_port(name: &str, port: u16, node_port: Option<u16>) -> ServicePort {
     }
 }
 
-fn some(list: Vec<String>) -> Option<Vec<String>> {
+fn non_empty(list: Vec<String>) -> Option<Vec<String>> {
     (!list.is_empty()).then_some(list)
 }
 

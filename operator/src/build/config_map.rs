@@ -14,8 +14,10 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> ConfigMap {
     let text = serde_yaml::to_string(&config).expect("a configuration is plain data");
     ConfigMap {
         metadata: ObjectMeta {
-            annotations: Some([(names::CONTROL_ANNOTATION.into(), build_inputs.control.clone())].into()),
-            ..metadata::of(room, names::config_map(&room.name))
+            annotations: Some(
+                [(names::CERTIFICATES_HASH_ANNOTATION.into(), build_inputs.certificates_hash.clone())].into(),
+            ),
+            ..metadata::for_room(room, names::config_map(&room.name))
         },
         data: Some([(names::CONFIG_FILE.into(), format!("{HEADER}{text}"))].into()),
         ..ConfigMap::default()
@@ -24,8 +26,8 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> ConfigMap {
 
 /// Returns the hash of the certificate Secrets that were applied before this ConfigMap, as recorded in its
 /// annotations.
-pub fn control_hash(config_map: &ConfigMap) -> Option<&str> {
-    config_map.metadata.annotations.as_ref()?.get(names::CONTROL_ANNOTATION).map(String::as_str)
+pub fn certificates_hash(config_map: &ConfigMap) -> Option<&str> {
+    config_map.metadata.annotations.as_ref()?.get(names::CERTIFICATES_HASH_ANNOTATION).map(String::as_str)
 }
 
 /// Parses the chat node configuration from a ConfigMap created by [`build`]. Returns `None` if it is missing

@@ -13,11 +13,11 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> Deployment {
     Deployment {
         metadata: ObjectMeta {
             annotations: Some(workload_annotations(room, &template, build_inputs)),
-            ..metadata::of(room, names::deployment(&room.name))
+            ..metadata::for_room(room, names::deployment(&room.name))
         },
         spec: DeploymentSpec {
             replicas: Some(build_inputs.replicas),
-            paused: build_inputs.is_held.then_some(true),
+            paused: build_inputs.is_rollout_paused.then_some(true),
             selector: metadata::selector(room),
             // Stop a node only after its replacement is ready, and only one at a time, because each stopping
             // node disconnects its clients.

@@ -15,11 +15,11 @@ use crate::{names, validate::Room};
 /// the room scales.
 pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> PodDisruptionBudget {
     PodDisruptionBudget {
-        metadata: metadata::of(room, names::disruption_budget(&room.name)),
+        metadata: metadata::for_room(room, names::disruption_budget(&room.name)),
         spec: Some(PodDisruptionBudgetSpec {
             max_unavailable: Some(IntOrString::Int(i32::from(!build_inputs.awaits_history))),
             selector: Some(metadata::selector(room)),
-            unhealthy_pod_eviction_policy: Some(eviction_of_unready(room).into()),
+            unhealthy_pod_eviction_policy: Some(unhealthy_pod_eviction_policy(room).into()),
             ..PodDisruptionBudgetSpec::default()
         }),
         status: None,
@@ -31,7 +31,7 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> PodDisruptionBud
 /// An unready pod has no clients and should not block a drain, unless other Raft members need its vote. After
 /// an API server outage no pod counts as ready, and the voters must not all be evicted at once. A room with a
 /// single voter uses `AlwaysAllow`, because its budget would otherwise never allow the eviction.
-fn eviction_of_unready(room: &Room) -> &'static str {
+fn unhealthy_pod_eviction_policy(room: &Room) -> &'static str {
     if room.stateful().is_some_and(|stateful| stateful.voters() > 1) {
         "IfHealthyBudget"
     } else {

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 
 use crate::{names, validate::Room};
 
-pub(super) fn of(room: &Room, name: String) -> ObjectMeta {
+pub(super) fn for_room(room: &Room, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: Some(room.namespace.clone()),

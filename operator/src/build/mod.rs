@@ -37,12 +37,12 @@ use k8s_openapi::{
 
 use crate::{
     names,
-    validate::{ManagedStore, Room, Shape, Volume},
+    validate::{ManagedStore, Room, RoomMode, Volume},
 };
 
-pub use config_map::{control_hash, read as read_config};
-pub use node_pod::{AUTHOR_VOLUMES, STORE_URL_VOLUME, VOLUMES};
-pub(crate) use store::stateful_set::managed_store_mib;
+pub use config_map::{certificates_hash, read as read_config};
+pub use node_pod::{RESERVED_VOLUME_NAMES, STORE_URL_VOLUME, USER_SECRET_VOLUMES};
+pub(crate) use store::stateful_set::managed_store_max_memory_mib;
 
 /// Path of the file from which a chat node reads the URL of its store.
 pub const STORE_URL_FILE: &str = "/etc/chat-store/url";
@@ -83,11 +83,11 @@ fn workload_annotations(
     let hash = hash(template);
     let upgrade = build_inputs.is_upgrade.then(|| (names::UPGRADE_ANNOTATION.into(), hash.clone()));
     let fixed = (names::FIXED_CONFIG_ANNOTATION.into(), self::hash(&room.config.fixed_part()));
-    [(names::TEMPLATE_ANNOTATION.into(), hash), fixed].into_iter().chain(upgrade).collect()
+    [(names::TEMPLATE_HASH_ANNOTATION.into(), hash), fixed].into_iter().chain(upgrade).collect()
 }
 
 /// Returns whether `path` is reserved for the operator's volume mounts in the chat node and store containers.
-pub fn is_own_directory(path: &str) -> bool {
+pub fn is_reserved_mount_path(path: &str) -> bool {
     let path = path.trim_end_matches('/');
     path == "/data" || path.starts_with("/data/") || path.starts_with("/etc/chat-")
 }
@@ -121,10 +121,10 @@ pub struct BuildInputs {
     /// Revision of the chat settings.
     pub revision: u64,
     /// Hash of the room's certificate Secrets.
-    pub control: String,
+    pub certificates_hash: String,
     /// Volume size to use in the `volumeClaimTemplates`, which Kubernetes does not allow to change in place.
     /// `None` uses the size from the room's spec.
-    pub template_size: Option<Quantity>,
+    pub claim_template_size: Option<Quantity>,
     /// External traffic policy of the client Service.
     pub traffic_policy: Option<String>,
     /// Whether the managed store's container gets a CPU limit, because a ResourceQuota requires one.
@@ -133,7 +133,7 @@ pub struct BuildInputs {
     /// spec.
     pub is_upgrade: bool,
     /// Whether the Deployment's rollout is paused.
-    pub is_held: bool,
+    pub is_rollout_paused: bool,
     /// Whether a shard's history is still being copied to one of its voters. This blocks evictions, even if
     /// all pods are ready.
     pub awaits_history: bool,
@@ -146,9 +146,10 @@ pub struct BuildInputs {
 /// Builds the desired Kubernetes objects of a room.
 pub fn objects(room: &Room, build_inputs: &BuildInputs) -> Objects {
     let stateful = room.volume();
-    let is_stateless = matches!(room.shape, Shape::Stateless(_));
+    let is_stateless = matches!(room.mode, RoomMode::Stateless(_));
     let store = room.managed_store();
-    let size = |volume: &Volume| build_inputs.template_size.clone().unwrap_or_else(|| volume.size.clone());
+    let size =
+        |volume: &Volume| build_inputs.claim_template_size.clone().unwrap_or_else(|| volume.size.clone());
     Objects {
         service_account: Some(service_account::build(room).into()),
         config_map: Some(config_map::build(room, build_inputs).into()),
@@ -181,7 +182,7 @@ pub fn certificate_secrets(room: &Room, now: Timestamp) -> Vec<Secret> {
     let control = certificate_secret::build(
         room,
         names::control_secret(&room.name, identity),
-        &room.authority.node_files(now),
+        &room.authority.control_files(now),
     );
     let peers = room.stateful().map(|_| {
         certificate_secret::build(
@@ -204,7 +205,7 @@ pub fn node_template_hash(room: &Room) -> String {
 
 /// Returns the pod template hash recorded in the annotations of a StatefulSet or Deployment.
 pub fn template_hash(workload: &ObjectMeta) -> Option<&str> {
-    workload.annotations.as_ref()?.get(names::TEMPLATE_ANNOTATION).map(String::as_str)
+    workload.annotations.as_ref()?.get(names::TEMPLATE_HASH_ANNOTATION).map(String::as_str)
 }
 
 /// Returns a truncated SHA-256 hash of the value's JSON encoding, for use in annotations.

@@ -18,15 +18,15 @@ use k8s_openapi::{
 use super::{backup, metadata, store};
 use crate::{
     names,
-    validate::{Room, Shape, Store},
+    validate::{Room, RoomMode, Store},
 };
 
 /// DNS ports: the standard port, and the port on which the DNS pods of some distributions listen behind their
 /// Service.
-const DNS: [u16; 2] = [53, 5353];
+const DNS_PORTS: [u16; 2] = [53, 5353];
 
 pub(super) fn build(room: &Room) -> NetworkPolicy {
-    let client_ports: Vec<_> = room.ports.of_pods().into_iter().map(|(_, port)| tcp(port)).collect();
+    let client_ports: Vec<_> = room.ports.container_ports().into_iter().map(|(_, port)| tcp(port)).collect();
     let mut ingress =
         vec![NetworkPolicyIngressRule { ports: Some(client_ports), ..NetworkPolicyIngressRule::default() }];
     ingress.extend(room.operator_namespace.as_deref().map(from_operator));
@@ -35,12 +35,12 @@ pub(super) fn build(room: &Room) -> NetworkPolicy {
         ports: Some(vec![tcp(ports::PEER)]),
     }));
     ingress.extend(room.has_backup_clients().then(|| NetworkPolicyIngressRule {
-        from: Some(vec![backup::pods(room)]),
+        from: Some(vec![backup::network_policy_peer(room)]),
         ports: Some(vec![tcp(ports::CONTROL)]),
     }));
     ingress.extend(room.network_policy.ingress.iter().cloned());
     NetworkPolicy {
-        metadata: metadata::of(room, names::network_policy(&room.name)),
+        metadata: metadata::for_room(room, names::network_policy(&room.name)),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(metadata::selector(room)),
             policy_types: Some(vec!["Ingress".into(), "Egress".into()]),
@@ -72,11 +72,11 @@ fn peers(room: &Room) -> NetworkPolicyPeer {
 }
 
 fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
-    let to_log = match &room.shape {
-        Shape::Stateful(_) => {
+    let to_log = match &room.mode {
+        RoomMode::Stateful(_) => {
             NetworkPolicyEgressRule { to: Some(vec![peers(room)]), ports: Some(vec![tcp(ports::PEER)]) }
         }
-        Shape::Stateless(Store::Managed(_)) => NetworkPolicyEgressRule {
+        RoomMode::Stateless(Store::Managed(_)) => NetworkPolicyEgressRule {
             to: Some(vec![NetworkPolicyPeer {
                 pod_selector: Some(store::selector(room)),
                 ..NetworkPolicyPeer::default()
@@ -84,7 +84,7 @@ fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
             ports: Some(vec![tcp(store::PORT)]),
         },
         // The host and port are in a Secret that only the nodes read.
-        Shape::Stateless(Store::External(_)) => to_any_tcp_port(),
+        RoomMode::Stateless(Store::External(_)) => to_any_tcp_port(),
     };
     // The identity provider may run in the cluster, where its pods can listen on any port.
     let to_provider = room.identity_provider.as_ref().map(|_| to_any_tcp_port());
@@ -94,7 +94,7 @@ fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
 
 pub(crate) fn to_name_servers() -> NetworkPolicyEgressRule {
     let ports =
-        DNS.into_iter().flat_map(|number| ["UDP", "TCP"].map(|protocol| port(protocol, Some(number))));
+        DNS_PORTS.into_iter().flat_map(|number| ["UDP", "TCP"].map(|protocol| port(protocol, Some(number))));
     NetworkPolicyEgressRule { to: None, ports: Some(ports.collect()) }
 }
 

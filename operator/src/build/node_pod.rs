@@ -21,14 +21,14 @@ use super::{
 use crate::{
     api::{CaSource, KeyRef},
     names,
-    validate::{ExternalStore, Room, Shape, Store},
+    validate::{ExternalStore, Room, RoomMode, Store},
 };
 
 /// Time that the termination grace period allows beyond the drain deadline, before the pod is killed.
 const GRACE_AFTER_DRAIN_SECONDS: i64 = 15;
 /// Failure threshold of the startup probe. At one probe per second, a chat node has one hour to replay its
 /// log before Kubernetes restarts it.
-const STARTUP_FAILURES: i32 = 3_600;
+const STARTUP_FAILURE_THRESHOLD: i32 = 3_600;
 /// Time for which pods stay bound to a Kubernetes node that is unreachable or not ready.
 const TOLERATION_SECONDS: i64 = 30;
 const CONFIG_VOLUME: &str = "config";
@@ -45,11 +45,11 @@ const ACCOUNTS_VOLUME: &str = "managed-accounts";
 const CLIENT_SECRET_VOLUME: &str = "identity-provider-secret";
 const IDENTITY_PROVIDER_CA_VOLUME: &str = "identity-provider-ca";
 /// Names of the volumes that mount Secrets which the user has to create.
-pub const AUTHOR_VOLUMES: [&str; 5] =
+pub const USER_SECRET_VOLUMES: [&str; 5] =
     [IRCS_VOLUME, WEBS_VOLUME, ACCOUNTS_VOLUME, CLIENT_SECRET_VOLUME, STORE_CREDENTIALS_VOLUME];
 
 /// Names of all volumes that the operator may add to the pods of the chat nodes and the managed store.
-pub const VOLUMES: [&str; 13] = [
+pub const RESERVED_VOLUME_NAMES: [&str; 13] = [
     CONFIG_VOLUME,
     STORE_URL_VOLUME,
     STORE_CA_VOLUME,
@@ -67,10 +67,10 @@ pub const VOLUMES: [&str; 13] = [
 
 /// Builds the chat nodes' pod template, with the user's `spec.podTemplate` merged in.
 pub(super) fn template(room: &Room) -> PodTemplateSpec {
-    pod_overrides::into_nodes(own_template(room), room)
+    pod_overrides::apply_to_nodes(base_template(room), room)
 }
 
-fn own_template(room: &Room) -> PodTemplateSpec {
+fn base_template(room: &Room) -> PodTemplateSpec {
     let (sources, mounts): (Vec<_>, Vec<_>) =
         [log_volumes(room), certificate_volumes(room), account_volumes(room)].concat().into_iter().unzip();
     PodTemplateSpec {
@@ -95,25 +95,25 @@ fn own_template(room: &Room) -> PodTemplateSpec {
             termination_grace_period_seconds: Some(
                 i64::try_from(room.config.drain_deadline.as_secs()).expect("validated to minutes")
                     + GRACE_AFTER_DRAIN_SECONDS
-                    + own_hook(room)
+                    + user_pre_stop_hook(room)
                         .and_then(|hook| hook.sleep.as_ref())
                         .map_or(room.stop_delay_seconds, |sleep| sleep.seconds),
             ),
-            security_context: Some(security::of_pod(room.cluster_assigns_users)),
-            affinity: matches!(room.shape, Shape::Stateful(_)).then(|| spread_over_zones(room)),
-            topology_spread_constraints: Some(match room.shape {
-                Shape::Stateful(_) => vec![TopologySpreadConstraint {
+            security_context: Some(security::pod_context(room.cluster_assigns_users)),
+            affinity: matches!(room.mode, RoomMode::Stateful(_)).then(|| spread_over_zones(room)),
+            topology_spread_constraints: Some(match room.mode {
+                RoomMode::Stateful(_) => vec![TopologySpreadConstraint {
                     label_selector: Some(permanent_pods(room)),
-                    ..spread(room, names::HOST_LABEL)
+                    ..spread_constraint(room, names::HOST_LABEL)
                 }],
                 // Otherwise the pods that a rollout is about to stop would decide where the new
                 // ones are placed.
-                Shape::Stateless(_) => vec![TopologySpreadConstraint {
+                RoomMode::Stateless(_) => vec![TopologySpreadConstraint {
                     match_label_keys: Some(vec![names::TEMPLATE_HASH_LABEL.into()]),
-                    ..spread(room, names::HOST_LABEL)
+                    ..spread_constraint(room, names::HOST_LABEL)
                 }],
             }),
-            node_selector: Some(names::on_linux()),
+            node_selector: Some(names::linux_node_selector()),
             tolerations: Some(short_eviction_tolerations()),
             containers: vec![container(room, mounts.into_iter().flatten().collect())],
             volumes: Some(
@@ -129,7 +129,7 @@ fn own_template(room: &Room) -> PodTemplateSpec {
 
 /// Returns a best-effort spread constraint for a topology key. A badly placed pod is better than an
 /// unschedulable pod.
-fn spread(room: &Room, topology_key: &str) -> TopologySpreadConstraint {
+fn spread_constraint(room: &Room, topology_key: &str) -> TopologySpreadConstraint {
     TopologySpreadConstraint {
         max_skew: 1,
         topology_key: topology_key.into(),
@@ -173,15 +173,15 @@ fn spread_over_zones(room: &Room) -> Affinity {
 /// Returns the volumes and mounts that a chat node needs to open its log. The data volume of a stateful node
 /// has only a mount, because the StatefulSet adds the volume from its PVC template.
 fn log_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
-    match &room.shape {
-        Shape::Stateful(_) => vec![(None, Some(volumes::mount(names::DATA_VOLUME, "/data")))],
-        Shape::Stateless(Store::Managed(store)) => {
+    match &room.mode {
+        RoomMode::Stateful(_) => vec![(None, Some(volumes::mount(names::DATA_VOLUME, "/data")))],
+        RoomMode::Stateless(Store::Managed(store)) => {
             let url = KeyRef { name: store.secret.clone(), key: names::STORE_URL_KEY.into() };
             vec![secret_file(&url, STORE_URL_VOLUME, STORE_URL_FILE)]
         }
-        Shape::Stateless(Store::External(ExternalStore { url, ca, credentials })) => {
+        RoomMode::Stateless(Store::External(ExternalStore { url, ca, credentials })) => {
             let mut volumes = vec![secret_file(url, STORE_URL_VOLUME, STORE_URL_FILE)];
-            volumes.extend(ca.as_ref().map(|from| certificates(from, STORE_CA_VOLUME, STORE_CA_FILE)));
+            volumes.extend(ca.as_ref().map(|from| ca_bundle_file(from, STORE_CA_VOLUME, STORE_CA_FILE)));
             let credentials = credentials.as_ref();
             volumes.extend(
                 credentials.map(|key| secret_file(key, STORE_CREDENTIALS_VOLUME, STORE_CREDENTIALS_FILE)),
@@ -214,7 +214,7 @@ fn secret_file(key: &KeyRef, volume: &str, path: &str) -> (Option<Volume>, Optio
 }
 
 /// Returns the volume and mount that expose a CA bundle from a Secret or ConfigMap as the file at `path`.
-pub(super) fn certificates(
+pub(super) fn ca_bundle_file(
     source: &CaSource,
     volume: &str,
     path: &str,
@@ -234,7 +234,7 @@ pub(super) fn certificates(
 /// Returns the volumes and mounts with a chat node's TLS certificates for its control, peer and client ports.
 fn certificate_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
     const PAIR: &[&str] = &[names::CERTIFICATE_KEY, names::PRIVATE_KEY_KEY];
-    const ALL: &[&str] = &[names::CERTIFICATE_KEY, names::PRIVATE_KEY_KEY, names::AUTHORITIES_KEY];
+    const ALL: &[&str] = &[names::CERTIFICATE_KEY, names::PRIVATE_KEY_KEY, names::CA_CERTIFICATES_KEY];
     let control = names::control_secret(&room.name, &room.identity);
     let peers = room.stateful().map(|_| names::peer_secret(&room.name, &room.identity));
     let sources = [
@@ -261,7 +261,7 @@ fn account_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
         .map(|from| secret_file(&from.secret_key_ref, CLIENT_SECRET_VOLUME, CLIENT_SECRET_FILE));
     let authorities = provider
         .and_then(|provider| provider.ca_from.as_ref())
-        .map(|from| certificates(from, IDENTITY_PROVIDER_CA_VOLUME, IDENTITY_PROVIDER_CA_FILE));
+        .map(|from| ca_bundle_file(from, IDENTITY_PROVIDER_CA_VOLUME, IDENTITY_PROVIDER_CA_FILE));
     let managed = room.accounts_secret.as_deref().map(volume);
     [managed, client_secret, authorities].into_iter().flatten().collect()
 }
@@ -280,7 +280,7 @@ fn container(room: &Room, mounts: Vec<VolumeMount>) -> Container {
         env: Some(environment(room)).filter(|variables| !variables.is_empty()),
         ports: Some(
             room.ports
-                .of_pods()
+                .container_ports()
                 .into_iter()
                 .chain([(names::ADMIN_PORT, ports::ADMIN), (names::CONTROL_PORT, ports::CONTROL)])
                 .chain(room.stateful().map(|_| (names::PEER_PORT, ports::PEER)))
@@ -288,13 +288,13 @@ fn container(room: &Room, mounts: Vec<VolumeMount>) -> Container {
                 .collect(),
         ),
         resources: (room.resources != ResourceRequirements::default()).then(|| room.resources.clone()),
-        lifecycle: stop_delay(room),
-        startup_probe: Some(probe(status::LIVEZ, 1, STARTUP_FAILURES)),
+        lifecycle: pre_stop_delay(room),
+        startup_probe: Some(probe(status::LIVEZ, 1, STARTUP_FAILURE_THRESHOLD)),
         liveness_probe: Some(probe(status::LIVEZ, 10, 3)),
         readiness_probe: Some(probe(status::READYZ, 1, 3)),
         // The last lines of the log say why a node exited; the status shows them.
         termination_message_policy: Some("FallbackToLogsOnError".into()),
-        security_context: Some(security::of_container()),
+        security_context: Some(security::container_context()),
         volume_mounts: Some(
             mounts.into_iter().chain([volumes::read_only(CONFIG_VOLUME, CONFIG_DIRECTORY)]).collect(),
         ),
@@ -306,15 +306,15 @@ fn container(room: &Room, mounts: Vec<VolumeMount>) -> Container {
 /// terminating. Until then, kube-proxy routes to the pod as long as it is ready.
 ///
 /// Returns `None` if the delay is zero or the user has set a `preStop` hook.
-fn stop_delay(room: &Room) -> Option<Lifecycle> {
+fn pre_stop_delay(room: &Room) -> Option<Lifecycle> {
     let sleep = Some(SleepAction { seconds: room.stop_delay_seconds });
     let pre_stop = Some(LifecycleHandler { sleep, ..LifecycleHandler::default() });
-    (room.stop_delay_seconds > 0 && own_hook(room).is_none())
+    (room.stop_delay_seconds > 0 && user_pre_stop_hook(room).is_none())
         .then(|| Lifecycle { pre_stop, ..Lifecycle::default() })
 }
 
 /// Returns the `preStop` hook that the user has set for the chat node container in `spec.podTemplate`.
-fn own_hook(room: &Room) -> Option<&LifecycleHandler> {
+fn user_pre_stop_hook(room: &Room) -> Option<&LifecycleHandler> {
     pod_overrides::container(room, names::NODE_CONTAINER)?.lifecycle.as_ref()?.pre_stop.as_ref()
 }
 
@@ -322,13 +322,13 @@ fn own_hook(room: &Room) -> Option<&LifecycleHandler> {
 pub(super) fn environment(room: &Room) -> Vec<EnvVar> {
     // The configuration file keeps IPv4 addresses, because earlier versions read it too.
     let any_address = env::value(process::ANY_ADDRESS_VARIABLE, "::");
-    let identity = room.stateful().map(|_| identity(room)).into_iter().flatten();
+    let identity = room.stateful().map(|_| identity_variables(room)).into_iter().flatten();
     identity.chain(room.uses_ipv6.then_some(any_address)).collect()
 }
 
 /// Returns the environment variables that identify a stateful node: its name, peer address, host and zone.
 /// The zone is empty if the pod has no zone label.
-fn identity(room: &Room) -> Vec<EnvVar> {
+fn identity_variables(room: &Room) -> Vec<EnvVar> {
     let service = format!("{}.{}.svc", names::peer_service(&room.name), room.namespace);
     let address = format!("$({}).{service}:{}", process::NAME_VARIABLE, ports::PEER);
     vec![

@@ -10,7 +10,7 @@ use super::metadata;
 use crate::{names, validate::Room};
 
 pub(super) fn build(room: &Room) -> Service {
-    headless(room, metadata::of(room, names::peer_service(&room.name)), names::PEER_PORT, ports::PEER)
+    headless(room, metadata::for_room(room, names::peer_service(&room.name)), names::PEER_PORT, ports::PEER)
 }
 
 /// Builds a headless Service that resolves to all chat nodes of the room, including those that are not ready.

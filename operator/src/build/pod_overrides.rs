@@ -8,7 +8,7 @@ use k8s_openapi::{
 use crate::{names, validate::Room};
 
 /// Merges `spec.podTemplate` into the chat nodes' pod template, except for the store's container.
-pub(super) fn into_nodes(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
+pub(super) fn apply_to_nodes(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
     let mut overrides = room.pod_template.clone();
     if let Some(spec) = &mut overrides.spec {
         spec.containers.retain(|container| container.name != names::STORE_CONTAINER);
@@ -19,8 +19,8 @@ pub(super) fn into_nodes(mut template: PodTemplateSpec, room: &Room) -> PodTempl
 
 /// Merges the shared pod-level settings and the store's container from `spec.podTemplate` into the managed
 /// store's pod template.
-pub(super) fn into_store(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
-    let mut overrides = for_other_pods(room);
+pub(super) fn apply_to_store(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
+    let mut overrides = shared_overrides(room);
     overrides
         .spec
         .get_or_insert_default()
@@ -31,8 +31,8 @@ pub(super) fn into_store(mut template: PodTemplateSpec, room: &Room) -> PodTempl
 }
 
 /// Merges the shared pod-level settings from `spec.podTemplate` into the template of a backup or restore pod.
-pub(super) fn into_backup(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
-    let mut overrides = for_other_pods(room);
+pub(super) fn apply_to_backup(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
+    let mut overrides = shared_overrides(room);
     // If every host runs a chat node, the nodes' anti-affinity would make this pod unschedulable.
     if let Some(affinity) = overrides.spec.as_mut().and_then(|spec| spec.affinity.as_mut()) {
         affinity.pod_anti_affinity = None;
@@ -43,7 +43,7 @@ pub(super) fn into_backup(mut template: PodTemplateSpec, room: &Room) -> PodTemp
 
 /// Returns the parts of `spec.podTemplate` that apply to all of the room's pods: metadata, scheduling, DNS,
 /// pull secrets and the security context.
-fn for_other_pods(room: &Room) -> PodTemplateSpec {
+fn shared_overrides(room: &Room) -> PodTemplateSpec {
     let PodTemplateSpec { metadata, spec } = room.pod_template.clone();
     let spec = spec.unwrap_or_default();
     let overrides = PodSpec {

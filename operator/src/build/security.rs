@@ -4,10 +4,10 @@
 use k8s_openapi::api::core::v1::{Capabilities, PodSecurityContext, SeccompProfile, SecurityContext};
 
 /// User and group ID of the pods, chosen so that it does not match a user on the host.
-const USER: i64 = 65532;
+const NON_ROOT_UID: i64 = 65532;
 
-pub(crate) fn of_pod(cluster_assigns_users: bool) -> PodSecurityContext {
-    let user = (!cluster_assigns_users).then_some(USER);
+pub(crate) fn pod_context(cluster_assigns_users: bool) -> PodSecurityContext {
+    let user = (!cluster_assigns_users).then_some(NON_ROOT_UID);
     PodSecurityContext {
         run_as_non_root: Some(true),
         run_as_user: user,
@@ -19,7 +19,7 @@ pub(crate) fn of_pod(cluster_assigns_users: bool) -> PodSecurityContext {
     }
 }
 
-pub(crate) fn of_container() -> SecurityContext {
+pub(crate) fn container_context() -> SecurityContext {
     SecurityContext {
         allow_privilege_escalation: Some(false),
         read_only_root_filesystem: Some(true),

@@ -7,7 +7,7 @@ use crate::{names, validate::Room};
 
 pub(super) fn build(room: &Room) -> ServiceAccount {
     ServiceAccount {
-        metadata: metadata::of(room, names::service_account(&room.name)),
+        metadata: metadata::for_room(room, names::service_account(&room.name)),
         automount_service_account_token: Some(false),
         ..ServiceAccount::default()
     }

@@ -21,7 +21,7 @@ pub(super) fn build(
     build_inputs: &BuildInputs,
 ) -> StatefulSet {
     let template = node_pod::template(room);
-    let mut metadata = metadata::of(room, names::stateful_set(&room.name));
+    let mut metadata = metadata::for_room(room, names::stateful_set(&room.name));
     metadata.annotations = Some(workload_annotations(room, &template, build_inputs));
     StatefulSet {
         metadata,

@@ -28,7 +28,7 @@ fn built(room: &Room) -> Value {
         room,
         &BuildInputs {
             revision: 1,
-            control: "hash".into(),
+            certificates_hash: "hash".into(),
             replicas: 3,
             partition: 3,
             ..BuildInputs::default()

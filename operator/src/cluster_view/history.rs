@@ -10,35 +10,35 @@ use contract::{
     status::{Group, Member, NodeState},
 };
 
-use super::{ClusterNode, ClusterView, DIRECTORY};
+use super::{ClusterNode, ClusterView, DIRECTORY_SHARD};
 use crate::{quantity, validate::Stateful};
 
 impl<'a> ClusterView<'a> {
     fn node_of(&self, id: &str) -> Option<&ClusterNode<'a>> {
-        self.nodes.iter().find(|node| node.member() == Some(id))
+        self.nodes.iter().find(|node| node.member_id() == Some(id))
     }
 
-    fn stored_by(&self, id: &str) -> Option<&'a StoredHistory> {
+    fn stored_history(&self, id: &str) -> Option<&'a StoredHistory> {
         self.node_of(id)?.cluster()?.history.as_deref()
     }
 
     /// Returns each member that reports stored history, together with that report, ordered by StatefulSet
     /// ordinal.
-    pub fn history_parts(&self) -> impl Iterator<Item = (&'a Member, &'a StoredHistory)> {
+    pub fn history_reports(&self) -> impl Iterator<Item = (&'a Member, &'a StoredHistory)> {
         self.nodes
             .iter()
-            .filter_map(|node| Some((self.member(node.member()?)?, node.cluster()?.history.as_deref()?)))
+            .filter_map(|node| Some((self.member(node.member_id()?)?, node.cluster()?.history.as_deref()?)))
     }
 
     fn lacks_history(&self, id: &str, shard: u16) -> bool {
-        self.stored_by(id).is_some_and(|stored| stored.shard(shard).extent != HistoryExtent::Whole)
+        self.stored_history(id).is_some_and(|stored| stored.shard(shard).extent != HistoryExtent::Whole)
     }
 
     /// Returns the live members that store the complete history of a shard.
     ///
     /// A member that is still starting or unreachable is assumed to have the history if it is a voter and the
     /// shard's leader has the history.
-    fn holders(&self, group: &'a Group) -> impl Iterator<Item = &'a Member> {
+    fn members_with_history(&self, group: &'a Group) -> impl Iterator<Item = &'a Member> {
         self.members().iter().filter(move |member| {
             let status = self.node_of(&member.id).and_then(ClusterNode::status);
             let is_known = status.is_some_and(|status| status.state != NodeState::Recovering)
@@ -48,22 +48,22 @@ impl<'a> ClusterView<'a> {
     }
 
     pub(super) fn hosts_with_history(&self, group: &'a Group) -> usize {
-        self.holders(group).map(|member| &member.host).collect::<BTreeSet<_>>().len()
+        self.members_with_history(group).map(|member| &member.host).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns a voter that has not copied the shard's history yet, for example after a restore. Returns
     /// `None` if no member has the history, because there is then nothing to copy.
     pub(super) fn voter_without_history(&self, group: &'a Group) -> Option<&'a String> {
         let voter = group.voters.iter().find(|id| self.lacks_history(id, group.shard))?;
-        self.holders(group).next().map(|_| voter)
+        self.members_with_history(group).next().map(|_| voter)
     }
 
     /// Returns the shards that have a leader but whose older history is not stored on any live member.
-    pub fn missing_history(&self) -> Vec<u16> {
+    pub fn shards_with_missing_history(&self) -> Vec<u16> {
         let is_missing = |group: &&&'a Group| {
-            self.directory.is_some()
+            self.directory_report.is_some()
                 && self.lacks_history(&group.leader, group.shard)
-                && self.holders(group).next().is_none()
+                && self.members_with_history(group).next().is_none()
         };
         self.groups.values().filter(is_missing).map(|group| group.shard).collect()
     }
@@ -71,7 +71,7 @@ impl<'a> ClusterView<'a> {
     /// Returns whether any shard has too few voters that store its history. Pod readiness does not show this,
     /// because pods are ready while they copy history.
     pub fn awaits_history(&self, stateful: &Stateful) -> bool {
-        self.history_parts().next().is_some()
+        self.history_reports().next().is_some()
             && self.groups.values().any(|group| {
                 group.voters.len() < self.expected_voters(stateful).min(self.members().len())
                     || self.voter_without_history(group).is_some()
@@ -80,38 +80,38 @@ impl<'a> ClusterView<'a> {
 
     /// Pairs each shard with the size of its history in bytes, using the largest size that any member
     /// reports.
-    pub fn sized(&self, shards: impl IntoIterator<Item = u16>) -> Vec<(u16, u64)> {
+    pub fn history_sizes(&self, shards: impl IntoIterator<Item = u16>) -> Vec<(u16, u64)> {
         let size =
-            |shard| self.history_parts().map(|(_, stored)| stored.shard(shard).bytes).max().unwrap_or(0);
+            |shard| self.history_reports().map(|(_, stored)| stored.shard(shard).bytes).max().unwrap_or(0);
         shards.into_iter().map(|shard| (shard, size(shard))).collect()
     }
 
     /// Describes the history copies that are in progress, or returns `None` if there are none.
-    pub fn moving_history(&self) -> Option<String> {
+    pub fn describe_history_copies(&self) -> Option<String> {
         let describe = |(member, stored): (&Member, &StoredHistory)| {
             let shards =
                 Some(stored.shards_with(HistoryExtent::Copying)).filter(|shards| !shards.is_empty())?;
-            let space = if stored.shortfall(self.sized(shards.clone())) > 0 {
+            let space = if stored.shortfall(self.history_sizes(shards.clone())) > 0 {
                 ", and is short of space for it: raise spec.mode.stateful.storage.size, or add nodes"
             } else {
                 ""
             };
             Some(format!("node {} is copying the history of {}{space}", member.name, name_shards(&shards)))
         };
-        let copies: Vec<_> = self.history_parts().filter_map(describe).collect();
+        let copies: Vec<_> = self.history_reports().filter_map(describe).collect();
         (!copies.is_empty()).then(|| copies.join("; "))
     }
 
     /// Checks whether the history would fit on the remaining members if `leaving` were removed. Returns a
     /// message for the user if it would not fit, and `None` otherwise.
-    pub fn lack_of_space_without(&self, leaving: &[&Member], stateful: &Stateful) -> Option<String> {
+    pub fn space_shortage_without(&self, leaving: &[&Member], stateful: &Stateful) -> Option<String> {
         let staying = self.members().iter().filter(|member| !leaving.contains(member));
         let candidates: BTreeMap<_, _> = staying
             .map(|member| {
                 (&member.id, Candidate { host: &member.host, zone: &member.zone, is_available: true })
             })
             .collect();
-        let groups = || self.groups.values().filter(|group| group.shard != DIRECTORY);
+        let groups = || self.groups.values().filter(|group| group.shard != DIRECTORY_SHARD);
         let present: Vec<_> = groups().map(|group| group.voters.iter().collect()).collect();
         let placed =
             even_placement::voters(&present, &candidates, |members| members.min(stateful.voters().into()));
@@ -119,7 +119,7 @@ impl<'a> ClusterView<'a> {
             let own = groups().zip(&placed).filter(|(_, voters)| voters.contains(&member.id));
             own.map(|(group, _)| group.shard).collect()
         };
-        let size = self.needed_size(stateful, shards_of)?;
+        let size = self.required_volume_size(stateful, shards_of)?;
         Some(format!(
             "the history does not fit on {} nodes: set spec.mode.stateful.storage.size to at least {size}, or keep more nodes",
             candidates.len()
@@ -128,15 +128,16 @@ impl<'a> ClusterView<'a> {
 
     /// Returns the volume size that is required if each member stores the shards given by `shards_of`.
     /// Returns `None` if the current volumes are large enough.
-    pub fn needed_size(
+    pub fn required_volume_size(
         &self,
         stateful: &Stateful,
         shards_of: impl Fn(&Member) -> Vec<u16>,
     ) -> Option<String> {
-        let shortfalls =
-            self.history_parts().map(|(member, stored)| stored.shortfall(self.sized(shards_of(member))));
+        let shortfalls = self
+            .history_reports()
+            .map(|(member, stored)| stored.shortfall(self.history_sizes(shards_of(member))));
         let shortfall = shortfalls.max().filter(|bytes| *bytes > 0)?;
-        let size = quantity::bytes(&stateful.volume.size.0).unwrap_or(0);
+        let size = quantity::parse_bytes(&stateful.volume.size.0).unwrap_or(0);
         Some(history_size::text(history_size::round_up(size + shortfall)))
     }
 }

@@ -17,9 +17,10 @@ struct Fixture {
 
 impl Fixture {
     fn new(failures: u16, hosts: &[&str]) -> Self {
-        let mut stateful = Stateful::of(&stateful_room(3, failures), &Observed::default()).unwrap();
+        let mut stateful =
+            Stateful::from_chat_room(&stateful_room(3, failures), &Observed::default()).unwrap();
         stateful.shards = 2;
-        stateful.cluster = Some("room".into());
+        stateful.cluster_id = Some("room".into());
         let ids: Vec<_> = (0..hosts.len()).map(|at| format!("m{at}")).collect();
         let members: Vec<_> = hosts
             .iter()
@@ -148,9 +149,9 @@ fn leader_needs_a_majority_of_voters_in_its_term() {
 fn reports_of_other_clusters_and_removed_nodes_are_ignored() {
     let mut fixture = Fixture::new(1, &["a", "b", "c"]);
     fixture.edit_report(1, |cluster| cluster.id = "another".into());
-    assert!(fixture.cluster_view().is_led(&fixture.stateful));
+    assert!(fixture.cluster_view().all_shards_have_leader(&fixture.stateful));
     fixture.edit_report(2, |cluster| cluster.membership = Membership::Removed);
-    assert!(!fixture.cluster_view().is_led(&fixture.stateful));
+    assert!(!fixture.cluster_view().all_shards_have_leader(&fixture.stateful));
     assert!(fixture.cluster_view().members().is_empty());
 }
 
@@ -158,9 +159,9 @@ fn reports_of_other_clusters_and_removed_nodes_are_ignored() {
 fn dead_member_can_be_spared_while_every_shard_keeps_quorum() {
     let mut fixture = Fixture::new(1, &["a", "b", "c"]);
     fixture.edit_report(0, |cluster| cluster.members[2].alive = false);
-    assert!(fixture.cluster_view().can_spare("m2", &fixture.stateful));
+    assert!(fixture.cluster_view().has_quorum_without("m2", &fixture.stateful));
     assert!(
-        !fixture.cluster_view().can_spare("m1", &fixture.stateful),
+        !fixture.cluster_view().has_quorum_without("m1", &fixture.stateful),
         "one of the two remaining voters would be dead"
     );
 }

@@ -20,7 +20,7 @@ fn nodes_of_every_release_understand_the_requests() {
         NodeRequest::UnsafeRecovery(&unsafe_recovery),
     ];
     let sent = requests.map(|request| {
-        let (method, path, body) = request.request();
+        let (method, path, body) = request.to_http_parts();
         format!("{method} {path} {}\n", String::from_utf8_lossy(&body))
     });
     released::check("orders.txt", &sent.concat(), name_lists::removed);

@@ -17,7 +17,7 @@ use crate::{
 #[test]
 fn rooms_of_every_release_are_still_built_as_they_were() {
     for release in released::releases() {
-        keep_examples(&release);
+        save_examples(&release);
         let rooms = release.samples("rooms");
         assert!(!rooms.is_empty(), "{} has no rooms", release.version);
         for (file, text) in rooms {
@@ -46,7 +46,7 @@ fn rooms_of_every_release_are_still_built_as_they_were() {
             );
             let names = file.replace(".yaml", ".txt");
             assert!(
-                release.check(&format!("objects/{names}"), &facts(&objects), name_lists::removed),
+                release.check(&format!("objects/{names}"), &stable_properties(&objects), name_lists::removed),
                 "{file} has no sample of its objects"
             );
         }
@@ -54,7 +54,7 @@ fn rooms_of_every_release_are_still_built_as_they_were() {
 }
 
 /// Saves the current example manifests as this version's samples, if the test run is recording samples.
-fn keep_examples(release: &Release) {
+fn save_examples(release: &Release) {
     for (path, text) in generate::files().unwrap() {
         if let Some(name) = path.to_str().and_then(|path| path.strip_prefix("manifests/examples/")) {
             let (_made_by, example) = text.split_once('\n').unwrap();
@@ -75,7 +75,7 @@ fn read(manifest: &str) -> ChatRoom {
 fn objects(room: &Room) -> Vec<Value> {
     let build_inputs = BuildInputs {
         revision: 1,
-        control: "hash".into(),
+        certificates_hash: "hash".into(),
         replicas: 3,
         partition: 3,
         ..BuildInputs::default()
@@ -132,7 +132,7 @@ fn without_values(mut secret: Secret) -> Secret {
 
 /// Lists the properties of the objects that users rely on or that Kubernetes treats as immutable: names,
 /// labels, selectors, ports and keys.
-fn facts(objects: &[Value]) -> String {
+fn stable_properties(objects: &[Value]) -> String {
     const WITH_VALUE: [&str; 11] = [
         "metadata.labels.",
         "spec.clusterIP",
@@ -147,7 +147,7 @@ fn facts(objects: &[Value]) -> String {
         "spec.volumeClaimTemplates[].metadata.name",
     ];
     /// Path prefixes whose values are omitted, because they are hashes or secrets.
-    const WITHOUT: [&str; 4] =
+    const WITHOUT_VALUE: [&str; 4] =
         ["data.", "metadata.annotations.", "spec.template.metadata.annotations.", "stringData."];
     let mut facts = String::new();
     for object in objects {
@@ -158,7 +158,7 @@ fn facts(objects: &[Value]) -> String {
             let path = data::without_indexes(&path);
             if WITH_VALUE.iter().any(|part| path.starts_with(part)) {
                 facts += &format!("{id} {path}={}\n", text(value));
-            } else if WITHOUT.iter().any(|part| path.starts_with(part)) {
+            } else if WITHOUT_VALUE.iter().any(|part| path.starts_with(part)) {
                 facts += &format!("{id} {path}\n");
             }
         }

@@ -28,7 +28,7 @@ fn backed_up(mode: &Value) -> ApiServer {
 }
 
 /// Creates an object that does not belong to the room.
-fn take(server: &ApiServer, key: &str) -> Value {
+fn create_foreign_object(server: &ApiServer, key: &str) -> Value {
     let name = key.split_once('/').unwrap().1;
     let spec = json!({"schedule": "@daily", "jobTemplate": {}, "selector": {}, "template": {}});
     let object = json!({"metadata": {"name": name, "namespace": "default"}, "spec": spec});
@@ -78,7 +78,7 @@ fn sorted(mut keys: Vec<&str>) -> Vec<&str> {
 async fn taken_name_stops_only_what_depends_on_it() {
     for (mode, key, dependents) in dependencies() {
         let server = backed_up(&mode);
-        let foreign = take(&server, key);
+        let foreign = create_foreign_object(&server, key);
         server.reconcile().await.unwrap();
         assert_eq!(missing(&server, &mode).await, sorted(dependents), "{key}");
         assert_eq!(server.get(key), Some(foreign), "{key} was changed");
@@ -123,7 +123,7 @@ async fn failed_write_stops_only_what_depends_on_it() {
 #[tokio::test]
 async fn status_names_every_part_that_cannot_be_made() {
     let server = backed_up(&stateful());
-    take(&server, CRON_JOB);
+    create_foreign_object(&server, CRON_JOB);
     fail(&server, "PATCH poddisruptionbudgets/lounge", 403);
     fail(&server, "PATCH networkpolicies/lounge", 422);
     server.reconcile().await.unwrap();
@@ -141,7 +141,7 @@ async fn status_names_every_part_that_cannot_be_made() {
 async fn name_that_the_room_does_not_need_may_be_taken() {
     let spec = json!({"replicas": 1, "mode": stateful(), "networkPolicy": {"enabled": false}});
     let server = ApiServer::with(&room(spec));
-    take(&server, "networkpolicies/lounge");
+    create_foreign_object(&server, "networkpolicies/lounge");
     server.reconcile().await.unwrap();
     assert!(server.get(NODES).is_some() && server.get("networkpolicies/lounge").is_some());
     assert_eq!(condition(&server.status(), STALLED), "");
@@ -166,7 +166,7 @@ async fn stateful_set_is_deleted_only_if_it_can_be_made_again() {
     type Obstruct = fn(&ApiServer);
     let cases: [(Obstruct, &str); 3] = [
         (|_| (), ""),
-        (|server| drop(take(server, "serviceaccounts/lounge-node")), "ServiceAccount"),
+        (|server| drop(create_foreign_object(server, "serviceaccounts/lounge-node")), "ServiceAccount"),
         (|server| fail(server, "DELETE statefulsets/lounge", 403), "rejected StatefulSet lounge"),
     ];
     for (obstruct, words) in cases {
@@ -206,7 +206,7 @@ fn serving() -> ApiServer {
     ApiServer::with(&model.room)
 }
 
-fn assert_nothing_is_promised(server: &ApiServer, reason: &str) {
+fn assert_status_is_unknown(server: &ApiServer, reason: &str) {
     let status = server.status();
     for type_ in [READY, ROLLED_OUT, "StoreReachable"] {
         let text = condition(&status, type_);
@@ -225,7 +225,7 @@ async fn write_that_keeps_failing_does_not_freeze_the_status() {
 }
 
 #[tokio::test]
-async fn room_that_cannot_be_observed_promises_nothing() {
+async fn room_that_cannot_be_observed_has_unknown_status() {
     let server = serving();
     let operator = server.start_operator().await;
     fail(&server, "GET services/lounge", 500);
@@ -234,19 +234,19 @@ async fn room_that_cannot_be_observed_promises_nothing() {
     for _ in 0..10 {
         server.reconcile_by(&operator).await.unwrap_err();
     }
-    assert_nothing_is_promised(&server, "ReconcileFailed");
+    assert_status_is_unknown(&server, "ReconcileFailed");
     assert!(server.status().message.contains("reading Service lounge"));
 }
 
 #[tokio::test]
-async fn room_that_a_finalizer_keeps_promises_nothing() {
+async fn room_held_by_a_finalizer_has_unknown_status() {
     let server = serving();
     server.edit_room(|room| {
         room["metadata"]["deletionTimestamp"] = ago(0);
         room["metadata"]["finalizers"] = json!(["example.org/keep"]);
     });
     server.reconcile().await.unwrap();
-    assert_nothing_is_promised(&server, "Deleting");
+    assert_status_is_unknown(&server, "Deleting");
     assert!(server.status().message.contains("example.org/keep"));
 }
 

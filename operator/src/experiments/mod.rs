@@ -28,19 +28,19 @@ pub use status::{Phase, write as write_status};
 use crate::{
     api::ChatExperiment,
     backoff, controller,
-    error::{Error, rejection},
+    error::{Error, rejection_message},
     jobs, names,
     observe::{managed_by_another, refused_pods},
     pods,
-    scope_controller::log,
+    scope_controller::log_reconcile_result,
     watch_scope::WatchScope,
 };
 
 /// Interval between attempts to list ChatExperiments at startup. Their CRD is newer than the ChatRoom CRD and
 /// may be installed later.
-const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const CRD_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval at which a new experiment is reconciled until its pod starts reporting progress.
-const STARTING_INTERVAL: Duration = Duration::from_secs(3);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// A ChatExperiment that may have failed to deserialize. The guard keeps one malformed object from blocking
@@ -49,7 +49,7 @@ type StoredExperiment = DeserializeGuard<ChatExperiment>;
 
 /// Configuration of the pods that run experiments.
 #[derive(Clone, Debug)]
-pub struct Runner {
+pub struct RunnerConfig {
     /// Container image that contains `chatctl`.
     pub image: String,
     /// Name of the role that grants the experiment pods their permissions. It is a Role in each watched
@@ -60,7 +60,7 @@ pub struct Runner {
 struct Context {
     /// Context of the ChatRoom controller that watches the same namespaces.
     rooms: Arc<controller::Context>,
-    runner: Runner,
+    runner: RunnerConfig,
     has_cluster_role: bool,
 }
 
@@ -68,14 +68,14 @@ struct Context {
 pub async fn run(
     rooms: Arc<controller::Context>,
     scope: &WatchScope,
-    runner: Runner,
+    runner: RunnerConfig,
     stopped: Shared<BoxFuture<'static, ()>>,
 ) {
     let client = rooms.client.clone();
     let experiments = scope.api::<StoredExperiment>(&client);
     tokio::select! {
         () = stopped.clone() => return,
-        () = can_list(&experiments) => {}
+        () = wait_until_listable(&experiments) => {}
     }
     let experiment_jobs = watcher::Config::default().labels(names::EXPERIMENT_LABEL);
     let context = Arc::new(Context { rooms, runner, has_cluster_role: *scope == WatchScope::AllNamespaces });
@@ -88,17 +88,17 @@ pub async fn run(
             context,
         )
         .for_each(|result| {
-            log(result);
+            log_reconcile_result(result);
             futures::future::ready(())
         })
         .await;
 }
 
 /// Waits until listing ChatExperiments succeeds, which requires both the CRD and the RBAC permission.
-async fn can_list(experiments: &Api<StoredExperiment>) {
+async fn wait_until_listable(experiments: &Api<StoredExperiment>) {
     while let Err(error) = experiments.list_metadata(&ListParams::default().limit(1)).await {
         tracing::debug!(%error, "there are no experiments: their CRD or the permission is missing");
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        tokio::time::sleep(CRD_POLL_INTERVAL).await;
     }
 }
 
@@ -107,7 +107,10 @@ async fn reconcile(stored: Arc<StoredExperiment>, context: Arc<Context>) -> Resu
     if let Some(other) = managed_by_another(caches, &stored.namespace().unwrap_or_default()).await {
         return Ok(Action::requeue(other.abandoned_in));
     }
-    metrics.outdated_crds.guard(client, stored, |complete| reconcile_stored(complete, &context)).await
+    metrics
+        .outdated_crds
+        .reconcile_if_current(client, stored, |complete| reconcile_stored(complete, &context))
+        .await
 }
 
 async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> Result<Action, Error> {
@@ -126,13 +129,13 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
     if experiment.metadata.deletion_timestamp.is_some() {
         return Ok(Action::await_change());
     }
-    let cluster = Cluster { client: &context.rooms.client, namespace: &namespace };
+    let cluster = NamespacedClient { client: &context.rooms.client, namespace: &namespace };
     let name = experiment.name_any();
     let generation = experiment.metadata.generation.unwrap_or_default();
     let job_name = names::experiment_job(&name, generation);
-    let current = cluster.only_job(&name, &job_name).await?;
+    let current = cluster.prune_jobs_except(&name, &job_name).await?;
     let status = experiment.status.as_ref().filter(|status| status.observed_generation == generation);
-    let failed_job = current.as_ref().filter(|job| jobs::failure(job).is_some());
+    let failed_job = current.as_ref().filter(|job| jobs::failure_message(job).is_some());
     if status.is_some_and(status::is_finished) {
         // The rooms are deleted only after the status is final, so that the failure is reported even if the
         // deletion fails.
@@ -145,28 +148,28 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
         let reported = match cluster.start(experiment, context).await {
             Ok(()) => Phase::Starting(format!("the pod of Job {job_name} is starting")),
             // The cause may be a quota or an admission policy. Both can change, so keep retrying.
-            Err(Failure::Rejected(why)) => Phase::Starting(why),
-            Err(Failure::Other(error)) => return Err(error),
+            Err(StartError::Rejected(why)) => Phase::Starting(why),
+            Err(StartError::Other(error)) => return Err(error),
         };
-        cluster.report(experiment, reported).await?;
-        return Ok(Action::requeue(STARTING_INTERVAL));
+        cluster.report_phase(experiment, reported).await?;
+        return Ok(Action::requeue(STARTUP_POLL_INTERVAL));
     };
-    if let Some(why) = jobs::failure(&job) {
-        let logs = crate::reason::kubectl(&namespace, &format!("logs job/{job_name}"));
+    if let Some(why) = jobs::failure_message(&job) {
+        let logs = crate::reason::kubectl_command(&namespace, &format!("logs job/{job_name}"));
         let failed = Phase::Failed(format!("the Job {job_name} ended early ({why}): {logs} may say more"));
-        cluster.report(experiment, failed).await?;
+        cluster.report_phase(experiment, failed).await?;
         return Ok(Action::await_change());
     }
     if status.is_some_and(|status| status.summary != status::STARTING) {
         return Ok(Action::await_change());
     }
-    if let Some(problem) = cluster.problem_of(&job).await? {
-        cluster.report(experiment, Phase::Starting(problem)).await?;
+    if let Some(problem) = cluster.find_pod_problem(&job).await? {
+        cluster.report_phase(experiment, Phase::Starting(problem)).await?;
     }
-    Ok(Action::requeue(STARTING_INTERVAL))
+    Ok(Action::requeue(STARTUP_POLL_INTERVAL))
 }
 
-enum Failure {
+enum StartError {
     /// The API server rejected an object, and would reject the same request again. Holds the message for the
     /// status.
     Rejected(String),
@@ -174,19 +177,19 @@ enum Failure {
 }
 
 /// Kubernetes client scoped to the namespace of an experiment.
-struct Cluster<'a> {
+struct NamespacedClient<'a> {
     client: &'a Client,
     namespace: &'a str,
 }
 
-impl Cluster<'_> {
+impl NamespacedClient<'_> {
     fn api<K: Resource<DynamicType = (), Scope = NamespaceResourceScope>>(&self) -> Api<K> {
         Api::namespaced(self.client.clone(), self.namespace)
     }
 
     /// Deletes the experiment's Jobs that belong to earlier versions of its spec, and returns the Job called
     /// `name` if it exists. The rooms of a deleted Job are garbage-collected with it.
-    async fn only_job(&self, experiment: &str, name: &str) -> Result<Option<Job>, Error> {
+    async fn prune_jobs_except(&self, experiment: &str, name: &str) -> Result<Option<Job>, Error> {
         let of_experiment =
             ListParams::default().labels(&format!("{}={experiment}", names::EXPERIMENT_LABEL));
         let jobs = self.api::<Job>();
@@ -221,7 +224,7 @@ impl Cluster<'_> {
     }
 
     /// Returns the reason why the Job's pod is not running, or `None` if no problem is known.
-    async fn problem_of(&self, job: &Job) -> Result<Option<String>, Error> {
+    async fn find_pod_problem(&self, job: &Job) -> Result<Option<String>, Error> {
         let name = job.name_any();
         let of_job = ListParams::default().labels(&format!("{}={name}", objects::JOB_NAME_LABEL));
         let found = self.api::<Pod>().list(&of_job).await;
@@ -232,26 +235,26 @@ impl Cluster<'_> {
         if !found.is_empty() {
             return Ok(None);
         }
-        let why = refused_pods::of(self.client, self.namespace, job).await?;
+        let why = refused_pods::last_failure_message(self.client, self.namespace, job).await?;
         Ok(why.map(|why| {
             format!("Kubernetes creates no pod for Job {name}: {why}; spec.load.resources may help")
         }))
     }
 
-    async fn start(&self, experiment: &ChatExperiment, context: &Context) -> Result<(), Failure> {
-        self.apply::<ServiceAccount>(&objects::account(experiment)).await?;
-        let binding = objects::binding(experiment, &context.runner.role, context.has_cluster_role);
+    async fn start(&self, experiment: &ChatExperiment, context: &Context) -> Result<(), StartError> {
+        self.apply::<ServiceAccount>(&objects::service_account(experiment)).await?;
+        let binding = objects::role_binding(experiment, &context.runner.role, context.has_cluster_role);
         self.apply::<RoleBinding>(&binding).await?;
         self.apply(&objects::network_policy(experiment)).await?;
         let job = objects::job(experiment, &context.runner.image, &context.rooms.defaults);
         match self.api::<Job>().create(&PostParams::default(), &job).await {
             Ok(_) => Ok(()),
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
-            Err(error) => Err(failure("Job", &job.name_any(), error)),
+            Err(error) => Err(to_start_error("Job", &job.name_any(), error)),
         }
     }
 
-    async fn apply<K>(&self, object: &K) -> Result<(), Failure>
+    async fn apply<K>(&self, object: &K) -> Result<(), StartError>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + std::fmt::Debug + Serialize + serde::de::DeserializeOwned,
@@ -259,12 +262,12 @@ impl Cluster<'_> {
         let name = object.name_any();
         let params = PatchParams::apply(names::OPERATOR).force();
         let applied = self.api::<K>().patch(&name, &params, &Patch::Apply(object)).await;
-        applied.map(drop).map_err(|error| failure(&K::kind(&()), &name, error))
+        applied.map(drop).map_err(|error| to_start_error(&K::kind(&()), &name, error))
     }
 
     /// Writes `phase` to the experiment's status. A conflict is ignored, because the change that caused it
     /// triggers another reconcile.
-    async fn report(&self, experiment: &ChatExperiment, phase: Phase) -> Result<(), Error> {
+    async fn report_phase(&self, experiment: &ChatExperiment, phase: Phase) -> Result<(), Error> {
         let old = experiment.status.clone().unwrap_or_default();
         let progress = match old.observed_generation == experiment.metadata.generation.unwrap_or_default() {
             true => old.progress,
@@ -279,9 +282,9 @@ impl Cluster<'_> {
     }
 }
 
-fn failure(kind: &str, name: &str, error: kube::Error) -> Failure {
-    match rejection(&error) {
-        Some(why) => Failure::Rejected(format!("{kind} {name} was rejected: {why}")),
-        None => Failure::Other(Error::write(kind, name, error)),
+fn to_start_error(kind: &str, name: &str, error: kube::Error) -> StartError {
+    match rejection_message(&error) {
+        Some(why) => StartError::Rejected(format!("{kind} {name} was rejected: {why}")),
+        None => StartError::Other(Error::write(kind, name, error)),
     }
 }

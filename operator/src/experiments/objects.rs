@@ -31,9 +31,9 @@ use crate::{
 /// Label that Kubernetes sets on the pods of a Job. Its value is the Job's name.
 pub(super) const JOB_NAME_LABEL: &str = "batch.kubernetes.io/job-name";
 /// Time for which a finished Job and its logs are retained.
-const KEEP_JOB_SECONDS: i32 = 3_600;
+const FINISHED_JOB_TTL_SECONDS: i32 = 3_600;
 /// Termination grace period of the experiment pod, during which the pod deletes its rooms.
-const GRACE_SECONDS: i64 = 30;
+const TERMINATION_GRACE_SECONDS: i64 = 30;
 
 fn metadata(experiment: &ChatExperiment, name: String) -> ObjectMeta {
     let owner = OwnerReference { controller: Some(true), ..owner(experiment) };
@@ -56,7 +56,7 @@ fn labels(experiment: &ChatExperiment) -> BTreeMap<String, String> {
     labels
 }
 
-pub(super) fn account(experiment: &ChatExperiment) -> ServiceAccount {
+pub(super) fn service_account(experiment: &ChatExperiment) -> ServiceAccount {
     ServiceAccount {
         metadata: metadata(experiment, names::experiment_account(&experiment.name_any())),
         ..ServiceAccount::default()
@@ -82,7 +82,7 @@ pub(super) fn network_policy(experiment: &ChatExperiment) -> NetworkPolicy {
 }
 
 /// Builds the RoleBinding that allows the experiment pod to create rooms in the experiment's namespace.
-pub(super) fn binding(experiment: &ChatExperiment, role: &str, is_cluster_role: bool) -> RoleBinding {
+pub(super) fn role_binding(experiment: &ChatExperiment, role: &str, is_cluster_role: bool) -> RoleBinding {
     let account = names::experiment_account(&experiment.name_any());
     RoleBinding {
         metadata: metadata(experiment, account.clone()),
@@ -116,7 +116,7 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
             env::field("POD_NAMESPACE", "metadata.namespace"),
         ]),
         resources: Some(resources(experiment)),
-        security_context: Some(security::of_container()),
+        security_context: Some(security::container_context()),
         // The last log line contains the reason for a failure.
         termination_message_policy: Some("FallbackToLogsOnError".into()),
         ..Container::default()
@@ -125,10 +125,10 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
         service_account_name: Some(names::experiment_account(&name)),
         restart_policy: Some("Never".into()),
         enable_service_links: Some(false),
-        termination_grace_period_seconds: Some(GRACE_SECONDS),
-        security_context: Some(security::of_pod(defaults.cluster_assigns_users)),
+        termination_grace_period_seconds: Some(TERMINATION_GRACE_SECONDS),
+        security_context: Some(security::pod_context(defaults.cluster_assigns_users)),
         image_pull_secrets: Some(pull_secrets(experiment, defaults)),
-        node_selector: Some(names::on_linux()),
+        node_selector: Some(names::linux_node_selector()),
         containers: vec![container],
         ..PodSpec::default()
     };
@@ -137,11 +137,11 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
         spec: Some(JobSpec {
             // A retry would restart the experiment from the beginning and produce different results.
             backoff_limit: Some(0),
-            ttl_seconds_after_finished: Some(KEEP_JOB_SECONDS),
+            ttl_seconds_after_finished: Some(FINISHED_JOB_TTL_SECONDS),
             template: PodTemplateSpec {
                 metadata: Some(ObjectMeta {
                     labels: Some(labels(experiment)),
-                    annotations: Some(names::keep_running()),
+                    annotations: Some(names::do_not_evict_annotations()),
                     ..ObjectMeta::default()
                 }),
                 spec: Some(pod),
@@ -158,7 +158,7 @@ fn resources(experiment: &ChatExperiment) -> ResourceRequirements {
         .load
         .resources
         .clone()
-        .unwrap_or_else(|| Resources::requesting("500m", "256Mi"))
+        .unwrap_or_else(|| Resources::with_requests("500m", "256Mi"))
         .requirements()
 }
 
@@ -202,12 +202,12 @@ mod tests {
     }
 
     #[test]
-    fn everything_goes_with_the_experiment() {
+    fn objects_are_owned_by_the_experiment() {
         let experiment = experiment(&json!({}));
         let job = job(&experiment, "x", &testing::defaults());
         assert_eq!(job.name_any(), "crowd-3");
-        let binding = binding(&experiment, "runner", true);
-        for metadata in [job.metadata, account(&experiment).metadata, binding.metadata] {
+        let binding = role_binding(&experiment, "runner", true);
+        for metadata in [job.metadata, service_account(&experiment).metadata, binding.metadata] {
             assert_eq!(metadata.owner_references.unwrap()[0].uid, "u");
             assert_eq!(metadata.namespace.as_deref(), Some("team"));
         }

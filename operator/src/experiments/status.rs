@@ -9,10 +9,10 @@ use kube::{
 use serde_json::json;
 
 use crate::{
-    api::{ChatExperiment, ChatExperimentStatus, Revised},
+    api::{ChatExperiment, ChatExperimentStatus, HasCrdRevision},
     names,
     reason::ReasonAndMessage,
-    report::condition_types::{self, RoomCondition, with_times},
+    report::condition_types::{self, RoomCondition, with_transition_times},
 };
 
 /// Condition type that is true once the experiment has produced its results. Also the status summary in that
@@ -65,7 +65,7 @@ fn status(
         summary: summary.into(),
         message,
         progress,
-        conditions: with_times(conditions, old, generation, &Time(now)),
+        conditions: with_transition_times(conditions, old, generation, &Time(now)),
     }
 }
 
@@ -89,7 +89,7 @@ pub async fn write(
         "metadata": {
             "name": name, "uid": experiment.metadata.uid, "resourceVersion": experiment.metadata.resource_version
         },
-        "status": ChatExperiment::guarded(status),
+        "status": ChatExperiment::status_with_revision(status),
     });
     let api = Api::<ChatExperiment>::namespaced(client.clone(), &experiment.namespace().unwrap_or_default());
     let params = PatchParams::apply(names::OPERATOR).force();
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tools_can_wait_for_the_end() {
+    fn conditions_reflect_the_phase() {
         let experiment: ChatExperiment = serde_json::from_value(json!({
             "metadata": {"name": "x", "generation": 2},
             "spec": {"load": {"stages": []}, "arms": []},

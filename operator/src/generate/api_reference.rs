@@ -30,6 +30,7 @@ pub(super) fn page(crd: &CustomResourceDefinition, guide: &str) -> anyhow::Resul
         version = version.name,
         name = kind.to_lowercase(),
     );
+    write_rules(&mut page, schema);
     for root in ["spec", "status"] {
         write_sections(&mut page, root, &schema["properties"][root]);
     }
@@ -58,13 +59,18 @@ fn write_sections(page: &mut String, path: &str, schema: &Value) {
         *page += &format!("| {label} | {}{required} | {} |\n", type_name(field), describe(field));
     }
 
-    let mut rules = rule_messages(object).peekable();
-    if rules.peek().is_some() {
-        *page += "\nThe API server rejects an invalid combination with one of these messages:\n\n";
-        page.extend(rules.map(|message| format!("- {message}\n")));
-    }
+    write_rules(page, object);
     for (name, field) in fields {
         write_sections(page, &format!("{path}.{name}"), field);
+    }
+}
+
+/// Appends the messages of an object's validation rules, if it has any.
+fn write_rules(page: &mut String, object: &Value) {
+    let mut messages = rule_messages(object).peekable();
+    if messages.peek().is_some() {
+        *page += "\nThe API server rejects invalid values with these messages:\n\n";
+        page.extend(messages.map(|message| format!("- {message}\n")));
     }
 }
 
@@ -83,11 +89,13 @@ fn nested_object<'a>(path: &str, schema: &'a Value) -> Option<(String, &'a Value
 }
 
 fn type_name(schema: &Value) -> String {
+    if schema["x-kubernetes-int-or-string"] == true {
+        return "integer or string".to_owned();
+    }
     match schema["type"].as_str() {
-        _ if schema["x-kubernetes-int-or-string"] == true => "integer or string".to_owned(),
-        Some("array") => format!("list of {}", type_name(&schema["items"])),
+        Some("array") => format!("list ({})", type_name(&schema["items"])),
         Some("object") if schema["additionalProperties"].is_object() => {
-            format!("map of {}", type_name(&schema["additionalProperties"]))
+            format!("map ({})", type_name(&schema["additionalProperties"]))
         }
         name => name.unwrap_or("any").to_owned(),
     }
@@ -100,20 +108,27 @@ fn describe(field: &Value) -> String {
     if !values.is_empty() {
         sentences.push(format!("Values: {}.", values.join(", ")));
     }
-    // The defaults of an object are listed with its own fields.
-    let is_leaf = field["properties"].is_null();
-    if is_leaf && !field["default"].is_null() {
+    // The defaults and rules of an object are listed in its own section.
+    let has_section = field["properties"].is_object();
+    if !has_section && !field["default"].is_null() {
         sentences.push(format!("Default: {}.", code(&field["default"])));
     }
-    for (keyword, label) in LIMITS {
-        if let Some(limit) = field[keyword].as_f64() {
-            sentences.push(format!("{label}: {limit}."));
-        }
+    sentences.extend(limits(field));
+    let item_limits = limits(&field["items"]);
+    if !item_limits.is_empty() {
+        sentences.push(format!("For each item: {}", item_limits.join(" ")));
     }
-    if is_leaf {
+    if !has_section {
         sentences.extend(rule_messages(field).map(|message| format!("Validation: \"{message}\".")));
     }
     sentences.join(" ").replace('|', "\\|")
+}
+
+/// Returns one sentence for each limit of a value, including its pattern.
+fn limits(schema: &Value) -> Vec<String> {
+    let numeric =
+        LIMITS.iter().filter_map(|(keyword, label)| Some(format!("{label}: {}.", schema[keyword].as_f64()?)));
+    numeric.chain(schema["pattern"].as_str().map(|pattern| format!("Pattern: `{pattern}`."))).collect()
 }
 
 /// Returns the error messages of the schema's CEL validation rules.
@@ -171,7 +186,7 @@ mod tests {
         let mut page = String::new();
         write_sections(&mut page, "spec", &schema);
         for line in [
-            "| [`ports`](#specports) | list of object, *required* | Ports. Maximum items: 2. |",
+            "| [`ports`](#specports) | list (object), *required* | Ports. Maximum items: 2. |",
             r"| `schedule` | string | Such as 0 \* or `<a\|b>`. Default: `@daily`. |",
             "- set one port",
             "### `spec.ports[]`",

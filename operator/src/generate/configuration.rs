@@ -28,14 +28,14 @@ Kubernetes](standalone.md); in a cluster, the operator generates it from the Cha
 const TABLE_HEAD: &str =
     "| key | type and range | default | a change needs | meaning |\n|---|---|---|---|---|\n";
 
-pub(super) fn text() -> anyhow::Result<String> {
+pub(super) fn reference_page() -> anyhow::Result<String> {
     let schema = schema();
     let mut top_level = format!("\n## Top-level keys\n\n{TABLE_HEAD}");
     let mut sections = String::new();
     for key in keys(&schema) {
         let table = if key.is_section() {
-            sections += &format!("\n## {}\n\n{}\n", key.name, key.meaning()?);
-            if let Some(default) = key.own_default(&schema) {
+            sections += &format!("\n## {}\n\n{}\n", key.name, key.description()?);
+            if let Some(default) = key.mapping_default(&schema) {
                 sections += &format!("\nDefault: `{}`.\n", flow_style(default));
             }
             sections += &format!("\n{TABLE_HEAD}");
@@ -45,7 +45,7 @@ pub(super) fn text() -> anyhow::Result<String> {
         } else {
             &mut top_level
         };
-        *table += &key.row(&schema).with_context(|| format!("cannot describe the key {}", key.name))?;
+        *table += &key.table_row(&schema).with_context(|| format!("cannot describe the key {}", key.name))?;
     }
     Ok(format!("{INTRODUCTION}{top_level}{sections}"))
 }
@@ -56,21 +56,21 @@ fn schema() -> Value {
 }
 
 /// A key of the chat node's configuration file, with its JSON schema.
-struct Key {
+struct ConfigKey {
     /// Full path of the key as it appears in the node's error messages, such as `chat.channels[].name`.
     name: String,
     schema: Value,
 }
 
 /// Returns all configuration keys in `schema`, with parents before their children.
-fn keys(schema: &Value) -> Vec<Key> {
-    fn descend(parent: &str, schema: &Value, keys: &mut Vec<Key>) {
+fn keys(schema: &Value) -> Vec<ConfigKey> {
+    fn descend(parent: &str, schema: &Value, keys: &mut Vec<ConfigKey>) {
         if schema["items"].is_object() {
             return descend(&format!("{parent}[]"), &schema["items"], keys);
         }
         for (field, schema) in fields(schema) {
-            let name = child(parent, &field);
-            keys.push(Key { name: name.clone(), schema: schema.clone() });
+            let name = child_path(parent, &field);
+            keys.push(ConfigKey { name: name.clone(), schema: schema.clone() });
             descend(&name, &schema, keys);
         }
     }
@@ -79,7 +79,7 @@ fn keys(schema: &Value) -> Vec<Key> {
     keys
 }
 
-fn child(parent: &str, field: &str) -> String {
+fn child_path(parent: &str, field: &str) -> String {
     if parent.is_empty() { field.to_owned() } else { format!("{parent}.{field}") }
 }
 
@@ -99,7 +99,7 @@ fn fields(schema: &Value) -> Vec<(String, Value)> {
     fields
 }
 
-impl Key {
+impl ConfigKey {
     fn is_section(&self) -> bool {
         !self.name.contains('.') && self.is_mapping()
     }
@@ -108,18 +108,19 @@ impl Key {
         !fields(&self.schema).is_empty()
     }
 
-    fn row(&self, root: &Value) -> anyhow::Result<String> {
-        let (name, meaning) = (&self.name, self.meaning()?);
+    fn table_row(&self, root: &Value) -> anyhow::Result<String> {
+        let (name, meaning) = (&self.name, self.description()?);
         if self.is_mapping() {
-            let default = self.own_default(root).map(|value| format!("`{}`", flow_style(value)));
+            let default = self.mapping_default(root).map(|value| format!("`{}`", flow_style(value)));
             return Ok(format!("| `{name}` | mapping | {} | | {meaning} |\n", default.unwrap_or_default()));
         }
-        let [one, other] = examples(&self.name, &self.schema).map(|value| self.parse(root, Some(&value)));
+        let [one, other] =
+            example_values(&self.name, &self.schema).map(|value| self.parse_sample(root, Some(&value)));
         let (one, other) = (one?, other?);
         ensure!(one != other, "its examples are the same");
         let change = if one.fixed_part() == other.fixed_part() { "reload" } else { "restart" };
         let default = match self.default() {
-            _ if self.parse(root, None).is_err() => "required".to_owned(),
+            _ if self.parse_sample(root, None).is_err() => "required".to_owned(),
             Some(value) => format!("`{}`", flow_style(value)),
             None => "none".to_owned(),
         };
@@ -130,7 +131,7 @@ impl Key {
         ))
     }
 
-    fn meaning(&self) -> anyhow::Result<String> {
+    fn description(&self) -> anyhow::Result<String> {
         let text = self.schema["description"].as_str();
         Ok(text.with_context(|| format!("{} has no doc comment", self.name))?.replace('\n', " "))
     }
@@ -141,8 +142,8 @@ impl Key {
     }
 
     /// Returns the default of a mapping, or `None` if it follows from the defaults of the mapping's own keys.
-    fn own_default(&self, root: &Value) -> Option<&Value> {
-        self.default().filter(|_| self.parse(root, Some(&json!({}))).is_err())
+    fn mapping_default(&self, root: &Value) -> Option<&Value> {
+        self.default().filter(|_| self.parse_sample(root, Some(&json!({}))).is_err())
     }
 
     fn range(&self) -> String {
@@ -159,7 +160,7 @@ impl Key {
 
     /// Parses a sample configuration in which this key is set to `value`, or omitted if `value` is `None`.
     /// All other keys have example values.
-    fn parse(&self, root: &Value, value: Option<&Value>) -> serde_json::Result<NodeConfig> {
+    fn parse_sample(&self, root: &Value, value: Option<&Value>) -> serde_json::Result<NodeConfig> {
         serde_json::from_value(example("", root, &self.name, value).unwrap_or_default())
     }
 }
@@ -175,22 +176,22 @@ fn example(name: &str, schema: &Value, replaced: &str, replacement: Option<&Valu
     }
     let mut fields = fields(schema);
     if fields.is_empty() {
-        return examples(name, schema).into_iter().next();
+        return example_values(name, schema).into_iter().next();
     }
     if schema["oneOf"].is_array() {
-        let chosen = fields.iter().position(|(variant, _)| replaced.starts_with(&child(name, variant)));
+        let chosen = fields.iter().position(|(variant, _)| replaced.starts_with(&child_path(name, variant)));
         fields = vec![fields.swap_remove(chosen.unwrap_or(0))];
     }
     let entries = fields.into_iter().filter_map(|(field, schema)| {
-        let value = example(&child(name, &field), &schema, replaced, replacement)?;
+        let value = example(&child_path(name, &field), &schema, replaced, replacement)?;
         Some((field, value))
     });
     Some(Value::Object(entries.collect::<Map<_, _>>()))
 }
 
 /// Returns two distinct example values for the key `name`.
-fn examples(name: &str, schema: &Value) -> [Value; 2] {
-    match kind(schema) {
+fn example_values(name: &str, schema: &Value) -> [Value; 2] {
+    match value_kind(schema) {
         // The items have a syntax that the schema does not describe.
         _ if name == "chat.deleteNow" => [json!([]), json!(["all@1"])],
         "boolean" => [json!(true), json!(false)],
@@ -207,7 +208,7 @@ fn examples(name: &str, schema: &Value) -> [Value; 2] {
 
 /// Returns the schema's custom format (`duration`, `address` or `network`) if it has one, and otherwise its
 /// non-null JSON type.
-fn kind(schema: &Value) -> &str {
+fn value_kind(schema: &Value) -> &str {
     let format =
         schema["format"].as_str().filter(|format| ["duration", "address", "network"].contains(format));
     format.or(schema["type"].as_str()).or(schema["type"][0].as_str()).unwrap_or_default()
@@ -217,7 +218,7 @@ fn type_name(schema: &Value) -> String {
     if let Some(values) = schema["enum"].as_array() {
         return values.iter().map(|value| format!("`{}`", flow_style(value))).collect::<Vec<_>>().join(", ");
     }
-    match kind(schema) {
+    match value_kind(schema) {
         "network" => "list of networks".into(),
         "array" => format!("list of {}s", type_name(&schema["items"])),
         "object" => "mapping".into(),
@@ -251,12 +252,13 @@ mod tests {
     fn writing_the_documented_default_changes_nothing() {
         let root = schema();
         for key in keys(&root).iter().filter(|key| !key.is_mapping()) {
-            let Ok(omitted) = key.parse(&root, None) else { continue };
+            let Ok(omitted) = key.parse_sample(&root, None) else { continue };
             let documented = match key.default() {
                 Some(value) => vec![serde_yaml::from_str(&flow_style(value)).unwrap()],
                 None => vec![Value::Null, json!(""), json!([])],
             };
-            let is_default = |value| key.parse(&root, Some(value)).is_ok_and(|written| written == omitted);
+            let is_default =
+                |value| key.parse_sample(&root, Some(value)).is_ok_and(|written| written == omitted);
             assert!(documented.iter().any(is_default), "{}: {documented:?}", key.name);
         }
     }

@@ -51,7 +51,7 @@ fn room(name: &str, spec: &Value) -> Value {
 
 /// Returns history limits that retain messages for one year. With 4 shards, a channel can hold about 800,000
 /// short messages.
-fn a_year() -> Value {
+fn one_year_history() -> Value {
     json!({"maxAge": "365d", "maxMessages": 1_000_000, "maxBytes": "1Gi"})
 }
 
@@ -70,7 +70,7 @@ fn lounge() -> Value {
 fn backed_up() -> Value {
     let spec = json!({
         "mode": {"stateful": {"storage": {"size": "2Gi"}}},
-        "chat": {"channels": [{"name": "#archive"}], "history": a_year()},
+        "chat": {"channels": [{"name": "#archive"}], "history": one_year_history()},
         "backup": {
             "schedule": "0 3 * * *",
             "keep": 14,
@@ -87,7 +87,7 @@ fn stateful() -> Value {
         "chat": {
             "motd": "Welcome to the forum.",
             "channels": [{"name": "#forum", "topic": "A majority remembers."}],
-            "history": a_year(),
+            "history": one_year_history(),
         },
     });
     room("forum", &spec)
@@ -140,7 +140,7 @@ fn postgres() -> Value {
             "urlFrom": {"secretKeyRef": {"name": "forum-db-app", "key": "uri"}},
             "caFrom": {"secretKeyRef": {"name": "forum-db-ca", "key": "ca.crt"}},
         }}}},
-        "chat": {"channels": [{"name": "#forum", "topic": "Questions and answers"}], "history": a_year()},
+        "chat": {"channels": [{"name": "#forum", "topic": "Questions and answers"}], "history": one_year_history()},
     });
     room("forum", &spec)
 }
@@ -152,7 +152,7 @@ fn jetstream() -> Value {
             "urlFrom": {"secretKeyRef": {"name": "harbor-nats", "key": "url"}},
             "replicas": 3,
         }}}},
-        "chat": {"channels": [{"name": "#harbor", "topic": "Ships and weather"}], "history": a_year()},
+        "chat": {"channels": [{"name": "#harbor", "topic": "Ships and weather"}], "history": one_year_history()},
     });
     room("harbor", &spec)
 }
@@ -181,7 +181,7 @@ fn team() -> Value {
                 {"name": "#general", "topic": "Everything"},
                 {"name": "#incidents", "topic": "What is broken"},
             ],
-            "history": a_year(),
+            "history": one_year_history(),
             "limits": {"nickLength": 20, "channelsPerUser": 50},
         },
         "listeners": {

@@ -36,11 +36,11 @@ const WATCH_VARIABLE: &str = "WATCH_NAMESPACE";
 const HTTP_PORT: i32 = 8080;
 
 /// Returns the objects that install an operator for all namespaces.
-pub(super) fn objects() -> anyhow::Result<Vec<Value>> {
-    let mut objects = common()?;
+pub(super) fn cluster_wide_objects() -> anyhow::Result<Vec<Value>> {
+    let mut objects = common_objects()?;
     objects.push(json(&ClusterRole {
         metadata: ObjectMeta { namespace: None, ..metadata(names::OPERATOR) },
-        rules: Some([own_rules(), rbac::cluster_rules()].concat()),
+        rules: Some([operator_rules(), rbac::cluster_rules()].concat()),
         aggregation_rule: None,
     })?);
     objects.push(json(&ClusterRole {
@@ -50,14 +50,14 @@ pub(super) fn objects() -> anyhow::Result<Vec<Value>> {
     })?);
     objects.push(json(&ClusterRoleBinding {
         metadata: ObjectMeta { namespace: None, ..metadata(names::OPERATOR) },
-        role_ref: role("ClusterRole", names::OPERATOR),
+        role_ref: role_ref("ClusterRole", names::OPERATOR),
         subjects: Some(vec![subject()]),
     })?);
     objects.push(json(&Lease {
         metadata: metadata_in(names::CLUSTER_LEASE_NAMESPACE, names::CLUSTER_LEASE),
         spec: None,
     })?);
-    objects.extend(control()?);
+    objects.extend(master_key_rbac()?);
     objects.push(json(&deployment(None))?);
     Ok(objects)
 }
@@ -66,7 +66,13 @@ pub(super) fn objects() -> anyhow::Result<Vec<Value>> {
 pub(super) fn namespaced_objects() -> anyhow::Result<Vec<Value>> {
     // Read the namespace from the pod, since kustomize may move all objects to a different namespace.
     let watched = env::field(WATCH_VARIABLE, "metadata.namespace");
-    Ok([common()?, for_rooms_in(NAMESPACE)?, control()?, vec![json(&deployment(Some(watched)))?]].concat())
+    Ok([
+        common_objects()?,
+        watched_namespace_objects(NAMESPACE)?,
+        master_key_rbac()?,
+        vec![json(&deployment(Some(watched)))?],
+    ]
+    .concat())
 }
 
 /// Returns the objects that install an operator that watches one namespace other than its own. Users of that
@@ -77,15 +83,16 @@ pub(super) fn single_namespace_objects() -> anyhow::Result<Vec<Value>> {
         ..Namespace::default()
     })?];
     let operator = vec![json(&deployment(Some(env::value(WATCH_VARIABLE, ROOMS_NAMESPACE))))?];
-    Ok([common()?, rooms, for_rooms_in(ROOMS_NAMESPACE)?, control()?, operator].concat())
+    Ok([common_objects()?, rooms, watched_namespace_objects(ROOMS_NAMESPACE)?, master_key_rbac()?, operator]
+        .concat())
 }
 
 /// Returns the operator's Roles and RoleBinding in the watched namespace, and the Lease there, initially
 /// without a holder.
-fn for_rooms_in(namespace: &str) -> anyhow::Result<Vec<Value>> {
+fn watched_namespace_objects(namespace: &str) -> anyhow::Result<Vec<Value>> {
     let metadata = |name| metadata_in(namespace, name);
     let name = format!("{}-rooms", names::OPERATOR);
-    let rules = [own_rules(), vec![rbac::lease_rule(names::NAMESPACE_LEASE)]].concat();
+    let rules = [operator_rules(), vec![rbac::lease_rule(names::NAMESPACE_LEASE)]].concat();
     Ok(vec![
         json(&Role { metadata: metadata(&name), rules: Some(rules) })?,
         json(&Role {
@@ -94,39 +101,39 @@ fn for_rooms_in(namespace: &str) -> anyhow::Result<Vec<Value>> {
         })?,
         json(&RoleBinding {
             metadata: metadata(&name),
-            role_ref: role("Role", &name),
+            role_ref: role_ref("Role", &name),
             subjects: Some(vec![subject()]),
         })?,
         json(&Lease { metadata: metadata(names::NAMESPACE_LEASE), spec: None })?,
     ])
 }
 
-fn common() -> anyhow::Result<Vec<Value>> {
+fn common_objects() -> anyhow::Result<Vec<Value>> {
     let crds = [api::custom_resource_definition(), api::experiment_definition()];
-    let [view, edit] = rbac::roles_for_people();
+    let [view, edit] = rbac::user_roles();
     Ok(vec![
         json(&crds[0])?,
         json(&crds[1])?,
         json(&view)?,
         json(&edit)?,
         json(&namespace())?,
-        json(&account())?,
+        json(&service_account())?,
     ])
 }
 
-fn own_rules() -> Vec<PolicyRule> {
+fn operator_rules() -> Vec<PolicyRule> {
     let binds = vec![rbac::bind_rule(names::EXPERIMENT_ROLE)];
     [rbac::room_rules(), rbac::experiment_rules(), binds].concat()
 }
 
 /// Returns the Role and RoleBinding that let the operator create and read its master key Secret.
-fn control() -> anyhow::Result<Vec<Value>> {
+fn master_key_rbac() -> anyhow::Result<Vec<Value>> {
     let name = names::master_key_secret(names::OPERATOR);
     Ok(vec![
-        json(&Role { metadata: metadata(&name), rules: Some(rbac::control_rules(&name)) })?,
+        json(&Role { metadata: metadata(&name), rules: Some(rbac::master_key_rules(&name)) })?,
         json(&RoleBinding {
             metadata: metadata(&name),
-            role_ref: role("Role", &name),
+            role_ref: role_ref("Role", &name),
             subjects: Some(vec![subject()]),
         })?,
     ])
@@ -144,13 +151,13 @@ fn metadata_in(namespace: &str, name: &str) -> ObjectMeta {
     ObjectMeta {
         name: Some(name.into()),
         namespace: Some(namespace.into()),
-        labels: Some(names::own_labels()),
+        labels: Some(names::operator_labels()),
         ..ObjectMeta::default()
     }
 }
 
 fn namespace() -> Namespace {
-    let mut labels = names::own_labels();
+    let mut labels = names::operator_labels();
     labels.insert("pod-security.kubernetes.io/enforce".into(), "restricted".into());
     Namespace {
         metadata: ObjectMeta { name: Some(NAMESPACE.into()), labels: Some(labels), ..ObjectMeta::default() },
@@ -158,11 +165,11 @@ fn namespace() -> Namespace {
     }
 }
 
-fn account() -> ServiceAccount {
+fn service_account() -> ServiceAccount {
     ServiceAccount { metadata: metadata(names::OPERATOR), ..ServiceAccount::default() }
 }
 
-fn role(kind: &str, name: &str) -> RoleRef {
+fn role_ref(kind: &str, name: &str) -> RoleRef {
     RoleRef { api_group: Some("rbac.authorization.k8s.io".into()), kind: kind.into(), name: name.into() }
 }
 
@@ -180,10 +187,16 @@ fn deployment(watched: Option<EnvVar>) -> Deployment {
         metadata: metadata(names::OPERATOR),
         spec: DeploymentSpec {
             replicas: Some(1),
-            selector: LabelSelector { match_labels: Some(names::own_labels()), ..LabelSelector::default() },
+            selector: LabelSelector {
+                match_labels: Some(names::operator_labels()),
+                ..LabelSelector::default()
+            },
             strategy: Some(DeploymentStrategy { type_: Some("RollingUpdate".into()), rolling_update: None }),
             template: PodTemplateSpec {
-                metadata: Some(ObjectMeta { labels: Some(names::own_labels()), ..ObjectMeta::default() }),
+                metadata: Some(ObjectMeta {
+                    labels: Some(names::operator_labels()),
+                    ..ObjectMeta::default()
+                }),
                 spec: Some(pod(watched)),
             },
             ..DeploymentSpec::default()
@@ -201,7 +214,7 @@ fn pod(watched: Option<EnvVar>) -> PodSpec {
             seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".into(), localhost_profile: None }),
             ..PodSecurityContext::default()
         }),
-        node_selector: Some(names::on_linux()),
+        node_selector: Some(names::linux_node_selector()),
         containers: vec![Container {
             name: "operator".into(),
             image: Some(OPERATOR_IMAGE.into()),
@@ -221,7 +234,7 @@ fn pod(watched: Option<EnvVar>) -> PodSpec {
                 limits: Some([("memory".into(), Quantity("128Mi".into()))].into()),
                 claims: None,
             }),
-            security_context: Some(security::of_container()),
+            security_context: Some(security::container_context()),
             ..Container::default()
         }],
         ..PodSpec::default()

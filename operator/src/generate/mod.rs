@@ -60,16 +60,16 @@ pub fn files() -> anyhow::Result<BTreeMap<PathBuf, String>> {
     let mut files = BTreeMap::from([
         ("manifests/crds/chatrooms.chatroom.dev.yaml".into(), document(&crd)?),
         ("manifests/crds/chatexperiments.chatroom.dev.yaml".into(), document(&experiment)?),
-        ("manifests/install.yaml".into(), documents(&install::objects()?)?),
+        ("manifests/install.yaml".into(), documents(&install::cluster_wide_objects()?)?),
         ("manifests/install-namespaced.yaml".into(), documents(&install::namespaced_objects()?)?),
         ("manifests/install-single-namespace.yaml".into(), documents(&install::single_namespace_objects()?)?),
-        ("charts/chatroom-operator-crds/templates/roles.yaml".into(), documents(&rbac::roles_for_people())?),
+        ("charts/chatroom-operator-crds/templates/roles.yaml".into(), documents(&rbac::user_roles())?),
         ("charts/chatroom-operator-crds/templates/chatrooms.yaml".into(), with_keep_policy(&crd)?),
         (
             "charts/chatroom-operator-crds/templates/chatexperiments.yaml".into(),
             with_keep_policy(&experiment)?,
         ),
-        ("docs/configuration.md".into(), configuration::text()?),
+        ("docs/configuration.md".into(), configuration::reference_page()?),
         (
             "docs/chatroom-api.md".into(),
             api_reference::page(&crd, "The [tutorial](tutorial.md) has complete examples.")?,
@@ -81,7 +81,7 @@ pub fn files() -> anyhow::Result<BTreeMap<PathBuf, String>> {
                 "[Autoscaling experiments](experiments.md) has complete examples.",
             )?,
         ),
-        ("charts/chatroom/values.schema.json".into(), values_schema::text()?),
+        ("charts/chatroom/values.schema.json".into(), values_schema::schema_json()?),
         ("charts/chatroom-operator/files/room-rules.yaml".into(), document(&rbac::room_rules())?),
         ("charts/chatroom-operator/files/cluster-rules.yaml".into(), document(&rbac::cluster_rules())?),
         ("charts/chatroom-operator/files/experiment-rules.yaml".into(), document(&rbac::experiment_rules())?),

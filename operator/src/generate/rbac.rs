@@ -107,7 +107,7 @@ pub(super) fn lease_rule(name: &str) -> PolicyRule {
 
 /// Returns the user-facing ClusterRoles, which are aggregated into the built-in `view`, `edit` and `admin`
 /// roles.
-pub(super) fn roles_for_people() -> [ClusterRole; 2] {
+pub(super) fn user_roles() -> [ClusterRole; 2] {
     const READ: [&str; 3] = ["get", "list", "watch"];
     let role = |name: &str, into: &[&str], rules| {
         let aggregated =
@@ -132,7 +132,7 @@ pub(super) fn roles_for_people() -> [ClusterRole; 2] {
 
 /// Returns the rules that let the operator create and read the Secret `name`, which holds the master key for
 /// all control ports. RBAC cannot restrict `create` to a resource name.
-pub(super) fn control_rules(name: &str) -> Vec<PolicyRule> {
+pub(super) fn master_key_rules(name: &str) -> Vec<PolicyRule> {
     let resource_names = Some(vec![name.into()]);
     vec![
         PolicyRule { resource_names, ..rule("", &["secrets"], &["get"]) },

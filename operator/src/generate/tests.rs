@@ -29,22 +29,22 @@ fn every_field_is_documented_for_kubectl_explain() {
     for crd in [api::custom_resource_definition(), api::experiment_definition()] {
         let schema = crd.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema.as_ref().unwrap();
         for part in ["spec", "status"] {
-            undocumented(part, &schema.properties.as_ref().unwrap()[part], &mut missing);
+            collect_undocumented(part, &schema.properties.as_ref().unwrap()[part], &mut missing);
         }
     }
     assert!(missing.is_empty(), "{missing:?}");
 }
 
-fn undocumented(path: &str, schema: &JSONSchemaProps, missing: &mut Vec<String>) {
+fn collect_undocumented(path: &str, schema: &JSONSchemaProps, missing: &mut Vec<String>) {
     if schema.description.is_none() {
         missing.push(path.to_owned());
     }
     for (name, property) in schema.properties.iter().flatten() {
-        undocumented(&format!("{path}.{name}"), property, missing);
+        collect_undocumented(&format!("{path}.{name}"), property, missing);
     }
     if let Some(JSONSchemaPropsOrArray::Schema(items)) = &schema.items {
         for (name, property) in items.properties.iter().flatten() {
-            undocumented(&format!("{path}[].{name}"), property, missing);
+            collect_undocumented(&format!("{path}[].{name}"), property, missing);
         }
     }
 }

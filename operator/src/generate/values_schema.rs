@@ -6,17 +6,18 @@ use serde_json::{Map, Value, json};
 
 use crate::api;
 
-pub(super) fn text() -> anyhow::Result<String> {
+pub(super) fn schema_json() -> anyhow::Result<String> {
     let mut crd = serde_json::to_value(api::custom_resource_definition())?;
     let mut schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
     simplify(&mut schema);
     accept_null(&mut schema);
     // The chart provides a default for the required `mode` field.
     schema.as_object_mut().context("the schema of the spec is an object")?.remove("required");
-    schema["properties"]["test"] = test();
+    schema["properties"]["test"] = helm_test_schema();
     schema["properties"]["ingress"] = ingress();
-    schema["properties"]["httpRoute"] = route("hostnames", &texts());
-    schema["properties"]["tcpRoute"] = route("listener", &json!({"enum": ["irc", "ircs", "web", "webs"]}));
+    schema["properties"]["httpRoute"] = route_schema("hostnames", &string_list());
+    schema["properties"]["tcpRoute"] =
+        route_schema("listener", &json!({"enum": ["irc", "ircs", "web", "webs"]}));
     schema["properties"]["metrics"] = object(&json!({"prometheusNamespace": {"type": "string"}}));
     schema["properties"]["nameOverride"] = json!({"type": ["string", "null"]});
     schema["properties"]["fullnameOverride"] = json!({"type": ["string", "null"]});
@@ -76,7 +77,7 @@ fn accept_null(schema: &mut Value) {
     }
 }
 
-fn test() -> Value {
+fn helm_test_schema() -> Value {
     let mut image = Map::new();
     image.insert("repository".into(), json!({"type": "string", "minLength": 1}));
     image.insert("tag".into(), json!({"type": "string"}));
@@ -98,13 +99,13 @@ fn ingress() -> Value {
         "enabled": {"type": "boolean"},
         "className": {"type": "string"},
         "annotations": annotations(),
-        "hosts": texts(),
+        "hosts": string_list(),
         "tls": {"type": "array", "items": {"type": "object"}},
     }))
 }
 
 /// Returns the values schema of a Gateway API route: the common fields, plus `field` with the given `schema`.
-fn route(field: &str, schema: &Value) -> Value {
+fn route_schema(field: &str, schema: &Value) -> Value {
     object(&json!({
         "enabled": {"type": "boolean"},
         "annotations": annotations(),
@@ -121,7 +122,7 @@ fn annotations() -> Value {
     json!({"type": "object", "additionalProperties": {"type": "string"}})
 }
 
-fn texts() -> Value {
+fn string_list() -> Value {
     json!({"type": "array", "items": {"type": "string", "minLength": 1}})
 }
 

@@ -9,7 +9,7 @@ use rcgen::{
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::{Authority, NODE_NAME, Window, keys::Holder};
+use super::{Authority, NODE_DNS_NAME, Window, keys::KeyRole};
 
 /// Subject name of the operator's client certificates. It is informational only.
 const OPERATOR_NAME: &str = "operator.chatroom.dev";
@@ -17,11 +17,11 @@ const BACKUP_NAME: &str = "backup.chatroom.dev";
 
 /// PEM-encoded TLS files for one end of a control port or peer connection.
 #[derive(Clone, PartialEq, Eq)]
-pub struct NodeFiles {
+pub struct TlsFiles {
     pub certificate: String,
     pub key: String,
     /// Bundle of the trusted CA certificates.
-    pub authorities: String,
+    pub ca_bundle: String,
 }
 
 /// The operator's client certificate, with its private key and the certificate of the issuing CA.
@@ -33,16 +33,16 @@ pub(super) struct ClientIdentity {
 
 impl Authority {
     /// Returns the TLS files that a chat node uses for its control port at `now`.
-    pub fn node_files(&self, now: Timestamp) -> NodeFiles {
+    pub fn control_files(&self, now: Timestamp) -> TlsFiles {
         let window = self.window(now);
         let issuer = self.issuer(Purpose::Control, window);
-        let key = self.key(Holder::Node, window);
-        let params = leaf(window, NODE_NAME, &[ExtendedKeyUsagePurpose::ServerAuth]);
-        NodeFiles {
-            certificate: signed(&params, &key, &issuer).pem(),
+        let key = self.key(KeyRole::Node, window);
+        let params = leaf_params(window, NODE_DNS_NAME, &[ExtendedKeyUsagePurpose::ServerAuth]);
+        TlsFiles {
+            certificate: sign(&params, &key, &issuer).pem(),
             key: key.serialize_pem(),
             // The operator presents a certificate from an earlier window until the node has the latest CA.
-            authorities: issuer.pem() + &self.issuer(Purpose::Control, window.previous()).pem(),
+            ca_bundle: issuer.pem() + &self.issuer(Purpose::Control, window.previous()).pem(),
         }
     }
 
@@ -51,16 +51,16 @@ impl Authority {
     ///
     /// Nodes receive renewed certificates at different times, and cannot tell what their peers have received.
     /// The CA bundle therefore already includes the CA of the next rotation window.
-    pub fn peer_files(&self, now: Timestamp) -> NodeFiles {
+    pub fn peer_files(&self, now: Timestamp) -> TlsFiles {
         let window = self.window(now);
         let issuer = self.issuer(Purpose::Peers, window);
-        let key = self.key(Holder::Peer, window);
+        let key = self.key(KeyRole::Peer, window);
         let both = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let trusted = [window.next(), window, window.previous()];
-        NodeFiles {
-            certificate: signed(&leaf(window, PEER_NAME, &both), &key, &issuer).pem(),
+        TlsFiles {
+            certificate: sign(&leaf_params(window, PEER_NAME, &both), &key, &issuer).pem(),
             key: key.serialize_pem(),
-            authorities: trusted.map(|window| self.issuer(Purpose::Peers, window).pem()).concat(),
+            ca_bundle: trusted.map(|window| self.issuer(Purpose::Peers, window).pem()).concat(),
         }
     }
 
@@ -68,15 +68,18 @@ impl Authority {
     ///
     /// The client certificate is from the previous rotation window, which chat nodes trust both before and
     /// after they receive their renewed files.
-    pub fn backup_files(&self, now: Timestamp) -> NodeFiles {
+    pub fn backup_files(&self, now: Timestamp) -> TlsFiles {
         let window = self.window(now);
         let signed_in = window.previous();
-        let key = self.key(Holder::Backup, signed_in);
-        let params = leaf(signed_in, BACKUP_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
-        NodeFiles {
-            certificate: signed(&params, &key, &self.issuer(Purpose::Control, signed_in)).pem(),
+        let key = self.key(KeyRole::Backup, signed_in);
+        let params = leaf_params(signed_in, BACKUP_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
+        TlsFiles {
+            certificate: sign(&params, &key, &self.issuer(Purpose::Control, signed_in)).pem(),
             key: key.serialize_pem(),
-            authorities: window.in_force().map(|window| self.issuer(Purpose::Control, window).pem()).concat(),
+            ca_bundle: window
+                .valid_windows()
+                .map(|window| self.issuer(Purpose::Control, window).pem())
+                .concat(),
         }
     }
 
@@ -84,23 +87,23 @@ impl Authority {
     /// use as a chat node's certificate, and vice versa.
     pub(super) fn client_identity(&self, window: Window) -> ClientIdentity {
         let issuer = self.issuer(Purpose::Control, window);
-        let key = self.key(Holder::Operator, window);
-        let params = leaf(window, OPERATOR_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
+        let key = self.key(KeyRole::Operator, window);
+        let params = leaf_params(window, OPERATOR_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
         ClientIdentity {
             authority: issuer.der().clone(),
-            certificate: signed(&params, &key, &issuer).der().clone(),
+            certificate: sign(&params, &key, &issuer).der().clone(),
             key: PrivatePkcs8KeyDer::from(key.serialize_der()).into(),
         }
     }
 
     fn issuer(&self, purpose: Purpose, window: Window) -> CertifiedIssuer<'static, KeyPair> {
         let (what, holder) = match purpose {
-            Purpose::Control => ("control of a chat room", Holder::Authority),
-            Purpose::Peers => ("nodes of a chat room", Holder::PeerAuthority),
+            Purpose::Control => ("control of a chat room", KeyRole::Authority),
+            Purpose::Peers => ("nodes of a chat room", KeyRole::PeerAuthority),
         };
         // The window's number tells a room's authorities apart in a node's list of trusted ones.
         // These names are part of the certificates, so they must never change.
-        let mut params = params(window, &format!("{what}, window {}", window.number()));
+        let mut params = base_params(window, &format!("{what}, window {}", window.number()));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         CertifiedIssuer::self_signed(params, self.key(holder, window)).expect("all names in it are ASCII")
@@ -114,16 +117,16 @@ enum Purpose {
     Peers,
 }
 
-fn leaf(window: Window, name: &str, usages: &[ExtendedKeyUsagePurpose]) -> CertificateParams {
+fn leaf_params(window: Window, name: &str, usages: &[ExtendedKeyUsagePurpose]) -> CertificateParams {
     let alternative = CertificateParams::new([name.to_owned()]).expect("the name is ASCII");
-    let mut params = params(window, name);
+    let mut params = base_params(window, name);
     params.subject_alt_names = alternative.subject_alt_names;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = usages.to_vec();
     params
 }
 
-fn params(window: Window, name: &str) -> CertificateParams {
+fn base_params(window: Window, name: &str) -> CertificateParams {
     let (not_before, not_after) = window.validity();
     let epoch = date_time_ymd(1970, 1, 1);
     let mut params = CertificateParams::default();
@@ -134,7 +137,7 @@ fn params(window: Window, name: &str) -> CertificateParams {
     params
 }
 
-fn signed(
+fn sign(
     params: &CertificateParams,
     key: &KeyPair,
     issuer: &CertifiedIssuer<'static, KeyPair>,

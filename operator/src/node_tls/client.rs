@@ -18,7 +18,7 @@ use super::{Authority, certificates::ClientIdentity};
 pub fn connector(authority: &Authority, now: Timestamp) -> TlsConnector {
     let mut trusted = RootCertStore::empty();
     let mut own = Vec::new();
-    for window in authority.window(now).in_force() {
+    for window in authority.window(now).valid_windows() {
         let ClientIdentity { authority, certificate, key } = authority.client_identity(window);
         let key = sign::any_supported_type(&key).expect("ring supports Ed25519");
         trusted.add(authority).expect("the authority was just created");
@@ -29,15 +29,15 @@ pub fn connector(authority: &Authority, now: Timestamp) -> TlsConnector {
         .with_safe_default_protocol_versions()
         .expect("the provider has suites for both versions")
         .with_root_certificates(trusted)
-        .with_client_cert_resolver(Arc::new(OwnCertificates(own)));
+        .with_client_cert_resolver(Arc::new(ClientCertResolver(own)));
     TlsConnector::from(Arc::new(config))
 }
 
 /// Client certificate resolver that holds the operator's certificates with their issuers, newest first.
 #[derive(Debug)]
-struct OwnCertificates(Vec<(DistinguishedName, Arc<CertifiedKey>)>);
+struct ClientCertResolver(Vec<(DistinguishedName, Arc<CertifiedKey>)>);
 
-impl ResolvesClientCert for OwnCertificates {
+impl ResolvesClientCert for ClientCertResolver {
     /// Returns the newest certificate whose issuer the chat node trusts. Falls back to the newest
     /// certificate, so that the reported error is the node's rejection.
     fn resolve(&self, trusted: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {

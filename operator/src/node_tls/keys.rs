@@ -17,7 +17,7 @@ pub(super) const SECRET_BYTES: usize = 32;
 const SALT: &[u8] = b"chatroom.dev/control/1";
 
 /// PKCS #8 prefix of an Ed25519 private key, to which the 32 key bytes are appended (RFC 8410, section 7).
-const ED25519_PKCS8: [u8; 16] =
+const ED25519_PKCS8_PREFIX: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
 /// Root secret from which the certificate authorities of all rooms are derived.
@@ -48,7 +48,7 @@ pub struct Authority([u8; SECRET_BYTES]);
 
 /// The role for which a key is derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Holder {
+pub(super) enum KeyRole {
     Authority,
     Node,
     Operator,
@@ -62,20 +62,20 @@ pub(super) enum Holder {
 impl Authority {
     pub fn window(&self, now: Timestamp) -> Window {
         let [a, b, c, d, ..] = derive(&self.0, &["shift"]);
-        Window::at(now, u32::from_be_bytes([a, b, c, d]))
+        Window::containing(now, u32::from_be_bytes([a, b, c, d]))
     }
 
-    pub(super) fn key(&self, holder: Holder, window: Window) -> KeyPair {
+    pub(super) fn key(&self, holder: KeyRole, window: Window) -> KeyPair {
         let holder = match holder {
-            Holder::Authority => "authority",
-            Holder::Node => "node",
-            Holder::Operator => "operator",
-            Holder::PeerAuthority => "peer authority",
-            Holder::Peer => "peer",
-            Holder::Backup => "backup",
+            KeyRole::Authority => "authority",
+            KeyRole::Node => "node",
+            KeyRole::Operator => "operator",
+            KeyRole::PeerAuthority => "peer authority",
+            KeyRole::Peer => "peer",
+            KeyRole::Backup => "backup",
         };
         let private_key = derive(&self.0, &["key", holder, &window.number().to_string()]);
-        let key = PrivatePkcs8KeyDer::from([ED25519_PKCS8.as_slice(), &private_key].concat());
+        let key = PrivatePkcs8KeyDer::from([ED25519_PKCS8_PREFIX.as_slice(), &private_key].concat());
         KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ED25519).expect("any 32 bytes are a key")
     }
 }

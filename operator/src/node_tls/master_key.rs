@@ -7,7 +7,7 @@ use super::{MasterKey, keys::SECRET_BYTES};
 use crate::names;
 
 /// Name of the entry in the Secret's `data` that holds the master key.
-const MASTER_KEY: &str = "seed";
+const SECRET_DATA_KEY: &str = "seed";
 
 /// Error returned when the master key cannot be loaded or created.
 #[derive(Debug, thiserror::Error)]
@@ -15,7 +15,7 @@ pub enum MasterKeyError {
     #[error("Secret {secret} cannot be read or created: {source}")]
     ApiServer { secret: String, source: kube::Error },
     #[error(
-        "Secret {secret} has no key `{MASTER_KEY}` of {SECRET_BYTES} bytes: restore the Secret, or delete it \
+        "Secret {secret} has no key `{SECRET_DATA_KEY}` of {SECRET_BYTES} bytes: restore the Secret, or delete it \
          and the operator creates a new one; nodes then get new certificates within minutes"
     )]
     Unusable { secret: String },
@@ -34,7 +34,7 @@ pub async fn load_or_create(
     let api = Api::<Secret>::namespaced(client.clone(), namespace);
     let found = match api.get_opt(name).await.map_err(unreachable)? {
         Some(found) => found,
-        None => match api.create(&params(), &new(name)?).await {
+        None => match api.create(&post_params(), &generate_secret(name)?).await {
             Ok(created) => created,
             // Another replica has created it first.
             Err(kube::Error::Api(status)) if status.code == 409 => {
@@ -43,31 +43,31 @@ pub async fn load_or_create(
             Err(error) => return Err(unreachable(error)),
         },
     };
-    read(&found).ok_or_else(|| MasterKeyError::Unusable { secret: secret() })
+    parse_master_key(&found).ok_or_else(|| MasterKeyError::Unusable { secret: secret() })
 }
 
-fn params() -> PostParams {
+fn post_params() -> PostParams {
     PostParams { field_manager: Some(names::OPERATOR.into()), ..PostParams::default() }
 }
 
-fn new(name: &str) -> Result<Secret, MasterKeyError> {
+fn generate_secret(name: &str) -> Result<Secret, MasterKeyError> {
     let mut master_key = vec![0; SECRET_BYTES];
     getrandom::fill(&mut master_key).map_err(MasterKeyError::Randomness)?;
     Ok(Secret {
         metadata: ObjectMeta {
             name: Some(name.into()),
-            labels: Some(names::own_labels()),
+            labels: Some(names::operator_labels()),
             ..ObjectMeta::default()
         },
         type_: Some("Opaque".into()),
         immutable: Some(true),
-        data: Some([(MASTER_KEY.into(), ByteString(master_key))].into()),
+        data: Some([(SECRET_DATA_KEY.into(), ByteString(master_key))].into()),
         ..Secret::default()
     })
 }
 
-fn read(secret: &Secret) -> Option<MasterKey> {
-    let master_key = &secret.data.as_ref()?.get(MASTER_KEY)?.0;
+fn parse_master_key(secret: &Secret) -> Option<MasterKey> {
+    let master_key = &secret.data.as_ref()?.get(SECRET_DATA_KEY)?.0;
     Some(MasterKey::new(master_key.as_slice().try_into().ok()?))
 }
 
@@ -77,9 +77,9 @@ mod tests {
 
     #[test]
     fn master_key_secret_round_trips_and_is_random() {
-        let (one, other) = (new("a").unwrap(), new("a").unwrap());
-        assert!(read(&one).is_some() && read(&one) == read(&one));
-        assert!(read(&one) != read(&other));
+        let (one, other) = (generate_secret("a").unwrap(), generate_secret("a").unwrap());
+        assert!(parse_master_key(&one).is_some() && parse_master_key(&one) == parse_master_key(&one));
+        assert!(parse_master_key(&one) != parse_master_key(&other));
     }
 
     #[test]
@@ -90,9 +90,9 @@ mod tests {
             ),
             ..Secret::default()
         };
-        assert!(read(&with(&[("seed", 32)])).is_some());
+        assert!(parse_master_key(&with(&[("seed", 32)])).is_some());
         for wrong in [with(&[]), with(&[("other", 32)]), with(&[("seed", 31)]), with(&[("seed", 33)])] {
-            assert!(read(&wrong).is_none(), "{wrong:?}");
+            assert!(parse_master_key(&wrong).is_none(), "{wrong:?}");
         }
     }
 }

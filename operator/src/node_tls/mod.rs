@@ -15,7 +15,7 @@ mod keys;
 mod master_key;
 mod window;
 
-pub use certificates::NodeFiles;
+pub use certificates::TlsFiles;
 pub use client::connector;
 pub use keys::{Authority, MasterKey};
 pub use master_key::{MasterKeyError, load_or_create};
@@ -23,7 +23,7 @@ pub use window::Window;
 
 /// DNS name in the control port certificate of every chat node. The signing CA, not the name, identifies the
 /// node's room.
-pub const NODE_NAME: &str = "chat-node.chatroom.dev";
+pub const NODE_DNS_NAME: &str = "chat-node.chatroom.dev";
 
 #[cfg(test)]
 pub(crate) mod tests;

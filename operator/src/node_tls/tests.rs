@@ -58,9 +58,9 @@ fn roots(authorities: Vec<CertificateDer<'static>>) -> RootCertStore {
 }
 
 /// Returns a TLS acceptor that is configured like a chat node's.
-pub(crate) fn acceptor(files: &NodeFiles) -> TlsAcceptor {
+pub(crate) fn acceptor(files: &TlsFiles) -> TlsAcceptor {
     let provider = Arc::new(default_provider());
-    let clients = Arc::new(roots(certificates(&files.authorities)));
+    let clients = Arc::new(roots(certificates(&files.ca_bundle)));
     let verifier = WebPkiClientVerifier::builder_with_provider(clients, Arc::clone(&provider)).build();
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -75,11 +75,11 @@ pub(crate) fn acceptor(files: &NodeFiles) -> TlsAcceptor {
 
 /// Performs a TLS handshake with a simulated chat node and echoes one byte. Returns the node's error if there
 /// is one, otherwise the client's.
-async fn exchange(node: &NodeFiles, operator: TlsConnector) -> Result<(), String> {
-    exchange_as(NODE_NAME, node, operator).await
+async fn exchange(node: &TlsFiles, operator: TlsConnector) -> Result<(), String> {
+    exchange_as(NODE_DNS_NAME, node, operator).await
 }
 
-async fn exchange_as(name: &'static str, node: &NodeFiles, operator: TlsConnector) -> Result<(), String> {
+async fn exchange_as(name: &'static str, node: &TlsFiles, operator: TlsConnector) -> Result<(), String> {
     let (near, far) = tokio::io::duplex(64 * 1024);
     let acceptor = acceptor(node);
     let served = tokio::spawn(async move {
@@ -102,17 +102,17 @@ async fn exchange_as(name: &'static str, node: &NodeFiles, operator: TlsConnecto
 #[test]
 fn certificates_are_deterministic_per_master_key_room_and_window() {
     let start = start_of_a_window(&lounge());
-    let files = lounge().node_files(start);
-    assert!(files == lounge().node_files(start));
-    assert!(files == lounge().node_files(start + DAY * 29), "for the whole window");
+    let files = lounge().control_files(start);
+    assert!(files == lounge().control_files(start));
+    assert!(files == lounge().control_files(start + DAY * 29), "for the whole window");
     for (what, other) in [
-        ("next window", lounge().node_files(start + DAY * 30)),
-        ("another room", master_key().authority("default", "plaza-uid").node_files(start)),
-        ("another namespace", master_key().authority("other", &UID).node_files(start)),
-        ("another master key", MasterKey::new([8; 32]).authority("default", &UID).node_files(start)),
+        ("next window", lounge().control_files(start + DAY * 30)),
+        ("another room", master_key().authority("default", "plaza-uid").control_files(start)),
+        ("another namespace", master_key().authority("other", &UID).control_files(start)),
+        ("another master key", MasterKey::new([8; 32]).authority("default", &UID).control_files(start)),
     ] {
         assert!(files.key != other.key && files.certificate != other.certificate, "{what}");
-        assert!(files.authorities != other.authorities, "{what}");
+        assert!(files.ca_bundle != other.ca_bundle, "{what}");
     }
 }
 
@@ -132,7 +132,7 @@ fn windows_are_consecutive_and_their_certificates_overlap() {
     let now = authority.window(start);
     assert_eq!(authority.window(start - SignedDuration::from_secs(1)), now.previous());
     assert_eq!(authority.window(start + DAY * 30).previous(), now);
-    let [newest, _, oldest] = now.in_force();
+    let [newest, _, oldest] = now.valid_windows();
     assert_eq!(newest, now);
     let end_of_window = u64::try_from((start + DAY * 30).as_second()).unwrap();
     assert!(oldest.validity().1.as_secs() >= end_of_window, "valid until the window is over");
@@ -146,7 +146,7 @@ fn debug_output_hides_keys() {
 #[tokio::test]
 async fn node_and_operator_authenticate_each_other() {
     let now = Timestamp::now();
-    exchange(&lounge().node_files(now), connector(&lounge(), now)).await.unwrap();
+    exchange(&lounge().control_files(now), connector(&lounge(), now)).await.unwrap();
 }
 
 #[tokio::test]
@@ -160,9 +160,9 @@ async fn authentication_works_across_certificate_renewal() {
         ("the node has not seen the new one yet", before, start),
         ("the room was paused over a whole window", start - DAY * 31, start),
     ] {
-        exchange(&room.node_files(node), connector(&room, operator)).await.expect(what);
+        exchange(&room.control_files(node), connector(&room, operator)).await.expect(what);
     }
-    let error = exchange(&room.node_files(start - DAY * 61), connector(&room, start)).await.unwrap_err();
+    let error = exchange(&room.control_files(start - DAY * 61), connector(&room, start)).await.unwrap_err();
     assert!(error.contains("CertificateExpired"), "{error}");
 }
 
@@ -170,15 +170,15 @@ async fn authentication_works_across_certificate_renewal() {
 async fn certificates_of_another_room_are_rejected() {
     let now = Timestamp::now();
     let other = master_key().authority("default", "plaza-uid");
-    exchange(&lounge().node_files(now), connector(&other, now)).await.expect_err("a node of another room");
+    exchange(&lounge().control_files(now), connector(&other, now)).await.expect_err("a node of another room");
     // This operator trusts the node, but presents the certificate of another room.
-    let mixed = mixed(&lounge(), &other, now);
-    let error = exchange(&lounge().node_files(now), mixed).await.unwrap_err();
+    let mixed = mismatched_connector(&lounge(), &other, now);
+    let error = exchange(&lounge().control_files(now), mixed).await.unwrap_err();
     assert!(error.contains("the node"), "{error}");
 }
 
 /// Returns a connector that trusts one room's nodes and presents another room's certificate.
-fn mixed(trusts: &Authority, presents: &Authority, now: Timestamp) -> TlsConnector {
+fn mismatched_connector(trusts: &Authority, presents: &Authority, now: Timestamp) -> TlsConnector {
     let identity = presents.client_identity(presents.window(now));
     client(vec![authority_of(trusts, now)], vec![identity.certificate], identity.key)
 }
@@ -203,7 +203,7 @@ fn client(
 #[tokio::test]
 async fn node_certificate_is_rejected_by_other_control_ports() {
     let now = Timestamp::now();
-    let files = lounge().node_files(now);
+    let files = lounge().control_files(now);
     let key = PrivateKeyDer::from_pem_slice(files.key.as_bytes()).unwrap();
     let node = client(vec![authority_of(&lounge(), now)], certificates(&files.certificate), key);
     let error = exchange(&files, node).await.unwrap_err();
@@ -211,13 +211,13 @@ async fn node_certificate_is_rejected_by_other_control_ports() {
 }
 
 /// Returns a TLS connector that is configured like a chat node's for peer connections.
-fn peer_connector(files: &NodeFiles) -> TlsConnector {
+fn peer_connector(files: &TlsFiles) -> TlsConnector {
     let key = PrivateKeyDer::from_pem_slice(files.key.as_bytes()).unwrap();
-    client(certificates(&files.authorities), certificates(&files.certificate), key)
+    client(certificates(&files.ca_bundle), certificates(&files.certificate), key)
 }
 
 /// Performs a TLS handshake between two simulated chat nodes and echoes one byte.
-async fn connect_peers(from: &NodeFiles, to: &NodeFiles) -> Result<(), String> {
+async fn connect_peers(from: &TlsFiles, to: &TlsFiles) -> Result<(), String> {
     exchange_as(contract::config::PEER_NAME, to, peer_connector(from)).await
 }
 
@@ -234,8 +234,8 @@ async fn peers_authenticate_each_other_across_renewal() {
     }
     // A node with a renewed certificate is trusted by the others, whose certificates are older. The
     // certificate becomes valid a day before its window.
-    assert_eq!(certificates(&now.authorities)[0], certificates(&next.authorities)[1]);
-    assert_eq!(certificates(&now.authorities)[1], certificates(&next.authorities)[2]);
+    assert_eq!(certificates(&now.ca_bundle)[0], certificates(&next.ca_bundle)[1]);
+    assert_eq!(certificates(&now.ca_bundle)[1], certificates(&next.ca_bundle)[2]);
 }
 
 #[tokio::test]
@@ -246,11 +246,11 @@ async fn peer_port_accepts_only_peer_certificates_of_the_room() {
     connect_peers(&other, &files).await.expect_err("a node of another room connects");
     connect_peers(&files, &other).await.expect_err("a node connects to one of another room");
     let identity = lounge().client_identity(lounge().window(now));
-    let operator = client(certificates(&files.authorities), vec![identity.certificate], identity.key);
+    let operator = client(certificates(&files.ca_bundle), vec![identity.certificate], identity.key);
     let error = exchange_as(contract::config::PEER_NAME, &files, operator).await.unwrap_err();
     assert!(error.contains("the node"), "{error}");
     // A control port rejects a node's certificate for peers, too.
-    let error = exchange(&lounge().node_files(now), peer_connector(&files)).await.unwrap_err();
+    let error = exchange(&lounge().control_files(now), peer_connector(&files)).await.unwrap_err();
     assert!(error.contains("UnknownIssuer") || error.contains("the node"), "{error}");
-    assert_ne!(files.key, lounge().node_files(now).key);
+    assert_ne!(files.key, lounge().control_files(now).key);
 }

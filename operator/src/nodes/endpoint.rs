@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    error::with_causes,
+    error::format_with_causes,
     node_tls::{self, Authority},
 };
 
@@ -48,15 +48,15 @@ impl NodeEndpoint {
             .header(hyper::header::HOST, self.address.to_string())
             .header(hyper::header::CONTENT_TYPE, "application/json")
             .body(Full::new(body))
-            .map_err(with_causes)?;
-        let stream = TcpStream::connect(self.address).await.map_err(with_causes)?;
+            .map_err(format_with_causes)?;
+        let stream = TcpStream::connect(self.address).await.map_err(format_with_causes)?;
         let Some(authority) = &self.authority else { return send(stream, request).await };
         // Created for each connection: connections are long-lived, and the certificates change over
         // time.
         let connector = node_tls::connector(authority, Timestamp::now());
-        let name = ServerName::try_from(node_tls::NODE_NAME).expect("the name is a valid DNS name");
+        let name = ServerName::try_from(node_tls::NODE_DNS_NAME).expect("the name is a valid DNS name");
         let stream = connector.connect(name, stream).await.map_err(|error| {
-            format!("{} (a renewed certificate reaches a node within two minutes)", with_causes(error))
+            format!("{} (a renewed certificate reaches a node within two minutes)", format_with_causes(error))
         })?;
         send(stream, request).await
     }
@@ -67,8 +67,8 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(with_causes)?;
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(format_with_causes)?;
     // The task ends when the response is dropped.
     tokio::spawn(connection);
-    sender.send_request(request).await.map_err(with_causes)
+    sender.send_request(request).await.map_err(format_with_causes)
 }

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use autoscaler::{Load, MOVE_INTERVAL};
+use autoscaler::{Load, REBALANCE_INTERVAL};
 use contract::{
     ports,
     status::{NodeState, NodeStatus},
@@ -62,16 +62,16 @@ const TRIGGER_CAPACITY: usize = 1_024;
 ///
 /// Nodes report once per second, at different moments, so their counts are not comparable while many clients
 /// are connecting.
-const STEADY_FOR: Duration = Duration::from_millis(1_500);
+const REBALANCE_SETTLE_TIME: Duration = Duration::from_millis(1_500);
 
 /// Time after a drain during which an unreachable chat node counts as stopped. By then, the node should have
 /// restarted or its pod should be gone.
-const STOPPED_FOR: Duration = Duration::from_secs(30);
+const STOPPED_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Largest change in a node's client count that always counts as stable.
-const FEW_CLIENTS: u32 = 3;
+const STABLE_CLIENT_DELTA: u32 = 3;
 /// A change of up to `1 / STABLE_CLIENT_DIVISOR` of a node's client count also counts as stable.
-const ONE_OF_CLIENTS: u32 = 32;
+const STABLE_CLIENT_DIVISOR: u32 = 32;
 
 /// Tracks the status of all chat nodes, keyed by pod UID. A background task for each node does the I/O.
 pub struct NodeMonitor {
@@ -85,11 +85,11 @@ struct MonitoredNode {
     endpoint: NodeEndpoint,
     view: NodeView,
     /// The node's state when it last triggered a reconcile. Counters may have changed slightly since.
-    reconciled: NodeView,
+    last_reconciled_view: NodeView,
     /// When the nodes of this node's room were last asked to rebalance their clients.
-    asked_to_move: Option<Instant>,
+    last_rebalance_at: Option<Instant>,
     /// When the node's client count last changed significantly.
-    clients_changed: Instant,
+    clients_changed_at: Instant,
     /// Time of the node's latest status report if that report said it was draining, otherwise `None`.
     drained_at: Option<Instant>,
     task: AbortHandle,
@@ -143,12 +143,12 @@ impl NodeMonitor {
     }
 
     /// Handles an event of the pod watch.
-    pub fn pod_changed(self: &Arc<Self>, event: &watcher::Event<Pod>) {
+    pub fn handle_pod_event(self: &Arc<Self>, event: &watcher::Event<Pod>) {
         match event {
             watcher::Event::Init => {
                 self.lock().values_mut().for_each(|monitored_node| monitored_node.seen = false);
             }
-            watcher::Event::InitApply(pod) | watcher::Event::Apply(pod) => self.pod_exists(pod),
+            watcher::Event::InitApply(pod) | watcher::Event::Apply(pod) => self.track_pod(pod),
             watcher::Event::InitDone => self.lock().retain(|_, monitored_node| monitored_node.seen),
             watcher::Event::Delete(pod) => {
                 if let Some(uid) = pod.uid() {
@@ -158,9 +158,9 @@ impl NodeMonitor {
         }
     }
 
-    fn pod_exists(self: &Arc<Self>, pod: &Pod) {
+    fn track_pod(self: &Arc<Self>, pod: &Pod) {
         let (Some(uid), Some(room)) = (pod.uid(), room_of(pod)) else { return };
-        if names::is_of_store(pod) {
+        if names::belongs_to_store(pod) {
             return;
         }
         let mut nodes = self.lock();
@@ -184,9 +184,9 @@ impl NodeMonitor {
                     room,
                     endpoint,
                     view: NodeView::Connecting,
-                    reconciled: NodeView::Connecting,
-                    asked_to_move: None,
-                    clients_changed: Instant::now(),
+                    last_reconciled_view: NodeView::Connecting,
+                    last_rebalance_at: None,
+                    clients_changed_at: Instant::now(),
                     drained_at: None,
                     task: task.abort_handle(),
                     seen: true,
@@ -205,16 +205,16 @@ impl NodeMonitor {
         if let NodeView::Reported(status) = &view {
             monitored_node.drained_at = (status.state == NodeState::Draining).then(Instant::now);
         }
-        let has_stopped = monitored_node.drained_at.is_some_and(|at| at.elapsed() < STOPPED_FOR);
+        let has_stopped = monitored_node.drained_at.is_some_and(|at| at.elapsed() < STOPPED_TIMEOUT);
         let view =
             if has_stopped && matches!(view, NodeView::Unreachable(_)) { NodeView::Stopped } else { view };
-        let (before, now) = (movable(&monitored_node.view), movable(&view));
-        if before.abs_diff(now) > (before / ONE_OF_CLIENTS).max(FEW_CLIENTS) {
-            monitored_node.clients_changed = Instant::now();
+        let (before, now) = (movable_clients(&monitored_node.view), movable_clients(&view));
+        if before.abs_diff(now) > (before / STABLE_CLIENT_DIVISOR).max(STABLE_CLIENT_DELTA) {
+            monitored_node.clients_changed_at = Instant::now();
         }
-        if needs_reconcile(&monitored_node.reconciled, &view) {
+        if needs_reconcile(&monitored_node.last_reconciled_view, &view) {
             let _ = self.triggers.try_send(monitored_node.room.clone());
-            monitored_node.reconciled = view.clone();
+            monitored_node.last_reconciled_view = view.clone();
         }
         monitored_node.view = view;
     }
@@ -224,14 +224,14 @@ impl NodeMonitor {
     ///
     /// Returns `false` while client counts are changing, or if the previous round is too recent for its
     /// effect to be visible.
-    pub fn may_move_clients(&self, uid: &str) -> bool {
+    pub fn try_start_rebalance(&self, uid: &str) -> bool {
         let mut nodes = self.lock();
         let Some(room) = nodes.get(uid).map(|monitored_node| monitored_node.room.clone()) else {
             return false;
         };
         let is_early = |monitored_node: &MonitoredNode| {
-            monitored_node.clients_changed.elapsed() < STEADY_FOR
-                || monitored_node.asked_to_move.is_some_and(|at| at.elapsed() < MOVE_INTERVAL)
+            monitored_node.clients_changed_at.elapsed() < REBALANCE_SETTLE_TIME
+                || monitored_node.last_rebalance_at.is_some_and(|at| at.elapsed() < REBALANCE_INTERVAL)
         };
         let mut of_room: Vec<_> =
             nodes.values_mut().filter(|monitored_node| monitored_node.room == room).collect();
@@ -239,7 +239,7 @@ impl NodeMonitor {
             return false;
         }
         for monitored_node in &mut of_room {
-            monitored_node.asked_to_move = Some(Instant::now());
+            monitored_node.last_rebalance_at = Some(Instant::now());
         }
         true
     }
@@ -255,7 +255,7 @@ impl NodeMonitor {
         let mut loads = HashMap::<_, Vec<_>>::new();
         for monitored_node in self.lock().values().filter(|monitored_node| !monitored_node.is_gone()) {
             let load = match &monitored_node.view {
-                NodeView::Reported(status) => Some(crate::autoscaling::load(status)),
+                NodeView::Reported(status) => Some(crate::autoscaling::node_load(status)),
                 NodeView::Connecting | NodeView::Unreachable(_) | NodeView::Stopped => None,
             };
             loads.entry(monitored_node.room.clone()).or_default().push(load);
@@ -295,7 +295,7 @@ impl NodeMonitor {
 }
 
 /// Returns the number of clients that a chat node could move to other nodes, or 0 if its status is unknown.
-fn movable(view: &NodeView) -> u32 {
+fn movable_clients(view: &NodeView) -> u32 {
     match view {
         NodeView::Reported(status) => status.movable.unwrap_or_default(),
         NodeView::Connecting | NodeView::Unreachable(_) | NodeView::Stopped => 0,
@@ -331,7 +331,7 @@ fn endpoint(master_key: &MasterKey, pod: &Pod) -> Option<NodeEndpoint> {
 fn needs_reconcile(old: &NodeView, new: &NodeView) -> bool {
     match (old, new) {
         (NodeView::Reported(old), NodeView::Reported(new)) => {
-            state(old) != state(new)
+            significant_fields(old) != significant_fields(new)
                 || is_significant_change(old.connections, new.connections)
                 || is_significant_change(old.movable.unwrap_or_default(), new.movable.unwrap_or_default())
         }
@@ -341,7 +341,7 @@ fn needs_reconcile(old: &NodeView, new: &NodeView) -> bool {
 
 /// Returns the fields of a chat node's status that affect the room's status or the next planned step.
 /// Counters are excluded.
-fn state(status: &NodeStatus) -> impl PartialEq + use<'_> {
+fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
     let NodeStatus {
         version,
         member,
@@ -442,7 +442,7 @@ mod tests {
     fn two_nodes() -> Arc<NodeMonitor> {
         let (node_monitor, _) = NodeMonitor::new(MasterKey::new([7; 32]));
         for uid in ["one", "two"] {
-            node_monitor.pod_changed(&watcher::Event::Apply(running_pod(uid)));
+            node_monitor.handle_pod_event(&watcher::Event::Apply(running_pod(uid)));
         }
         assert_eq!(node_monitor.len(), 2);
         node_monitor
@@ -466,7 +466,7 @@ mod tests {
         let mut pod = running_pod("two");
         pod.metadata.deletion_timestamp =
             Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(testing::NOW));
-        node_monitor.pod_changed(&watcher::Event::Apply(pod));
+        node_monitor.handle_pod_event(&watcher::Event::Apply(pod));
         let connections = || node_monitor.connections().into_values().collect::<Vec<_>>();
         assert_eq!(connections(), [100], "its clients are about to move");
         node_monitor.update("two", NodeView::Unreachable("no answer".into()));
@@ -512,14 +512,14 @@ mod tests {
         };
         let long_ago = |node_monitor: &NodeMonitor| {
             for monitored_node in node_monitor.lock().values_mut() {
-                monitored_node.clients_changed -= STEADY_FOR;
+                monitored_node.clients_changed_at -= REBALANCE_SETTLE_TIME;
             }
         };
         report("one", 50);
-        assert!(!node_monitor.may_move_clients("one"), "the other node may have as many");
+        assert!(!node_monitor.try_start_rebalance("one"), "the other node may have as many");
         long_ago(&node_monitor);
         report("two", 3);
-        assert!(node_monitor.may_move_clients("one"));
-        assert!(!node_monitor.may_move_clients("two"), "the room was asked just now");
+        assert!(node_monitor.try_start_rebalance("one"));
+        assert!(!node_monitor.try_start_rebalance("two"), "the room was asked just now");
     }
 }

@@ -33,7 +33,7 @@ pub enum NodeRequest<'a> {
 impl NodeRequest<'_> {
     /// Returns the HTTP method, path and body of the request, in a form that chat nodes of every version
     /// accept.
-    pub(crate) fn request(&self) -> (Method, String, Bytes) {
+    pub(crate) fn to_http_parts(&self) -> (Method, String, Bytes) {
         let json = |body: serde_json::Result<Vec<u8>>| Bytes::from(body.expect("all keys are strings"));
         match self {
             Self::Bootstrap { member } => {
@@ -62,7 +62,7 @@ impl NodeMonitor {
     pub async fn request(&self, uid: &str, request: NodeRequest<'_>) -> Result<bool, String> {
         let endpoint = self.lock().get(uid).map(|monitored_node| monitored_node.endpoint.clone());
         let endpoint = endpoint.ok_or("its pod is not running")?;
-        let (method, path, body) = request.request();
+        let (method, path, body) = request.to_http_parts();
         let response = async {
             let response = endpoint.request(method, &path, body).await?;
             let status = response.status();
@@ -99,9 +99,9 @@ mod tests {
 
     /// Sends a request to a mock chat node that replies with `answer`. Returns the raw HTTP request that the
     /// mock received, and the result of the call.
-    async fn response(request: NodeRequest<'_>, answer: &'static str) -> (String, Result<bool, String>) {
+    async fn send_to_mock(request: NodeRequest<'_>, answer: &'static str) -> (String, Result<bool, String>) {
         let authority = MasterKey::new([7; 32]).authority("default", "room-uid");
-        let files = authority.node_files(Timestamp::now());
+        let files = authority.control_files(Timestamp::now());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (node_monitor, _triggers) = NodeMonitor::new(MasterKey::new([7; 32]));
@@ -109,10 +109,10 @@ mod tests {
             room: ObjectRef::new("lounge").within("default"),
             endpoint: NodeEndpoint { address, authority: Some(authority) },
             view: NodeView::Connecting,
-            reconciled: NodeView::Connecting,
-            asked_to_move: None,
+            last_reconciled_view: NodeView::Connecting,
+            last_rebalance_at: None,
             drained_at: None,
-            clients_changed: std::time::Instant::now(),
+            clients_changed_at: std::time::Instant::now(),
             task: tokio::spawn(async {}).abort_handle(),
             seen: true,
             is_stopping: false,
@@ -143,12 +143,12 @@ mod tests {
     #[tokio::test]
     async fn bootstrap_and_remove_requests_name_the_member() {
         let was_done = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
-        let (request, result) = response(NodeRequest::Bootstrap { member: "c0ffee" }, was_done).await;
+        let (request, result) = send_to_mock(NodeRequest::Bootstrap { member: "c0ffee" }, was_done).await;
         assert!(request.starts_with("POST /v1/found HTTP/1.1\r\n"), "{request}");
         assert!(request.ends_with("\r\n\r\n{\"member\":\"c0ffee\"}"), "{request}");
         assert_eq!(result, Ok(false));
         let ordered = "HTTP/1.1 202 Accepted\r\ncontent-length: 0\r\n\r\n";
-        let (request, result) = response(NodeRequest::Remove { member: "c0ffee" }, ordered).await;
+        let (request, result) = send_to_mock(NodeRequest::Remove { member: "c0ffee" }, ordered).await;
         assert!(request.starts_with("DELETE /v1/members/c0ffee HTTP/1.1\r\n"), "{request}");
         assert_eq!(result, Ok(true));
     }
@@ -156,13 +156,13 @@ mod tests {
     #[tokio::test]
     async fn rejected_request_gives_the_reason() {
         let refused = "HTTP/1.1 409 Conflict\r\ncontent-length: 22\r\n\r\nthis is another member";
-        let (_, result) = response(NodeRequest::Bootstrap { member: "c0ffee" }, refused).await;
+        let (_, result) = send_to_mock(NodeRequest::Bootstrap { member: "c0ffee" }, refused).await;
         let why = result.unwrap_err();
         assert!(why.ends_with("/v1/found: the node answered 409 Conflict: this is another member"), "{why}");
         let unknown = "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n";
-        assert!(response(NodeRequest::Bootstrap { member: "c0ffee" }, unknown).await.1.is_err());
+        assert!(send_to_mock(NodeRequest::Bootstrap { member: "c0ffee" }, unknown).await.1.is_err());
         assert_eq!(
-            response(NodeRequest::Remove { member: "c0ffee" }, unknown).await.1,
+            send_to_mock(NodeRequest::Remove { member: "c0ffee" }, unknown).await.1,
             Ok(false),
             "the member had already left"
         );

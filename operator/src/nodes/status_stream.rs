@@ -11,7 +11,7 @@ use hyper::{
 use tokio::time::timeout;
 
 use super::{NodeMonitor, NodeView, endpoint::NodeEndpoint};
-use crate::{backoff::Backoff, error::with_causes};
+use crate::{backoff::Backoff, error::format_with_causes};
 
 /// Timeout for connecting and receiving the response headers. It is longer in tests, which may run on a slow
 /// host.
@@ -25,16 +25,16 @@ const MAX_LINE_BYTES: usize = 256 * 1024;
 /// Polling interval for a chat node that responds with a single status instead of a stream. It matches the
 /// interval of streamed updates.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY: Backoff = Backoff { first: Duration::from_millis(250), last: Duration::from_secs(5) };
+const RETRY_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(250), max: Duration::from_secs(5) };
 
 /// Streams a chat node's status into `node_monitor` until the task is aborted. Reconnects with backoff after
 /// errors.
 pub(super) async fn stream_status(node_monitor: Arc<NodeMonitor>, uid: String, endpoint: NodeEndpoint) {
     let mut failures = 0;
     loop {
-        let why = match read(&node_monitor, &uid, &endpoint, &mut failures).await {
-            Ok(Ended::Stream) => "it closed the connection".into(),
-            Ok(Ended::Answer) => {
+        let why = match read_statuses(&node_monitor, &uid, &endpoint, &mut failures).await {
+            Ok(ResponseEnd::StreamClosed) => "it closed the connection".into(),
+            Ok(ResponseEnd::SingleStatus) => {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -43,30 +43,35 @@ pub(super) async fn stream_status(node_monitor: Arc<NodeMonitor>, uid: String, e
         let why = format!("{} cannot be read: {why}", endpoint.url(status::STATUS));
         tracing::debug!(pod.uid = uid, why, "the node is unreachable");
         node_monitor.update(&uid, NodeView::Unreachable(why));
-        tokio::time::sleep(RETRY.delay(failures)).await;
+        tokio::time::sleep(RETRY_BACKOFF.delay(failures)).await;
         failures = failures.saturating_add(1);
     }
 }
 
 /// The way in which a successful status response ended.
-enum Ended {
+enum ResponseEnd {
     /// The chat node closed the stream because it is shutting down.
-    Stream,
+    StreamClosed,
     /// The chat node sent a single status instead of a stream, because it has not opened its log yet. That
     /// status remains valid until the next poll.
-    Answer,
+    SingleStatus,
 }
 
-async fn read(
+async fn read_statuses(
     node_monitor: &NodeMonitor,
     uid: &str,
     endpoint: &NodeEndpoint,
     failures: &mut u32,
-) -> Result<Ended, String> {
-    let mut body =
-        timeout(RESPONSE_TIMEOUT, open(endpoint)).await.map_err(|_| "no answer in 3 s".to_owned())??;
+) -> Result<ResponseEnd, String> {
+    let mut body = timeout(RESPONSE_TIMEOUT, open_stream(endpoint))
+        .await
+        .map_err(|_| "no answer in 3 s".to_owned())??;
     // Only a single status has a known length.
-    let ended = if body.size_hint().exact().is_some() { Ended::Answer } else { Ended::Stream };
+    let ended = if body.size_hint().exact().is_some() {
+        ResponseEnd::SingleStatus
+    } else {
+        ResponseEnd::StreamClosed
+    };
     let (mut line, mut received) = (Vec::new(), false);
     loop {
         let frame = timeout(LINE_TIMEOUT, body.frame()).await.map_err(|_| "no line in 5 s".to_owned())?;
@@ -76,8 +81,8 @@ async fn read(
         let frame = match frame {
             Ok(frame) => frame,
             // An exiting process does not shut down its TLS connections cleanly.
-            Err(_) if received => return Ok(Ended::Stream),
-            Err(error) => return Err(with_causes(error)),
+            Err(_) if received => return Ok(ResponseEnd::StreamClosed),
+            Err(error) => return Err(format_with_causes(error)),
         };
         let Ok(data) = frame.into_data() else { continue };
         for piece in data.split_inclusive(|&byte| byte == b'\n') {
@@ -86,7 +91,7 @@ async fn read(
                 return Err(format!("a line is longer than {MAX_LINE_BYTES} bytes"));
             }
             if line.ends_with(b"\n") {
-                let status: NodeStatus = serde_json::from_slice(&line).map_err(with_causes)?;
+                let status: NodeStatus = serde_json::from_slice(&line).map_err(format_with_causes)?;
                 node_monitor.update(uid, NodeView::Reported(status.into()));
                 *failures = 0;
                 received = true;
@@ -96,7 +101,7 @@ async fn read(
     }
 }
 
-async fn open(endpoint: &NodeEndpoint) -> Result<Incoming, String> {
+async fn open_stream(endpoint: &NodeEndpoint) -> Result<Incoming, String> {
     let response = endpoint.request(Method::GET, &format!("{}?watch", status::STATUS), Bytes::new()).await?;
     if !response.status().is_success() {
         return Err(format!("the node answered {}", response.status()));
@@ -126,11 +131,11 @@ mod tests {
 
     /// Starts monitoring a mock chat node. The test accepts the monitor's connections on the returned
     /// listener.
-    async fn monitored() -> (Arc<NodeMonitor>, crate::nodes::ReconcileTriggers, TcpListener) {
-        monitored_with(None).await
+    async fn monitor_mock_node() -> (Arc<NodeMonitor>, crate::nodes::ReconcileTriggers, TcpListener) {
+        monitor_mock_node_with(None).await
     }
 
-    async fn monitored_with(
+    async fn monitor_mock_node_with(
         authority: Option<Authority>,
     ) -> (Arc<NodeMonitor>, crate::nodes::ReconcileTriggers, TcpListener) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -149,10 +154,10 @@ mod tests {
             room: ObjectRef::new("lounge").within("default"),
             endpoint,
             view: NodeView::Connecting,
-            reconciled: NodeView::Connecting,
-            asked_to_move: None,
+            last_reconciled_view: NodeView::Connecting,
+            last_rebalance_at: None,
             drained_at: None,
-            clients_changed: std::time::Instant::now(),
+            clients_changed_at: std::time::Instant::now(),
             task: task.abort_handle(),
             seen: true,
             is_stopping: false,
@@ -163,7 +168,7 @@ mod tests {
 
     /// Accepts the next request and sends the headers of a streaming response. Returns the request and the
     /// writer for the body.
-    async fn answer(listener: &TcpListener) -> (String, OwnedWriteHalf) {
+    async fn accept_stream(listener: &TcpListener) -> (String, OwnedWriteHalf) {
         let (stream, _) = listener.accept().await.unwrap();
         let (mut read, mut write) = stream.into_split();
         let mut request = vec![0; 1024];
@@ -182,8 +187,8 @@ mod tests {
 
     #[tokio::test]
     async fn status_lines_may_arrive_in_pieces() {
-        let (node_monitor, mut triggers, listener) = monitored().await;
-        let (request, mut node) = answer(&listener).await;
+        let (node_monitor, mut triggers, listener) = monitor_mock_node().await;
+        let (request, mut node) = accept_stream(&listener).await;
         assert!(request.starts_with("GET /v1/status?watch HTTP/1.1"), "{request}");
         let text = [line(NodeState::Recovering), line(NodeState::Serving)].concat();
         for piece in text.chunks(7) {
@@ -201,8 +206,8 @@ mod tests {
 
     #[tokio::test]
     async fn closed_stream_is_unreachable_until_reconnect() {
-        let (node_monitor, mut triggers, listener) = monitored().await;
-        let (_, mut node) = answer(&listener).await;
+        let (node_monitor, mut triggers, listener) = monitor_mock_node().await;
+        let (_, mut node) = accept_stream(&listener).await;
         node.write_all(&line(NodeState::Serving)).await.unwrap();
         triggers.recv().await.unwrap();
         drop(node);
@@ -210,7 +215,7 @@ mod tests {
         assert!(
             matches!(node_monitor.view(UID), NodeView::Unreachable(why) if why.contains("closed the connection"))
         );
-        let (_, mut node) = answer(&listener).await;
+        let (_, mut node) = accept_stream(&listener).await;
         node.write_all(&line(NodeState::Serving)).await.unwrap();
         triggers.recv().await.unwrap();
         assert!(matches!(node_monitor.view(UID), NodeView::Reported(_)));
@@ -218,14 +223,14 @@ mod tests {
 
     #[tokio::test]
     async fn malformed_status_is_reported_and_bounded() {
-        let (node_monitor, mut triggers, listener) = monitored().await;
-        let (_, mut node) = answer(&listener).await;
+        let (node_monitor, mut triggers, listener) = monitor_mock_node().await;
+        let (_, mut node) = accept_stream(&listener).await;
         node.write_all(b"{\"state\": 7}\n").await.unwrap();
         triggers.recv().await.unwrap();
         assert!(
             matches!(node_monitor.view(UID), NodeView::Unreachable(why) if why.contains("cannot be read"))
         );
-        let (_, mut node) = answer(&listener).await;
+        let (_, mut node) = accept_stream(&listener).await;
         let endless = vec![b'x'; MAX_LINE_BYTES + 1];
         // The monitor closes the connection before it has read all of it.
         let _ = node.write_all(&endless).await;
@@ -236,8 +241,8 @@ mod tests {
     #[tokio::test]
     async fn control_port_requires_the_certificate_of_the_room() {
         let of = |uid| MasterKey::new([7; 32]).authority("default", uid);
-        let (node_monitor, mut triggers, listener) = monitored_with(Some(of("room-uid"))).await;
-        let files = |authority: Authority| authority.node_files(Timestamp::now());
+        let (node_monitor, mut triggers, listener) = monitor_mock_node_with(Some(of("room-uid"))).await;
+        let files = |authority: Authority| authority.control_files(Timestamp::now());
 
         let stranger = node_tls::tests::acceptor(&files(of("another-uid")));
         let (stream, _) = listener.accept().await.unwrap();
@@ -259,19 +264,19 @@ mod tests {
 
     #[tokio::test]
     async fn deleted_pod_is_not_monitored() {
-        let (node_monitor, _triggers, _listener) = monitored().await;
+        let (node_monitor, _triggers, _listener) = monitor_mock_node().await;
         let pod = testing::pod("lounge-0", &serde_json::json!({"phase": "Running", "podIP": "127.0.0.1"}));
-        node_monitor.pod_changed(&Event::Delete(pod));
+        node_monitor.handle_pod_event(&Event::Delete(pod));
         assert_eq!(node_monitor.len(), 0);
-        let (node_monitor, _triggers, _listener) = monitored().await;
-        node_monitor.pod_changed(&Event::Init);
-        node_monitor.pod_changed(&Event::InitDone);
+        let (node_monitor, _triggers, _listener) = monitor_mock_node().await;
+        node_monitor.handle_pod_event(&Event::Init);
+        node_monitor.handle_pod_event(&Event::InitDone);
         assert!(node_monitor.is_empty(), "a pod that is missing from a new list is gone");
     }
 
     #[tokio::test]
     async fn single_response_is_kept_until_the_next_poll() {
-        let (node_monitor, mut triggers, listener) = monitored().await;
+        let (node_monitor, mut triggers, listener) = monitor_mock_node().await;
         let once = async |state| {
             let (mut stream, _) = listener.accept().await.unwrap();
             assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);

@@ -40,7 +40,7 @@ pub(crate) fn store_claim(
     // Earlier operators made the StatefulSet the owner.
     let is_owned_by_set = claim.owner_references().iter().any(|owner| owner.kind == "StatefulSet");
     if objects.store_stateful_set.is_none()
-        && (is_owned_by_set || restore::is_going(claim, room.uid().as_deref()))
+        && (is_owned_by_set || restore::is_pending_deletion(claim, room.uid().as_deref()))
     {
         terminating.push(format!("PersistentVolumeClaim {}/{name}", room.namespace().unwrap_or_default()));
         return None;
@@ -69,7 +69,7 @@ pub(crate) fn identity(
     };
     // The room returns to its data when a wrong annotation is removed.
     let recorded =
-        || DataRecord::of(room, objects).identity().or_else(|| room.status.as_ref()?.identity.clone());
+        || DataRecord::from_room(room, objects).identity().or_else(|| room.status.as_ref()?.identity.clone());
     let retained =
         || store_claim.filter(|_| !has_started)?.annotations().get(names::IDENTITY_ANNOTATION).cloned();
     let identity = of_running_set()

@@ -27,7 +27,7 @@ pub struct ObservedBackups {
     /// Whether a scheduled backup is due, but Kubernetes has not created its Job yet.
     pub awaits_job: bool,
     /// The error that prevents Kubernetes from creating the Job of a due backup.
-    pub job_refusal: Option<String>,
+    pub job_creation_error: Option<String>,
     /// The restore Job with its pods, if the Job exists.
     pub restore: Option<JobRun>,
 }
@@ -39,7 +39,7 @@ pub struct JobRun {
     /// The Job's pods, oldest first.
     pub pods: Vec<Pod>,
     /// The error that prevents Kubernetes from creating a pod for the Job.
-    pub refusal: Option<String>,
+    pub pod_creation_error: Option<String>,
 }
 
 impl JobRun {
@@ -72,31 +72,34 @@ pub(super) async fn observe(lookup: &mut Lookup<'_>, caches: &Caches) -> Result<
     let name = room.name_any();
     let (backup, restore) = (names::backup(&name), names::restore_job(&name));
     let backs_up = room.spec.backup.is_some();
-    let restores = crate::restore::is_unrecorded(room);
+    let restores = crate::restore::is_pending(room);
     let objects = BackupObjects {
-        cron_job: lookup.optional(&caches.cron_jobs, &backup, backs_up).await?,
-        service: lookup.optional(&caches.services, &backup, backs_up || restores).await?,
-        network_policy: lookup.optional(&caches.network_policies, &backup, backs_up || restores).await?,
-        restore_job: lookup.optional(&caches.jobs.cache, &restore, restores).await?,
+        cron_job: lookup.get_optional(&caches.cron_jobs, &backup, backs_up).await?,
+        service: lookup.get_optional(&caches.services, &backup, backs_up || restores).await?,
+        network_policy: lookup.get_optional(&caches.network_policies, &backup, backs_up || restores).await?,
+        restore_job: lookup.get_optional(&caches.jobs.cache, &restore, restores).await?,
         restore_claim: None,
     };
-    let is_incomplete = !caches.has_jobs();
+    let is_incomplete = !caches.are_jobs_synced();
     let all = caches.jobs.of_room(&room.namespace().unwrap_or_default(), &name);
     let cron_job = objects.cron_job.as_ref().filter(|_| backs_up).and_then(|cron_job| cron_job.uid());
     let is_scheduled =
         |job: &Job| job.owner_references().iter().any(|owner| Some(&owner.uid) == cron_job.as_ref());
-    let mut relevant_jobs: Vec<_> =
-        all.iter().map(|job| job.unpack()).filter(|job| is_scheduled(job) && is_news(job, room)).collect();
+    let mut relevant_jobs: Vec<_> = all
+        .iter()
+        .map(|job| job.unpack())
+        .filter(|job| is_scheduled(job) && is_relevant(job, room))
+        .collect();
     relevant_jobs.sort_by_key(ResourceExt::creation_timestamp);
     let mut runs = Vec::new();
     for job in relevant_jobs {
-        runs.push(with_pods(lookup, job.into()).await?);
+        runs.push(load_job_run(lookup, job.into()).await?);
     }
     let restore = match &objects.restore_job {
-        Some(job) => Some(with_pods(lookup, Arc::clone(job)).await?),
+        Some(job) => Some(load_job_run(lookup, Arc::clone(job)).await?),
         None => None,
     };
-    let awaited = objects.cron_job.as_deref().and_then(|cron_job| Some((cron_job, awaited_run(cron_job)?)));
+    let awaited = objects.cron_job.as_deref().and_then(|cron_job| Some((cron_job, due_run_time(cron_job)?)));
     let mut job_refusal = None;
     if let Some((cron_job, since)) = awaited {
         let namespace = room.namespace().unwrap_or_default();
@@ -105,18 +108,18 @@ pub(super) async fn observe(lookup: &mut Lookup<'_>, caches: &Caches) -> Result<
         job_refusal = event.and_then(|event| event.message);
     }
     let awaits_job = awaited.is_some();
-    Ok(ObservedBackups { objects, runs, is_incomplete, awaits_job, job_refusal, restore })
+    Ok(ObservedBackups { objects, runs, is_incomplete, awaits_job, job_creation_error: job_refusal, restore })
 }
 
 /// Returns the scheduled time of a run that is due but has no Job yet.
-fn awaited_run(cron_job: &CronJob) -> Option<Timestamp> {
+fn due_run_time(cron_job: &CronJob) -> Option<Timestamp> {
     let mut active = cron_job.status.iter().flat_map(|status| status.active.iter().flatten());
     cron::pending_run(cron_job).filter(|at| *at <= Timestamp::now() && active.next().is_none())
 }
 
 /// Returns whether a backup Job is relevant to the room's status: it is still running, or it finished after
 /// the last successful backup and is not the Job that took that backup.
-fn is_news(job: &Job, room: &ChatRoom) -> bool {
+fn is_relevant(job: &Job, room: &ChatRoom) -> bool {
     let Some(last) = room.status.as_ref().and_then(|status| status.last_backup.as_ref()) else { return true };
     // Users may reuse the previous Job's name, so compare the creation time too.
     let is_last =
@@ -126,7 +129,7 @@ fn is_news(job: &Job, room: &ChatRoom) -> bool {
     jobs::ended_at(job).is_none_or(|ended| !is_last && is_later(ended))
 }
 
-async fn with_pods(lookup: &Lookup<'_>, job: Arc<Job>) -> Result<JobRun, Error> {
+async fn load_job_run(lookup: &Lookup<'_>, job: Arc<Job>) -> Result<JobRun, Error> {
     let namespace = job.namespace().unwrap_or_default();
     let of_job =
         ListParams::default().labels(&format!("{}={}", jobs::UID_LABEL, job.uid().unwrap_or_default()));
@@ -134,9 +137,9 @@ async fn with_pods(lookup: &Lookup<'_>, job: Arc<Job>) -> Result<JobRun, Error> 
     let mut pods = listed.map_err(|source| Error::read("pods of Job", &job.name_any(), source))?.items;
     pods.sort_by_key(ResourceExt::creation_timestamp);
     let refusal = if pods.is_empty() && !jobs::is_complete(&job) {
-        refused_pods::of(lookup.client, &namespace, job.as_ref()).await?
+        refused_pods::last_failure_message(lookup.client, &namespace, job.as_ref()).await?
     } else {
         None
     };
-    Ok(JobRun { job, pods, refusal })
+    Ok(JobRun { job, pods, pod_creation_error: refusal })
 }

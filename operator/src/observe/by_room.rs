@@ -34,9 +34,9 @@ pub(super) struct Index(Mutex<Names>);
 
 #[derive(Default)]
 struct Names {
-    of: HashMap<ObjectRef<StoredRoom>, BTreeSet<String>>,
+    by_room: HashMap<ObjectRef<StoredRoom>, BTreeSet<String>>,
     /// Names received so far during a relist. They replace `by_room` when the relist completes.
-    listed: HashMap<ObjectRef<StoredRoom>, BTreeSet<String>>,
+    relisted: HashMap<ObjectRef<StoredRoom>, BTreeSet<String>>,
 }
 
 impl<K> ByRoom<K>
@@ -52,7 +52,7 @@ where
     /// Returns the cached objects that have the room's label, sorted by name.
     pub fn of_room(&self, namespace: &str, room: &str) -> Vec<Arc<K>> {
         let room = ObjectRef::new(room).within(namespace);
-        let names = self.index.names().of.get(&room).cloned().unwrap_or_default();
+        let names = self.index.names().by_room.get(&room).cloned().unwrap_or_default();
         let objects = names.iter().filter_map(|name| self.cache.get(&ObjectRef::new(name).within(namespace)));
         objects.filter(|object| room_of(object.as_ref()).as_ref() == Some(&room)).collect()
     }
@@ -66,23 +66,23 @@ impl Index {
     pub(super) fn record(&self, event: &Event<impl Resource>) {
         let mut names = self.names();
         match event {
-            Event::Init => names.listed.clear(),
+            Event::Init => names.relisted.clear(),
             Event::InitApply(object) => {
                 let Some(room) = room_of(object) else { return };
-                names.of.entry(room.clone()).or_default().insert(object.name_any());
-                names.listed.entry(room).or_default().insert(object.name_any());
+                names.by_room.entry(room.clone()).or_default().insert(object.name_any());
+                names.relisted.entry(room).or_default().insert(object.name_any());
             }
-            Event::InitDone => names.of = mem::take(&mut names.listed),
+            Event::InitDone => names.by_room = mem::take(&mut names.relisted),
             Event::Apply(object) => {
                 let Some(room) = room_of(object) else { return };
-                names.of.entry(room).or_default().insert(object.name_any());
+                names.by_room.entry(room).or_default().insert(object.name_any());
             }
             Event::Delete(object) => {
                 let Some(room) = room_of(object) else { return };
-                if let Some(of_room) = names.of.get_mut(&room) {
+                if let Some(of_room) = names.by_room.get_mut(&room) {
                     of_room.remove(&object.name_any());
                     if of_room.is_empty() {
-                        names.of.remove(&room);
+                        names.by_room.remove(&room);
                     }
                 }
             }

@@ -83,7 +83,7 @@ impl Caches {
     /// Creates caches and watches for the rooms in `scope`, and for all objects in `scope` that have the room
     /// label.
     pub fn watch(client: &Client, scope: &WatchScope, node_monitor: Arc<NodeMonitor>) -> (Self, Watches) {
-        let scope = Scope { client, scope };
+        let scope = CacheBuilder { client, scope };
         let (rooms, room_changes) = {
             let (reader, events) = scope.cached::<StoredRoom>(watcher::Config::default(), |_| ());
             (reader, events.touched_objects().map_ok(|room| ObjectRef::from_obj(&room)).boxed())
@@ -100,7 +100,7 @@ impl Caches {
         let (endpoints, endpoint_changes) = scope.indexed(|_| ());
         let (pods, pod_changes) = {
             let node_monitor = Arc::clone(&node_monitor);
-            scope.indexed(move |event| node_monitor.pod_changed(event))
+            scope.indexed(move |event| node_monitor.handle_pod_event(event))
         };
         let (autoscalers, autoscaler_changes) = scope.autoscalers();
         let (cron_jobs, cron_job_changes) = scope.labelled(|_| ());
@@ -118,9 +118,9 @@ impl Caches {
             claim_changes,
             endpoint_changes,
             pod_changes,
-            unless_forbidden(autoscaler_changes),
-            unless_forbidden(cron_job_changes),
-            unless_forbidden(job_changes),
+            ignore_forbidden(autoscaler_changes),
+            ignore_forbidden(cron_job_changes),
+            ignore_forbidden(job_changes),
         ])
         .boxed();
         let ready = [
@@ -137,8 +137,8 @@ impl Caches {
             until_ready(&namespace_leases),
         ];
         let caches = Self {
-            ready: all(ready),
-            jobs_ready: all([until_ready(&jobs.cache)]),
+            ready: join_shared(ready),
+            jobs_ready: join_shared([until_ready(&jobs.cache)]),
             rooms,
             service_accounts,
             config_maps,
@@ -167,7 +167,7 @@ impl Caches {
             .record(&names::room_key(room), object, stored, |room| has_room(&self.rooms, room));
     }
 
-    pub(super) fn has_jobs(&self) -> bool {
+    pub(super) fn are_jobs_synced(&self) -> bool {
         self.jobs_ready.clone().now_or_never().is_some()
     }
 
@@ -178,7 +178,7 @@ impl Caches {
     }
 }
 
-fn all(ready: impl IntoIterator<Item = BoxFuture<'static, ()>>) -> Shared<BoxFuture<'static, ()>> {
+fn join_shared(ready: impl IntoIterator<Item = BoxFuture<'static, ()>>) -> Shared<BoxFuture<'static, ()>> {
     join_all(ready).map(drop).boxed().shared()
 }
 
@@ -194,12 +194,12 @@ where
     async move { drop(cache.wait_until_ready().await) }.boxed()
 }
 
-struct Scope<'a> {
+struct CacheBuilder<'a> {
     client: &'a Client,
     scope: &'a WatchScope,
 }
 
-impl Scope<'_> {
+impl CacheBuilder<'_> {
     /// Returns a cache of the selected objects, and the stream of their events.
     fn cached<K>(
         &self,
@@ -260,8 +260,9 @@ impl Scope<'_> {
             return (reflector::store().0, stream::empty().boxed());
         }
         let which = watcher::Config::default().fields(&format!("metadata.name={}", names::NAMESPACE_LEASE));
-        let (reader, events) =
-            self.cached::<Lease>(which, |lease| super::other_operator::date(lease, jiff::Timestamp::now()));
+        let (reader, events) = self.cached::<Lease>(which, |lease| {
+            super::other_operator::clamp_renew_time(lease, jiff::Timestamp::now());
+        });
         let mut leased_namespaces = BTreeSet::new();
         let changes = events
             .map_ok(move |event| {
@@ -278,7 +279,7 @@ impl Scope<'_> {
 
 /// Drops 403 errors of the initial list from a watch. This lets the operator run without a resource kind that
 /// outdated RBAC rules do not allow it to watch.
-fn unless_forbidden(changes: Watches) -> Watches {
+fn ignore_forbidden(changes: Watches) -> Watches {
     let is_forbidden = |error: &watcher::Error| matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.code == 403);
     changes.filter(move |change| ready(!change.as_ref().is_err_and(is_forbidden))).boxed()
 }
@@ -337,7 +338,7 @@ mod tests {
     #[tokio::test]
     async fn every_reconcile_hears_that_the_caches_are_ready() {
         let (cache, mut writer) = reflector::store::<Lease>();
-        let ready = all([until_ready(&cache)]);
+        let ready = join_shared([until_ready(&cache)]);
         let reconciles = [(); 3].map(|()| tokio::spawn(ready.clone()));
         yield_now().await;
         writer.apply_watcher_event(&watcher::Event::Init);

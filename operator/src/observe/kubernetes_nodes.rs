@@ -12,12 +12,12 @@ use crate::{error::Error, names, pods};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeHost {
     pub name: String,
-    pub state: KubernetesNode,
+    pub state: KubernetesNodeState,
 }
 
 /// State of a Kubernetes node that holds a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KubernetesNode {
+pub enum KubernetesNodeState {
     /// The Kubernetes node accepts new pods.
     Schedulable,
     /// The Kubernetes node currently accepts no pods because of a taint. `taint` is the taint's key.
@@ -28,8 +28,8 @@ pub enum KubernetesNode {
     Forbidden,
 }
 
-impl KubernetesNode {
-    fn of(node: Option<&Node>) -> Self {
+impl KubernetesNodeState {
+    fn from_node(node: Option<&Node>) -> Self {
         let Some(node) = node else { return Self::Gone };
         let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
         let blocking = taints.filter(|taint| taint.effect != "PreferNoSchedule").map(|taint| &taint.key);
@@ -52,7 +52,7 @@ fn selected_node(claim: &PersistentVolumeClaim) -> Option<&str> {
 ///
 /// `selected` is the node for which the volume was provisioned. It is needed to recognize the driver-specific
 /// labels that hold a node's name.
-fn only_host(volume: &PersistentVolume, selected: Option<&str>) -> Option<String> {
+fn pinned_node(volume: &PersistentVolume, selected: Option<&str>) -> Option<String> {
     let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
     let [term] = &affinity.node_selector_terms[..] else { return None };
     term.match_expressions.iter().flatten().find_map(|expression| {
@@ -63,7 +63,7 @@ fn only_host(volume: &PersistentVolume, selected: Option<&str>) -> Option<String
 }
 
 /// Returns the Kubernetes nodes that hold the volumes of unschedulable pods, keyed by PVC name.
-pub(super) async fn of_unschedulable_pods(
+pub(super) async fn find_volume_hosts(
     client: &Client,
     pods: &[Arc<Pod>],
     claims: &[Arc<PersistentVolumeClaim>],
@@ -76,14 +76,14 @@ pub(super) async fn of_unschedulable_pods(
         let Some(volume) = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) else { continue };
         let selected = selected_node(claim);
         let host = match Api::<PersistentVolume>::all(client.clone()).get_opt(volume).await {
-            Ok(volume) => volume.and_then(|volume| only_host(&volume, selected)),
+            Ok(volume) => volume.and_then(|volume| pinned_node(&volume, selected)),
             Err(kube::Error::Api(status)) if status.code == 403 => selected.map(str::to_owned),
             Err(error) => return Err(Error::read("PersistentVolume", volume, error)),
         };
         let Some(name) = host else { continue };
         let state = match Api::<Node>::all(client.clone()).get_opt(&name).await {
-            Ok(node) => KubernetesNode::of(node.as_ref()),
-            Err(kube::Error::Api(status)) if status.code == 403 => KubernetesNode::Forbidden,
+            Ok(node) => KubernetesNodeState::from_node(node.as_ref()),
+            Err(kube::Error::Api(status)) if status.code == 403 => KubernetesNodeState::Forbidden,
             Err(error) => return Err(Error::read("Node", &name, error)),
         };
         volume_hosts.insert(claim.name_any(), VolumeHost { name, state });
@@ -97,8 +97,8 @@ mod tests {
 
     use super::*;
 
-    fn host(taints: &serde_json::Value) -> KubernetesNode {
-        KubernetesNode::of(Some(
+    fn host(taints: &serde_json::Value) -> KubernetesNodeState {
+        KubernetesNodeState::from_node(Some(
             &serde_json::from_value(json!({"metadata": {}, "spec": {"taints": taints}})).unwrap(),
         ))
     }
@@ -110,26 +110,26 @@ mod tests {
             let terms = json!([{"matchExpressions": expressions}]);
             let spec = json!({"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}});
             let volume = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
-            only_host(&volume, Some("node-1"))
+            pinned_node(&volume, Some("node-1"))
         };
         assert_eq!(host("kubernetes.io/hostname", "node-1").as_deref(), Some("node-1"));
         assert_eq!(host("topology.topolvm.io/node", "node-1").as_deref(), Some("node-1"));
         assert_eq!(host("topology.ebs.csi.aws.com/zone", "eu-1a"), None);
-        assert_eq!(only_host(&PersistentVolume::default(), Some("node-1")), None);
+        assert_eq!(pinned_node(&PersistentVolume::default(), Some("node-1")), None);
     }
 
     #[test]
     fn only_deleted_or_out_of_service_kubernetes_nodes_are_gone() {
         let unreachable = json!({"key": "node.kubernetes.io/unreachable", "effect": "NoExecute"});
         let out = json!({"key": "node.kubernetes.io/out-of-service", "value": "x", "effect": "NoExecute"});
-        assert_eq!(KubernetesNode::of(None), KubernetesNode::Gone);
-        assert_eq!(host(&json!([unreachable, out])), KubernetesNode::Gone);
+        assert_eq!(KubernetesNodeState::from_node(None), KubernetesNodeState::Gone);
+        assert_eq!(host(&json!([unreachable, out])), KubernetesNodeState::Gone);
         let taint = "node.kubernetes.io/unreachable".to_owned();
-        assert_eq!(host(&json!([unreachable])), KubernetesNode::Tainted { taint });
+        assert_eq!(host(&json!([unreachable])), KubernetesNodeState::Tainted { taint });
         assert_eq!(
             host(&json!([{"key": "busy", "effect": "PreferNoSchedule"}])),
-            KubernetesNode::Schedulable
+            KubernetesNodeState::Schedulable
         );
-        assert_eq!(host(&json!(null)), KubernetesNode::Schedulable);
+        assert_eq!(host(&json!(null)), KubernetesNodeState::Schedulable);
     }
 }

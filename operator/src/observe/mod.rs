@@ -48,7 +48,7 @@ use crate::{
 
 pub use backup::{JobRun, ObservedBackups};
 pub use caches::{Caches, StoredRoom, Watches, has_room, room_of};
-pub use kubernetes_nodes::{KubernetesNode, VolumeHost};
+pub use kubernetes_nodes::{KubernetesNodeState, VolumeHost};
 pub use mutations::{MutatedObjects, Mutations};
 pub use other_operator::{OtherOperator, managed_by_another};
 use packed::Packed;
@@ -76,9 +76,9 @@ pub struct Observed {
     /// The Kubernetes nodes that hold the volumes of unschedulable pods, keyed by PVC name.
     pub volume_hosts: BTreeMap<String, VolumeHost>,
     /// The error that prevents each StatefulSet from creating pods, keyed by StatefulSet name.
-    pub refused_pods: BTreeMap<String, String>,
+    pub pod_creation_errors: BTreeMap<String, String>,
     /// The reason why the rollout after an operator upgrade is on hold, or `None` if it may proceed.
-    pub held_by: Option<String>,
+    pub rollout_hold_reason: Option<String>,
     pub endpoints: Vec<Arc<EndpointSlice>>,
     /// Last known state of each chat node, keyed by pod UID.
     pub nodes: BTreeMap<String, NodeView>,
@@ -121,28 +121,30 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
     let name = room.name_any();
     let mut lookup = Lookup { client, room, foreign_objects: Vec::new(), terminating: Vec::new() };
     let found = Objects {
-        service_account: lookup.own(&caches.service_accounts, &names::service_account(&name)).await?,
-        config_map: lookup.own(&caches.config_maps, &names::config_map(&name)).await?,
-        client_service: lookup.own(&caches.services, &names::client_service(&name)).await?,
-        network_policy: lookup.own(&caches.network_policies, &names::network_policy(&name)).await?,
-        disruption_budget: lookup.own(&caches.disruption_budgets, &names::disruption_budget(&name)).await?,
+        service_account: lookup.get_owned(&caches.service_accounts, &names::service_account(&name)).await?,
+        config_map: lookup.get_owned(&caches.config_maps, &names::config_map(&name)).await?,
+        client_service: lookup.get_owned(&caches.services, &names::client_service(&name)).await?,
+        network_policy: lookup.get_owned(&caches.network_policies, &names::network_policy(&name)).await?,
+        disruption_budget: lookup
+            .get_owned(&caches.disruption_budgets, &names::disruption_budget(&name))
+            .await?,
         ..Objects::default()
     };
     let objects = match &room.spec.mode {
         Mode::Stateful(_) => Objects {
-            stateful_set: lookup.own(&caches.stateful_sets, &names::stateful_set(&name)).await?,
-            peer_service: lookup.own(&caches.services, &names::peer_service(&name)).await?,
-            deployment: lookup.none(&caches.deployments, &names::deployment(&name)),
+            stateful_set: lookup.get_owned(&caches.stateful_sets, &names::stateful_set(&name)).await?,
+            peer_service: lookup.get_owned(&caches.services, &names::peer_service(&name)).await?,
+            deployment: lookup.expect_absent(&caches.deployments, &names::deployment(&name)),
             ..found
         },
         Mode::Stateless(Stateless { store, .. }) => {
             let found = Objects {
-                deployment: lookup.own(&caches.deployments, &names::deployment(&name)).await?,
-                stateful_set: lookup.none(&caches.stateful_sets, &names::stateful_set(&name)),
+                deployment: lookup.get_owned(&caches.deployments, &names::deployment(&name)).await?,
+                stateful_set: lookup.expect_absent(&caches.stateful_sets, &names::stateful_set(&name)),
                 ..found
             };
             match store {
-                Store::Managed(_) => lookup.store(caches, &names::store(&name), found).await?,
+                Store::Managed(_) => lookup.add_store_objects(caches, &names::store(&name), found).await?,
                 Store::Valkey(_) | Store::Postgres(_) | Store::JetStream(_) => found,
             }
         }
@@ -153,8 +155,9 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
     let mut claims = caches.claims.of_room(&namespace, &name);
     let store_claim = adoption::store_claim(room, &objects, &claims, &mut terminating);
     // A PVC that an administrator created for the store may be missing the store's label.
-    claims
-        .retain(|claim| !names::is_of_store(claim.as_ref()) && claim.name_any() != names::store_claim(&name));
+    claims.retain(|claim| {
+        !names::belongs_to_store(claim.as_ref()) && claim.name_any() != names::store_claim(&name)
+    });
     let identity = adoption::identity(room, &objects, store_claim.as_deref());
     let pods = caches.pods.of_room(&namespace, &name).into_iter();
     let (pods, earlier) =
@@ -168,12 +171,12 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         );
     }
     let (store_pods, mut pods) =
-        pods.into_iter().partition::<Vec<_>, _>(|pod| names::is_of_store(pod.as_ref()));
+        pods.into_iter().partition::<Vec<_>, _>(|pod| names::belongs_to_store(pod.as_ref()));
     if let Mode::Stateless(_) = &room.spec.mode {
         pods.retain(|pod| !pods::has_ended(pod));
     }
-    let volume_hosts = kubernetes_nodes::of_unschedulable_pods(client, &pods, &claims).await?;
-    let refused_pods = refused_pods::of_stateful_sets(client, &namespace, &objects).await?;
+    let volume_hosts = kubernetes_nodes::find_volume_hosts(client, &pods, &claims).await?;
+    let refused_pods = refused_pods::stateful_set_errors(client, &namespace, &objects).await?;
     let endpoints = caches.endpoints.of_room(&namespace, &name);
     let autoscalers = caches.autoscalers.of_room(&namespace, &name);
     let autoscalers = autoscalers.iter().map(|found| (found.name_any(), found.target_kind.clone())).collect();
@@ -186,15 +189,15 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         namespace,
         objects,
         backups,
-        mutations: caches.mutated_objects.of(&names::room_key(room)),
+        mutations: caches.mutated_objects.for_room(&names::room_key(room)),
         identity,
         pods,
         store_pods,
         claims,
         store_claim,
         volume_hosts,
-        refused_pods,
-        held_by: None,
+        pod_creation_errors: refused_pods,
+        rollout_hold_reason: None,
         endpoints,
         autoscalers,
         scaling_decision: None,
@@ -219,11 +222,16 @@ struct Lookup<'a> {
 
 impl Lookup<'_> {
     /// Looks up the managed store's objects and returns `found` with them added.
-    async fn store(&mut self, caches: &Caches, name: &str, found: Objects) -> Result<Objects, Error> {
+    async fn add_store_objects(
+        &mut self,
+        caches: &Caches,
+        name: &str,
+        found: Objects,
+    ) -> Result<Objects, Error> {
         Ok(Objects {
-            store_service: self.own(&caches.services, name).await?,
-            store_network_policy: self.own(&caches.network_policies, name).await?,
-            store_stateful_set: self.own(&caches.stateful_sets, name).await?,
+            store_service: self.get_owned(&caches.services, name).await?,
+            store_network_policy: self.get_owned(&caches.network_policies, name).await?,
+            store_stateful_set: self.get_owned(&caches.stateful_sets, name).await?,
             ..found
         })
     }
@@ -231,7 +239,7 @@ impl Lookup<'_> {
     /// Checks for an orphaned workload of a kind that this room's mode does not use. Always returns `None`.
     ///
     /// An orphan is recorded as a foreign object, because its pods would receive this room's clients.
-    fn none<K>(&mut self, cache: &reflector::Store<Packed<K>>, name: &str) -> Option<Arc<K>>
+    fn expect_absent<K>(&mut self, cache: &reflector::Store<Packed<K>>, name: &str) -> Option<Arc<K>>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + 'static,
         K: serde::de::DeserializeOwned,
@@ -247,7 +255,7 @@ impl Lookup<'_> {
     /// Looks up an object that the room may not need. If `is_wanted`, behaves like [`Self::get_owned`], but
     /// treats a 403 response as absence. Otherwise returns the object only if it is cached and owned by the
     /// room.
-    async fn optional<K>(
+    async fn get_optional<K>(
         &mut self,
         cache: &reflector::Store<Packed<K>>,
         name: &str,
@@ -258,7 +266,7 @@ impl Lookup<'_> {
         K: serde::de::DeserializeOwned + 'static,
     {
         if is_wanted {
-            return match self.own(cache, name).await {
+            return match self.get_owned(cache, name).await {
                 // If the RBAC rules are older than the operator, the write is rejected too, which is
                 // reported.
                 Err(Error::Transient { source: kube::Error::Api(status), .. }) if status.code == 403 => {
@@ -280,7 +288,7 @@ impl Lookup<'_> {
 
     /// Returns the object called `name` if the room owns it or can adopt it. Any other object of that name is
     /// recorded as foreign or terminating.
-    async fn own<K>(
+    async fn get_owned<K>(
         &mut self,
         cache: &reflector::Store<Packed<K>>,
         name: &str,

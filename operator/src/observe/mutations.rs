@@ -18,7 +18,7 @@ pub struct MutatedObjects(Mutex<BTreeMap<String, Mutations>>);
 
 impl MutatedObjects {
     /// Returns the mutated objects of a room.
-    pub fn of(&self, room: &str) -> Mutations {
+    pub fn for_room(&self, room: &str) -> Mutations {
         self.rooms().get(room).cloned().unwrap_or_default()
     }
 
@@ -54,9 +54,9 @@ mod tests {
         let mutated = MutatedObjects::default();
         mutated.record("a/old", "Service old", Some("1".into()), |_| true);
         mutated.record("a/new", "Service new", Some("2".into()), |room| room != "a/old");
-        assert!(mutated.of("a/old").is_empty());
-        assert_eq!(mutated.of("a/new")["Service new"], "2");
+        assert!(mutated.for_room("a/old").is_empty());
+        assert_eq!(mutated.for_room("a/new")["Service new"], "2");
         mutated.record("a/new", "Service new", None, |_| true);
-        assert!(mutated.of("a/new").is_empty());
+        assert!(mutated.for_room("a/new").is_empty());
     }
 }

@@ -18,13 +18,13 @@ const ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(10);
 
 /// Minimum time for which a Lease must be observed before it counts as abandoned. After a cluster outage,
 /// every Lease looks stale.
-const WATCHED_FOR: SignedDuration = SignedDuration::from_mins(1);
+const MIN_OBSERVATION_TIME: SignedDuration = SignedDuration::from_mins(1);
 
 /// A namespace-scoped operator that manages the rooms of a namespace instead of this operator.
 #[derive(Debug)]
 pub struct OtherOperator {
     /// Message that explains why this operator does not manage the namespace's rooms.
-    pub why: String,
+    pub message: String,
     /// Time until the other operator's Lease counts as abandoned, unless it is renewed.
     pub abandoned_in: Duration,
 }
@@ -39,9 +39,9 @@ pub async fn managed_by_another(caches: &Caches, namespace: &str) -> Option<Othe
 /// `MIN_OBSERVATION_TIME`.
 ///
 /// A released Lease has no `renewTime` and gets `now`, because its operator may only be restarting.
-pub(super) fn date(lease: &mut Lease, now: Timestamp) {
+pub(super) fn clamp_renew_time(lease: &mut Lease, now: Timestamp) {
     let renewed = lease.spec.get_or_insert_default().renew_time.get_or_insert(MicroTime(now));
-    renewed.0 = renewed.0.max(now - ABANDONED_AFTER + WATCHED_FOR);
+    renewed.0 = renewed.0.max(now - ABANDONED_AFTER + MIN_OBSERVATION_TIME);
 }
 
 fn holder(lease: &Lease, now: Timestamp) -> Option<OtherOperator> {
@@ -55,7 +55,7 @@ fn holder(lease: &Lease, now: Timestamp) -> Option<OtherOperator> {
         spec.holder_identity.as_deref().unwrap_or("nobody at the moment"),
         ABANDONED_AFTER.as_mins(),
     );
-    left.is_positive().then(|| OtherOperator { why, abandoned_in: left.unsigned_abs() })
+    left.is_positive().then(|| OtherOperator { message: why, abandoned_in: left.unsigned_abs() })
 }
 
 #[cfg(test)]
@@ -73,7 +73,7 @@ mod tests {
         for (spec, seen_after) in [(renewed, 5), (long_ago, 9), (json!({}), 0), (json!(null), 0)] {
             let mut lease: Lease = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
             let after = |minutes| NOW + SignedDuration::from_mins(minutes);
-            date(&mut lease, after(seen_after));
+            clamp_renew_time(&mut lease, after(seen_after));
             assert_eq!(holder(&lease, after(9)).unwrap().abandoned_in, Duration::from_secs(60), "{spec}");
             assert!(holder(&lease, after(10)).is_none(), "{spec}");
         }

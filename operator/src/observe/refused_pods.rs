@@ -10,15 +10,15 @@ use crate::{build::Objects, error::Error};
 
 /// Returns the pod creation error of each of the room's StatefulSets that is missing pods, keyed by
 /// StatefulSet name.
-pub(super) async fn of_stateful_sets(
+pub(super) async fn stateful_set_errors(
     client: &Client,
     namespace: &str,
     objects: &Objects,
 ) -> Result<BTreeMap<String, String>, Error> {
     let mut refused_pods = BTreeMap::new();
     for set in [&objects.stateful_set, &objects.store_stateful_set].into_iter().flatten() {
-        if lacks_pods(set)
-            && let Some(message) = of(client, namespace, set.as_ref()).await?
+        if is_missing_pods(set)
+            && let Some(message) = last_failure_message(client, namespace, set.as_ref()).await?
         {
             refused_pods.insert(set.name_any(), message);
         }
@@ -28,7 +28,7 @@ pub(super) async fn of_stateful_sets(
 
 /// Returns the message of a workload's latest `FailedCreate` event, which explains why a pod could not be
 /// created.
-pub async fn of<K: Resource<DynamicType = ()>>(
+pub async fn last_failure_message<K: Resource<DynamicType = ()>>(
     client: &Client,
     namespace: &str,
     workload: &K,
@@ -60,7 +60,7 @@ pub(super) async fn last_failure<K: Resource<DynamicType = ()>>(
 
 /// Returns whether a StatefulSet has fewer pods than desired, although its controller has observed the latest
 /// spec.
-fn lacks_pods(set: &StatefulSet) -> bool {
+fn is_missing_pods(set: &StatefulSet) -> bool {
     set.status.as_ref().is_some_and(|status| {
         status.observed_generation >= set.metadata.generation
             && Some(status.replicas) < set.spec.replicas

@@ -9,7 +9,7 @@ use k8s_openapi::{
 };
 use kube::{Resource, ResourceExt};
 
-use super::{Target, change, hibernation, retention};
+use super::{Target, changed_object, hibernation, retention};
 use crate::{
     build::{self, backup::BackupObjects},
     jobs,
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Maximum time that Kubernetes is expected to take to complete a Job after its container has succeeded.
-const ENDS_WITHIN: SignedDuration = SignedDuration::from_mins(1);
+const JOB_COMPLETION_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BackupPlan {
@@ -35,37 +35,38 @@ pub struct BackupPlan {
 
 /// Returns whether the room's chat nodes must not start yet because a restore is pending or running. A
 /// restore that was removed from the spec may still be writing data.
-pub fn holds_nodes(room: &Room, observed: &Observed) -> bool {
+pub fn restore_blocks_startup(room: &Room, observed: &Observed) -> bool {
     let has_nodes = observed.objects.stateful_set.is_some() || observed.objects.deployment.is_some();
     let is_restore_running = observed
         .backups
         .restore
         .as_ref()
         .is_some_and(|run| !run.has_succeeded() && !jobs::has_ended(&run.job));
-    room.pending_restore.is_some() || (is_restore_running && !has_nodes && room.pending_history.is_none())
+    room.pending_restore.is_some()
+        || (is_restore_running && !has_nodes && room.pending_history_restore.is_none())
 }
 
 pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timestamp) -> BackupPlan {
     let cron_job = observed.backups.objects.cron_job.as_deref();
-    let backup = room.backup.as_ref().map(|wanted| retention::in_force(wanted, cron_job, now));
+    let backup = room.backup.as_ref().map(|wanted| retention::effective_backup(wanted, cron_job, now));
     let room = &Room { backup, ..room.clone() };
     // A missed backup starts as soon as the CronJob is resumed.
-    let stays_suspended = room.backup.as_ref().is_some_and(|backup| backup.is_label_in_doubt)
+    let stays_suspended = room.backup.as_ref().is_some_and(|backup| backup.may_have_stale_label)
         && cron_job.is_some_and(|found| found.spec.suspend == Some(true));
     let can_back_up = replicas > 0
         && !stays_suspended
-        && room.pending_history.is_none()
-        && !holds_nodes(room, observed)
-        && !hibernation::suspends_backups(room, observed, now);
+        && room.pending_history_restore.is_none()
+        && !restore_blocks_startup(room, observed)
+        && !hibernation::should_suspend_backups(room, observed, now);
     let mut desired = build::backup::objects(room, can_back_up);
-    if hibernation::stops_pods(room, observed, now) {
+    if hibernation::should_stop_pods(room, observed, now) {
         desired.restore_job = None;
         desired.restore_claim = None;
     }
     let (found, mutations) = (&observed.backups.objects, &observed.mutations);
     // The restore Job's pod would block the deletion of a PVC that it mounts.
     let is_deleting_claim =
-        observed.claims.iter().any(|claim| restore::is_going(claim, Some(&room.owner.uid)));
+        observed.claims.iter().any(|claim| restore::is_pending_deletion(claim, Some(&room.owner.uid)));
     // Jobs are immutable, so an outdated Job is deleted. A successful Job is kept until its result is
     // recorded in the status.
     let is_outdated = |job: &&Arc<Job>| match &desired.restore_job {
@@ -84,10 +85,10 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
     // their share.
     let ready = observed.pods.iter().filter(|pod| pods::is_ready(pod)).count();
     let desired_nodes = room.spec_replicas.unwrap_or(replicas).max(1);
-    let awaits_nodes =
-        room.pending_history.is_some() && i32::try_from(ready).is_ok_and(|ready| ready < desired_nodes);
+    let awaits_nodes = room.pending_history_restore.is_some()
+        && i32::try_from(ready).is_ok_and(|ready| ready < desired_nodes);
     let may_restore = found.restore_job.is_none() && !is_deleting_claim && !awaits_nodes;
-    let stuck_run = observed.backups.runs.iter().find(|run| never_ends(run, room, now));
+    let stuck_run = observed.backups.runs.iter().find(|run| is_stuck_job(run, room, now));
     let template = |cron_job: &CronJob| {
         cron_job.spec.job_template.metadata.as_ref().and_then(build::template_hash).map(str::to_owned)
     };
@@ -97,21 +98,24 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
             && desired.cron_job.as_deref().and_then(template) == template(found)
     });
     let replaced =
-        observed.backups.runs.iter().find_map(|run| Some((run, replacement(run, current_cron_job?)?)));
+        observed.backups.runs.iter().find_map(|run| Some((run, replacement_job(run, current_cron_job?)?)));
     BackupPlan {
-        delete_cron_job: unwanted(desired.cron_job.as_ref(), found.cron_job.as_ref()),
-        delete_service: unwanted(desired.service.as_ref(), found.service.as_ref()),
-        delete_network_policy: unwanted(desired.network_policy.as_ref(), found.network_policy.as_ref()),
-        delete_restore_job: unwanted(None, found.restore_job.as_ref().filter(is_outdated)),
-        delete_backup_job: unwanted(
+        delete_cron_job: deletion_target(desired.cron_job.as_ref(), found.cron_job.as_ref()),
+        delete_service: deletion_target(desired.service.as_ref(), found.service.as_ref()),
+        delete_network_policy: deletion_target(
+            desired.network_policy.as_ref(),
+            found.network_policy.as_ref(),
+        ),
+        delete_restore_job: deletion_target(None, found.restore_job.as_ref().filter(is_outdated)),
+        delete_backup_job: deletion_target(
             None,
             stuck_run.or(replaced.as_ref().map(|(run, _)| *run)).map(|run| &run.job),
         ),
         replacement_job: replaced.map(|(_, job)| job.into()),
         write: BackupObjects {
-            cron_job: change(desired.cron_job, mutations, found.cron_job.as_ref()),
-            service: change(desired.service, mutations, found.service.as_ref()),
-            network_policy: change(desired.network_policy, mutations, found.network_policy.as_ref()),
+            cron_job: changed_object(desired.cron_job, mutations, found.cron_job.as_ref()),
+            service: changed_object(desired.service, mutations, found.service.as_ref()),
+            network_policy: changed_object(desired.network_policy, mutations, found.network_policy.as_ref()),
             restore_job: desired.restore_job.filter(|_| may_restore),
             restore_claim: desired.restore_claim.filter(|_| observed.claims.is_empty()),
         },
@@ -120,7 +124,7 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
 
 /// Returns whether a backup Job has a result but cannot finish, because of a sidecar or a pod on a dead
 /// Kubernetes node. A stuck Job prevents the CronJob from starting the next backup.
-fn never_ends(run: &JobRun, room: &Room, now: Timestamp) -> bool {
+fn is_stuck_job(run: &JobRun, room: &Room, now: Timestamp) -> bool {
     let finished = run
         .pods
         .iter()
@@ -128,7 +132,7 @@ fn never_ends(run: &JobRun, room: &Room, now: Timestamp) -> bool {
         .filter_map(|ended| Some(ended.finished_at.as_ref()?.0))
         .max();
     let is_recorded = run.has_succeeded() && room.last_backup_job == run.job.metadata.name;
-    let lingers = is_recorded && finished.is_some_and(|at| at + ENDS_WITHIN <= now);
+    let lingers = is_recorded && finished.is_some_and(|at| at + JOB_COMPLETION_TIMEOUT <= now);
     let is_lost = jobs::is_failing(&run.job) && run.pods.iter().any(|pod| pods::is_lost(pod, now));
     !jobs::has_ended(&run.job) && (lingers || is_lost)
 }
@@ -138,7 +142,7 @@ fn never_ends(run: &JobRun, room: &Room, now: Timestamp) -> bool {
 ///
 /// Returns `None` if the Job is up to date, has finished, or is in its first attempt and writes to the
 /// current destination.
-fn replacement(run: &JobRun, cron_job: &CronJob) -> Option<Job> {
+fn replacement_job(run: &JobRun, cron_job: &CronJob) -> Option<Job> {
     let template = &cron_job.spec.job_template;
     let (old, new) = (&run.job.metadata, template.metadata.as_ref()?);
     let may_finish =
@@ -158,7 +162,7 @@ fn replacement(run: &JobRun, cron_job: &CronJob) -> Option<Job> {
 }
 
 /// Returns the existing object as a deletion target if it is not desired and not already being deleted.
-fn unwanted<K: Resource>(desired: Option<&Arc<K>>, found: Option<&Arc<K>>) -> Option<Target> {
+fn deletion_target<K: Resource>(desired: Option<&Arc<K>>, found: Option<&Arc<K>>) -> Option<Target> {
     let found = found.filter(|found| desired.is_none() && found.meta().deletion_timestamp.is_none())?;
-    Some(Target::of(found.as_ref()))
+    Some(Target::from_object(found.as_ref()))
 }

@@ -45,65 +45,65 @@ pub enum VolumeFault {
     VolumesMixed { ids: Vec<String>, pods: Vec<String> },
 }
 
-pub(super) fn bootstrap(
+pub(super) fn plan_bootstrap(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
     observed: &Observed,
 ) -> Bootstrap {
-    if let Some(claims) = restored_volumes::conflicting(observed) {
+    if let Some(claims) = restored_volumes::conflicting_claims(observed) {
         return Bootstrap::VolumeFault(VolumeFault::SeveralRestored { claims });
     }
     let nodes = &cluster_view.nodes;
-    let reported: std::collections::BTreeSet<&str> = nodes.iter().filter_map(held_cluster).collect();
+    let reported: std::collections::BTreeSet<&str> = nodes.iter().filter_map(stored_cluster_id).collect();
     let mixed = || {
         let ids = reported.iter().map(|&id| id.to_owned()).collect();
-        let others = nodes
-            .iter()
-            .filter(|node| held_cluster(node).is_some_and(|id| stateful.cluster.as_deref() != Some(id)));
+        let others = nodes.iter().filter(|node| {
+            stored_cluster_id(node).is_some_and(|id| stateful.cluster_id.as_deref() != Some(id))
+        });
         let pods = others.map(|node| node.pod.name_any()).collect();
         Bootstrap::VolumeFault(VolumeFault::VolumesMixed { ids, pods })
     };
-    let empty = || all_are_empty(cluster_view, observed);
+    let empty = || all_volumes_are_empty(cluster_view, observed);
     if let Some(id) = unsafe_recovery::recovered_cluster(stateful, nodes) {
         return Bootstrap::Adopt { id };
     }
-    match (&stateful.cluster, reported.len()) {
+    match (&stateful.cluster_id, reported.len()) {
         (Some(id), 0) if empty() => Bootstrap::VolumeFault(VolumeFault::VolumesLost { id: id.clone() }),
         (Some(id), 1..) if reported.iter().any(|reported| reported != id) => mixed(),
         (Some(_), _) => Bootstrap::NothingToDo,
         (None, 1) => Bootstrap::Adopt { id: reported.iter().map(|&id| id.to_owned()).collect() },
         (None, 2..) => mixed(),
         (None, 0) => match &stateful.bootstrap_member {
-            Some(member) => request(member, nodes, empty),
-            None => record(nodes, empty),
+            Some(member) => request_bootstrap(member, nodes, empty),
+            None => choose_bootstrap_member(nodes, empty),
         },
     }
 }
 
 /// Returns the ID of the Raft cluster whose data is on a chat node's volume. Returns `None` if the node
 /// reports no cluster or was removed from it.
-fn held_cluster<'a>(node: &ClusterNode<'a>) -> Option<&'a str> {
+fn stored_cluster_id<'a>(node: &ClusterNode<'a>) -> Option<&'a str> {
     let cluster = node.cluster()?;
     (cluster.membership != Membership::Removed && !cluster.id.is_empty()).then_some(cluster.id.as_str())
 }
 
-fn record(nodes: &[ClusterNode<'_>], empty: impl Fn() -> bool) -> Bootstrap {
+fn choose_bootstrap_member(nodes: &[ClusterNode<'_>], empty: impl Fn() -> bool) -> Bootstrap {
     let first = nodes.iter().find(|node| node.ordinal == 0 && node.is_active() && node.has_empty_volume());
-    match first.and_then(ClusterNode::member) {
+    match first.and_then(ClusterNode::member_id) {
         Some(member) if empty() => Bootstrap::Record { member: member.to_owned() },
         _ => Bootstrap::NothingToDo,
     }
 }
 
-fn request(member: &str, nodes: &[ClusterNode<'_>], empty: impl Fn() -> bool) -> Bootstrap {
-    let chosen = nodes.iter().find(|node| node.member() == Some(member) && node.has_empty_volume());
+fn request_bootstrap(member: &str, nodes: &[ClusterNode<'_>], empty: impl Fn() -> bool) -> Bootstrap {
+    let chosen = nodes.iter().find(|node| node.member_id() == Some(member) && node.has_empty_volume());
     match chosen {
         Some(node) => Bootstrap::Request {
             pod: node.pod.name_any(),
             uid: node.pod.metadata.uid.clone().unwrap_or_default(),
             member: member.to_owned(),
         },
-        None if empty() && nodes.iter().any(|node| node.ordinal == 0 && node.member().is_some()) => {
+        None if empty() && nodes.iter().any(|node| node.ordinal == 0 && node.member_id().is_some()) => {
             Bootstrap::VolumeFault(VolumeFault::BootstrapMemberLost { member: member.to_owned() })
         }
         None => Bootstrap::NothingToDo,
@@ -112,17 +112,17 @@ fn request(member: &str, nodes: &[ClusterNode<'_>], empty: impl Fn() -> bool) ->
 
 /// Returns whether every chat node reports an empty volume or has no volume yet. At least one running node
 /// must report an empty volume.
-fn all_are_empty(cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
+fn all_volumes_are_empty(cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     observed.objects.stateful_set.is_some()
         && cluster_view.nodes.iter().any(|node| node.has_empty_volume() && node.is_active())
-        && !may_hold_cluster(cluster_view, observed)
+        && !may_have_cluster_data(cluster_view, observed)
 }
 
 /// Returns whether any volume may contain the data of a Raft cluster. The volume of an unreachable chat node
 /// is assumed to contain data.
-pub(super) fn may_hold_cluster(cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
+pub(super) fn may_have_cluster_data(cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     let ClusterView { nodes, room, .. } = cluster_view;
-    let replicas = membership::replicas(observed);
+    let replicas = membership::current_replicas(observed);
     let highest = nodes.iter().map(|node| node.ordinal + 1).max();
     (0..replicas.max(highest).unwrap_or_default()).any(|ordinal| {
         match nodes.iter().find(|node| node.ordinal == ordinal) {
@@ -140,6 +140,6 @@ pub(super) fn has_volume(pod: &str, observed: &Observed) -> bool {
     observed.claims.iter().any(|found| {
         let phase = found.status.as_ref().and_then(|status| status.phase.as_deref());
         found.metadata.name.as_deref() == Some(claim.as_str())
-            && (phase != Some("Pending") || restored_volumes::is_copy(found))
+            && (phase != Some("Pending") || restored_volumes::is_restored_claim(found))
     })
 }

@@ -19,7 +19,7 @@ where
     K: Resource<DynamicType = ()> + Clone + serde::Serialize,
 {
     let hash = hash(object.as_ref());
-    Arc::make_mut(&mut object).annotations_mut().insert(names::APPLIED_ANNOTATION.into(), hash);
+    Arc::make_mut(&mut object).annotations_mut().insert(names::APPLIED_HASH_ANNOTATION.into(), hash);
     object
 }
 
@@ -28,11 +28,11 @@ where
 ///
 /// If the hash is the same as after the previous apply, the API server caused the difference, and applying
 /// the object again would change nothing.
-pub fn mutation<K: Resource + serde::Serialize>(desired: &K, stored: &K) -> Option<String> {
-    let applied = desired.annotations().get(names::APPLIED_ANNOTATION);
+pub fn mutation_hash<K: Resource + serde::Serialize>(desired: &K, stored: &K) -> Option<String> {
+    let applied = desired.annotations().get(names::APPLIED_HASH_ANNOTATION);
     let json = |object: &K| serde_json::to_value(object).expect("objects have string keys");
     let (stored, desired) = (json(stored), json(desired));
-    (!covers(&stored, &desired)).then(|| hash(&(applied, stored_values(&stored, &desired))))
+    (!contains_desired(&stored, &desired)).then(|| hash(&(applied, stored_values(&stored, &desired))))
 }
 
 /// Returns the parts of `stored` that correspond to the fields in `desired`.
@@ -55,13 +55,13 @@ fn stored_values(stored: &Value, desired: &Value) -> Value {
 }
 
 /// Returns whether `found` contains every value in `desired`, compared recursively.
-fn covers(found: &Value, desired: &Value) -> bool {
+fn contains_desired(found: &Value, desired: &Value) -> bool {
     match (found, desired) {
-        (Value::Object(found), Value::Object(desired)) => desired
-            .iter()
-            .all(|(key, value)| is_empty(value) || found.get(key).is_some_and(|found| covers(found, value))),
-        (Value::Array(found), Value::Array(desired)) => list_covers(found, desired),
-        (Value::String(found), Value::String(desired)) => quantity::same(found, desired),
+        (Value::Object(found), Value::Object(desired)) => desired.iter().all(|(key, value)| {
+            is_empty(value) || found.get(key).is_some_and(|found| contains_desired(found, value))
+        }),
+        (Value::Array(found), Value::Array(desired)) => list_contains_desired(found, desired),
+        (Value::String(found), Value::String(desired)) => quantity::are_equal(found, desired),
         _ => found == desired,
     }
 }
@@ -69,13 +69,14 @@ fn covers(found: &Value, desired: &Value) -> bool {
 /// Returns whether the list `found` contains every element of `desired`. Elements with a `name` are matched
 /// by name, so extra elements such as an injected sidecar are allowed. Other lists must match element by
 /// element.
-fn list_covers(found: &[Value], desired: &[Value]) -> bool {
+fn list_contains_desired(found: &[Value], desired: &[Value]) -> bool {
     if are_named(desired) {
-        return desired
-            .iter()
-            .all(|desired| found.iter().any(|found| name(found) == name(desired) && covers(found, desired)));
+        return desired.iter().all(|desired| {
+            found.iter().any(|found| name(found) == name(desired) && contains_desired(found, desired))
+        });
     }
-    found.len() == desired.len() && found.iter().zip(desired).all(|(found, desired)| covers(found, desired))
+    found.len() == desired.len()
+        && found.iter().zip(desired).all(|(found, desired)| contains_desired(found, desired))
 }
 
 fn are_named(list: &[Value]) -> bool {
@@ -100,29 +101,29 @@ fn is_empty(value: &Value) -> bool {
 mod tests {
     use serde_json::json;
 
-    use super::covers;
+    use super::contains_desired;
 
     #[test]
     fn defaults_of_the_api_server_are_no_difference() {
         let desired = json!({"spec": {"ports": [{"name": "irc", "port": 6667}], "x": null}});
         let found = json!({"spec": {"ports": [{"name": "irc", "port": 6667, "nodePort": 30000}], "y": 1}});
-        assert!(covers(&found, &desired));
+        assert!(contains_desired(&found, &desired));
     }
 
     #[test]
     fn changed_or_missing_value_is_a_difference() {
         let desired = json!({"a": {"b": [1, 2]}, "c": "1Gi"});
-        assert!(covers(&json!({"a": {"b": [1, 2]}, "c": "1024Mi"}), &desired));
-        assert!(!covers(&json!({"a": {"b": [1]}, "c": "1Gi"}), &desired));
-        assert!(!covers(&json!({"a": {"b": [2, 1]}, "c": "1Gi"}), &desired));
-        assert!(!covers(&json!({"a": {}, "c": "1Gi"}), &desired));
-        assert!(!covers(&json!({"a": {"b": [1, 2]}, "c": "2Gi"}), &desired));
+        assert!(contains_desired(&json!({"a": {"b": [1, 2]}, "c": "1024Mi"}), &desired));
+        assert!(!contains_desired(&json!({"a": {"b": [1]}, "c": "1Gi"}), &desired));
+        assert!(!contains_desired(&json!({"a": {"b": [2, 1]}, "c": "1Gi"}), &desired));
+        assert!(!contains_desired(&json!({"a": {}, "c": "1Gi"}), &desired));
+        assert!(!contains_desired(&json!({"a": {"b": [1, 2]}, "c": "2Gi"}), &desired));
     }
 
     #[test]
     fn named_elements_are_matched_by_name() {
         let desired = json!([{"name": "a", "v": 1}]);
-        assert!(covers(&json!([{"name": "sidecar"}, {"name": "a", "v": 1}]), &desired));
-        assert!(!covers(&json!([{"name": "sidecar", "v": 1}]), &desired));
+        assert!(contains_desired(&json!([{"name": "sidecar"}, {"name": "a", "v": 1}]), &desired));
+        assert!(!contains_desired(&json!([{"name": "sidecar", "v": 1}]), &desired));
     }
 }

@@ -23,11 +23,11 @@ use crate::{
 };
 
 /// Maximum time that hibernation waits for the pod of a new Job to start.
-const JOB_STARTS_WITHIN: SignedDuration = SignedDuration::from_mins(2);
+const JOB_START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
 /// The reason why a room that should hibernate cannot stop its pods yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum HibernationBlocker {
     /// The named PVC is marked for deletion, so stopping its pod would delete the volume.
     DeletedClaim(String),
     /// The named Job is still taking or restoring a backup.
@@ -36,47 +36,52 @@ pub enum Obstacle {
 
 /// A request that notifies a chat node that it is about to be stopped for hibernation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Notice {
+pub struct HibernationNotice {
     pub pod: String,
     pub uid: String,
     pub request: HibernateRequest,
 }
 
 /// Returns what prevents the room from hibernating, or `None` if its pods can be stopped.
-pub fn obstacle(observed: &Observed, now: Timestamp) -> Option<Obstacle> {
+pub fn find_blocker(observed: &Observed, now: Timestamp) -> Option<HibernationBlocker> {
     let mut all_pods = observed.pods.iter().chain(&observed.store_pods);
-    if let Some(claim) = all_pods.find_map(|pod| storage::deleted_claim(pod, observed)) {
-        return Some(Obstacle::DeletedClaim(claim.name_any()));
+    if let Some(claim) = all_pods.find_map(|pod| storage::terminating_claim(pod, observed)) {
+        return Some(HibernationBlocker::DeletedClaim(claim.name_any()));
     }
     // A backup that starts during hibernation does not wake the room.
-    let backups = observed.backups.runs.iter().filter(|_| awake_replicas(observed).is_none());
-    let run = backups.chain(&observed.backups.restore).find(|run| makes_progress(run, now))?;
-    Some(Obstacle::Job(run.job.name_any()))
+    let backups = observed.backups.runs.iter().filter(|_| replicas_before_hibernation(observed).is_none());
+    let run = backups.chain(&observed.backups.restore).find(|run| is_making_progress(run, now))?;
+    Some(HibernationBlocker::Job(run.job.name_any()))
 }
 
 /// Returns whether a Job is unfinished and likely to succeed. A Job that is failing or cannot start must not
 /// prevent hibernation.
-fn makes_progress(run: &JobRun, now: Timestamp) -> bool {
+fn is_making_progress(run: &JobRun, now: Timestamp) -> bool {
     let is_over =
         run.has_succeeded() || jobs::is_failing(&run.job) || run.job.metadata.deletion_timestamp.is_some();
     let pod = run.pods.last();
-    let fails = run.refusal.is_some()
+    let fails = run.pod_creation_error.is_some()
         || pod.is_some_and(|pod| pods::last_exit(pod).is_some() || pods::problem(pod).is_some());
     let runs = pod.and_then(|pod| pod.status.as_ref()?.phase.as_deref()) == Some("Running");
-    let is_new = run.job.creation_timestamp().is_some_and(|created| now < created.0 + JOB_STARTS_WITHIN);
+    let is_new = run.job.creation_timestamp().is_some_and(|created| now < created.0 + JOB_START_TIMEOUT);
     !is_over && !fails && (runs || is_new)
 }
 
 /// Returns whether the room's workloads should be scaled to zero. This is the case during hibernation, and
 /// while a waking StatefulSet waits for the current pod template.
-pub(super) fn stops_pods(room: &Room, observed: &Observed, now: Timestamp) -> bool {
-    if room.hibernated { obstacle(observed, now).is_none() } else { lacks_template(room, observed) }
+pub(super) fn should_stop_pods(room: &Room, observed: &Observed, now: Timestamp) -> bool {
+    if room.hibernated {
+        find_blocker(observed, now).is_none()
+    } else {
+        has_outdated_template(room, observed)
+    }
 }
 
 /// Returns whether a hibernated StatefulSet would create its pods from an outdated template if it woke now.
 /// Updating the template before waking avoids a rollout.
-fn lacks_template(room: &Room, observed: &Observed) -> bool {
-    let set = observed.objects.stateful_set.as_deref().filter(|_| awake_replicas(observed).is_some());
+fn has_outdated_template(room: &Room, observed: &Observed) -> bool {
+    let set =
+        observed.objects.stateful_set.as_deref().filter(|_| replicas_before_hibernation(observed).is_some());
     set.is_some_and(|set| {
         build::template_hash(&set.metadata) != Some(&build::node_template_hash(room))
             || !rollout::is_observed(set)
@@ -85,13 +90,13 @@ fn lacks_template(room: &Room, observed: &Observed) -> bool {
 
 /// Returns whether to suspend the backup CronJob for hibernation. A new backup would either delay hibernation
 /// or find no running chat node.
-pub(super) fn suspends_backups(room: &Room, observed: &Observed, now: Timestamp) -> bool {
-    let stays_awake = matches!(obstacle(observed, now), Some(Obstacle::DeletedClaim(_)));
+pub(super) fn should_suspend_backups(room: &Room, observed: &Observed, now: Timestamp) -> bool {
+    let stays_awake = matches!(find_blocker(observed, now), Some(HibernationBlocker::DeletedClaim(_)));
     room.hibernated && !stays_awake
 }
 
 /// Returns the replica count that the workload had before hibernation, or `None` if it is not hibernated.
-pub fn awake_replicas(observed: &Observed) -> Option<i32> {
+pub fn replicas_before_hibernation(observed: &Observed) -> Option<i32> {
     let Objects { stateful_set, deployment, .. } = &observed.objects;
     let workload =
         stateful_set.as_ref().map(|set| set.meta()).or_else(|| Some(deployment.as_ref()?.meta()))?;
@@ -109,14 +114,14 @@ pub(super) fn stop_pods(room: &Room, desired: &mut Objects, observed: &Observed,
         desired.stateful_set = None;
         desired.deployment = None;
     }
-    let recorded = awake_replicas(observed);
+    let recorded = replicas_before_hibernation(observed);
     if let Some(set) = desired.stateful_set.as_mut().map(Arc::make_mut) {
         let planned = set.spec.replicas.replace(0).unwrap_or_default();
-        record(set, recorded.unwrap_or_else(|| replicas_for_all_members(room, planned, observed)));
+        record_replicas(set, recorded.unwrap_or_else(|| replicas_for_all_members(room, planned, observed)));
     }
     if let Some(deployment) = desired.deployment.as_mut().map(Arc::make_mut) {
         let planned = deployment.spec.replicas.replace(0).unwrap_or_default();
-        record(deployment, recorded.unwrap_or(planned));
+        record_replicas(deployment, recorded.unwrap_or(planned));
     }
     // The nodes write to the store until they have stopped.
     let nodes_have_stopped =
@@ -126,7 +131,7 @@ pub(super) fn stop_pods(room: &Room, desired: &mut Objects, observed: &Observed,
     }
 }
 
-fn record(workload: &mut impl Resource, replicas: i32) {
+fn record_replicas(workload: &mut impl Resource, replicas: i32) {
     workload.annotations_mut().insert(names::AWAKE_REPLICAS_ANNOTATION.into(), replicas.to_string());
 }
 
@@ -147,15 +152,15 @@ fn replicas_for_all_members(room: &Room, planned: i32, observed: &Observed) -> i
 
 /// Returns a hibernation notice for each reachable chat node, or no notices if the workload is already
 /// hibernated.
-pub(super) fn notices(observed: &Observed) -> Vec<Notice> {
-    if awake_replicas(observed).is_some() {
+pub(super) fn notices(observed: &Observed) -> Vec<HibernationNotice> {
+    if replicas_before_hibernation(observed).is_some() {
         return Vec::new();
     }
     let notice = |pod: &Arc<Pod>| {
         let uid = pod.uid()?;
         // The grace period includes the delay before the node receives its termination signal.
         let within_seconds = u32::try_from(pod.spec.as_ref()?.termination_grace_period_seconds?).ok()?;
-        matches!(observed.nodes.get(&uid)?, NodeView::Reported(_)).then(|| Notice {
+        matches!(observed.nodes.get(&uid)?, NodeView::Reported(_)).then(|| HibernationNotice {
             pod: pod.name_any(),
             uid,
             request: HibernateRequest { within_seconds },

@@ -10,13 +10,13 @@ use contract::status::{Member, Membership};
 use jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::{Step, Target, bootstrap::may_hold_cluster, hibernation, restored_volumes};
+use super::{Step, Target, bootstrap::may_have_cluster_data, hibernation, restored_volumes};
 use crate::{
     api::Retain,
-    cluster_view::{ClusterNode, ClusterView, DIRECTORY},
+    cluster_view::{ClusterNode, ClusterView, DIRECTORY_SHARD},
     names,
     nodes::NodeView,
-    observe::{KubernetesNode, Observed},
+    observe::{KubernetesNodeState, Observed},
     pods,
     validate::Stateful,
 };
@@ -33,22 +33,22 @@ pub struct ScalePlan {
     pub blocked_by: Option<String>,
     /// Explains why the room cannot scale down, if its history would not fit on the remaining nodes. This
     /// state may persist, so it does not block other operations such as rollouts.
-    pub lack_of_space: Option<String>,
+    pub insufficient_space: Option<String>,
     /// Ordinals of pods that are stuck on a dead Kubernetes node and whose chat nodes have already been
     /// replaced. No operation waits for these pods.
-    pub written_off: Vec<i32>,
+    pub abandoned_ordinals: Vec<i32>,
 }
 
 /// Returns the number of chat nodes that a stateful room should have: `spec.replicas`, or the current count
 /// if that is not set. The result is at least `voters`.
 pub fn desired_replicas(spec_replicas: Option<i32>, voters: u16, observed: &Observed) -> i32 {
-    spec_replicas.or_else(|| replicas(observed)).unwrap_or_default().max(i32::from(voters))
+    spec_replicas.or_else(|| current_replicas(observed)).unwrap_or_default().max(i32::from(voters))
 }
 
 /// Returns the StatefulSet's current replica count, or its count before hibernation if it is hibernated.
-pub fn replicas(observed: &Observed) -> Option<i32> {
+pub fn current_replicas(observed: &Observed) -> Option<i32> {
     let set = observed.objects.stateful_set.as_deref()?;
-    hibernation::awake_replicas(observed).or(set.spec.replicas)
+    hibernation::replicas_before_hibernation(observed).or(set.spec.replicas)
 }
 
 pub(super) fn scale_plan(
@@ -59,22 +59,29 @@ pub(super) fn scale_plan(
     now: Timestamp,
 ) -> ScalePlan {
     let desired = desired_replicas(spec_replicas, stateful.voters(), observed);
-    let lost = lost(stateful, cluster_view, now);
-    let target = target(stateful, cluster_view, observed, &lost, desired, now);
+    let lost = lost_members(stateful, cluster_view, now);
+    let target = target_replicas(stateful, cluster_view, observed, &lost, desired, now);
     let planner = MembershipPlanner { stateful, observed, cluster_view, desired, target };
-    let replicas = planner.replicas();
-    let lack_of_space = planner.lack_of_space();
+    let replicas = planner.required_replicas();
+    let lack_of_space = planner.insufficient_space();
     let NextChange { step, blocked_by } = planner.step(&lost, replicas, lack_of_space.is_none());
     let is_abandoned = |node: &&ClusterNode<'_>| {
         pods::is_lost(node.pod, now) && was_replaced(node, stateful, cluster_view, observed, now)
     };
     let written_off = cluster_view.nodes.iter().filter(is_abandoned).map(|node| node.ordinal).collect();
-    ScalePlan { replicas, target, step, blocked_by, lack_of_space, written_off }
+    ScalePlan {
+        replicas,
+        target,
+        step,
+        blocked_by,
+        insufficient_space: lack_of_space,
+        abandoned_ordinals: written_off,
+    }
 }
 
 /// Returns the members that are not alive and whose pods have been unavailable for long enough to be
 /// replaced, for example because their Kubernetes node is down.
-fn lost<'a>(stateful: &Stateful, cluster_view: &ClusterView<'a>, now: Timestamp) -> Vec<&'a Member> {
+fn lost_members<'a>(stateful: &Stateful, cluster_view: &ClusterView<'a>, now: Timestamp) -> Vec<&'a Member> {
     let is_lost = |member: &&Member| {
         let node = cluster_view.ordinal_of(member).and_then(|ordinal| cluster_view.node(ordinal));
         !cluster_view.is_alive(member) && node.is_some_and(|node| is_replacement_due(node, stateful, now))
@@ -92,7 +99,7 @@ fn is_replacement_due(node: &ClusterNode<'_>, stateful: &Stateful, now: Timestam
 ///
 /// At most `stateful.tolerate` lost members are replaced. With more losses, the cluster cannot admit a new
 /// member.
-fn target(
+fn target_replicas(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
     observed: &Observed,
@@ -134,11 +141,11 @@ fn was_replaced(
     let is_due = is_replacement_due(node, stateful, now);
     let is_unavailable = match observed.volume_hosts.get(&claim).map(|host| &host.state) {
         // The volume is left over from when the room was larger, so there is no reason to wait.
-        Some(KubernetesNode::Tainted { .. } | KubernetesNode::Gone) => true,
-        Some(KubernetesNode::Forbidden) => is_due,
-        Some(KubernetesNode::Schedulable) | None => is_due && !node.is_active(),
+        Some(KubernetesNodeState::Tainted { .. } | KubernetesNodeState::Gone) => true,
+        Some(KubernetesNodeState::Forbidden) => is_due,
+        Some(KubernetesNodeState::Schedulable) | None => is_due && !node.is_active(),
     };
-    cluster_view.directory.is_some() && !is_member() && is_unavailable
+    cluster_view.directory_report.is_some() && !is_member() && is_unavailable
 }
 
 /// The next Raft membership change, and the reason why a change has to wait. Both can be set, since a
@@ -167,8 +174,8 @@ pub(super) struct MembershipPlanner<'a> {
 }
 
 impl MembershipPlanner<'_> {
-    fn cluster(&self) -> Option<&str> {
-        self.stateful.cluster.as_deref()
+    fn cluster_id(&self) -> Option<&str> {
+        self.stateful.cluster_id.as_deref()
     }
 
     /// Returns the replica count to set on the StatefulSet.
@@ -176,11 +183,11 @@ impl MembershipPlanner<'_> {
     /// The count covers every ordinal that may belong to a Raft member, so that a manually removed pod is
     /// recreated. It also covers the ordinal of a restored volume, even if the room later scales down below
     /// that ordinal.
-    fn replicas(&self) -> i32 {
+    fn required_replicas(&self) -> i32 {
         let nodes = &self.cluster_view.nodes;
         let after_last = nodes.iter().map(|node| node.ordinal + 1).max().unwrap_or_default();
-        let present = replicas(self.observed).unwrap_or(after_last);
-        let referenced = self.cluster_view.referenced_ordinals(self.cluster());
+        let present = current_replicas(self.observed).unwrap_or(after_last);
+        let referenced = self.cluster_view.referenced_ordinals(self.cluster_id());
         let in_directory = || {
             let members = self.cluster_view.members().iter();
             members.filter_map(|member| self.cluster_view.ordinal_of(member)).collect()
@@ -188,7 +195,7 @@ impl MembershipPlanner<'_> {
         // Lagging nodes may still list former members. Prefer the membership that the directory shard's
         // leader reports, so that the pods of former members are not recreated.
         let member_ordinals =
-            if self.cluster_view.directory.is_some() { in_directory() } else { referenced.clone() };
+            if self.cluster_view.directory_report.is_some() { in_directory() } else { referenced.clone() };
         let member_ordinals = member_ordinals
             .into_iter()
             .filter(|&ordinal| ordinal < present || self.has_pod_or_claim(ordinal));
@@ -197,7 +204,7 @@ impl MembershipPlanner<'_> {
         } else {
             Some(present - 1)
         };
-        let restored = if self.cluster().is_none() {
+        let restored = if self.cluster_id().is_none() {
             restored_volumes::ordinals(&self.cluster_view.room, self.observed)
         } else {
             Vec::new()
@@ -214,11 +221,11 @@ impl MembershipPlanner<'_> {
     /// node.
     fn may_scale_down(&self) -> bool {
         let nodes = &self.cluster_view.nodes;
-        let is_not_bootstrapped = self.cluster().is_none()
+        let is_not_bootstrapped = self.cluster_id().is_none()
             && self.stateful.bootstrap_member.is_none()
-            && !may_hold_cluster(self.cluster_view, self.observed);
+            && !may_have_cluster_data(self.cluster_view, self.observed);
         let is_connecting = nodes.iter().any(|node| node.view == Some(&NodeView::Connecting));
-        let is_membership_known = is_not_bootstrapped || self.cluster_view.directory.is_some();
+        let is_membership_known = is_not_bootstrapped || self.cluster_view.directory_report.is_some();
         !is_connecting && is_membership_known
     }
 
@@ -232,7 +239,7 @@ impl MembershipPlanner<'_> {
     /// Returns the next membership change. Removing dead members takes priority over scaling down, which
     /// takes priority over cleanup.
     fn step(&self, lost: &[&Member], replicas: i32, history_fits: bool) -> NextChange {
-        if self.cluster_view.directory.is_none() {
+        if self.cluster_view.directory_report.is_none() {
             let blocked_by = (replicas > self.target).then(|| {
                 "the members of the room are not known: the directory has no leader that a majority of its \
                  voters confirms"
@@ -240,12 +247,12 @@ impl MembershipPlanner<'_> {
             });
             return NextChange { step: None, blocked_by };
         }
-        let without_volume = self.gone().find(|member| self.is_dead(member));
+        let without_volume = self.members_without_volume().find(|member| self.is_dead_and_removable(member));
         let removal = without_volume.and_then(|member| self.remove_member(member, "its volume is gone"));
-        if let Some(step) = removal.or_else(|| self.replace(lost)) {
+        if let Some(step) = removal.or_else(|| self.remove_replaced_member(lost)) {
             return NextChange { step: Some(step), blocked_by: None };
         }
-        if let Some(member) = self.gone().next() {
+        if let Some(member) = self.members_without_volume().next() {
             let name = &member.name;
             let blocked_by = format!(
                 "the volume of node {name} is gone, and without it a shard has no majority of its voters. Restore the \
@@ -256,7 +263,7 @@ impl MembershipPlanner<'_> {
         let NextChange { step, blocked_by } = self.scale_down(history_fits);
         let step =
             step.or_else(|| self.restart_removed(replicas)).or_else(|| self.delete_unused_claim(replicas));
-        match (step, self.stranded()) {
+        match (step, self.stranded_node_step()) {
             (None, Some(Ok(step))) => NextChange { step: Some(step), blocked_by },
             (None, Some(Err(reason))) => NextChange::blocked(reason),
             (step, _) => NextChange { step, blocked_by },
@@ -265,11 +272,11 @@ impl MembershipPlanner<'_> {
 
     /// Returns the members that have lost their volume: the pod has restarted with an empty volume, or
     /// neither the pod nor its PVC exists any more.
-    fn gone(&self) -> impl Iterator<Item = &Member> {
+    fn members_without_volume(&self) -> impl Iterator<Item = &Member> {
         let is_gone = |member: &&Member| {
             let Some(ordinal) = self.cluster_view.ordinal_of(member) else { return false };
             match self.cluster_view.node(ordinal) {
-                Some(node) => node.has_empty_volume() && node.member().is_some_and(|id| id != member.id),
+                Some(node) => node.has_empty_volume() && node.member_id().is_some_and(|id| id != member.id),
                 None => ordinal >= self.target && !self.has_pod_or_claim(ordinal),
             }
         };
@@ -282,9 +289,9 @@ impl MembershipPlanner<'_> {
 
     /// Returns a step that removes a member whose Kubernetes node is down, once a replacement node has
     /// joined.
-    fn replace(&self, lost: &[&Member]) -> Option<Step> {
-        let member = lost.iter().find(|member| self.is_dead(member))?;
-        let has_replacement = self.alive_members() >= usize::from(self.stateful.voters());
+    fn remove_replaced_member(&self, lost: &[&Member]) -> Option<Step> {
+        let member = lost.iter().find(|member| self.is_dead_and_removable(member))?;
+        let has_replacement = self.alive_member_count() >= usize::from(self.stateful.voters());
         if !has_replacement {
             return None;
         }
@@ -293,14 +300,14 @@ impl MembershipPlanner<'_> {
 
     /// Returns whether a member is dead and can be removed: it is not alive, it is not already leaving, and
     /// every shard keeps its quorum without it.
-    fn is_dead(&self, member: &Member) -> bool {
+    fn is_dead_and_removable(&self, member: &Member) -> bool {
         !self.cluster_view.is_alive(member)
             && !member.leaving
-            && self.cluster_view.can_spare(&member.id, self.stateful)
+            && self.cluster_view.has_quorum_without(&member.id, self.stateful)
     }
 
     /// Returns the number of members that are alive and not leaving.
-    fn alive_members(&self) -> usize {
+    fn alive_member_count(&self) -> usize {
         self.cluster_view
             .members()
             .iter()
@@ -309,7 +316,7 @@ impl MembershipPlanner<'_> {
     }
 
     /// Returns the members that a scale-down must remove, highest ordinal first.
-    fn surplus(&self) -> Vec<&Member> {
+    fn surplus_members(&self) -> Vec<&Member> {
         let ordinal = |member: &&Member| self.cluster_view.ordinal_of(member);
         let mut surplus: Vec<_> = self
             .cluster_view
@@ -323,10 +330,10 @@ impl MembershipPlanner<'_> {
 
     /// Returns an explanation if the message history would not fit on the nodes that remain after a
     /// scale-down. The final size of the room is checked before the first member is removed.
-    fn lack_of_space(&self) -> Option<String> {
-        let surplus = self.surplus();
+    fn insufficient_space(&self) -> Option<String> {
+        let surplus = self.surplus_members();
         let next = *surplus.first()?;
-        let without = |leaving: &[&Member]| self.cluster_view.lack_of_space_without(leaving, self.stateful);
+        let without = |leaving: &[&Member]| self.cluster_view.space_shortage_without(leaving, self.stateful);
         let why = without(&surplus).or_else(|| without(&[next]))?;
         Some(format!("node {} cannot be removed: {why}", next.name))
     }
@@ -336,8 +343,11 @@ impl MembershipPlanner<'_> {
     fn scale_down(&self, history_fits: bool) -> NextChange {
         let members = self.cluster_view.members();
         if let Some(member) = members.iter().find(|member| member.leaving) {
-            let progress =
-                self.cluster_view.moving_history().map(|moving| format!(": {moving}")).unwrap_or_default();
+            let progress = self
+                .cluster_view
+                .describe_history_copies()
+                .map(|moving| format!(": {moving}"))
+                .unwrap_or_default();
             return NextChange::blocked(format!(
                 "node {} is leaving the room and handing its shards to other nodes{}",
                 member.name, progress
@@ -346,7 +356,7 @@ impl MembershipPlanner<'_> {
         if !history_fits {
             return NextChange::default();
         }
-        let Some(&member) = self.surplus().first() else {
+        let Some(&member) = self.surplus_members().first() else {
             let surplus_node = self.cluster_view.nodes.iter().find(|node| node.ordinal >= self.target);
             let blocked_by = surplus_node.map(|node| {
                 format!("pod {} is no longer needed and is about to be removed", node.pod.name_any())
@@ -355,7 +365,7 @@ impl MembershipPlanner<'_> {
         };
         let cannot_remove =
             |why: String| NextChange::blocked(format!("node {} cannot be removed yet: {why}", member.name));
-        let left = self.alive_members() - usize::from(self.cluster_view.is_alive(member));
+        let left = self.alive_member_count() - usize::from(self.cluster_view.is_alive(member));
         if left < usize::try_from(self.desired).unwrap_or_default() {
             let why = format!("only {left} of {} members would be left", self.desired);
             return cannot_remove(why);
@@ -370,7 +380,7 @@ impl MembershipPlanner<'_> {
     }
 
     fn remove_member(&self, member: &Member, because: &str) -> Option<Step> {
-        let recipient = self.member_to_ask(&member.id)?;
+        let recipient = self.removal_recipient(&member.id)?;
         Some(Step::RemoveMember {
             pod: recipient.pod.name_any(),
             uid: recipient.pod.uid().unwrap_or_default(),
@@ -382,12 +392,12 @@ impl MembershipPlanner<'_> {
 
     /// Returns the chat node to which a member removal request is sent. Any member other than `removed` can
     /// handle the request, but the directory shard's leader is preferred.
-    fn member_to_ask(&self, removed: &str) -> Option<&ClusterNode<'_>> {
+    fn removal_recipient(&self, removed: &str) -> Option<&ClusterNode<'_>> {
         let is_member = |node: &&ClusterNode<'_>| {
-            node.membership() == Some(Membership::Member) && node.member().is_some_and(|id| id != removed)
+            node.membership() == Some(Membership::Member) && node.member_id().is_some_and(|id| id != removed)
         };
-        let leader = self.cluster_view.leader(DIRECTORY);
-        let leads = |node: &&ClusterNode<'_>| node.member() == leader;
+        let leader = self.cluster_view.leader(DIRECTORY_SHARD);
+        let leads = |node: &&ClusterNode<'_>| node.member_id() == leader;
         let nodes = &self.cluster_view.nodes;
         nodes.iter().filter(is_member).find(leads).or_else(|| nodes.iter().find(is_member))
     }
@@ -397,12 +407,12 @@ impl MembershipPlanner<'_> {
     fn restart_removed(&self, replicas: i32) -> Option<Step> {
         let node = self.cluster_view.nodes.iter().find(|node| {
             let is_unreferenced =
-                node.member().is_some_and(|id| !self.cluster_view.is_referenced(id, self.cluster()));
+                node.member_id().is_some_and(|id| !self.cluster_view.is_referenced(id, self.cluster_id()));
             let is_needed_again = node.ordinal < replicas.min(self.target);
             let reports_removed = node.membership() == Some(Membership::Removed);
             is_needed_again && node.is_active() && reports_removed && is_unreferenced
         })?;
-        Some(Step::RestartRemoved { target: Target::of(node.pod) })
+        Some(Step::RestartRemoved { target: Target::from_object(node.pod) })
     }
 
     /// Returns a step that deletes a PVC left over from a scale-down. Returns `None` if there is no such PVC,
@@ -411,9 +421,9 @@ impl MembershipPlanner<'_> {
         if self.stateful.volume.retain == Retain::Retain {
             return None;
         }
-        let referenced = self.cluster_view.referenced_ordinals(self.cluster());
+        let referenced = self.cluster_view.referenced_ordinals(self.cluster_id());
         // Without a StatefulSet, every ordinal counts as in use.
-        let current = self::replicas(self.observed).unwrap_or(i32::MAX);
+        let current = self::current_replicas(self.observed).unwrap_or(i32::MAX);
         let is_unused = |ordinal: i32| {
             let is_scaled_away = ordinal >= replicas && ordinal >= current;
             let has_pod = self.cluster_view.node(ordinal).is_some();
@@ -422,7 +432,7 @@ impl MembershipPlanner<'_> {
         };
         let claim = self.observed.claims.iter().find(|claim| {
             // The room owns a PVC that is older than itself only if it has found its own data there.
-            let predates_room = claim.metadata.creation_timestamp < self.stateful.created;
+            let predates_room = claim.metadata.creation_timestamp < self.stateful.created_at;
             let is_of_earlier_room = predates_room && claim.owner_references().is_empty();
             let is_terminating = claim.metadata.deletion_timestamp.is_some();
             if is_terminating || is_of_earlier_room {
@@ -431,6 +441,6 @@ impl MembershipPlanner<'_> {
             names::claim_ordinal(&self.cluster_view.room, &claim.name_any()).is_some_and(is_unused)
         })?;
         let because = "no member uses it any more".into();
-        Some(Step::DeleteClaim { target: Target::of(claim.as_ref()), because })
+        Some(Step::DeleteClaim { target: Target::from_object(claim.as_ref()), because })
     }
 }

@@ -14,7 +14,6 @@
 pub mod backup;
 pub mod bootstrap;
 pub mod difference;
-mod exposure;
 pub mod hibernation;
 pub mod membership;
 mod rebalance;
@@ -26,6 +25,7 @@ pub mod settings;
 mod stateful_view;
 pub mod storage;
 mod stranded;
+mod traffic_policy;
 pub mod unsafe_recovery;
 pub mod upgrade;
 
@@ -43,7 +43,7 @@ use crate::{
     data_record, names,
     observe::{Mutations, Observed},
     pods,
-    validate::{Room, Shape},
+    validate::{Room, RoomMode},
 };
 use bootstrap::Bootstrap;
 
@@ -60,7 +60,7 @@ pub struct Plan {
     /// the store of an earlier room.
     pub adopt_secret: bool,
     /// The certificate Secrets to write, if any.
-    pub certificates: Option<Certificates>,
+    pub certificates: Option<CertificateWrite>,
     /// The Kubernetes objects to create or update.
     pub objects: Objects,
     pub backup: backup::BackupPlan,
@@ -70,22 +70,22 @@ pub struct Plan {
     pub default_replicas: Option<i32>,
     pub step: Option<Step>,
     /// Annotations to add to PVCs so that GitOps tools do not prune them.
-    pub protect_claims: Vec<ClaimAnnotations>,
+    pub claim_annotations: Vec<ClaimAnnotations>,
     /// The room's ConfigMap and the serialized [`data_record`] (used to detect data loss) to store in it.
     /// `None` if the stored copy is up to date or there is nothing to store.
     pub copy_data_record: Option<(Target, String)>,
     /// Pods to annotate so that the kubelet refreshes their mounted configuration file.
-    pub refreshes: Vec<settings::Refresh>,
+    pub config_refreshes: Vec<settings::ConfigRefresh>,
     /// Requests that ask chat nodes to move some of their clients to other nodes.
     pub relocations: Vec<Relocation>,
     /// Hibernation notices to send to the chat nodes before the objects are written.
-    pub notices: Vec<hibernation::Notice>,
+    pub hibernation_notices: Vec<hibernation::HibernationNotice>,
 }
 
 /// How to write the room's certificate Secrets. The operator never reads Secrets, so the ConfigMap records a
 /// hash of the Secrets that were last applied.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Certificates {
+pub enum CertificateWrite {
     /// Apply these Secrets, because they differ from the last applied version.
     Apply(Vec<Secret>),
     /// Create these Secrets if they do not exist. They are unchanged, but a pod may be waiting to mount them.
@@ -169,7 +169,7 @@ pub struct DeletionCost {
     pub pod: Target,
     pub cost: i32,
     /// Time at which the cost was computed, as a Unix timestamp in seconds.
-    pub at: i64,
+    pub computed_at: i64,
 }
 
 /// Reference to a Kubernetes object at a specific UID and resource version.
@@ -181,7 +181,7 @@ pub struct Target {
 }
 
 impl Target {
-    fn of(object: &impl Resource) -> Self {
+    fn from_object(object: &impl Resource) -> Self {
         let meta = object.meta();
         Self {
             name: meta.name.clone().unwrap_or_default(),
@@ -192,79 +192,83 @@ impl Target {
 }
 
 /// Default replica count of a new stateless room that does not set `spec.replicas`.
-const FIRST_REPLICAS: i32 = 1;
+const DEFAULT_STATELESS_REPLICAS: i32 = 1;
 
 /// Plans the changes that bring a room closer to its spec. `view` is `None` for a stateless room.
 pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, now: Timestamp) -> Plan {
     let set_claim_owners = storage::set_claim_owners(room, view, observed, now);
     let protect_claims = storage::unprotected_claims(room, observed, now);
-    let changed_record =
-        room.data_record.clone().filter(|text| Some(text) != data_record::copy_in(&observed.objects));
-    let copy_data_record = observed.objects.config_map.as_deref().map(Target::of).zip(changed_record);
+    let changed_record = room
+        .data_record
+        .clone()
+        .filter(|text| Some(text) != data_record::current_annotation(&observed.objects));
+    let copy_data_record =
+        observed.objects.config_map.as_deref().map(Target::from_object).zip(changed_record);
     let is_on_hold =
         room.paused || !observed.terminating.is_empty() || view.is_some_and(StatefulView::must_not_start);
     if is_on_hold {
         // Volumes that are to be retained must be safe even if the room is deleted now.
         let step = set_claim_owners.filter(|step| matches!(step, Step::SetClaimOwners { keep: true, .. }));
-        return Plan { step, protect_claims, copy_data_record, ..Plan::default() };
+        return Plan { step, claim_annotations: protect_claims, copy_data_record, ..Plan::default() };
     }
-    let Size { replicas, partition, step } = match view {
-        Some(view) => stateful_size(room, view, observed),
+    let WorkloadPlan { replicas, partition, step } = match view {
+        Some(view) => plan_stateful_workload(room, view, observed),
         None => {
             let scaling = scale::scaling(room, observed, now);
-            Size { replicas: scaling.replicas, partition: 0, step: scaling.step }
+            WorkloadPlan { replicas: scaling.replicas, partition: 0, step: scaling.step }
         }
     };
     let secrets = build::certificate_secrets(room, now);
     let control = build::hash(&secrets);
-    let applied = observed.objects.config_map.as_deref().and_then(build::control_hash);
+    let applied = observed.objects.config_map.as_deref().and_then(build::certificates_hash);
     let certificates = if applied != Some(control.as_str()) {
-        Some(Certificates::Apply(secrets))
+        Some(CertificateWrite::Apply(secrets))
     } else {
         let mut backup_pods =
             observed.backups.runs.iter().chain(&observed.backups.restore).flat_map(|run| &run.pods);
         (node_waits_for_volumes(observed) || backup_pods.any(pods::waits_for_volumes))
-            .then_some(Certificates::CreateMissing(secrets))
+            .then_some(CertificateWrite::CreateMissing(secrets))
     };
     let build_inputs = BuildInputs {
-        control,
+        certificates_hash: control,
         revision: settings::revision(room, observed.objects.config_map.as_deref(), now),
-        template_size: storage::template_size(room, observed),
-        limits_store_cpu: limits_store_cpu(room, observed),
+        claim_template_size: storage::template_size(room, observed),
+        limits_store_cpu: needs_store_cpu_limit(room, observed),
         is_upgrade: upgrade::is_upgrade(room, observed),
         awaits_history: view.is_some_and(|view| view.cluster.awaits_history(&view.stateful)),
-        is_held: observed.held_by.is_some(),
-        traffic_policy: exposure::traffic_policy(room, observed.objects.client_service.as_deref()),
+        is_rollout_paused: observed.rollout_hold_reason.is_some(),
+        traffic_policy: traffic_policy::traffic_policy(room, observed.objects.client_service.as_deref()),
         replicas,
         partition,
     };
     let mut desired = build::objects(room, &build_inputs);
-    if backup::holds_nodes(room, observed) {
+    if backup::restore_blocks_startup(room, observed) {
         desired.stateful_set = None;
         desired.deployment = None;
     }
-    if observed.store_pods.iter().any(|pod| storage::deleted_claim(pod, observed).is_some()) {
+    if observed.store_pods.iter().any(|pod| storage::terminating_claim(pod, observed).is_some()) {
         // A new template would restart the store, and its deleted PVC would disappear with the pod.
         desired.store_stateful_set = None;
     }
-    let stops_pods = hibernation::stops_pods(room, observed, now);
+    let stops_pods = hibernation::should_stop_pods(room, observed, now);
     if stops_pods {
         hibernation::stop_pods(room, &mut desired, observed, now);
     }
-    let initial_replicas = room.stateful().map_or(FIRST_REPLICAS, |stateful| i32::from(stateful.voters()));
+    let initial_replicas =
+        room.stateful().map_or(DEFAULT_STATELESS_REPLICAS, |stateful| i32::from(stateful.voters()));
     // Bootstrap and membership changes take priority over storage steps, so that a rejected volume expansion
     // cannot block them.
-    let (before_storage, after_storage) = match room.shape {
-        Shape::Stateful(_) => (step, None),
-        Shape::Stateless(_) => (None, step),
+    let (before_storage, after_storage) = match room.mode {
+        RoomMode::Stateful(_) => (step, None),
+        RoomMode::Stateless(_) => (None, step),
     };
     // Leave members, pods and volumes unchanged until the workload has woken from hibernation.
-    let is_awake = !stops_pods && hibernation::awake_replicas(observed).is_none();
-    let while_awake = rollout::step(view, observed, now)
+    let is_awake = !stops_pods && hibernation::replicas_before_hibernation(observed).is_none();
+    let while_awake = rollout::unblock_step(view, observed, now)
         .or(before_storage)
-        .or_else(|| storage::step(room, observed))
+        .or_else(|| storage::resize_step(room, observed))
         .or(after_storage)
-        .or_else(|| settings::restart(view, observed, now));
+        .or_else(|| settings::restart_stale_node(view, observed, now));
     let step = set_claim_owners.or(while_awake.filter(|_| is_awake));
     let relocations = if step.is_none() && is_awake {
         rebalance::relocations(room, observed, replicas, now)
@@ -273,31 +277,33 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     };
     Plan {
         create_missing_secret: secret_may_be_missing(room, observed),
-        adopt_secret: adopts_secret(room, observed),
+        adopt_secret: should_adopt_secret(room, observed),
         certificates,
-        objects: changes(desired, &observed.objects, &observed.mutations),
+        objects: changed_objects(desired, &observed.objects, &observed.mutations),
         backup: backup::plan(room, observed, replicas, now),
         delete_network_policies: unwanted_network_policies(room, &observed.objects),
         default_replicas: room.spec_replicas.is_none().then(|| {
-            membership::replicas(observed).or_else(|| scale::replicas(observed)).unwrap_or(initial_replicas)
+            membership::current_replicas(observed)
+                .or_else(|| scale::current_replicas(observed))
+                .unwrap_or(initial_replicas)
         }),
         step,
-        protect_claims,
+        claim_annotations: protect_claims,
         copy_data_record,
-        refreshes: settings::refreshes(observed, now),
+        config_refreshes: settings::due_refreshes(observed, now),
         relocations,
-        notices: if stops_pods { hibernation::notices(observed) } else { Vec::new() },
+        hibernation_notices: if stops_pods { hibernation::notices(observed) } else { Vec::new() },
     }
 }
 
 /// The planned replica count and rollout partition of a room's workload, and the next scaling step.
-struct Size {
+struct WorkloadPlan {
     replicas: i32,
     partition: i32,
     step: Option<Step>,
 }
 
-fn stateful_size(room: &Room, view: &StatefulView<'_>, observed: &Observed) -> Size {
+fn plan_stateful_workload(room: &Room, view: &StatefulView<'_>, observed: &Observed) -> WorkloadPlan {
     let StatefulView { stateful, cluster, bootstrap, recovery: _, scale_plan, rollout } = view;
     let template = build::node_template_hash(room);
     let set = observed.objects.stateful_set.as_deref();
@@ -305,22 +311,22 @@ fn stateful_size(room: &Room, view: &StatefulView<'_>, observed: &Observed) -> S
         Bootstrap::Request { pod, uid, member } => Some(Step::Bootstrap { pod, uid, member }),
         _ => None,
     };
-    Size {
+    WorkloadPlan {
         replicas: scale_plan.replicas,
         partition: rollout::next_partition(set, &template, scale_plan.replicas, rollout),
         step: bootstrap_step
             .or_else(|| unsafe_recovery::step(stateful, cluster, observed))
             .or_else(|| restored_volumes::step(stateful, cluster, observed))
             .or_else(|| scale_plan.step.clone())
-            .or_else(|| rollout::spread_tolerance(view, observed)),
+            .or_else(|| rollout::restart_for_tolerance(view, observed)),
     }
 }
 
 /// Returns whether to set a CPU limit on the managed store. The limit is added once a ResourceQuota requires
 /// it, and then stays. It is not set by default because it could exceed what a LimitRange allows.
-fn limits_store_cpu(room: &Room, observed: &Observed) -> bool {
+fn needs_store_cpu_limit(room: &Room, observed: &Observed) -> bool {
     let is_demanded = |why: &String| why.contains("must specify") && why.contains("limits.cpu");
-    observed.refused_pods.get(&names::store(&room.name)).is_some_and(is_demanded)
+    observed.pod_creation_errors.get(&names::store(&room.name)).is_some_and(is_demanded)
         || observed
             .objects
             .store_stateful_set
@@ -342,7 +348,7 @@ fn secret_may_be_missing(room: &Room, observed: &Observed) -> bool {
 
 /// Returns whether the room should take ownership of the managed store's Secret. A Secret left by an earlier
 /// room may have no owner, or may be about to be deleted with that room.
-fn adopts_secret(room: &Room, observed: &Observed) -> bool {
+fn should_adopt_secret(room: &Room, observed: &Observed) -> bool {
     match &observed.objects.store_stateful_set {
         Some(store) => store.owner_references().is_empty(),
         None => room.managed_store().is_some() && room.identity != room.owner.uid,
@@ -354,11 +360,11 @@ fn unwanted_network_policies(room: &Room, found: &Objects) -> Vec<Target> {
     let is_unwanted = |policy: &&Arc<NetworkPolicy>| {
         !room.network_policy.enabled && policy.metadata.deletion_timestamp.is_none()
     };
-    found.filter(is_unwanted).map(|policy| Target::of(policy.as_ref())).collect()
+    found.filter(is_unwanted).map(|policy| Target::from_object(policy.as_ref())).collect()
 }
 
 /// Returns the desired objects that are missing from the cluster or differ from the existing objects.
-fn changes(desired: Objects, found: &Objects, mutations: &Mutations) -> Objects {
+fn changed_objects(desired: Objects, found: &Objects, mutations: &Mutations) -> Objects {
     let Objects {
         service_account,
         config_map,
@@ -373,23 +379,27 @@ fn changes(desired: Objects, found: &Objects, mutations: &Mutations) -> Objects 
         store_stateful_set,
     } = desired;
     Objects {
-        service_account: change(service_account, mutations, found.service_account.as_ref()),
-        config_map: change(config_map, mutations, found.config_map.as_ref()),
-        client_service: change(client_service, mutations, found.client_service.as_ref()),
-        network_policy: change(network_policy, mutations, found.network_policy.as_ref()),
-        stateful_set: change(stateful_set, mutations, found.stateful_set.as_ref()),
-        peer_service: change(peer_service, mutations, found.peer_service.as_ref()),
-        deployment: change(deployment, mutations, found.deployment.as_ref()),
-        disruption_budget: change(disruption_budget, mutations, found.disruption_budget.as_ref()),
-        store_service: change(store_service, mutations, found.store_service.as_ref()),
-        store_network_policy: change(store_network_policy, mutations, found.store_network_policy.as_ref()),
-        store_stateful_set: change(store_stateful_set, mutations, found.store_stateful_set.as_ref()),
+        service_account: changed_object(service_account, mutations, found.service_account.as_ref()),
+        config_map: changed_object(config_map, mutations, found.config_map.as_ref()),
+        client_service: changed_object(client_service, mutations, found.client_service.as_ref()),
+        network_policy: changed_object(network_policy, mutations, found.network_policy.as_ref()),
+        stateful_set: changed_object(stateful_set, mutations, found.stateful_set.as_ref()),
+        peer_service: changed_object(peer_service, mutations, found.peer_service.as_ref()),
+        deployment: changed_object(deployment, mutations, found.deployment.as_ref()),
+        disruption_budget: changed_object(disruption_budget, mutations, found.disruption_budget.as_ref()),
+        store_service: changed_object(store_service, mutations, found.store_service.as_ref()),
+        store_network_policy: changed_object(
+            store_network_policy,
+            mutations,
+            found.store_network_policy.as_ref(),
+        ),
+        store_stateful_set: changed_object(store_stateful_set, mutations, found.store_stateful_set.as_ref()),
     }
 }
 
 /// Returns the desired object if it must be created or updated. Returns `None` if the existing object is up
 /// to date or is still being deleted.
-fn change<K>(desired: Option<Arc<K>>, mutations: &Mutations, found: Option<&Arc<K>>) -> Option<Arc<K>>
+fn changed_object<K>(desired: Option<Arc<K>>, mutations: &Mutations, found: Option<&Arc<K>>) -> Option<Arc<K>>
 where
     K: Resource<DynamicType = ()> + Clone + serde::Serialize,
 {
@@ -398,7 +408,7 @@ where
     if found.meta().deletion_timestamp.is_some() {
         return None;
     }
-    let mutation = difference::mutation(desired.as_ref(), found.as_ref())?;
+    let mutation = difference::mutation_hash(desired.as_ref(), found.as_ref())?;
     (mutations.get(&object_key(desired.as_ref())) != Some(&mutation)).then_some(desired)
 }
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use autoscaler::{MOVE_INTERVAL, Refusals};
+use autoscaler::{REBALANCE_INTERVAL, Saturation};
 use contract::status::{MoveClientsRequest, NodeState, NodeStatus};
 use k8s_openapi::{
     api::core::v1::Pod,
@@ -18,7 +18,7 @@ use crate::{names, nodes::NodeView, observe::Observed, pods, validate::Room};
 const REVISION_LABELS: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
 
 /// Time allowed for all Kubernetes nodes to start routing connections to a newly ready pod.
-const ROUTED_AFTER: SignedDuration = SignedDuration::from_secs(2);
+const ROUTING_DELAY: SignedDuration = SignedDuration::from_secs(2);
 
 /// A request that asks one chat node to move some of its clients to other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,17 +49,17 @@ pub(super) fn relocations(
         return Vec::new();
     }
     let statuses: Option<Vec<&NodeStatus>> =
-        pods.iter().map(|pod| serving(&service, pod, observed)).collect();
+        pods.iter().map(|pod| serving_status(&service, pod, observed)).collect();
     let Some(statuses) = statuses else { return Vec::new() };
     // A node moves no clients while the clients of a lost node are reconnecting.
     let clients: Option<Vec<u32>> = statuses.iter().map(|status| status.movable).collect();
     let Some(clients) = clients else { return Vec::new() };
     let loads = statuses.iter().map(|status| (status.connections, status.is_overrun));
-    let refusals = Refusals::of(loads, room.config.limits.max_connections);
+    let refusals = Saturation::from_nodes(loads, room.config.limits.max_connections);
     let ready_for = pods.iter().filter_map(|pod| Some(now.duration_since(pods::ready_since(pod)?))).min();
-    let has_new_node = ready_for.is_some_and(|time| time.as_secs_f64() < MOVE_INTERVAL.as_secs_f64());
+    let has_new_node = ready_for.is_some_and(|time| time.as_secs_f64() < REBALANCE_INTERVAL.as_secs_f64());
     let Some(keep) = autoscaler::clients_to_keep(&clients, refusals, has_new_node) else { return Vec::new() };
-    let is_due = ready_for.is_none_or(|time| time >= ROUTED_AFTER);
+    let is_due = ready_for.is_none_or(|time| time >= ROUTING_DELAY);
     let above = pods.into_iter().zip(clients).filter(|(_, clients)| *clients > keep);
     above
         .map(|(pod, clients)| Relocation {
@@ -80,7 +80,7 @@ fn has_one_revision(pods: &[&Pod]) -> bool {
 }
 
 /// Returns the status of a pod's chat node if the node is serving and the Service routes clients to it.
-fn serving<'a>(service: &str, pod: &Pod, observed: &'a Observed) -> Option<&'a NodeStatus> {
+fn serving_status<'a>(service: &str, pod: &Pod, observed: &'a Observed) -> Option<&'a NodeStatus> {
     if !pods::is_ready(pod) || pod.metadata.deletion_timestamp.is_some() || !observed.routes_to(service, pod)
     {
         return None;
@@ -211,7 +211,7 @@ mod tests {
         let new = Arc::make_mut(&mut observed.pods[1]).status.as_mut().unwrap();
         new.conditions = serde_json::from_value(ready).unwrap();
         assert!(!relocations(&room(500), &observed, 2, now())[0].is_due);
-        assert!(relocations(&room(500), &observed, 2, now() + ROUTED_AFTER)[0].is_due);
+        assert!(relocations(&room(500), &observed, 2, now() + ROUTING_DELAY)[0].is_due);
         observed.endpoints.pop();
         assert_eq!(relocations(&room(500), &observed, 2, now()), [], "the Service does not route to it");
     }

@@ -13,13 +13,13 @@ use super::{Step, Target};
 use crate::{cluster_view::ClusterView, names, observe::Observed, validate::Stateful};
 
 /// Returns whether a PVC was created from a snapshot, cloned from another volume, or restored by Velero.
-pub(super) fn is_copy(claim: &PersistentVolumeClaim) -> bool {
+pub(super) fn is_restored_claim(claim: &PersistentVolumeClaim) -> bool {
     claim.spec.as_ref().is_some_and(|spec| spec.data_source.is_some() || spec.data_source_ref.is_some())
         || claim.labels().contains_key(names::VELERO_RESTORE_LABEL)
 }
 
 /// Returns the PVCs that were restored from a backup and that no Raft member has used since.
-fn unused(observed: &Observed) -> impl Iterator<Item = &Arc<PersistentVolumeClaim>> {
+fn unused_restored_claims(observed: &Observed) -> impl Iterator<Item = &Arc<PersistentVolumeClaim>> {
     // A backup tool copies the annotation to the new PVC, but the new PVC has a different UID.
     let is_used = |claim: &PersistentVolumeClaim| {
         claim
@@ -27,35 +27,37 @@ fn unused(observed: &Observed) -> impl Iterator<Item = &Arc<PersistentVolumeClai
             .get(names::USED_CLAIM_ANNOTATION)
             .is_some_and(|uid| Some(uid) == claim.uid().as_ref())
     };
-    observed.claims.iter().filter(move |claim| is_copy(claim) && !is_used(claim))
+    observed.claims.iter().filter(move |claim| is_restored_claim(claim) && !is_used(claim))
 }
 
 /// Returns the StatefulSet ordinals of the restored PVCs that no Raft member has used yet.
 pub(super) fn ordinals(room: &str, observed: &Observed) -> Vec<i32> {
-    unused(observed).filter_map(|claim| names::claim_ordinal(room, &claim.name_any())).collect()
+    unused_restored_claims(observed)
+        .filter_map(|claim| names::claim_ordinal(room, &claim.name_any()))
+        .collect()
 }
 
 /// Returns the names of the restored PVCs if the room is about to start with more than one, which is unsafe.
 /// Returns `None` otherwise.
-pub(super) fn conflicting(observed: &Observed) -> Option<Vec<String>> {
+pub(super) fn conflicting_claims(observed: &Observed) -> Option<Vec<String>> {
     let set = observed.objects.stateful_set.as_ref();
     let is_starting = observed.pods.is_empty() && set.is_none_or(|set| set.spec.replicas == Some(0));
-    let claims: Vec<_> = unused(observed).map(|claim| claim.name_any()).collect();
+    let claims: Vec<_> = unused_restored_claims(observed).map(|claim| claim.name_any()).collect();
     (is_starting && claims.len() > 1).then_some(claims)
 }
 
 /// Returns a step that marks a restored PVC as used once its chat node is a Raft member. A marked PVC no
 /// longer counts as restored, so the room can later restart with it and other PVCs.
 pub(super) fn step(stateful: &Stateful, cluster_view: &ClusterView<'_>, observed: &Observed) -> Option<Step> {
-    if !cluster_view.is_led(stateful) {
+    if !cluster_view.all_shards_have_leader(stateful) {
         return None;
     }
     let is_of_member = |claim: &&Arc<PersistentVolumeClaim>| {
         cluster_view.nodes.iter().any(|node| {
             names::claim(&node.pod.name_any()) == claim.name_any()
-                && node.member().is_some_and(|id| cluster_view.member(id).is_some())
+                && node.member_id().is_some_and(|id| cluster_view.member(id).is_some())
         })
     };
-    let claim = unused(observed).find(is_of_member)?;
-    Some(Step::MarkRestored { target: Target::of(claim.as_ref()) })
+    let claim = unused_restored_claims(observed).find(is_of_member)?;
+    Some(Step::MarkRestored { target: Target::from_object(claim.as_ref()) })
 }

@@ -17,11 +17,11 @@ use crate::{
 
 /// Returns the backup settings to use for the CronJob. If `wanted` reduces the retention, the CronJob's
 /// current retention is kept until the grace period expires.
-pub(super) fn in_force(wanted: &Backup, found: Option<&CronJob>, now: Timestamp) -> Backup {
+pub(super) fn effective_backup(wanted: &Backup, found: Option<&CronJob>, now: Timestamp) -> Backup {
     let mut backup = wanted.clone();
     let Some(found) = found else { return backup };
-    let keep = flag(found, KEEP_FLAG).and_then(|text| text.parse::<u32>().ok()).unwrap_or_default();
-    let keep_for = flag(found, KEEP_FOR_FLAG).and_then(|text| text.parse::<Span>().ok());
+    let keep = flag_value(found, KEEP_FLAG).and_then(|text| text.parse::<u32>().ok()).unwrap_or_default();
+    let keep_for = flag_value(found, KEEP_FOR_FLAG).and_then(|text| text.parse::<Span>().ok());
     if keep <= wanted.spec.keep && keep_for <= wanted.keep_for {
         return backup;
     }
@@ -30,36 +30,36 @@ pub(super) fn in_force(wanted: &Backup, found: Option<&CronJob>, now: Timestamp)
     let lowered_to = format!("keep {} and {keep_for_text}", wanted.spec.keep);
     // Each new value waits for the full grace period. Lengthening the period extends the deadline. Shortening
     // it has no effect, because the shorter value may be a typo.
-    let earlier = lowered(found).filter(|earlier| earlier.to == lowered_to);
+    let earlier = pending_reduction(found).filter(|earlier| earlier.description == lowered_to);
     let (since, deadline) = earlier.map_or((now, now), |earlier| (earlier.since, earlier.deadline));
     let deadline = deadline.max(since + wanted.grace_period.as_duration());
     if now < deadline {
         backup.spec.keep = keep.max(wanted.spec.keep);
         backup.keep_for = keep_for.max(wanted.keep_for);
-        backup.lowered = Some(format!("{deadline:.0} {since:.0} {lowered_to}"));
+        backup.lowered_retention = Some(format!("{deadline:.0} {since:.0} {lowered_to}"));
     }
     backup
 }
 
 /// A reduction of the backup retention that is waiting for its grace period to expire.
-pub struct Lowered<'a> {
+pub struct PendingReduction<'a> {
     pub deadline: Timestamp,
     since: Timestamp,
     /// Human-readable description of the reduced retention, such as "keep 14 and no keepFor".
-    pub to: &'a str,
+    pub description: &'a str,
 }
 
 /// Parses the pending retention reduction from the CronJob's annotation, if there is one.
-pub fn lowered(cron_job: &CronJob) -> Option<Lowered<'_>> {
+pub fn pending_reduction(cron_job: &CronJob) -> Option<PendingReduction<'_>> {
     let mut parts = cron_job.annotations().get(names::LOWERED_RETENTION_ANNOTATION)?.splitn(3, ' ');
-    Some(Lowered {
+    Some(PendingReduction {
         deadline: parts.next()?.parse().ok()?,
         since: parts.next()?.parse().ok()?,
-        to: parts.next()?,
+        description: parts.next()?,
     })
 }
 
-fn flag<'a>(cron_job: &'a CronJob, name: &str) -> Option<&'a str> {
+fn flag_value<'a>(cron_job: &'a CronJob, name: &str) -> Option<&'a str> {
     let pod = cron_job.spec.job_template.spec.as_ref()?.template.spec.as_ref()?;
     let mut args = pod.containers.iter().flat_map(|container| container.args.iter().flatten());
     args.find_map(|arg| arg.strip_prefix(name))

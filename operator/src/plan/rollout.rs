@@ -33,27 +33,31 @@ use crate::{
 /// The usual step deletes an unready pod with an outdated revision. That pod serves no clients, and some
 /// versions of the StatefulSet controller wait for it instead of replacing it. Fixing the spec is then enough
 /// to recover from a bad image.
-pub(super) fn step(view: Option<&StatefulView<'_>>, observed: &Observed, now: Timestamp) -> Option<Step> {
+pub(super) fn unblock_step(
+    view: Option<&StatefulView<'_>>,
+    observed: &Observed,
+    now: Timestamp,
+) -> Option<Step> {
     let Observed { objects, store_pods, .. } = observed;
     let for_chat_nodes = || {
         let StatefulView { stateful, cluster: cluster_view, .. } = view?;
         let set = objects.stateful_set.as_deref()?;
         let may_delete = |pod: &Pod, expected: &str| {
             let node = cluster_view.nodes.iter().find(|node| node.pod.metadata.uid == pod.metadata.uid);
-            node.is_some_and(|node| !is_needed(node, stateful, cluster_view))
-                && is_known_good(cluster_view, expected)
+            node.is_some_and(|node| !is_needed_for_quorum(node, stateful, cluster_view))
+                && is_revision_viable(cluster_view, expected)
         };
-        replace_stuck(set, &observed.pods, may_delete, now)
+        delete_stuck_pod(set, &observed.pods, may_delete, now)
             .or_else(|| drop_old_template(set, cluster_view, now).filter(|_| can_recreate(&observed.pods)))
-            .or_else(|| pass_lost_pod(set, view?))
+            .or_else(|| roll_past_lost_pod(set, view?))
     };
-    let for_store = || replace_stuck(objects.store_stateful_set.as_deref()?, store_pods, |_, _| true, now);
+    let for_store = || delete_stuck_pod(objects.store_stateful_set.as_deref()?, store_pods, |_, _| true, now);
     for_chat_nodes().or_else(for_store)
 }
 
 /// Returns a step that deletes the first pod that is both outdated and past its readiness deadline.
 /// `may_delete` receives the pod and the revision that would replace it, and can veto the deletion.
-fn replace_stuck(
+fn delete_stuck_pod(
     set: &StatefulSet,
     pods: &[Arc<Pod>],
     may_delete: impl Fn(&Pod, &str) -> bool,
@@ -73,7 +77,7 @@ fn replace_stuck(
     })?;
     let because =
         pods::problem(stuck).map_or_else(|| "it is not ready".into(), |problem| problem.detail.message);
-    Some(Step::DeleteStuckPod { target: Target::of(stuck.as_ref()), because })
+    Some(Step::DeleteStuckPod { target: Target::from_object(stuck.as_ref()), because })
 }
 
 /// Returns a step that recreates the StatefulSet to resolve a rollout deadlock: a pod cannot become ready
@@ -88,23 +92,23 @@ fn drop_old_template(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Tim
     let stuck = outdated.clone().find(|node| pods::is_past_ready_deadline(node.pod, now))?;
     let is_deadlocked = outdated.any(|node| node.ordinal > stuck.ordinal && pods::is_ready(node.pod));
     let because = RecreateReason::OldTemplate { pod: stuck.pod.name_any() };
-    (is_deadlocked && is_known_good(cluster_view, update))
-        .then(|| Step::ReplaceStatefulSet { target: Target::of(set), because })
+    (is_deadlocked && is_revision_viable(cluster_view, update))
+        .then(|| Step::ReplaceStatefulSet { target: Target::from_object(set), because })
 }
 
 /// Returns a step that deletes the next pod of a rollout on behalf of the StatefulSet controller, which is
 /// stuck waiting for a pod on a dead Kubernetes node.
-fn pass_lost_pod(set: &StatefulSet, view: &StatefulView<'_>) -> Option<Step> {
+fn roll_past_lost_pod(set: &StatefulSet, view: &StatefulView<'_>) -> Option<Step> {
     let Rollout::Next { ordinal } = view.rollout else { return None };
     // The pod is recreated from the new template only if the partition includes it.
     let gets_new_template =
         is_observed(set) && partition(set) <= ordinal && set.metadata.deletion_timestamp.is_none();
-    let has_abandoned_pod = !view.scale_plan.written_off.is_empty();
+    let has_abandoned_pod = !view.scale_plan.abandoned_ordinals.is_empty();
     if !gets_new_template || !has_abandoned_pod {
         return None;
     }
     let node = view.cluster.node(ordinal)?;
-    Some(Step::RestartNode { target: Target::of(node.pod) })
+    Some(Step::RestartNode { target: Target::from_object(node.pod) })
 }
 
 /// Returns whether the StatefulSet can be recreated safely, which requires that no pod is terminating.
@@ -124,7 +128,7 @@ pub fn is_rolled_out(set: &StatefulSet) -> bool {
 
 /// Returns whether the rollout is complete except for at least one pod on a dead Kubernetes node. All other
 /// pods must be ready and have the latest template.
-pub(super) fn lacks_only_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>], now: Timestamp) -> bool {
+pub(super) fn is_rolled_out_except_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>], now: Timestamp) -> bool {
     let Some(update) = set.status.as_ref().and_then(|status| status.update_revision.as_deref()) else {
         return false;
     };
@@ -138,7 +142,7 @@ pub(super) fn lacks_only_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>], now: Ti
 /// Returns whether stuck pods may be moved to the template `revision`: either a chat node runs successfully
 /// with it, or no pod has tried it yet. Unschedulable pods are ignored, because they say nothing about the
 /// template.
-fn is_known_good(cluster_view: &ClusterView<'_>, revision: &str) -> bool {
+fn is_revision_viable(cluster_view: &ClusterView<'_>, revision: &str) -> bool {
     let has_tried =
         |node: &&ClusterNode<'_>| node.is_active() && pods::unschedulable_since(node.pod).is_none();
     let mut on_revision = cluster_view
@@ -146,15 +150,15 @@ fn is_known_good(cluster_view: &ClusterView<'_>, revision: &str) -> bool {
         .iter()
         .filter(|node| has_tried(node) && !is_outdated(node.pod, revision))
         .peekable();
-    on_revision.peek().is_none() || on_revision.any(|node| node.member().is_some())
+    on_revision.peek().is_none() || on_revision.any(|node| node.member_id().is_some())
 }
 
 /// Returns whether a shard could lose its quorum without this chat node. A node can be a live voter even if
 /// it serves no clients.
-fn is_needed(node: &ClusterNode<'_>, stateful: &Stateful, cluster_view: &ClusterView<'_>) -> bool {
-    node.member().is_some_and(|id| {
+fn is_needed_for_quorum(node: &ClusterNode<'_>, stateful: &Stateful, cluster_view: &ClusterView<'_>) -> bool {
+    node.member_id().is_some_and(|id| {
         cluster_view.member(id).is_some_and(|member| cluster_view.is_alive(member))
-            && !cluster_view.can_spare(id, stateful)
+            && !cluster_view.has_quorum_without(id, stateful)
     })
 }
 
@@ -188,7 +192,7 @@ pub enum Rollout {
     Complete,
     /// All pods have the current template, except for abandoned pods on dead Kubernetes nodes. Because of
     /// those pods, Kubernetes still considers the rollout unfinished.
-    CompleteButLost,
+    CompleteExceptLostPods,
     /// Kubernetes has not reported yet which revision the pods should have.
     Unknown,
     /// The pod with this ordinal is being replaced.
@@ -212,12 +216,12 @@ pub(super) fn next_partition(
     // New nodes start with the template that the existing nodes use.
     let grows = set.spec.replicas.is_some_and(|before| before < replicas);
     let is_new_template = build::template_hash(&set.metadata) != Some(template);
-    if is_new_template || (grows && *rollout != Rollout::CompleteButLost) {
+    if is_new_template || (grows && *rollout != Rollout::CompleteExceptLostPods) {
         return replicas;
     }
     match rollout {
         Rollout::Complete => replicas,
-        Rollout::CompleteButLost => 0,
+        Rollout::CompleteExceptLostPods => 0,
         Rollout::Unknown => partition(set),
         Rollout::Replacing { ordinal } | Rollout::Next { ordinal } => *ordinal,
         // A pod that is missing at the moment does not get the new template either.
@@ -227,7 +231,7 @@ pub(super) fn next_partition(
 
 /// Determines the state of a stateful room's rollout. Raft membership changes take precedence over the
 /// rollout.
-pub(super) fn rollout(
+pub(super) fn rollout_state(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
     observed: &Observed,
@@ -240,7 +244,7 @@ pub(super) fn rollout(
     // A pod below the partition that stops is recreated from the previous template, and is updated later.
     let is_next = |node: &&ClusterNode<'_>| {
         (node.is_active() || node.ordinal >= partition(set))
-            && !scale_plan.written_off.contains(&node.ordinal)
+            && !scale_plan.abandoned_ordinals.contains(&node.ordinal)
     };
     let mut outdated = cluster_view.nodes.iter().rev().filter(|node| is_outdated(node.pod, update));
     let outdated = outdated.find(is_next);
@@ -249,12 +253,14 @@ pub(super) fn rollout(
         // seen all pods with the new one.
         let done = status.current_revision.as_deref() == Some(update);
         let is_healthy = || {
-            blocked_by(stateful, cluster_view, set.spec.replicas.unwrap_or_default(), scale_plan).is_none()
+            restart_blocker(stateful, cluster_view, set.spec.replicas.unwrap_or_default(), scale_plan)
+                .is_none()
         };
-        let skips_lost_pods = !scale_plan.written_off.is_empty() && (partition(set) == 0 || is_healthy());
+        let skips_lost_pods =
+            !scale_plan.abandoned_ordinals.is_empty() && (partition(set) == 0 || is_healthy());
         return match (done, skips_lost_pods) {
             (true, _) => Rollout::Complete,
-            (false, true) => Rollout::CompleteButLost,
+            (false, true) => Rollout::CompleteExceptLostPods,
             (false, false) => Rollout::Unknown,
         };
     };
@@ -262,10 +268,11 @@ pub(super) fn rollout(
     if !node.is_active() {
         return Rollout::Replacing { ordinal };
     }
-    if let Some(blocked_by) = observed.held_by.clone().filter(|_| pods::is_ready(node.pod)) {
+    if let Some(blocked_by) = observed.rollout_hold_reason.clone().filter(|_| pods::is_ready(node.pod)) {
         return Rollout::Blocked { ordinal, blocked_by };
     }
-    if let Some(claim) = super::storage::deleted_claim(node.pod, observed).filter(|_| stateful.tolerate == 0)
+    if let Some(claim) =
+        super::storage::terminating_claim(node.pod, observed).filter(|_| stateful.tolerate == 0)
     {
         let blocked_by = format!(
             "PersistentVolumeClaim {} was deleted, and the only copy of its messages would go with the pod",
@@ -276,19 +283,19 @@ pub(super) fn rollout(
     let replicas = set.spec.replicas.unwrap_or_default();
     let is_single_node = replicas == 1;
     let is_stuck = pods::is_past_ready_deadline(node.pod, now)
-        && !is_needed(node, stateful, cluster_view)
-        && is_known_good(cluster_view, update);
+        && !is_needed_for_quorum(node, stateful, cluster_view)
+        && is_revision_viable(cluster_view, update);
     let membership_change = match (&scale_plan.step, &scale_plan.blocked_by) {
         (Some(_), _) => Some("the members of the room are changing".to_owned()),
         (None, blocked_by) => blocked_by.clone(),
     };
     let blocked_by = membership_change.or_else(|| {
-        let why = blocked_by(stateful, cluster_view, replicas, scale_plan)?;
+        let why = restart_blocker(stateful, cluster_view, replicas, scale_plan)?;
         // Kubernetes creates a stuck pod from the template that was current before the loss, and the
         // StatefulSet cannot be recreated while the abandoned pod exists.
         let is_stuck =
             |node: &ClusterNode<'_>| node.is_active() && pods::is_past_ready_deadline(node.pod, now);
-        let lost = scale_plan.written_off.first().filter(|_| cluster_view.nodes.iter().any(is_stuck));
+        let lost = scale_plan.abandoned_ordinals.first().filter(|_| cluster_view.nodes.iter().any(is_stuck));
         let remedy = |ordinal: &i32| {
             let pod = names::pod(&cluster_view.room, *ordinal);
             format!(
@@ -308,9 +315,9 @@ pub(super) fn rollout(
 ///
 /// This happens when the setting is changed and immediately reverted: only nodes that have since left read
 /// the first change, and the remaining pods already have the final template.
-pub(super) fn spread_tolerance(view: &StatefulView<'_>, observed: &Observed) -> Option<Step> {
+pub(super) fn restart_for_tolerance(view: &StatefulView<'_>, observed: &Observed) -> Option<Step> {
     let StatefulView { stateful, cluster, .. } = view;
-    let agreed = cluster.directory?.tolerate?;
+    let agreed = cluster.directory_report?.tolerate?;
     let reloads_config =
         |node: &NodeView| matches!(node, NodeView::Reported(status) if status.config_revision.is_some());
     if agreed == stateful.tolerate || observed.nodes.values().any(reloads_config) {
@@ -327,7 +334,7 @@ pub(super) fn spread_tolerance(view: &StatefulView<'_>, observed: &Observed) -> 
         return None;
     }
     let last = cluster.nodes.iter().rev().find(|node| node.is_active())?;
-    Some(Step::RestartNode { target: Target::of(last.pod) })
+    Some(Step::RestartNode { target: Target::from_object(last.pod) })
 }
 
 /// Returns whether a chat node can be restarted outside of a rollout. No rollout may be in progress, no
@@ -337,22 +344,22 @@ pub(super) fn can_restart(view: &StatefulView<'_>, observed: &Observed) -> bool 
     let Some(replicas) = observed.objects.stateful_set.as_ref().and_then(|set| set.spec.replicas) else {
         return false;
     };
-    let is_rollout_complete = matches!(rollout, Rollout::Complete | Rollout::CompleteButLost);
+    let is_rollout_complete = matches!(rollout, Rollout::Complete | Rollout::CompleteExceptLostPods);
     if !is_rollout_complete || scale_plan.blocked_by.is_some() {
         return false;
     }
-    replicas == 1 || blocked_by(stateful, cluster, replicas, scale_plan).is_none()
+    replicas == 1 || restart_blocker(stateful, cluster, replicas, scale_plan).is_none()
 }
 
 /// Returns the reason why no chat node may be restarted right now, or `None` if all nodes are ready members
 /// and every shard is fully replicated.
-fn blocked_by(
+fn restart_blocker(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
     replicas: i32,
     scale_plan: &ScalePlan,
 ) -> Option<String> {
-    let mut needed = (0..replicas).filter(|ordinal| !scale_plan.written_off.contains(ordinal));
+    let mut needed = (0..replicas).filter(|ordinal| !scale_plan.abandoned_ordinals.contains(ordinal));
     let not_ready = needed.find_map(|ordinal| {
         let Some(node) = cluster_view.node(ordinal) else {
             return Some(format!("the node with ordinal {ordinal} has no pod"));

@@ -11,7 +11,7 @@ use crate::{
     names,
     nodes::NodeView,
     observe::Observed,
-    validate::{Room, Shape},
+    validate::{Room, RoomMode},
 };
 
 /// Time for which a pod deletion cost stays valid. It is long enough for the annotation to reach the
@@ -29,14 +29,16 @@ pub(super) struct Scaling {
 /// Returns the number of chat nodes that a stateless room should have: `spec.replicas`, or the current count
 /// if that is not set.
 pub fn desired_replicas(spec_replicas: Option<i32>, observed: &Observed) -> i32 {
-    spec_replicas.or_else(|| replicas(observed)).unwrap_or(super::FIRST_REPLICAS)
+    spec_replicas.or_else(|| current_replicas(observed)).unwrap_or(super::DEFAULT_STATELESS_REPLICAS)
 }
 
 pub(super) fn scaling(room: &Room, observed: &Observed, now: Timestamp) -> Scaling {
     let desired = desired_replicas(room.spec_replicas, observed);
     let as_desired = Scaling { replicas: desired, step: None };
-    let Shape::Stateless(_) = room.shape else { return as_desired };
-    let Some(present) = replicas(observed).filter(|&present| desired < present) else { return as_desired };
+    let RoomMode::Stateless(_) = room.mode else { return as_desired };
+    let Some(present) = current_replicas(observed).filter(|&present| desired < present) else {
+        return as_desired;
+    };
     let pods: Vec<&Pod> = observed
         .pods
         .iter()
@@ -57,20 +59,24 @@ pub(super) fn scaling(room: &Room, observed: &Observed, now: Timestamp) -> Scali
         .zip(views)
         // Skip pods that already have a valid cost. The remaining pods may only be stale in the cache.
         .filter(|(pod, _)| !has_deletion_cost(pod, now))
-        .map(|(pod, view)| DeletionCost { pod: Target::of(pod), cost: cost(view), at: now.as_second() })
+        .map(|(pod, view)| DeletionCost {
+            pod: Target::from_object(pod),
+            cost: deletion_cost(view),
+            computed_at: now.as_second(),
+        })
         .collect();
     Scaling { replicas: present, step: Some(Step::SetDeletionCosts { deletion_costs }) }
 }
 
 /// Returns the Deployment's current replica count, or its count before hibernation if it is hibernated.
-pub fn replicas(observed: &Observed) -> Option<i32> {
+pub fn current_replicas(observed: &Observed) -> Option<i32> {
     let deployment = observed.objects.deployment.as_deref()?;
-    hibernation::awake_replicas(observed).or(deployment.spec.replicas)
+    hibernation::replicas_before_hibernation(observed).or(deployment.spec.replicas)
 }
 
 /// Returns the deletion cost of a pod, which is its number of connected clients. An unreachable node gets the
 /// maximum cost, but Kubernetes still stops it first if its pod is not ready.
-fn cost(view: Option<&NodeView>) -> i32 {
+fn deletion_cost(view: Option<&NodeView>) -> i32 {
     match view {
         Some(NodeView::Reported(status)) => i32::try_from(status.connections).unwrap_or(i32::MAX),
         Some(NodeView::Unreachable(_) | NodeView::Stopped | NodeView::Connecting) | None => i32::MAX,

@@ -5,9 +5,9 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::{
-    bootstrap::{Bootstrap, VolumeFault, bootstrap},
+    bootstrap::{Bootstrap, VolumeFault, plan_bootstrap},
     membership::{ScalePlan, scale_plan},
-    rollout::{Rollout, rollout},
+    rollout::{Rollout, rollout_state},
     unsafe_recovery::{RecoveryCandidate, recovery_candidate},
 };
 use crate::{
@@ -32,14 +32,14 @@ pub struct StatefulView<'a> {
 impl<'a> StatefulView<'a> {
     /// Builds the view of a stateful room, or returns `None` for a stateless room. This works even if
     /// unrelated parts of the spec are invalid.
-    pub fn of(chat_room: &ChatRoom, observed: &'a Observed, now: Timestamp) -> Option<Self> {
-        let stateful = Stateful::of(chat_room, observed)?;
-        let cluster = cluster_view(&chat_room.name_any(), stateful.cluster.as_deref(), observed);
+    pub fn from_room(chat_room: &ChatRoom, observed: &'a Observed, now: Timestamp) -> Option<Self> {
+        let stateful = Stateful::from_chat_room(chat_room, observed)?;
+        let cluster = cluster_view(&chat_room.name_any(), stateful.cluster_id.as_deref(), observed);
         let scale_plan = scale_plan(&stateful, &cluster, chat_room.spec.replicas, observed, now);
         Some(Self {
-            bootstrap: bootstrap(&stateful, &cluster, observed),
+            bootstrap: plan_bootstrap(&stateful, &cluster, observed),
             recovery: recovery_candidate(&stateful, &cluster, observed),
-            rollout: rollout(&stateful, &cluster, observed, &scale_plan, now),
+            rollout: rollout_state(&stateful, &cluster, observed, &scale_plan, now),
             stateful,
             cluster,
             scale_plan,

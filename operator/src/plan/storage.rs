@@ -18,7 +18,7 @@ use crate::{api::Retain, names, observe::Observed, quantity, validate::Room};
 
 /// Time for which the operator avoids writing to a new PVC while the scheduler places its pod. After this
 /// time, the pod is probably unschedulable.
-const SCHEDULED_WITHIN: SignedDuration = SignedDuration::from_secs(30);
+const SCHEDULING_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
 /// Returns whether the scheduler may be about to update a new PVC.
 ///
@@ -27,7 +27,7 @@ const SCHEDULED_WITHIN: SignedDuration = SignedDuration::from_secs(30);
 pub fn awaits_scheduler(claim: &PersistentVolumeClaim, now: Timestamp) -> bool {
     let is_placed =
         capacity(claim).is_some() || claim.annotations().contains_key(names::SELECTED_NODE_ANNOTATION);
-    !is_placed && claim.metadata.creation_timestamp.as_ref().is_some_and(|at| now < at.0 + SCHEDULED_WITHIN)
+    !is_placed && claim.metadata.creation_timestamp.as_ref().is_some_and(|at| now < at.0 + SCHEDULING_TIMEOUT)
 }
 
 /// Returns the storage size for the StatefulSet's volume claim template. The template is immutable, so an
@@ -38,22 +38,22 @@ pub(super) fn template_size(room: &Room, observed: &Observed) -> Option<Quantity
 }
 
 /// Returns the next step toward the volume size in the spec, if any.
-pub(super) fn step(room: &Room, observed: &Observed) -> Option<Step> {
+pub(super) fn resize_step(room: &Room, observed: &Observed) -> Option<Step> {
     let volume = room.volume()?;
-    let desired = quantity::milli(&volume.size.0)?;
-    let is_smaller = |size: &Quantity| quantity::milli(&size.0).is_some_and(|size| size < desired);
+    let desired = quantity::parse_milli(&volume.size.0)?;
+    let is_smaller = |size: &Quantity| quantity::parse_milli(&size.0).is_some_and(|size| size < desired);
     let claims = observed.claims.iter().map(AsRef::as_ref);
     let mut claims = claims.filter(|claim: &&PersistentVolumeClaim| {
         claim.metadata.deletion_timestamp.is_none() && is_used(claim, &room.name, observed)
     });
-    if let Some(step) = claims.clone().find_map(|claim| withdrawal(claim, &volume.size)) {
+    if let Some(step) = claims.clone().find_map(|claim| withdraw_expansion(claim, &volume.size)) {
         return Some(step);
     }
-    if claims.clone().any(|claim| is_growing(claim, &volume.size)) {
+    if claims.clone().any(|claim| is_expanding(claim, &volume.size)) {
         return None;
     }
-    if let Some(claim) = claims.find(|claim| requested(claim).is_some_and(is_smaller)) {
-        return Some(Step::ExpandVolume { target: Target::of(claim), size: volume.size.0.clone() });
+    if let Some(claim) = claims.find(|claim| requested_size(claim).is_some_and(is_smaller)) {
+        return Some(Step::ExpandVolume { target: Target::from_object(claim), size: volume.size.0.clone() });
     }
     let set = observed.objects.stateful_set.as_deref()?;
     let template = existing_template_size(observed)?;
@@ -62,33 +62,35 @@ pub(super) fn step(room: &Room, observed: &Observed) -> Option<Step> {
     let is_due = set.metadata.deletion_timestamp.is_none()
         && rollout::is_rolled_out(set)
         && rollout::can_recreate(&observed.pods);
-    (is_due && !quantity::same(&template.0, &volume.size.0))
-        .then(|| Step::ReplaceStatefulSet { target: Target::of(set), because: RecreateReason::ClaimSize })
+    (is_due && !quantity::are_equal(&template.0, &volume.size.0)).then(|| Step::ReplaceStatefulSet {
+        target: Target::from_object(set),
+        because: RecreateReason::ClaimSize,
+    })
 }
 
 /// Returns whether a PVC is still being expanded: it requests at least `size`, but its capacity is smaller
 /// than `size`.
-pub fn is_growing(claim: &PersistentVolumeClaim, size: &Quantity) -> bool {
-    let milli = |size: &Quantity| quantity::milli(&size.0);
+pub fn is_expanding(claim: &PersistentVolumeClaim, size: &Quantity) -> bool {
+    let milli = |size: &Quantity| quantity::parse_milli(&size.0);
     let current = capacity(claim).and_then(milli);
-    current.is_some() && current < milli(size) && requested(claim).and_then(milli) >= milli(size)
+    current.is_some() && current < milli(size) && requested_size(claim).and_then(milli) >= milli(size)
 }
 
 /// Returns a step that lowers a PVC's storage request, if the operator requested an expansion that was not
 /// fulfilled and that the spec no longer asks for.
-fn withdrawal(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<Step> {
+fn withdraw_expansion(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<Step> {
     const MEBIBYTE: i128 = 1_000 << 20;
     let own = claim.annotations().get(names::REQUESTED_SIZE_ANNOTATION)?;
-    let request = requested(claim).filter(|request| quantity::same(&request.0, own))?;
-    let current = quantity::milli(&capacity(claim)?.0)?;
+    let request = requested_size(claim).filter(|request| quantity::are_equal(&request.0, own))?;
+    let current = quantity::parse_milli(&capacity(claim)?.0)?;
     // Kubernetes allows lowering a request only to a size above the current capacity.
-    let size = if quantity::milli(&size.0)? > current {
+    let size = if quantity::parse_milli(&size.0)? > current {
         size.0.clone()
     } else {
         format!("{}Mi", current / MEBIBYTE + 1)
     };
-    (quantity::milli(&size)? < quantity::milli(&request.0)?)
-        .then(|| Step::WithdrawExpansion { target: Target::of(claim), size })
+    (quantity::parse_milli(&size)? < quantity::parse_milli(&request.0)?)
+        .then(|| Step::WithdrawExpansion { target: Target::from_object(claim), size })
 }
 
 /// Returns the PVCs that are missing annotations against GitOps pruning, with the annotations to add. The
@@ -105,14 +107,15 @@ pub(super) fn unprotected_claims(room: &Room, observed: &Observed, now: Timestam
         let missing = all.filter(|(key, _)| !claim.annotations().contains_key(*key));
         let missing: BTreeMap<_, _> =
             missing.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        (!missing.is_empty()).then(|| ClaimAnnotations { claim: Target::of(claim.as_ref()), missing })
+        (!missing.is_empty())
+            .then(|| ClaimAnnotations { claim: Target::from_object(claim.as_ref()), missing })
     };
     observed.all_claims().filter(|claim| !awaits_scheduler(claim, now)).filter_map(unprotected).collect()
 }
 
 /// Returns the PVC of a running pod if that PVC is marked for deletion. Kubernetes keeps the volume until the
 /// pod stops.
-pub fn deleted_claim<'a>(pod: &Pod, observed: &'a Observed) -> Option<&'a PersistentVolumeClaim> {
+pub fn terminating_claim<'a>(pod: &Pod, observed: &'a Observed) -> Option<&'a PersistentVolumeClaim> {
     let name = names::claim(&pod.name_any());
     let claim = observed.all_claims().find(|claim| claim.metadata.name.as_ref() == Some(&name))?;
     let is_running =
@@ -136,12 +139,12 @@ pub(super) fn set_claim_owners(
         let is_owned = owners.iter().any(|found| found.uid == owner.uid);
         match (is_owned, keep) {
             (true, true) => owners.retain(|found| found.uid != owner.uid),
-            (false, false) if holds_room(claim, room, view) && !awaits_scheduler(claim, now) => {
+            (false, false) if is_empty_or_own_volume(claim, room, view) && !awaits_scheduler(claim, now) => {
                 owners.push(owner.clone());
             }
             _ => return None,
         }
-        Some(ClaimOwners { claim: Target::of(claim.as_ref()), owners })
+        Some(ClaimOwners { claim: Target::from_object(claim.as_ref()), owners })
     };
     let claims: Vec<_> = observed.all_claims().filter_map(desired).collect();
     (!claims.is_empty()).then_some(Step::SetClaimOwners { claims, keep })
@@ -149,16 +152,20 @@ pub(super) fn set_claim_owners(
 
 /// Returns whether a volume is empty or contains this room's data. Data left by an earlier room with the same
 /// name must not be deleted.
-fn holds_room(claim: &PersistentVolumeClaim, room: &Room, view: Option<&StatefulView<'_>>) -> bool {
+fn is_empty_or_own_volume(
+    claim: &PersistentVolumeClaim,
+    room: &Room,
+    view: Option<&StatefulView<'_>>,
+) -> bool {
     let Some(view) = view else {
         return claim.annotations().get(names::IDENTITY_ANNOTATION).is_none_or(|of| *of == room.identity);
     };
     let created = &claim.metadata.creation_timestamp;
-    let is_created_for_room = created.is_some() && *created >= view.stateful.created;
+    let is_created_for_room = created.is_some() && *created >= view.stateful.created_at;
     if is_created_for_room {
         return true;
     }
-    let cluster = view.stateful.cluster.as_deref();
+    let cluster = view.stateful.cluster_id.as_deref();
     view.cluster
         .nodes
         .iter()
@@ -170,7 +177,7 @@ fn holds_room(claim: &PersistentVolumeClaim, room: &Room, view: Option<&Stateful
 }
 
 /// Returns the storage size that a PVC requests.
-pub fn requested(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
+pub fn requested_size(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
     claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")
 }
 
@@ -182,7 +189,7 @@ pub fn capacity(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
 fn existing_template_size(observed: &Observed) -> Option<&Quantity> {
     let set = observed.objects.stateful_set.as_deref()?;
     let template = set.spec.volume_claim_templates.as_ref()?.first()?;
-    requested(template)
+    requested_size(template)
 }
 
 /// Returns whether a PVC is used by the restore Job or by a chat node pod that is not terminating. Expanding

@@ -14,18 +14,18 @@ use crate::{
     api::Retain,
     cluster_view::ClusterNode,
     names,
-    observe::{KubernetesNode, VolumeHost},
+    observe::{KubernetesNodeState, VolumeHost},
     pods,
-    reason::kubectl,
+    reason::kubectl_command,
 };
 
 impl MembershipPlanner<'_> {
     /// Handles chat nodes whose pods cannot be scheduled because their volume is on an unavailable Kubernetes
     /// node. Returns `Ok` with the next step, `Err` with a message if an administrator must act, or `None` if
     /// there is nothing to do.
-    pub(super) fn stranded(&self) -> Option<Result<Step, String>> {
+    pub(super) fn stranded_node_step(&self) -> Option<Result<Step, String>> {
         let all = self.cluster_view.nodes.iter().filter_map(|node| {
-            let claim = self.claim_without_place(node.pod)?;
+            let claim = self.unschedulable_pod_claim(node.pod)?;
             self.resolve_stranded(node, claim, self.observed.volume_hosts.get(&claim.name_any())?)
         });
         // Prefer nodes that the operator can fix by itself.
@@ -34,7 +34,7 @@ impl MembershipPlanner<'_> {
     }
 
     /// Returns the PVC of a pod if the pod is unschedulable and the PVC is not being deleted.
-    fn claim_without_place(&self, pod: &Pod) -> Option<&PersistentVolumeClaim> {
+    fn unschedulable_pod_claim(&self, pod: &Pod) -> Option<&PersistentVolumeClaim> {
         pods::unschedulable_since(pod)?;
         let name = names::claim(&pod.name_any());
         let claim = self.observed.claims.iter().find(|claim| claim.name_any() == name)?;
@@ -48,32 +48,32 @@ impl MembershipPlanner<'_> {
         VolumeHost { name: host, state }: &VolumeHost,
     ) -> Option<Result<Step, String>> {
         let (pod, name) = (node.pod.name_any(), claim.name_any());
-        let delete_claim = kubectl(&self.observed.namespace, &format!("delete pvc {name}"));
+        let delete_claim = kubectl_command(&self.observed.namespace, &format!("delete pvc {name}"));
         match state {
-            KubernetesNode::Schedulable => return None,
-            KubernetesNode::Tainted { taint } if taint == names::CORDON_TAINT => {
+            KubernetesNodeState::Schedulable => return None,
+            KubernetesNodeState::Tainted { taint } if taint == names::CORDON_TAINT => {
                 return Some(Err(format!(
                     "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which is cordoned. Run \
                      `kubectl uncordon {host}` after the maintenance, or, if {host} is gone for good, `kubectl delete \
                      node {host}`"
                 )));
             }
-            KubernetesNode::Tainted { taint } => {
+            KubernetesNodeState::Tainted { taint } => {
                 return Some(Err(format!(
                     "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which accepts no pods \
                      ({taint}). Bring {host} back, or, if it is gone for good, run `kubectl delete node {host}`"
                 )));
             }
-            KubernetesNode::Gone | KubernetesNode::Forbidden => {}
+            KubernetesNodeState::Gone | KubernetesNodeState::Forbidden => {}
         }
-        if !self.cluster_view.is_removed(node.ordinal, self.stateful.cluster.as_deref()) {
+        if !self.cluster_view.is_removed(node.ordinal, self.stateful.cluster_id.as_deref()) {
             // Wait until another node has replaced this member.
             return None;
         }
-        if let Some(additional) = self.unmarked_additional() {
-            return Some(Ok(Step::MarkAdditional { target: Target::of(additional) }));
+        if let Some(additional) = self.unlabelled_replacement_pod() {
+            return Some(Ok(Step::MarkAdditional { target: Target::from_object(additional) }));
         }
-        if *state == KubernetesNode::Forbidden {
+        if *state == KubernetesNodeState::Forbidden {
             return Some(Err(format!(
                 "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which this operator has no \
                  permission to read. If {host} is gone for good, run {delete_claim}: the node then joins \
@@ -82,7 +82,7 @@ impl MembershipPlanner<'_> {
         }
         Some(match self.stateful.volume.retain {
             Retain::Delete => Ok(Step::DeleteClaim {
-                target: Target::of(claim),
+                target: Target::from_object(claim),
                 because: format!(
                     "its volume is on Kubernetes node {host}, which is gone, and its member was removed from the room"
                 ),
@@ -98,7 +98,7 @@ impl MembershipPlanner<'_> {
     ///
     /// Without the label, the pod keeps returning pods off its Kubernetes node. Two of those pods might then
     /// share a Kubernetes node, while the replacement's Kubernetes node ends up empty.
-    fn unmarked_additional(&self) -> Option<&Pod> {
+    fn unlabelled_replacement_pod(&self) -> Option<&Pod> {
         let nodes =
             self.cluster_view.nodes.iter().filter(|node| node.ordinal >= self.desired && node.is_active());
         nodes.map(|node| node.pod).find(|pod| !pod.labels().contains_key(names::ADDITIONAL_LABEL))

@@ -42,10 +42,11 @@ pub(super) fn recovery_candidate(
     cluster_view: &ClusterView<'_>,
     observed: &Observed,
 ) -> Option<RecoveryCandidate> {
-    let cluster = stateful.cluster.clone()?;
+    let cluster = stateful.cluster_id.clone()?;
     let nodes = &cluster_view.nodes;
-    let has_most_data =
-        |node: &&ClusterNode<'_>| loss(node, &cluster).is_some_and(|loss| loss.better.is_empty());
+    let has_most_data = |node: &&ClusterNode<'_>| {
+        reported_quorum_loss(node, &cluster).is_some_and(|loss| loss.better.is_empty())
+    };
     let node = nodes.iter().find(has_most_data)?;
     let reported = node.cluster()?;
     let is_gone = |id: &&String| {
@@ -56,7 +57,8 @@ pub(super) fn recovery_candidate(
     if !reported.groups.iter().any(|group| has_lost_quorum(&group.voters)) {
         return None;
     }
-    let is_reporting = |member: &&Member| nodes.iter().any(|node| node.member() == Some(member.id.as_str()));
+    let is_reporting =
+        |member: &&Member| nodes.iter().any(|node| node.member_id() == Some(member.id.as_str()));
     let silent = reported.members.iter().filter(|member| !is_reporting(member));
     let (gone, unreachable): (Vec<_>, Vec<_>) = silent.partition(|member| is_gone(&&member.id));
     let names = |members: Vec<&Member>| members.into_iter().map(|member| member.name.clone()).collect();
@@ -64,8 +66,8 @@ pub(super) fn recovery_candidate(
         gone: names(gone),
         unreachable: names(unreachable),
         pod: node.pod.name_any(),
-        member: node.member()?.to_owned(),
-        loss: loss(node, &cluster)?.clone(),
+        member: node.member_id()?.to_owned(),
+        loss: reported_quorum_loss(node, &cluster)?.clone(),
         cluster,
     })
 }
@@ -76,13 +78,13 @@ pub(super) fn recovery_candidate(
 /// abandon a working cluster.
 pub(super) fn step(stateful: &Stateful, cluster_view: &ClusterView<'_>, observed: &Observed) -> Option<Step> {
     let request = stateful.unsafe_recovery.as_ref()?;
-    let cluster = stateful.cluster.as_ref().filter(|cluster| **cluster == request.abandoned_cluster)?;
-    if cluster_view.is_led(stateful) {
+    let cluster = stateful.cluster_id.as_ref().filter(|cluster| **cluster == request.abandoned_cluster)?;
+    if cluster_view.all_shards_have_leader(stateful) {
         return None;
     }
-    let node = cluster_view.nodes.iter().find(|node| node.member() == Some(request.member.as_str()))?;
-    let loss = loss(node, cluster)?.clone();
-    (!regains_quorum(node.cluster()?, cluster_view, observed)).then(|| Step::UnsafeRecovery {
+    let node = cluster_view.nodes.iter().find(|node| node.member_id() == Some(request.member.as_str()))?;
+    let loss = reported_quorum_loss(node, cluster)?.clone();
+    (!will_regain_quorum(node.cluster()?, cluster_view, observed)).then(|| Step::UnsafeRecovery {
         pod: node.pod.name_any(),
         uid: node.pod.uid().unwrap_or_default(),
         request: request.clone(),
@@ -95,10 +97,10 @@ pub(super) fn step(stateful: &Stateful, cluster_view: &ClusterView<'_>, observed
 ///
 /// This prevents a needless recovery: the first node to wake from hibernation also has no quorum, and the
 /// recovery annotation may be left over from an outage that resolved itself.
-fn regains_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
+fn will_regain_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     let is_available = |member: &Member| {
         let node = cluster_view.ordinal_of(member).and_then(|ordinal| cluster_view.node(ordinal));
-        if let Some(id) = node.and_then(ClusterNode::member) {
+        if let Some(id) = node.and_then(ClusterNode::member_id) {
             return id == member.id;
         }
         let is_starting = |node: &ClusterNode<'_>| {
@@ -116,14 +118,14 @@ fn regains_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observed: 
 /// works if the room's status was lost.
 pub(super) fn recovered_cluster(stateful: &Stateful, nodes: &[ClusterNode<'_>]) -> Option<String> {
     let request = stateful.unsafe_recovery.as_ref()?;
-    let node = nodes.iter().find(|node| node.member() == Some(request.member.as_str()))?;
+    let node = nodes.iter().find(|node| node.member_id() == Some(request.member.as_str()))?;
     let id = &node.cluster()?.id;
     let request_applies =
-        stateful.cluster.as_ref().is_none_or(|cluster| *cluster == request.abandoned_cluster);
+        stateful.cluster_id.as_ref().is_none_or(|cluster| *cluster == request.abandoned_cluster);
     (request_applies && !id.is_empty() && *id != request.abandoned_cluster).then(|| id.clone())
 }
 
-fn loss<'a>(node: &ClusterNode<'a>, cluster: &str) -> Option<&'a QuorumLoss> {
+fn reported_quorum_loss<'a>(node: &ClusterNode<'a>, cluster: &str) -> Option<&'a QuorumLoss> {
     node.cluster().filter(|reported| reported.id == cluster)?.loss.as_deref()
 }
 
@@ -132,7 +134,7 @@ fn loss<'a>(node: &ClusterNode<'a>, cluster: &str) -> Option<&'a QuorumLoss> {
 fn has_lost_disk(member: &Member, cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     let ordinal = cluster_view.ordinal_of(member);
     match ordinal.and_then(|ordinal| cluster_view.node(ordinal)) {
-        Some(node) => node.has_empty_volume() && node.member().is_some_and(|id| id != member.id),
+        Some(node) => node.has_empty_volume() && node.member_id().is_some_and(|id| id != member.id),
         None => !has_volume(&member.name, observed),
     }
 }
@@ -150,11 +152,11 @@ mod tests {
     fn no_unsafe_recovery_on_a_partitioned_node_while_quorum_exists() {
         let mut model = Model::new(stateful_room(3, 1));
         model.settle();
-        let mut stateful = Stateful::of(&model.room, &model.observed).unwrap();
+        let mut stateful = Stateful::from_chat_room(&model.room, &model.observed).unwrap();
         let member = model.cluster.disks["data-lounge-0"].member.clone();
         stateful.unsafe_recovery = Some(contract::status::UnsafeRecoveryRequest {
             member,
-            abandoned_cluster: stateful.cluster.clone().unwrap(),
+            abandoned_cluster: stateful.cluster_id.clone().unwrap(),
         });
         let uid = |ordinal: usize| model.observed.pods[ordinal].uid().unwrap();
         let (cut_off, others) = (uid(0), [uid(1), uid(2)]);
@@ -178,7 +180,7 @@ mod tests {
             status.cluster.as_mut().unwrap().groups.iter_mut().for_each(leads);
         }
         let step = |model: &Model| {
-            let cluster = stateful.cluster.as_deref();
+            let cluster = stateful.cluster_id.as_deref();
             super::step(&stateful, &cluster_view("lounge", cluster, &model.observed), &model.observed)
         };
         assert_eq!(step(&model), None);

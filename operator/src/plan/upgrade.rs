@@ -1,5 +1,5 @@
 //! Distinguishes rollouts caused by an operator upgrade from rollouts caused by a spec change. Upgrade
-//! rollouts run one room at a time; see [`Upgrades`](crate::upgrades::Upgrades).
+//! rollouts run one room at a time; see [`UpgradeQueue`](crate::upgrades::Upgrades).
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -19,13 +19,13 @@ enum Upgrade {
 }
 
 impl Upgrade {
-    fn of(room: &Room, observed: &Observed) -> Option<Self> {
+    fn detect(room: &Room, observed: &Observed) -> Option<Self> {
         let objects = &observed.objects;
         let set = objects.stateful_set.as_ref().map(|set| &set.metadata);
         let workload = set.or_else(|| Some(&objects.deployment.as_ref()?.metadata))?;
         let desired = build::node_template_hash(room);
         if build::template_hash(workload) != Some(&desired) {
-            return (room.is_spec_observed && !room.is_restart_new).then_some(Self::Planned);
+            return (room.is_spec_observed && !room.is_restart_pending).then_some(Self::Planned);
         }
         let mark = workload.annotations.as_ref()?.get(names::UPGRADE_ANNOTATION);
         (mark == Some(&desired)).then_some(Self::Written)
@@ -35,23 +35,23 @@ impl Upgrade {
 /// Returns whether the latest pod template change was caused by an operator upgrade rather than by the room's
 /// spec.
 pub(super) fn is_upgrade(room: &Room, observed: &Observed) -> bool {
-    Upgrade::of(room, observed).is_some()
+    Upgrade::detect(room, observed).is_some()
 }
 
 /// Returns whether the room has an unfinished rollout that was caused by an operator upgrade. A hibernating
 /// room needs no rollout.
 pub fn is_pending(room: &Room, observed: &Observed, now: Timestamp) -> bool {
-    if hibernation::stops_pods(room, observed, now) {
+    if hibernation::should_stop_pods(room, observed, now) {
         return false;
     }
     let objects = &observed.objects;
     let is_rolled_out = || {
         let set = objects.stateful_set.as_ref().map(|set| {
-            rollout::is_rolled_out(set) || rollout::lacks_only_lost_pods(set, &observed.pods, now)
+            rollout::is_rolled_out(set) || rollout::is_rolled_out_except_lost_pods(set, &observed.pods, now)
         });
-        set.or_else(|| objects.deployment.as_ref().map(|deployment| is_available(deployment)))
+        set.or_else(|| objects.deployment.as_ref().map(|deployment| is_deployment_rolled_out(deployment)))
     };
-    match Upgrade::of(room, observed) {
+    match Upgrade::detect(room, observed) {
         None => false,
         Some(Upgrade::Planned) => true,
         Some(Upgrade::Written) => is_rolled_out() != Some(true),
@@ -60,7 +60,7 @@ pub fn is_pending(room: &Room, observed: &Observed, now: Timestamp) -> bool {
 
 /// Returns whether a Deployment is fully rolled out: all replicas are updated and available, and no old pods
 /// remain.
-pub(super) fn is_available(deployment: &Deployment) -> bool {
+pub(super) fn is_deployment_rolled_out(deployment: &Deployment) -> bool {
     let replicas = deployment.spec.replicas;
     deployment.status.as_ref().is_some_and(|status| {
         status.observed_generation >= deployment.metadata.generation

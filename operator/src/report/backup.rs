@@ -11,7 +11,7 @@ use k8s_openapi::{
 use kube::ResourceExt;
 
 use super::{
-    condition_types::{self, ConditionStatus, RoomCondition, shortened},
+    condition_types::{self, ConditionStatus, RoomCondition, truncate_with_ellipsis},
     nodes, obstacles, other_backups,
 };
 use crate::{
@@ -21,19 +21,23 @@ use crate::{
     jobs, names,
     observe::{JobRun, Observed},
     pods,
-    reason::{ReasonAndMessage, kubectl},
+    reason::{ReasonAndMessage, kubectl_command},
 };
 
 /// Time within which a pod normally pulls its image and mounts its volumes. A pod that still waits for
 /// volumes after this time is reported.
-const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
+const POD_START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 /// Maximum tolerated clock skew. A backup dated further in the future is not trusted, because it would hide
 /// backups taken after it.
-const CLOCKS_DIFFER: SignedDuration = SignedDuration::from_mins(5);
+const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(5);
 const MAX_ERROR_BYTES: usize = 1_000;
 
 /// Returns the most recent successful backup, from either the previous status or the reports of backup Jobs.
-pub(super) fn last(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<LastBackup> {
+pub(super) fn last_successful(
+    chat_room: &ChatRoom,
+    observed: &Observed,
+    now: Timestamp,
+) -> Option<LastBackup> {
     let stored = |run: &JobRun| match run.report()? {
         Report::Stored { name, taken_at, bytes, not_deleted, others } => Some(LastBackup {
             name,
@@ -48,7 +52,7 @@ pub(super) fn last(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) ->
     };
     let recorded = chat_room.status.as_ref().and_then(|status| status.last_backup.clone());
     let all = recorded.into_iter().chain(observed.backups.runs.iter().filter_map(stored));
-    let mut last = all.max_by_key(|backup| (backup.taken_at.0 <= now + CLOCKS_DIFFER, backup.taken_at.0))?;
+    let mut last = all.max_by_key(|backup| (backup.taken_at.0 <= now + MAX_CLOCK_SKEW, backup.taken_at.0))?;
     // Earlier operator versions did not record the destination, so fall back to the CronJob's.
     let template = observed
         .backups
@@ -60,7 +64,7 @@ pub(super) fn last(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) ->
     Some(last)
 }
 
-pub(super) fn next_at(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<Time> {
+pub(super) fn next_run_at(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<Time> {
     chat_room.spec.backup.as_ref()?;
     cron::next_run(observed.backups.objects.cron_job.as_deref()?, now).map(Time)
 }
@@ -69,18 +73,19 @@ pub(super) fn next_at(chat_room: &ChatRoom, observed: &Observed, now: Timestamp)
 pub(super) fn deadline(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<Time> {
     let spec = chat_room.spec.backup.as_ref()?;
     let cron = Cron::parse(&spec.schedule, &spec.time_zone).ok()?;
-    deadline::deadline(chat_room, &cron, last(chat_room, observed, now).as_ref(), observed, now).map(Time)
+    deadline::deadline(chat_room, &cron, last_successful(chat_room, observed, now).as_ref(), observed, now)
+        .map(Time)
 }
 
 /// Returns the `BackedUp` condition, or `None` if `spec.backup` is not set.
-pub(super) fn backed_up(
+pub(super) fn backed_up_condition(
     chat_room: &ChatRoom,
     observed: &Observed,
     outcome: Option<&Outcome>,
     now: Timestamp,
 ) -> Option<RoomCondition> {
     let spec = chat_room.spec.backup.as_ref()?;
-    let last = last(chat_room, observed, now);
+    let last = last_successful(chat_room, observed, now);
     let cron = Cron::parse(&spec.schedule, &spec.time_zone);
     let failure = schedule_failure(chat_room, &cron, observed, outcome, now)
         .or_else(|| job_failure(chat_room, observed, now));
@@ -97,8 +102,8 @@ pub(super) fn backed_up(
     }
     let is_overdue = deadline(chat_room, observed, now).is_some_and(|at| at.0 <= now);
     let is_known = failure.is_some() || !observed.backups.is_incomplete;
-    let failure =
-        failure.or_else(|| is_overdue.then(|| deadline::why_missed(chat_room, last.as_ref(), observed, now)));
+    let failure = failure
+        .or_else(|| is_overdue.then(|| deadline::overdue_reason(chat_room, last.as_ref(), observed, now)));
     let old_destination =
         last.as_ref().and_then(|last| last.destination.clone()).filter(|place| *place != spec.to.describe());
     let mut last_text = last.as_ref().map_or_else(
@@ -108,12 +113,14 @@ pub(super) fn backed_up(
     last_text.extend(
         old_destination.as_ref().map(|place| format!(", in {place}, which spec.backup.to no longer names")),
     );
-    last_text.extend(cron.ok().and_then(|cron| deadline::summer_time_caveat(spec, &cron, now)));
+    last_text.extend(cron.ok().and_then(|cron| deadline::daylight_saving_caveat(spec, &cron, now)));
     let cron_job = names::backup(&chat_room.name_any());
     // An earlier Job of the same name may still exist.
-    let take_one =
-        kubectl(&observed.namespace, &format!("create job {cron_job}-$(date +%s) --from cronjob/{cron_job}"));
-    let predecessors = other_backups::predecessors(chat_room, last.as_ref());
+    let take_one = kubectl_command(
+        &observed.namespace,
+        &format!("create job {cron_job}-$(date +%s) --from cronjob/{cron_job}"),
+    );
+    let predecessors = other_backups::predecessors_suffix(chat_room, last.as_ref());
     let (status, reason, message) = match (&failure, last.filter(|_| old_destination.is_none())) {
         (Some(ReasonAndMessage { reason, message }), _) => {
             let status = if is_known { ConditionStatus::False } else { ConditionStatus::Unknown };
@@ -151,13 +158,13 @@ fn schedule_failure(
     let failed = |message| Some(ReasonAndMessage::new(condition_types::BACKUP_FAILED, message));
     match cron {
         Err(problem) => return failed(format!("spec.backup.{problem}")),
-        Ok(cron) if cron.after(now).is_none() => {
+        Ok(cron) if cron.next_after(now).is_none() => {
             let message = "spec.backup.schedule never comes: name a day that its months have";
             return Some(ReasonAndMessage::new(condition_types::SCHEDULE_NEVER_COMES, message));
         }
         Ok(_) => {}
     }
-    if let Some(message) = outcome.and_then(|outcome| obstacles::of_backups(&outcome.obstacles)) {
+    if let Some(message) = outcome.and_then(|outcome| obstacles::describe_backup_errors(&outcome.obstacles)) {
         return failed(message);
     }
     let cron_job = names::backup(&chat_room.name_any());
@@ -167,7 +174,7 @@ fn schedule_failure(
     }
     failed(format!(
         "Kubernetes creates no Job for CronJob {cron_job}: {}",
-        observed.backups.job_refusal.as_ref()?
+        observed.backups.job_creation_error.as_ref()?
     ))
 }
 
@@ -176,7 +183,7 @@ fn schedule_failure(
 fn job_failure(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<ReasonAndMessage> {
     let mut since_success = observed.backups.runs.iter().rev().take_while(|run| !run.has_succeeded());
     since_success.find_map(|run| {
-        let cause = cause_before_timeout(chat_room, run).or_else(|| problem(run, "spec.backup", now))?;
+        let cause = cause_before_timeout(chat_room, run).or_else(|| job_problem(run, "spec.backup", now))?;
         let message = format!("Job {}: {cause}", run.job.name_any());
         Some(ReasonAndMessage::new(condition_types::BACKUP_FAILED, message))
     })
@@ -201,12 +208,13 @@ fn cause_before_timeout(chat_room: &ChatRoom, run: &JobRun) -> Option<String> {
 
 /// Returns the reason and message for a room whose nodes are waiting for a restore that is running or has
 /// failed.
-pub(super) fn restoring(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
+pub(super) fn restore_progress(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
     let run = observed.backups.restore.as_ref();
     let lost = run.and_then(|run| run.pods.iter().find(|pod| pods::is_lost(pod, now)));
     let current = run.filter(|run| run.job.metadata.deletion_timestamp.is_none());
-    let lost = lost.and_then(|pod| nodes::stopping(pod, true)).map(|problem| problem.detail.message);
-    match lost.or_else(|| problem(current?, "spec.restore", now)) {
+    let lost =
+        lost.and_then(|pod| nodes::terminating_problem(pod, true)).map(|problem| problem.detail.message);
+    match lost.or_else(|| job_problem(current?, "spec.restore", now)) {
         Some(problem) => ReasonAndMessage::new(
             condition_types::RESTORE_FAILED,
             format!("{problem}. The restore is tried again, and at once when spec.restore changes"),
@@ -218,8 +226,8 @@ pub(super) fn restoring(observed: &Observed, now: Timestamp) -> ReasonAndMessage
 }
 
 /// Returns the reason and message for a restored room whose nodes have not received the backup's history yet.
-pub(super) fn restoring_history(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
-    let mut detail = restoring(observed, now);
+pub(super) fn history_restore_progress(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
+    let mut detail = restore_progress(observed, now);
     if detail.reason == condition_types::RESTORING {
         detail.message =
             "the history of the backup is sent to the nodes once all are ready; until it has arrived, \
@@ -230,7 +238,7 @@ pub(super) fn restoring_history(observed: &Observed, now: Timestamp) -> ReasonAn
 }
 
 /// Returns the `Restored` condition, or `None` if `spec.restore` is not set.
-pub(super) fn restored(
+pub(super) fn restored_condition(
     chat_room: &ChatRoom,
     observed: &Observed,
     result: Option<&RestoreResult>,
@@ -238,9 +246,9 @@ pub(super) fn restored(
 ) -> Option<RoomCondition> {
     chat_room.spec.restore.as_ref()?;
     let (status, detail) = match result {
-        None => (ConditionStatus::Unknown, restoring(observed, now)),
+        None => (ConditionStatus::Unknown, restore_progress(observed, now)),
         Some(RestoreResult { history_pending: true, .. }) => {
-            (ConditionStatus::Unknown, restoring_history(observed, now))
+            (ConditionStatus::Unknown, history_restore_progress(observed, now))
         }
         Some(RestoreResult { restored: true, backup: None, .. }) => {
             let message = "the restore has ended, but its pod was deleted before the operator read whether it restored \
@@ -248,8 +256,10 @@ pub(super) fn restored(
             (ConditionStatus::Unknown, ReasonAndMessage::new(condition_types::RESULT_LOST, message))
         }
         Some(RestoreResult { restored: true, backup: Some(backup), others, .. }) => {
-            let message =
-                format!("the room began with the backup {backup}{}", other_backups::alternatives(others));
+            let message = format!(
+                "the room began with the backup {backup}{}",
+                other_backups::alternatives_suffix(others)
+            );
             (ConditionStatus::True, ReasonAndMessage::new(condition_types::COMPLETE, message))
         }
         Some(RestoreResult { began_empty: true, .. }) => {
@@ -261,7 +271,10 @@ pub(super) fn restored(
             let what = match chat_room.spec.mode {
                 Mode::Stateless(_) if observed.store_claim.is_none() => "this ChatRoom".to_owned(),
                 _ => {
-                    format!("this ChatRoom and its volumes ({})", kubectl(&observed.namespace, &selector))
+                    format!(
+                        "this ChatRoom and its volumes ({})",
+                        kubectl_command(&observed.namespace, &selector)
+                    )
                 }
             };
             let message = format!(
@@ -276,8 +289,8 @@ pub(super) fn restored(
 
 /// Returns the reason why a backup or restore Job has failed or is stuck, if any. `field` is the spec path
 /// that configures the Job, such as `spec.backup`.
-pub fn problem(run: &JobRun, field: &str, now: Timestamp) -> Option<String> {
-    if let Some(refusal) = &run.refusal {
+pub fn job_problem(run: &JobRun, field: &str, now: Timestamp) -> Option<String> {
+    if let Some(refusal) = &run.pod_creation_error {
         return Some(format!(
             "Kubernetes creates no pod: {refusal}. If it needs other resources, set {field}.resources"
         ));
@@ -287,10 +300,14 @@ pub fn problem(run: &JobRun, field: &str, now: Timestamp) -> Option<String> {
             "it did not end within {field}.timeout: its pod did not start, or the time is too short"
         ));
     }
-    run.pods.iter().rev().find_map(|pod| problem_of_pod(pod, field, now)).or_else(|| jobs::failure(&run.job))
+    run.pods
+        .iter()
+        .rev()
+        .find_map(|pod| pod_problem(pod, field, now))
+        .or_else(|| jobs::failure_message(&run.job))
 }
 
-fn problem_of_pod(pod: &Pod, field: &str, now: Timestamp) -> Option<String> {
+fn pod_problem(pod: &Pod, field: &str, now: Timestamp) -> Option<String> {
     let name = pod.name_any();
     match pods::last_exit(pod) {
         Some(ContainerStateTerminated { exit_code: 0, .. }) => return None,
@@ -299,13 +316,14 @@ fn problem_of_pod(pod: &Pod, field: &str, now: Timestamp) -> Option<String> {
         }
         Some(ended) => {
             return Some(
-                error_of(ended).unwrap_or(format!("pod {name} exited with code {}", ended.exit_code)),
+                termination_error(ended)
+                    .unwrap_or(format!("pod {name} exited with code {}", ended.exit_code)),
             );
         }
         None => {}
     }
-    let is_late = pod.creation_timestamp().is_some_and(|created| created.0 + START_TIMEOUT <= now);
-    let describe = kubectl(&pod.namespace().unwrap_or_default(), &format!("describe pod {name}"));
+    let is_late = pod.creation_timestamp().is_some_and(|created| created.0 + POD_START_TIMEOUT <= now);
+    let describe = kubectl_command(&pod.namespace().unwrap_or_default(), &format!("describe pod {name}"));
     let waits = || {
         (is_late && pods::waits_for_volumes(pod))
             .then(|| format!("pod {name} does not start: see {describe}"))
@@ -315,7 +333,7 @@ fn problem_of_pod(pod: &Pod, field: &str, now: Timestamp) -> Option<String> {
 
 /// Extracts the error from a container's termination message. Command-line parsing errors are reported as an
 /// outdated node image.
-fn error_of(ended: &ContainerStateTerminated) -> Option<String> {
+fn termination_error(ended: &ContainerStateTerminated) -> Option<String> {
     let text = ended.message.as_deref()?.trim();
     if text.contains("unrecognized subcommand") {
         return Some(
@@ -331,7 +349,7 @@ fn error_of(ended: &ContainerStateTerminated) -> Option<String> {
     }
     let text =
         text.strip_prefix("chat-node: ").unwrap_or(text).split_whitespace().collect::<Vec<_>>().join(" ");
-    (!text.is_empty()).then(|| shortened(text, MAX_ERROR_BYTES))
+    (!text.is_empty()).then(|| truncate_with_ellipsis(text, MAX_ERROR_BYTES))
 }
 
 #[cfg(test)]

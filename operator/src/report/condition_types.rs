@@ -74,7 +74,7 @@ pub const NO_NODE_KNOWS: &str = "NoNodeKnows";
 pub const SCALING: &str = "Scaling";
 pub const SCALED_TO_ZERO: &str = "ScaledToZero";
 pub const HIBERNATING: &str = "Hibernating";
-pub const NO_PODS: &str = "PodsRefused";
+pub const PODS_REFUSED: &str = "PodsRefused";
 pub const SERVING: &str = "Serving";
 pub const INVALID_SPEC: &str = "InvalidSpec";
 pub const NAME_TAKEN: &str = "NameTaken";
@@ -172,7 +172,7 @@ const MAX_MESSAGE_BYTES: usize = 32_768;
 
 /// Converts `new_conditions` to Kubernetes conditions. A condition whose status is the same as in `old` keeps
 /// its `lastTransitionTime`; all others get `now`.
-pub fn with_times(
+pub fn with_transition_times(
     new_conditions: Vec<RoomCondition>,
     old: &[Condition],
     generation: i64,
@@ -190,7 +190,7 @@ pub fn with_times(
                 type_: new.type_.into(),
                 status: status.into(),
                 reason: new.detail.reason,
-                message: shortened(new.detail.message, MAX_MESSAGE_BYTES),
+                message: truncate_with_ellipsis(new.detail.message, MAX_MESSAGE_BYTES),
                 observed_generation: Some(generation),
             }
         })
@@ -203,7 +203,7 @@ pub fn find<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Conditio
 }
 
 /// Truncates `text` to at most `max_bytes` bytes. Truncated text ends with `...`.
-pub(super) fn shortened(mut text: String, max_bytes: usize) -> String {
+pub(super) fn truncate_with_ellipsis(mut text: String, max_bytes: usize) -> String {
     if text.len() > max_bytes {
         text.truncate(text.floor_char_boundary(max_bytes - 3));
         text.push_str("...");

@@ -8,7 +8,7 @@ use kube::ResourceExt;
 use super::{
     backup, condition_types,
     events::TRANSIENT_REASONS,
-    nodes::{self, Nodes},
+    nodes::{self, NodeOverview},
     split_history, stateful,
     status::ReconcileResult,
     steps, store, volumes,
@@ -17,10 +17,10 @@ use crate::{
     apply::Outcome,
     build, names,
     observe::Observed,
-    plan::{StatefulView, backup::holds_nodes, membership, rollout, scale, settings},
+    plan::{StatefulView, backup::restore_blocks_startup, membership, rollout, scale, settings},
     pods::Problem,
-    reason::{ReasonAndMessage, kubectl},
-    validate::{Room, Shape, Store, UserError},
+    reason::{ReasonAndMessage, kubectl_command},
+    validate::{Room, RoomMode, Store, UserError},
 };
 
 pub(super) struct Readiness {
@@ -57,14 +57,14 @@ impl Readiness {
 }
 
 pub(super) fn readiness(
-    nodes: &Nodes,
+    nodes: &NodeOverview,
     observed: &Observed,
     view: Option<&StatefulView<'_>>,
     result: ReconcileResult<'_>,
     now: Timestamp,
 ) -> Readiness {
     let (room, outcome) = match result {
-        ReconcileResult::Invalid(errors) => return invalid(errors, nodes),
+        ReconcileResult::Invalid(errors) => return invalid_spec_readiness(errors, nodes),
         ReconcileResult::Applied(room, outcome) => (room, outcome),
     };
     if let Some(object) = observed.terminating.first() {
@@ -72,8 +72,8 @@ pub(super) fn readiness(
         let detail = ReasonAndMessage::new(condition_types::WAITING_FOR_DELETION, message);
         return Readiness::waiting(detail);
     }
-    if holds_nodes(room, observed) {
-        let waiting = || Readiness::waiting(backup::restoring(observed, now));
+    if restore_blocks_startup(room, observed) {
+        let waiting = || Readiness::waiting(backup::restore_progress(observed, now));
         return volumes::expansion_rejected(room, outcome).map_or_else(waiting, Readiness::stalled);
     }
     let quorum_lost = |view| {
@@ -96,7 +96,7 @@ pub(super) fn readiness(
                 tolerance_caveat(room, desired),
                 store_caveats(room, observed),
                 image_caveat(room),
-                lost_caveat(room, nodes),
+                lost_pod_caveat(room, nodes),
             ]
             .concat(),
         )
@@ -107,17 +107,17 @@ pub(super) fn readiness(
         .filter(|problem| problem.is_permanent)
         .map(|problem| problem.detail.clone())
         .or_else(|| volumes::expansion_rejected(room, outcome))
-        .or_else(|| split_history::stalled(room, view?))
+        .or_else(|| split_history::stalled_reason(room, view?))
         .or_else(|| stuck_deployment(nodes, observed));
     let reconciling = if room.paused || stalled.is_some() {
         None
     } else {
-        let history = || split_history::reconciling(room, view?, observed, now);
+        let history = || split_history::reconciling_reason(room, view?, observed, now);
         match (reconciling_reason(room, observed, view, outcome).or_else(history), problem) {
             (Some(detail), Some(problem)) => Some(with_problem(detail, problem)),
             (Some(detail), None) => Some(detail),
             (None, problem) => {
-                problem.and_then(|problem| still_reconciling(problem, observed, view, desired, ready))
+                problem.and_then(|problem| problem_as_reconciling(problem, observed, view, desired, ready))
             }
         }
     };
@@ -127,25 +127,24 @@ pub(super) fn readiness(
 
 /// Returns the number of chat nodes that the operator should run for the room.
 pub(super) fn desired_nodes(room: &Room, observed: &Observed) -> i32 {
-    match &room.shape {
-        Shape::Stateful(stateful) => {
+    match &room.mode {
+        RoomMode::Stateful(stateful) => {
             membership::desired_replicas(room.spec_replicas, stateful.voters(), observed)
         }
-        Shape::Stateless(_) if room.paused => {
-            scale::replicas(observed).unwrap_or_else(|| scale::desired_replicas(room.spec_replicas, observed))
-        }
-        Shape::Stateless(_) => scale::desired_replicas(room.spec_replicas, observed),
+        RoomMode::Stateless(_) if room.paused => scale::current_replicas(observed)
+            .unwrap_or_else(|| scale::desired_replicas(room.spec_replicas, observed)),
+        RoomMode::Stateless(_) => scale::desired_replicas(room.spec_replicas, observed),
     }
 }
 
 /// Returns the reason and message of the `Ready` condition for a room that is not ready.
-fn not_ready_reason(room: &Room, nodes: &Nodes, desired: i32) -> ReasonAndMessage {
+fn not_ready_reason(room: &Room, nodes: &NodeOverview, desired: i32) -> ReasonAndMessage {
     if desired == 0 {
         return ReasonAndMessage::new(
             condition_types::SCALED_TO_ZERO,
             format!(
                 "spec.replicas is 0, so no node runs, and clients cannot wake the room. To start one: {}",
-                kubectl(&room.namespace, &format!("scale chatroom {} --replicas=1", room.name))
+                kubectl_command(&room.namespace, &format!("scale chatroom {} --replicas=1", room.name))
             ),
         );
     }
@@ -158,15 +157,15 @@ fn not_ready_reason(room: &Room, nodes: &Nodes, desired: i32) -> ReasonAndMessag
         }
         None => ReasonAndMessage::new(
             condition_types::SCALING,
-            format!("{serving}: waiting for {} to start the others", workload(room)),
+            format!("{serving}: waiting for {} to start the others", describe_workload(room)),
         ),
     }
 }
 
-fn workload(room: &Room) -> String {
-    match room.shape {
-        Shape::Stateful(_) => format!("StatefulSet {}", names::stateful_set(&room.name)),
-        Shape::Stateless(_) => format!("Deployment {}", names::deployment(&room.name)),
+fn describe_workload(room: &Room) -> String {
+    match room.mode {
+        RoomMode::Stateful(_) => format!("StatefulSet {}", names::stateful_set(&room.name)),
+        RoomMode::Stateless(_) => format!("Deployment {}", names::deployment(&room.name)),
     }
 }
 
@@ -182,7 +181,7 @@ fn with_problem(detail: ReasonAndMessage, problem: &Problem) -> ReasonAndMessage
 
 /// Returns a node's problem as the detail of the `Reconciling` condition, or `None` if the room does not need
 /// that node.
-fn still_reconciling(
+fn problem_as_reconciling(
     problem: &Problem,
     observed: &Observed,
     view: Option<&StatefulView<'_>>,
@@ -190,7 +189,7 @@ fn still_reconciling(
     ready: bool,
 ) -> Option<ReasonAndMessage> {
     let stopping = observed.pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_some()).count();
-    let is_replaced = ready && view.is_none_or(|view| view.scale_plan.written_off.len() == stopping);
+    let is_replaced = ready && view.is_none_or(|view| view.scale_plan.abandoned_ordinals.len() == stopping);
     // Another node has replaced one that was lost with its Kubernetes node, or no node is desired.
     let reason = &problem.detail.reason;
     let settled = (is_replaced && reason == condition_types::NODE_LOST)
@@ -200,7 +199,7 @@ fn still_reconciling(
 
 /// Returns a message suffix about a pod on an unresponsive Kubernetes node, or an empty string. Once the pod
 /// has been replaced, no other condition mentions it.
-fn lost_caveat(room: &Room, nodes: &Nodes) -> String {
+fn lost_pod_caveat(room: &Room, nodes: &NodeOverview) -> String {
     let lost = nodes.problem.iter().filter(|problem| problem.detail.reason == condition_types::NODE_LOST);
     // The lost pod uses up the one disruption that the PodDisruptionBudget allows.
     let drains = if room.stateful().is_some() {
@@ -237,9 +236,9 @@ fn image_caveat(room: &Room) -> String {
 /// Returns a suffix for the `Ready` message that lists the limitations of a stateless room's store, such as
 /// weak durability.
 fn store_caveats(room: &Room, observed: &Observed) -> String {
-    let managed = match &room.shape {
-        Shape::Stateful(_) => return String::new(),
-        Shape::Stateless(store) => matches!(store, Store::Managed(_)),
+    let managed = match &room.mode {
+        RoomMode::Stateful(_) => return String::new(),
+        RoomMode::Stateless(store) => matches!(store, Store::Managed(_)),
     };
     let evaluation = managed.then(|| "its store is a single small server, for evaluation only".to_owned());
     let weak = store::durability_caveat(managed, observed);
@@ -247,7 +246,7 @@ fn store_caveats(room: &Room, observed: &Observed) -> String {
 }
 
 /// Returns the detail of the `Stalled` condition if the room's Deployment has exceeded its progress deadline.
-fn stuck_deployment(nodes: &Nodes, observed: &Observed) -> Option<ReasonAndMessage> {
+fn stuck_deployment(nodes: &NodeOverview, observed: &Observed) -> Option<ReasonAndMessage> {
     let deployment = observed.objects.deployment.as_deref()?;
     let status = deployment.status.as_ref()?;
     let not_progressing = nodes::deployment_condition(deployment, "Progressing", "False")?;
@@ -264,7 +263,7 @@ fn stuck_deployment(nodes: &Nodes, observed: &Observed) -> Option<ReasonAndMessa
     ))
 }
 
-fn invalid(errors: &[UserError], nodes: &Nodes) -> Readiness {
+fn invalid_spec_readiness(errors: &[UserError], nodes: &NodeOverview) -> Readiness {
     let taken = matches!(errors.first(), Some(UserError::NameTaken { .. }));
     let reason = if taken { condition_types::NAME_TAKEN } else { condition_types::INVALID_SPEC };
     let mut message = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
@@ -276,8 +275,12 @@ fn invalid(errors: &[UserError], nodes: &Nodes) -> Readiness {
 
 fn client_addresses(room: &Room) -> String {
     let host = format!("{}.{}", names::client_service(&room.name), room.namespace);
-    let addresses: Vec<_> =
-        room.ports.named().into_iter().map(|(name, port)| format!("{host}:{port} ({name})")).collect();
+    let addresses: Vec<_> = room
+        .ports
+        .service_ports()
+        .into_iter()
+        .map(|(name, port)| format!("{host}:{port} ({name})"))
+        .collect();
     format!("clients can connect to {}", addresses.join(" and "))
 }
 
@@ -295,11 +298,12 @@ fn reconciling_reason(
         return Some(ReasonAndMessage::new(condition_types::NODE_REFUSES, message));
     }
     if let Some(step) = &outcome.step_taken {
-        let steps::Words { reason, message, .. } = steps::words(step, desired_nodes(room, observed));
+        let steps::StepDescription { reason, message, .. } =
+            steps::describe(step, desired_nodes(room, observed));
         return Some(ReasonAndMessage::new(reason, message));
     }
     if outcome.workload_written {
-        let message = format!("the operator has just changed {}", workload(room));
+        let message = format!("the operator has just changed {}", describe_workload(room));
         return Some(ReasonAndMessage::new(condition_types::ROLLING, message));
     }
     if outcome.config_written {
@@ -307,7 +311,7 @@ fn reconciling_reason(
         return Some(ReasonAndMessage::new(condition_types::RECONFIGURING, message));
     }
     if let Some(deployment) = observed.objects.deployment.as_deref() {
-        if let Some(held_by) = &observed.held_by {
+        if let Some(held_by) = &observed.rollout_hold_reason {
             let message = format!("the rollout of Deployment {} waits: {held_by}", deployment.name_any());
             return Some(ReasonAndMessage::new(condition_types::ROLLING, message));
         }
@@ -316,10 +320,10 @@ fn reconciling_reason(
             .or_else(|| settings_pending(observed));
     }
     let set = observed.objects.stateful_set.as_deref()?;
-    not_observed_yet(set)
+    stateful_set_progress(set)
         .or_else(|| stateful::reconciling_reason(view?))
         .or_else(|| settings_pending(observed))
-        .or_else(|| volumes::expansion(room, observed))
+        .or_else(|| volumes::expansion_progress(room, observed))
 }
 
 /// Returns a `Rolling` reason if the pod of the operator-managed store has not been updated to the current
@@ -360,7 +364,7 @@ fn deployment_progress(deployment: &Deployment, desired: i32) -> Option<ReasonAn
 
 /// Returns a `Reconciling` reason if the StatefulSet is being recreated, or if Kubernetes has not observed
 /// its latest generation yet.
-fn not_observed_yet(set: &StatefulSet) -> Option<ReasonAndMessage> {
+fn stateful_set_progress(set: &StatefulSet) -> Option<ReasonAndMessage> {
     let name = set.name_any();
     if set.metadata.deletion_timestamp.is_some() {
         return Some(ReasonAndMessage::new(
@@ -380,9 +384,9 @@ fn not_observed_yet(set: &StatefulSet) -> Option<ReasonAndMessage> {
 /// Returns a `Reconciling` reason if a node has not yet loaded the latest configuration or applied the latest
 /// chat settings.
 fn settings_pending(observed: &Observed) -> Option<ReasonAndMessage> {
-    if let Some((pod, _)) = settings::behind(observed).next() {
+    if let Some((pod, _)) = settings::pods_with_stale_config(observed).next() {
         let name = pod.name_any();
-        let logs = kubectl(&observed.namespace, &format!("logs {name}"));
+        let logs = kubectl_command(&observed.namespace, &format!("logs {name}"));
         let message = format!(
             "node {name} has not read the new configuration yet; if it has not within three minutes, it is restarted: see {logs}"
         );
@@ -393,7 +397,7 @@ fn settings_pending(observed: &Observed) -> Option<ReasonAndMessage> {
     let behind = observed.pods.iter().find(|pod| {
         let view = pod.uid().and_then(|uid| observed.nodes.get(&uid));
         nodes::reported_status(view)
-            .is_some_and(|status| store::has_log(status) && status.settings_revision < desired)
+            .is_some_and(|status| store::has_opened_log(status) && status.settings_revision < desired)
     })?;
     Some(ReasonAndMessage::new(
         condition_types::ROLLING,

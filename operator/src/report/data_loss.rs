@@ -27,12 +27,12 @@ use crate::{
         StatefulView,
         bootstrap::{Bootstrap, VolumeFault},
     },
-    reason::{ReasonAndMessage, kubectl},
+    reason::{ReasonAndMessage, kubectl_command},
 };
 
 /// Whether the nodes' reports show that the room's expected data still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Evidence {
+enum DataPresence {
     Present,
     Absent,
     Unknown,
@@ -44,7 +44,7 @@ enum Evidence {
 /// After an accepted loss, a stateful room discards its cluster ID and bootstraps a new cluster.
 /// `volumes_missing` means that all volumes are known to be gone, which proves a loss without any running
 /// node.
-pub(super) fn record(
+pub(super) fn update_record(
     chat_room: &ChatRoom,
     observed: &Observed,
     view: Option<&StatefulView<'_>>,
@@ -52,23 +52,23 @@ pub(super) fn record(
     volumes_missing: bool,
     now: Timestamp,
 ) -> (DataRecord, bool) {
-    let DataRecord { mut data, mut loss } = DataRecord::of(chat_room, &observed.objects);
-    let serving = if view.is_some() { Vec::new() } else { serving(observed) };
+    let DataRecord { mut data, mut loss } = DataRecord::from_room(chat_room, &observed.objects);
+    let serving = if view.is_some() { Vec::new() } else { serving_nodes(observed) };
     let present_id = data.as_ref().and_then(|data| data.id.as_ref());
     let evidence = match (view, &loss) {
-        _ if volumes_missing => Evidence::Absent,
-        (Some(view), _) => on_volumes(view),
+        _ if volumes_missing => DataPresence::Absent,
+        (Some(view), _) => presence_on_volumes(view),
         // The event count cannot show that the data is back, because new events raise the count to the same
         // value.
         (None, Some(loss)) if loss.data.id.is_none() || loss.data.id.as_ref() == present_id => {
-            Evidence::Absent
+            DataPresence::Absent
         }
-        (None, Some(loss)) => in_store(&loss.data, &serving),
-        (None, None) => data.as_ref().map_or(Evidence::Unknown, |data| in_store(data, &serving)),
+        (None, Some(loss)) => presence_in_store(&loss.data, &serving),
+        (None, None) => data.as_ref().map_or(DataPresence::Unknown, |data| presence_in_store(data, &serving)),
     };
-    if evidence == Evidence::Present {
+    if evidence == DataPresence::Present {
         data = loss.take().map(|loss| loss.data).or(data).filter(|data| *data != RoomData::default());
-    } else if evidence == Evidence::Absent && loss.is_none() {
+    } else if evidence == DataPresence::Absent && loss.is_none() {
         let lost = data.replace(RoomData { replaced_at: Some(Time(now)), ..RoomData::default() });
         let data = lost.unwrap_or_default();
         let status = chat_room.status.as_ref();
@@ -77,93 +77,94 @@ pub(super) fn record(
         // The backup that the room was restored from is irrelevant once an earlier loss has been accepted.
         let restored_from = restored_from.filter(|_| data.replaced_at.is_none());
         let may_contain_lost_data =
-            |name: &String| data_id(name).is_none() || view.is_some() || is_of(name, &data);
+            |name: &String| data_id(name).is_none() || view.is_some() || is_backup_of(name, &data);
         let last_backup = last_taken.into_iter().chain(restored_from).find(may_contain_lost_data);
         loss = Some(DataLoss { noticed_at: Time(now), data, last_backup });
     }
     // The operator may learn of a backup only after the loss.
     if let Some((loss, backup)) = loss.as_mut().zip(last_backup)
         && backup.taken_at < loss.noticed_at
-        && (view.is_some() || is_of(&backup.name, &loss.data))
+        && (view.is_some() || is_backup_of(&backup.name, &loss.data))
     {
         loss.last_backup = Some(backup.name.clone());
     }
-    let can_update = evidence != Evidence::Unknown || data.is_none();
-    if let Some(node) = serving.iter().max_by_key(|node| events(node)).filter(|_| can_update) {
+    let can_update = evidence != DataPresence::Unknown || data.is_none();
+    if let Some(node) = serving.iter().max_by_key(|node| event_count(node)).filter(|_| can_update) {
         let data = data.get_or_insert_default();
         data.identity = observed.identity.clone().or_else(|| chat_room.uid());
-        follow(data, node, loss.is_some());
+        update_from_node(data, node, loss.is_some());
     }
     // A stateful room abandons its volumes only while it is certain that they do not contain the data.
-    let is_accepted = (view.is_none() || evidence == Evidence::Absent)
-        && loss.as_ref().is_some_and(|loss| accepts(chat_room, loss) == Some(true));
+    let is_accepted = (view.is_none() || evidence == DataPresence::Absent)
+        && loss.as_ref().is_some_and(|loss| annotation_accepts_loss(chat_room, loss) == Some(true));
     (DataRecord { data, loss: loss.filter(|_| !is_accepted) }, is_accepted)
 }
 
 /// Returns whether the accept-data-loss annotation matches the time of `loss`, or `None` if the annotation is
 /// not set.
-fn accepts(chat_room: &ChatRoom, loss: &DataLoss) -> Option<bool> {
+fn annotation_accepts_loss(chat_room: &ChatRoom, loss: &DataLoss) -> Option<bool> {
     let text = chat_room.annotations().get(names::ACCEPT_DATA_LOSS_ANNOTATION)?;
     Some(text.trim().parse::<Timestamp>().is_ok_and(|at| at.as_second() == loss.noticed_at.0.as_second()))
 }
 
 /// Returns the statuses of the serving nodes. Only a serving node is known to have read the whole log from
 /// its store.
-fn serving(observed: &Observed) -> Vec<&NodeStatus> {
+fn serving_nodes(observed: &Observed) -> Vec<&NodeStatus> {
     let reported = observed.nodes.values().filter_map(|view| nodes::reported_status(Some(view)));
     reported.filter(|node| node.state == NodeState::Serving && !node.shards.is_empty()).collect()
 }
 
-fn events(node: &NodeStatus) -> u64 {
+fn event_count(node: &NodeStatus) -> u64 {
     node.shards.iter().map(|shard| shard.position).fold(0, u64::saturating_add)
 }
 
 /// Returns the maximum number of events that a failover is assumed to lose, given `reached` events in total.
 /// The recorded event count is also updated in steps of this size, so that chat traffic rarely causes a
 /// write.
-fn margin(reached: u64) -> u64 {
+fn failover_loss_margin(reached: u64) -> u64 {
     (reached / 4).min(1_000).max(reached / 64)
 }
 
-fn in_store(data: &RoomData, serving: &[&NodeStatus]) -> Evidence {
+fn presence_in_store(data: &RoomData, serving: &[&NodeStatus]) -> DataPresence {
     let has_data = |node: &&NodeStatus| {
         (data.id.is_none() || node.data_id == data.id)
-            && data.events.is_none_or(|reached| events(node) >= reached - margin(reached))
+            && data.events.is_none_or(|reached| event_count(node) >= reached - failover_loss_margin(reached))
     };
     // Nodes disagree while they switch to another store, or raise the feature level.
     match serving.iter().copied().filter(has_data).count() {
-        _ if serving.is_empty() => Evidence::Unknown,
-        0 => Evidence::Absent,
-        count if count == serving.len() => Evidence::Present,
-        _ => Evidence::Unknown,
+        _ if serving.is_empty() => DataPresence::Unknown,
+        0 => DataPresence::Absent,
+        count if count == serving.len() => DataPresence::Present,
+        _ => DataPresence::Unknown,
     }
 }
 
-fn on_volumes(view: &StatefulView<'_>) -> Evidence {
-    let own = view.stateful.cluster.as_ref();
+fn presence_on_volumes(view: &StatefulView<'_>) -> DataPresence {
+    let own = view.stateful.cluster_id.as_ref();
     let nodes = &view.cluster.nodes;
     let holds_own = |node: &ClusterNode<'_>| node.cluster().is_some_and(|cluster| Some(&cluster.id) == own);
-    let all_responded = nodes.iter().all(|node| node.member().is_some())
+    let all_responded = nodes.iter().all(|node| node.member_id().is_some())
         && i32::try_from(nodes.len()).is_ok_and(|count| count >= view.scale_plan.replicas);
     match &view.bootstrap {
-        _ if nodes.iter().any(holds_own) => Evidence::Present,
-        Bootstrap::VolumeFault(VolumeFault::VolumesLost { .. }) => Evidence::Absent,
+        _ if nodes.iter().any(holds_own) => DataPresence::Present,
+        Bootstrap::VolumeFault(VolumeFault::VolumesLost { .. }) => DataPresence::Absent,
         Bootstrap::VolumeFault(VolumeFault::VolumesMixed { .. }) if own.is_some() && all_responded => {
-            Evidence::Absent
+            DataPresence::Absent
         }
-        _ => Evidence::Unknown,
+        _ => DataPresence::Unknown,
     }
 }
 
 /// Updates `data` with the data ID and event count that `node` reports. An existing ID is replaced only if
 /// `is_lost` is true.
-fn follow(data: &mut RoomData, node: &NodeStatus, is_lost: bool) {
+fn update_from_node(data: &mut RoomData, node: &NodeStatus, is_lost: bool) {
     if is_lost || data.id.is_none() {
         data.id.clone_from(&node.data_id);
     }
-    let count = events(node);
-    let is_current =
-        |reached: &u64| count < reached.saturating_add(margin(*reached)) && (!is_lost || count >= *reached);
+    let count = event_count(node);
+    let is_current = |reached: &u64| {
+        count < reached.saturating_add(failover_loss_margin(*reached)) && (!is_lost || count >= *reached)
+    };
     data.events = data.events.filter(is_current).or(Some(count));
 }
 
@@ -172,7 +173,7 @@ pub(super) fn data_id(backup: &str) -> Option<&str> {
     backup.rsplit_once(DATA_ID_PREFIX)?.1.split('.').next()
 }
 
-fn is_of(backup: &str, data: &RoomData) -> bool {
+fn is_backup_of(backup: &str, data: &RoomData) -> bool {
     data.id.is_some() && data_id(backup) == data.id.as_deref()
 }
 
@@ -192,18 +193,18 @@ pub(super) fn condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition 
         ),
     };
     let restore = loss.last_backup.as_ref().map_or_else(
-        || format!("The operator knows no backup of it: see {}", kubectl(&namespace, &format!("chatroom backups {name}"))),
+        || format!("The operator knows no backup of it: see {}", kubectl_command(&namespace, &format!("chatroom backups {name}"))),
         |backup| {
             format!(
                 "Its last backup is {backup}: to restore it, delete the ChatRoom and its claims ({}), and create it \
                  again with that name in spec.restore.backup",
-                kubectl(&namespace, &format!("delete pvc --selector {}={name}", names::ROOM_LABEL))
+                kubectl_command(&namespace, &format!("delete pvc --selector {}={name}", names::ROOM_LABEL))
             )
         },
     );
     let annotate =
         format!("annotate chatroom {name} --overwrite {}={at}", names::ACCEPT_DATA_LOSS_ANNOTATION);
-    let note = match accepts(chat_room, loss) {
+    let note = match annotation_accepts_loss(chat_room, loss) {
         None => "",
         Some(false) => ". The present value of that annotation is not the time of this loss",
         Some(true) => ". It is set, and takes effect when every node answers",
@@ -211,7 +212,7 @@ pub(super) fn condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition 
     let message = format!(
         "the room has lost its data (noticed at {at}): {what}. {back}. {restore}. To accept the loss and continue \
          without the data, run {}{note}",
-        kubectl(&namespace, &annotate)
+        kubectl_command(&namespace, &annotate)
     );
     RoomCondition {
         type_: condition_types::DATA_LOST,
@@ -222,7 +223,7 @@ pub(super) fn condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition 
 
 /// Returns the detail of the `Stalled` condition for a room that has lost its data. The room may still be
 /// serving, but tools must not show it as healthy.
-pub(super) fn stalled() -> ReasonAndMessage {
+pub(super) fn stalled_reason() -> ReasonAndMessage {
     let message =
         "the room has lost its data: its condition DataLost says how to restore it, or to accept the loss";
     ReasonAndMessage::new(condition_types::DATA_LOST, message)

@@ -12,7 +12,7 @@ use crate::{
     api::{ChatRoom, PendingDeletion},
     names,
     observe::Observed,
-    reason::{ReasonAndMessage, kubectl},
+    reason::{ReasonAndMessage, kubectl_command},
     validate::confirmed_deletions,
 };
 
@@ -25,7 +25,7 @@ pub(super) fn pending(room: &ChatRoom, observed: &Observed) -> (Vec<PendingDelet
         status: ConditionStatus::True,
         detail: ReasonAndMessage::new(condition_types::GRACE_PERIOD, message),
     };
-    let Some(node) = nodes::with_state(observed).next() else {
+    let Some(node) = nodes::up_to_date_statuses(observed).next() else {
         let Some(old) = &room.status else { return (Vec::new(), None) };
         let message = condition_types::find(&old.conditions, condition_types::DELETION_PENDING);
         return (old.pending_deletions.clone(), message.map(|old| condition(old.message.clone())));
@@ -34,21 +34,21 @@ pub(super) fn pending(room: &ChatRoom, observed: &Observed) -> (Vec<PendingDelet
     let listed = pending.next.iter().map(|next| PendingDeletion {
         kind: format!("{:?}", next.kind),
         name: next.name.clone(),
-        delete_at: Time(time(next.due_ms)),
+        delete_at: Time(timestamp_from_millis(next.due_ms)),
         id: next.id.to_string(),
     });
     (listed.collect(), Some(condition(message(room, pending))))
 }
 
 /// Converts Unix milliseconds to a timestamp, rounding up because Kubernetes stores whole seconds.
-fn time(ms: u64) -> Timestamp {
+fn timestamp_from_millis(ms: u64) -> Timestamp {
     Timestamp::from_second(ms.div_ceil(1000).cast_signed()).unwrap_or(Timestamp::MAX)
 }
 
 fn message(room: &ChatRoom, pending: &PendingDeletions) -> String {
-    let first = time(pending.next.first().map_or(0, |next| next.due_ms));
+    let first = timestamp_from_millis(pending.next.first().map_or(0, |next| next.due_ms));
     let annotation = names::DELETE_NOW_ANNOTATION;
-    let confirm = kubectl(
+    let confirm = kubectl_command(
         &room.namespace().unwrap_or_default(),
         &format!("annotate chatroom {} --overwrite {annotation}={}", room.name_any(), pending.all),
     );

@@ -9,7 +9,7 @@ use kube::{
 };
 
 use super::{
-    condition_types::{self, find, shortened},
+    condition_types::{self, find, truncate_with_ellipsis},
     steps,
 };
 use crate::{
@@ -38,7 +38,7 @@ pub async fn publish(client: &Client, room: &impl Resource<DynamicType = ()>, ev
 }
 
 /// Returns the events for the objects that a reconcile wrote and the step that it executed.
-pub fn of_outcome(outcome: &Outcome) -> Vec<Event> {
+pub fn for_outcome(outcome: &Outcome) -> Vec<Event> {
     let mut events = Vec::new();
     if !outcome.written.is_empty() {
         events.push(event(
@@ -50,7 +50,7 @@ pub fn of_outcome(outcome: &Outcome) -> Vec<Event> {
     }
     if let Some(step) = outcome.step_taken.as_ref().filter(|_| !outcome.is_duplicate_request) {
         // The node count appears only in the condition's message, so any value works here.
-        let steps::Words { event_reason, event_action, note, .. } = steps::words(step, 0);
+        let steps::StepDescription { event_reason, event_action, note, .. } = steps::describe(step, 0);
         events.push(event(EventType::Normal, event_reason, event_action, &note));
     }
     events
@@ -58,20 +58,20 @@ pub fn of_outcome(outcome: &Outcome) -> Vec<Event> {
 
 /// Returns the events for a status change: a new failover, conditions whose status or reason changed, and
 /// disabled backups or backup encryption. The stages of a normal startup or rollout produce no events.
-pub fn of_status(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Event> {
+pub fn for_status_change(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Event> {
     let known = old.and_then(|status| status.last_failover.as_ref());
     let failover = new.last_failover.as_ref().filter(|failover| Some(*failover) != known);
     failover
-        .map(of_failover)
+        .map(failover_event)
         .into_iter()
-        .chain(of_conditions(old, new))
-        .chain(of_lost_protection(old, new))
+        .chain(condition_events(old, new))
+        .chain(backup_protection_event(old, new))
         .collect()
 }
 
 /// Returns a warning event if backups or their encryption were turned off. No condition reports a section
 /// that was removed from the spec.
-fn of_lost_protection(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Option<Event> {
+fn backup_protection_event(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Option<Event> {
     let has_backups =
         |status: &ChatRoomStatus| find(&status.conditions, condition_types::BACKED_UP).is_some();
     let is_encrypted =
@@ -89,7 +89,7 @@ fn of_lost_protection(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Opt
     Some(event(EventType::Warning, reason, "Observe", note))
 }
 
-fn of_failover(failover: &Failover) -> Event {
+fn failover_event(failover: &Failover) -> Event {
     let Failover { from, shards, leaderless_milliseconds, .. } = failover;
     let shards: Vec<_> = shards.iter().map(u16::to_string).collect();
     let note = format!(
@@ -99,7 +99,7 @@ fn of_failover(failover: &Failover) -> Event {
     event(EventType::Warning, "FailedOver", "Observe", &note)
 }
 
-fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Event> {
+fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Event> {
     let old = old.map(|status| status.conditions.as_slice()).unwrap_or_default();
     new.conditions
         .iter()
@@ -108,7 +108,7 @@ fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
             ![condition_types::RECONCILING, condition_types::ROLLED_OUT].contains(&&*condition.type_)
         })
         .filter(|condition| {
-            condition.type_ != condition_types::STORE_REACHABLE || store_changed(old, condition)
+            condition.type_ != condition_types::STORE_REACHABLE || is_store_outage_or_recovery(old, condition)
         })
         // For these types, `Unknown` means that nothing has happened yet, or repeats what `Ready` says.
         .filter(|condition| {
@@ -151,7 +151,7 @@ fn of_conditions(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Even
 
 /// Returns whether the `StoreReachable` condition `now` warrants an event: the store is unreachable or has
 /// recovered. The first successful connection and an `Unknown` status do not.
-fn store_changed(old: &[Condition], now: &Condition) -> bool {
+fn is_store_outage_or_recovery(old: &[Condition], now: &Condition) -> bool {
     let before = find(old, &now.type_).map(|condition| condition.status.as_str());
     match now.status.as_str() {
         "False" => true,
@@ -182,7 +182,7 @@ pub fn event(type_: EventType, reason: &str, action: &str, note: &str) -> Event 
     Event {
         type_,
         reason: reason.into(),
-        note: Some(shortened(note.into(), MAX_NOTE_BYTES)),
+        note: Some(truncate_with_ellipsis(note.into(), MAX_NOTE_BYTES)),
         action: action.into(),
         secondary: None,
     }

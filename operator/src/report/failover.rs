@@ -10,18 +10,18 @@ use crate::{
 
 /// Time window within which leader changes of several shards count as one failover, if the shards lost the
 /// same leader.
-const SAME_FAILOVER_MS: u64 = 5_000;
+const FAILOVER_WINDOW_MS: u64 = 5_000;
 
 /// Returns the most recent failover: the one recorded in the `old` status, unless the nodes report a later
 /// one.
-pub(super) fn last(nodes: &[ClusterNode<'_>], old: Option<&ChatRoomStatus>) -> Option<Failover> {
+pub(super) fn latest(nodes: &[ClusterNode<'_>], old: Option<&ChatRoomStatus>) -> Option<Failover> {
     let before = old.and_then(|status| status.last_failover.clone());
     let reported: Vec<_> = nodes.iter().filter_map(ClusterNode::cluster).collect();
     let all = || reported.iter().flat_map(|reported| &reported.groups);
     let failovers = || all().filter_map(|group| Some((group.shard, group.failover.as_ref()?)));
     let Some((_, newest)) = failovers().max_by_key(|(_, failover)| failover.at_ms) else { return before };
     let same = |failover: &status::Failover| {
-        failover.from == newest.from && newest.at_ms - failover.at_ms < SAME_FAILOVER_MS
+        failover.from == newest.from && newest.at_ms - failover.at_ms < FAILOVER_WINDOW_MS
     };
     let (mut shards, gaps): (Vec<_>, Vec<_>) = failovers()
         .filter(|(_, failover)| same(failover))

@@ -3,9 +3,9 @@
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 
-use super::{nodes::Nodes, store};
+use super::{nodes::NodeOverview, store};
 use crate::{
-    api::{ChatRoom, ChatRoomStatus, Durability, Guarantees, Order, Tolerates},
+    api::{ChatRoom, ChatRoomStatus, Durability, Guarantees, Order, ToleratedFailures},
     observe::Observed,
     plan::{StatefulView, scale},
 };
@@ -13,7 +13,7 @@ use crate::{
 pub(super) fn guarantees(
     chat_room: &ChatRoom,
     view: Option<&StatefulView<'_>>,
-    nodes: &Nodes,
+    nodes: &NodeOverview,
     observed: &Observed,
     old: Option<&ChatRoomStatus>,
     now: Timestamp,
@@ -23,13 +23,13 @@ pub(super) fn guarantees(
     let (tolerates, durability) = if let Some(StatefulView { stateful, cluster, .. }) = view {
         let now = cluster.tolerated_failures(stateful).filter(|_| nodes.serving > 0);
         let declared = i32::from(stateful.declared_tolerance);
-        (Tolerates { declared, now }, Some(reported.unwrap_or(Durability::QuorumFsync)))
+        (ToleratedFailures { declared, now }, Some(reported.unwrap_or(Durability::QuorumFsync)))
     } else {
         let declared = (scale::desired_replicas(chat_room.spec.replicas, observed) - 1).max(0);
         let now = (nodes.serving > 0).then(|| nodes.serving - 1);
         // While the store is unreachable, its last reported durability still applies.
         let durability = reported.or_else(|| before.and_then(|before| before.durability));
-        (Tolerates { declared, now }, durability)
+        (ToleratedFailures { declared, now }, durability)
     };
     let is_fully_redundant = tolerates.now.is_some_and(|now| now >= tolerates.declared);
     let lost_before = before.and_then(|before| before.redundancy_lost_since.clone());

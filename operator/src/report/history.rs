@@ -9,17 +9,17 @@ use super::{
 };
 use crate::{
     api::{ChatRoom, History},
-    build::managed_store_mib,
+    build::managed_store_max_memory_mib,
     observe::Observed,
     plan::StatefulView,
     quantity,
     reason::ReasonAndMessage,
-    validate::{Room, Shape, Store},
+    validate::{Room, RoomMode, Store},
 };
 
 /// Bytes of storage needed per byte of history, assuming that the data does not compress and that half of
 /// each segment holds deleted messages.
-const SPACE_PER_BYTE: u64 = 2;
+const SPACE_AMPLIFICATION: u64 = 2;
 
 /// Returns `status.history` and, if it applies, the `HistoryLimited` condition. `room` is `None` while the
 /// spec is invalid.
@@ -34,7 +34,7 @@ pub(super) fn report(
         let found = condition_types::find(&old?.conditions, condition_types::HISTORY_LIMITED)?;
         (found.reason == reason).then(|| ReasonAndMessage::new(reason, found.message.clone()))
     };
-    let (history, reached) = match nodes::with_state(observed).next() {
+    let (history, reached) = match nodes::up_to_date_statuses(observed).next() {
         None => {
             (old.and_then(|old| old.history.clone()), previous_detail(condition_types::SIZE_LIMIT_REACHED))
         }
@@ -43,12 +43,13 @@ pub(super) fn report(
             let history = size.map(|size| History {
                 size: history_size::text(size.bytes),
                 max_size: history_size::text(size.max_bytes),
-                nodes: view.map(split_history::nodes).unwrap_or_default(),
+                nodes: view.map(split_history::node_rows).unwrap_or_default(),
             });
             (history, size.filter(|size| size.full_shards > 0).map(|size| limit_reached(size.max_bytes)))
         }
     };
-    let too_large = room.map_or_else(|| previous_detail(condition_types::LIMIT_DOES_NOT_FIT), does_not_fit);
+    let too_large =
+        room.map_or_else(|| previous_detail(condition_types::LIMIT_DOES_NOT_FIT), limit_exceeds_storage);
     let condition = |detail| RoomCondition {
         type_: condition_types::HISTORY_LIMITED,
         status: ConditionStatus::True,
@@ -68,7 +69,7 @@ fn limit_reached(max_bytes: u64) -> ReasonAndMessage {
 
 /// Returns a `LimitDoesNotFit` reason if the room's storage is too small for `spec.chat.history.maxBytes`.
 /// The default limit is not checked, because most rooms never come close to it.
-fn does_not_fit(room: &Room) -> Option<ReasonAndMessage> {
+fn limit_exceeds_storage(room: &Room) -> Option<ReasonAndMessage> {
     let written = room.config.chat.history.max_bytes.as_ref()?;
     let mut limit = history_size::parse(written).ok()?;
     if let Some(stateful) = room.stateful().filter(|stateful| stateful.splits_history) {
@@ -76,17 +77,17 @@ fn does_not_fit(room: &Room) -> Option<ReasonAndMessage> {
         let nodes = u64::try_from(room.spec_replicas.unwrap_or(0)).unwrap_or(0).max(voters);
         limit = limit / shards * (shards * voters).div_ceil(nodes);
     }
-    let bytes = |size: &Quantity| quantity::bytes(&size.0);
+    let bytes = |size: &Quantity| quantity::parse_bytes(&size.0);
     let mut capacities = Vec::new();
-    match &room.shape {
-        Shape::Stateful(stateful) => capacities.push((
+    match &room.mode {
+        RoomMode::Stateful(stateful) => capacities.push((
             bytes(&stateful.volume.size),
             "each volume",
             "raise spec.mode.stateful.storage.size",
         )),
-        Shape::Stateless(Store::Managed(store)) => capacities.extend([
+        RoomMode::Stateless(Store::Managed(store)) => capacities.extend([
             (
-                Some(u64::from(managed_store_mib(room)) * MIB),
+                Some(u64::from(managed_store_max_memory_mib(room)) * MIB),
                 "the managed store's memory",
                 "use a store of your own",
             ),
@@ -96,11 +97,12 @@ fn does_not_fit(room: &Room) -> Option<ReasonAndMessage> {
                 "raise spec.mode.stateless.store.managed.size",
             ),
         ]),
-        Shape::Stateless(Store::External(_)) => {}
+        RoomMode::Stateless(Store::External(_)) => {}
     }
     let problems = capacities.into_iter().filter_map(|(available, place, remedy)| {
-        let available = available.filter(|available| *available < limit * SPACE_PER_BYTE)?;
-        let (needed, available) = (history_size::text(limit * SPACE_PER_BYTE), history_size::text(available));
+        let available = available.filter(|available| *available < limit * SPACE_AMPLIFICATION)?;
+        let (needed, available) =
+            (history_size::text(limit * SPACE_AMPLIFICATION), history_size::text(available));
         Some(format!("{needed} of {place}, which has {available} ({remedy})"))
     });
     let problems: Vec<String> = problems.collect();

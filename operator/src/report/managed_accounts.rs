@@ -10,7 +10,7 @@ use super::{
 use crate::{api::Accounts, observe::Observed, reason::ReasonAndMessage};
 
 /// Maximum number of invalid Secret entries listed in a status message.
-const NAMED: usize = 5;
+const MAX_LISTED_ENTRIES: usize = 5;
 
 /// Explanation of the accounts Secret's format, appended to messages.
 const FORM: &str = "Each key is the name of an account, such as ann, and its value the password";
@@ -24,8 +24,9 @@ pub(super) struct AccountProblems<'a> {
 impl<'a> AccountProblems<'a> {
     /// Returns the problems that the nodes report with the accounts Secret, if any. An updated Secret reaches
     /// the nodes at different times, so a problem is reported as long as any node still has it.
-    pub(super) fn of(spec: &'a Accounts, observed: &'a Observed) -> Option<Self> {
-        let mut readings = nodes::with_state(observed).filter_map(|node| node.managed_accounts.as_deref());
+    pub(super) fn detect(spec: &'a Accounts, observed: &'a Observed) -> Option<Self> {
+        let mut readings =
+            nodes::up_to_date_statuses(observed).filter_map(|node| node.managed_accounts.as_deref());
         let found = readings.find(|found| found.unusable > 0 || found.usable == 0)?;
         Some(Self { spec, secret: spec.secret_name.as_deref()?, found })
     }
@@ -54,7 +55,7 @@ impl<'a> AccountProblems<'a> {
 
     fn message(&self) -> String {
         let Self { secret, found, .. } = self;
-        let named = found.problems.iter().take(NAMED);
+        let named = found.problems.iter().take(MAX_LISTED_ENTRIES);
         let mut keys: Vec<String> =
             named.map(|EntryProblem { entry, problem }| format!("key {entry}: {problem}")).collect();
         if let others @ 1.. = (found.unusable as usize).saturating_sub(keys.len()) {

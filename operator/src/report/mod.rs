@@ -13,15 +13,15 @@ mod data_loss;
 mod deletions;
 pub mod events;
 mod failover;
+mod failover_capacity;
 mod guarantees;
-mod held_level;
 mod hibernation;
 mod history;
 mod managed_accounts;
 pub mod nodes;
 mod obstacles;
 mod other_backups;
-mod places;
+mod pinned_feature_level;
 mod retention;
 mod sign_in;
 mod split_history;
@@ -29,7 +29,7 @@ mod stateful;
 pub mod status;
 mod steps;
 mod store;
-pub mod unchecked;
+pub mod unverified;
 mod volumes;
 
 use std::time::Duration;
@@ -45,7 +45,7 @@ use kube::{
 use serde_json::json;
 
 use crate::{
-    api::{ChatRoom, ChatRoomStatus, Revised},
+    api::{ChatRoom, ChatRoomStatus, HasCrdRevision},
     counters,
     error::Error,
     metrics::Metrics,
@@ -66,7 +66,7 @@ pub async fn report(
     if let Some(status) = status
         && write(client, metrics, &room.metadata, &status).await?
     {
-        events::publish(client, room, events::of_status(room.status.as_ref(), &status)).await;
+        events::publish(client, room, events::for_status_change(room.status.as_ref(), &status)).await;
     }
     Ok(requeue_after)
 }
@@ -90,7 +90,7 @@ pub async fn write(
         "kind": ChatRoom::kind(&()),
         // Rejects the write if the room was recreated under this name or changed since it was read.
         "metadata": {"name": name, "uid": room.uid, "resourceVersion": room.resource_version},
-        "status": ChatRoom::guarded(status),
+        "status": ChatRoom::status_with_revision(status),
     });
     metrics.count_write("ChatRoom");
     match api.patch_status(&name, &PatchParams::apply(names::OPERATOR).force(), &Patch::Apply(patch)).await {
@@ -105,7 +105,7 @@ pub async fn write(
 /// which to check again.
 ///
 /// If only counters (connections, history size) have changed, writes are limited to one per
-/// `counters::REWRITE_AFTER`.
+/// `counters::MIN_UPDATE_INTERVAL`.
 pub fn status_to_write(
     old: Option<&ChatRoomStatus>,
     mut fresh: ChatRoomStatus,
@@ -123,7 +123,7 @@ pub fn status_to_write(
     let counters_changed = total_changed || old.history != fresh.history || node_changed();
     let wait = old.counters_at.as_ref().map_or(Duration::ZERO, |at| {
         let since = now.duration_since(at.0).max(SignedDuration::ZERO).unsigned_abs();
-        counters::REWRITE_AFTER.saturating_sub(since)
+        counters::MIN_UPDATE_INTERVAL.saturating_sub(since)
     });
     let equal_except_counters = without_counters(old) == without_counters(&fresh);
     match (equal_except_counters, counters_changed) {

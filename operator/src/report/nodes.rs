@@ -14,18 +14,18 @@ use kube::ResourceExt;
 
 use super::{condition_types, store, volumes};
 use crate::{
-    api::{MemberState, Mode, NodeRow, Stateless, Store},
+    api::{MemberState, Mode, NodeSummary, Stateless, Store},
     build, names,
     nodes::NodeView,
     observe::Observed,
     pods::{self, Problem},
-    reason::{ReasonAndMessage, kubectl},
+    reason::{ReasonAndMessage, kubectl_command},
 };
 
 /// Summary of a room's nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Nodes {
-    pub rows: Vec<NodeRow>,
+pub struct NodeOverview {
+    pub rows: Vec<NodeSummary>,
     /// Number of nodes on which clients can join and send messages.
     pub serving: i32,
     /// Number of nodes that pass their readiness probe but do not respond to the operator.
@@ -37,14 +37,14 @@ pub struct Nodes {
     pub problem: Option<Problem>,
 }
 
-pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -> Nodes {
-    let mut nodes = Nodes::default();
+pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -> NodeOverview {
+    let mut nodes = NodeOverview::default();
     let mut fallback = None;
     for pod in &observed.pods {
         let uid = pod.uid().unwrap_or_default();
         let view = observed.nodes.get(&uid);
-        let problem = not_serving(room, mode, observed, pod, view, now);
-        nodes.rows.push(row(pod, view, problem.as_ref()));
+        let problem = not_serving_problem(room, mode, observed, pod, view, now);
+        nodes.rows.push(node_row(pod, view, problem.as_ref()));
         match problem {
             None => nodes.serving += 1,
             Some(problem) if pod.metadata.deletion_timestamp.is_some() => {
@@ -59,32 +59,36 @@ pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -
         }
     }
     if nodes.rows.is_empty() {
-        fallback = Some(no_pod(room, mode, observed));
+        fallback = Some(no_pod_problem(room, mode, observed));
     }
     // Problems of the store's pod take precedence, because the nodes can only wait for it.
-    let store_refused = set_refused(&names::store(room), observed);
+    let store_refused = stateful_set_pod_creation_problem(&names::store(room), observed);
     let store_lost = observed.store_pods.iter().find(|pod| pods::is_lost(pod, now));
-    let store_problem = store_refused.or_else(|| stopping(store_lost?, true));
-    nodes.problem = store_problem.or(nodes.problem).or_else(|| pods_refused(room, observed)).or(fallback);
+    let store_problem = store_refused.or_else(|| terminating_problem(store_lost?, true));
+    nodes.problem =
+        store_problem.or(nodes.problem).or_else(|| pod_creation_problem(room, observed)).or(fallback);
     nodes
 }
 
 /// Returns the reason why Kubernetes cannot create the nodes' pods, such as a quota or an admission policy.
-fn pods_refused(room: &str, observed: &Observed) -> Option<Problem> {
+fn pod_creation_problem(room: &str, observed: &Observed) -> Option<Problem> {
     let Some(deployment) = observed.objects.deployment.as_deref() else {
-        return set_refused(&names::stateful_set(room), observed);
+        return stateful_set_pod_creation_problem(&names::stateful_set(room), observed);
     };
     let failure = deployment_condition(deployment, "ReplicaFailure", "True")?;
     let why = failure.message.as_deref().unwrap_or("no reason given");
-    waiting(
-        condition_types::NO_PODS,
+    temporary_problem(
+        condition_types::PODS_REFUSED,
         format!("Kubernetes cannot create pods for Deployment {}: {why}", deployment.name_any()),
     )
 }
 
-fn set_refused(set: &str, observed: &Observed) -> Option<Problem> {
-    let why = observed.refused_pods.get(set)?;
-    waiting(condition_types::NO_PODS, format!("Kubernetes cannot create pods for StatefulSet {set}: {why}"))
+fn stateful_set_pod_creation_problem(set: &str, observed: &Observed) -> Option<Problem> {
+    let why = observed.pod_creation_errors.get(set)?;
+    temporary_problem(
+        condition_types::PODS_REFUSED,
+        format!("Kubernetes cannot create pods for StatefulSet {set}: {why}"),
+    )
 }
 
 /// Returns the Deployment's condition of the given type, if it has the given status.
@@ -98,10 +102,10 @@ pub(super) fn deployment_condition<'a>(
     })
 }
 
-fn row(pod: &Pod, view: Option<&NodeView>, problem: Option<&Problem>) -> NodeRow {
+fn node_row(pod: &Pod, view: Option<&NodeView>, problem: Option<&Problem>) -> NodeSummary {
     let reported_status = reported_status(view);
     let stopping = pod.metadata.deletion_timestamp.is_some();
-    NodeRow {
+    NodeSummary {
         pod: pod.name_any(),
         state: if stopping {
             MemberState::Draining
@@ -115,7 +119,7 @@ fn row(pod: &Pod, view: Option<&NodeView>, problem: Option<&Problem>) -> NodeRow
         },
         member: reported_status.map(|status| status.member.clone()).filter(|member| !member.is_empty()),
         membership: reported_status.and_then(|status| Some(status.cluster.as_ref()?.membership.into())),
-        leads: reported_status.and_then(leads),
+        leads: reported_status.and_then(led_shard_count),
         version: reported_status.map(|status| status.version.clone()),
         connections: reported_status.map_or(0, |status| status.connections),
         reason: problem.map(|problem| problem.detail.message.clone()).unwrap_or_default(),
@@ -124,7 +128,7 @@ fn row(pod: &Pod, view: Option<&NodeView>, problem: Option<&Problem>) -> NodeRow
 
 /// Returns the number of shards for which a node reports itself as the Raft leader, or `None` for a stateless
 /// node.
-fn leads(status: &NodeStatus) -> Option<u16> {
+fn led_shard_count(status: &NodeStatus) -> Option<u16> {
     let groups = &status.cluster.as_ref()?.groups;
     let own = groups.iter().filter(|group| !group.leader.is_empty() && group.leader == status.member);
     u16::try_from(own.count()).ok()
@@ -140,7 +144,7 @@ pub fn reported_status(view: Option<&NodeView>) -> Option<&NodeStatus> {
 
 /// Returns the statuses of the nodes that have loaded the room's current state (serving or read-only), in pod
 /// order.
-pub(super) fn with_state(observed: &Observed) -> impl Iterator<Item = &NodeStatus> {
+pub(super) fn up_to_date_statuses(observed: &Observed) -> impl Iterator<Item = &NodeStatus> {
     let statuses = observed
         .pods
         .iter()
@@ -149,7 +153,7 @@ pub(super) fn with_state(observed: &Observed) -> impl Iterator<Item = &NodeStatu
 }
 
 /// Returns the reason why clients cannot use the node, or `None` if the node is serving.
-fn not_serving(
+fn not_serving_problem(
     room: &str,
     mode: &Mode,
     observed: &Observed,
@@ -159,10 +163,10 @@ fn not_serving(
 ) -> Option<Problem> {
     let name = pod.name_any();
     if pod.metadata.deletion_timestamp.is_some() {
-        return stopping(pod, pods::is_lost(pod, now));
+        return terminating_problem(pod, pods::is_lost(pod, now));
     }
     if let Mode::Stateless(_) = mode
-        && let Some(message) = store::rejection(observed, pod)
+        && let Some(message) = store::configuration_error(observed, pod)
     {
         let detail = ReasonAndMessage::new(condition_types::STORE_REFUSED, message);
         return Some(Problem { detail, is_permanent: true });
@@ -171,16 +175,16 @@ fn not_serving(
         return Some(problem);
     }
     if pod.status.as_ref().and_then(|status| status.phase.as_deref()) != Some("Running") {
-        return not_running(mode, observed, pod);
+        return not_running_problem(mode, observed, pod);
     }
     if let Some(NodeView::Reported(status)) = view {
         // A node that has not opened its volume yet reports no member ID. If it exited before, the volume's
         // contents may make it exit again, so report the previous exit.
         let waits = status.cluster.as_ref().is_some_and(|cluster| cluster.membership == Membership::Waiting);
         let problem = if waits && status.member.is_empty() {
-            pods::previous_exit(pod)
+            pods::previous_crash(pod)
         } else {
-            not_member_problem(&name, status)
+            membership_problem(&name, status)
         };
         if problem.is_some() {
             return problem;
@@ -190,49 +194,57 @@ fn not_serving(
         Some(NodeView::Reported(status)) => match status.state {
             NodeState::Serving => {}
             NodeState::Recovering => {
-                let does = if store::has_log(status) { "is reading its log" } else { "is starting" };
-                return node(condition_types::NODE_RECOVERING, &name, does, status);
+                let does = if store::has_opened_log(status) { "is reading its log" } else { "is starting" };
+                return node_problem(condition_types::NODE_RECOVERING, &name, does, status);
             }
             NodeState::ReadOnly => {
-                return node(condition_types::NODE_READ_ONLY, &name, "accepts no messages", status);
+                return node_problem(condition_types::NODE_READ_ONLY, &name, "accepts no messages", status);
             }
             NodeState::Draining => {
-                return node(condition_types::NODE_DRAINING, &name, "is draining its clients", status);
+                return node_problem(
+                    condition_types::NODE_DRAINING,
+                    &name,
+                    "is draining its clients",
+                    status,
+                );
             }
         },
         _ if pods::is_starting(pod) => {
-            if let Some(problem) = pods::previous_exit(pod) {
+            if let Some(problem) = pods::previous_crash(pod) {
                 return Some(problem);
             }
         }
         Some(NodeView::Stopped) => {
-            return waiting(condition_types::STOPPING, format!("node {name} has stopped on request"));
+            return temporary_problem(
+                condition_types::STOPPING,
+                format!("node {name} has stopped on request"),
+            );
         }
         Some(NodeView::Unreachable(why)) => {
-            let host = host(pod);
+            let host = kubernetes_node_name(pod);
             let doubt =
                 if pods::is_ready(pod) { "; its pod is ready, so it may still serve clients" } else { "" };
-            return waiting(
+            return temporary_problem(
                 condition_types::NODE_SILENT,
                 format!("node {name} on Kubernetes node {host} is not answering: {why}{doubt}"),
             );
         }
         Some(NodeView::Connecting) | None => {
-            return waiting(
+            return temporary_problem(
                 condition_types::NODE_SILENT,
                 format!("the operator is not connected to node {name} yet"),
             );
         }
     }
     if !pods::is_ready(pod) {
-        return waiting(
+        return temporary_problem(
             condition_types::STARTING,
             format!("pod {name} has not passed its readiness probe yet"),
         );
     }
     let service = names::client_service(room);
     if !observed.routes_to(&service, pod) {
-        return waiting(
+        return temporary_problem(
             condition_types::NO_ENDPOINT,
             format!("Service {service} does not route to pod {name} yet"),
         );
@@ -242,7 +254,7 @@ fn not_serving(
 
 /// Returns the reason why a stateful node is not a full member of the room's Raft cluster, or `None` if it is
 /// one.
-fn not_member_problem(name: &str, status: &NodeStatus) -> Option<Problem> {
+fn membership_problem(name: &str, status: &NodeStatus) -> Option<Problem> {
     let (reason, does) = match status.cluster.as_ref()?.membership {
         Membership::Member => return None,
         Membership::Waiting => {
@@ -254,15 +266,15 @@ fn not_member_problem(name: &str, status: &NodeStatus) -> Option<Problem> {
         }
         Membership::Removed => (condition_types::NODE_REMOVED, "was removed from the room"),
     };
-    node(reason, name, does, status)
+    node_problem(reason, name, does, status)
 }
 
 /// Describes a terminating pod. `lost` means that the pod cannot terminate because its Kubernetes node is
 /// unresponsive.
-pub(super) fn stopping(pod: &Pod, lost: bool) -> Option<Problem> {
-    let (name, host) = (pod.name_any(), host(pod));
+pub(super) fn terminating_problem(pod: &Pod, lost: bool) -> Option<Problem> {
+    let (name, host) = (pod.name_any(), kubernetes_node_name(pod));
     if lost {
-        return waiting(
+        return temporary_problem(
             condition_types::NODE_LOST,
             format!(
                 "pod {name} cannot be stopped: Kubernetes node {host} is not answering. Bring {host} back, or, if it is \
@@ -270,29 +282,29 @@ pub(super) fn stopping(pod: &Pod, lost: bool) -> Option<Problem> {
             ),
         );
     }
-    waiting(condition_types::STOPPING, format!("pod {name} is being stopped"))
+    temporary_problem(condition_types::STOPPING, format!("pod {name} is being stopped"))
 }
 
 /// Formats a Unix time in milliseconds for use in a message.
-pub(super) fn time(ms: u64) -> String {
+pub(super) fn format_unix_millis(ms: u64) -> String {
     let time = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     time.unwrap_or_default().to_string()
 }
 
-pub(super) fn host(pod: &Pod) -> &str {
+pub(super) fn kubernetes_node_name(pod: &Pod) -> &str {
     pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or("(none)")
 }
 
-fn not_running(mode: &Mode, observed: &Observed, pod: &Pod) -> Option<Problem> {
+fn not_running_problem(mode: &Mode, observed: &Observed, pod: &Pod) -> Option<Problem> {
     let needs = if pods::waits_for_volumes(pod) { needed_secrets(mode, pod) } else { Vec::new() };
     let pod = pod.name_any();
     if !needs.is_empty() {
-        return waiting(
+        return temporary_problem(
             condition_types::STARTING,
             format!(
                 "pod {pod} is starting; it needs {}, see {}",
                 needs.join(" and "),
-                kubectl(&observed.namespace, &format!("describe pod {pod}"))
+                kubectl_command(&observed.namespace, &format!("describe pod {pod}"))
             ),
         );
     }
@@ -302,10 +314,10 @@ fn not_running(mode: &Mode, observed: &Observed, pod: &Pod) -> Option<Problem> {
             && found.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Pending")
     });
     if let (Some(claim), Mode::Stateful(stateful)) = (pending, mode) {
-        let message = volumes::pending(claim, &stateful.storage.size, &observed.namespace);
-        return waiting(condition_types::VOLUME_PENDING, message);
+        let message = volumes::pending_claim_message(claim, &stateful.storage.size, &observed.namespace);
+        return temporary_problem(condition_types::VOLUME_PENDING, message);
     }
-    waiting(condition_types::STARTING, format!("pod {pod} is starting"))
+    temporary_problem(condition_types::STARTING, format!("pod {pod} is starting"))
 }
 
 /// Describes each user-provided Secret that the pod mounts. Secrets created by the operator are omitted.
@@ -313,7 +325,7 @@ fn needed_secrets(mode: &Mode, pod: &Pod) -> Vec<String> {
     let managed_store = matches!(mode, Mode::Stateless(Stateless { store: Store::Managed(_), .. }));
     let is_user_provided = |volume: &&Volume| {
         (!managed_store && volume.name == build::STORE_URL_VOLUME)
-            || build::AUTHOR_VOLUMES.contains(&volume.name.as_str())
+            || build::USER_SECRET_VOLUMES.contains(&volume.name.as_str())
     };
     let text = |volume: &Volume| {
         let secret = volume.secret.as_ref()?;
@@ -330,7 +342,7 @@ fn needed_secrets(mode: &Mode, pod: &Pod) -> Vec<String> {
     volumes.filter(is_user_provided).filter_map(text).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-fn no_pod(room: &str, mode: &Mode, observed: &Observed) -> Problem {
+fn no_pod_problem(room: &str, mode: &Mode, observed: &Observed) -> Problem {
     let (kind, name, exists) = match mode {
         Mode::Stateful(_) => {
             ("StatefulSet", names::stateful_set(room), observed.objects.stateful_set.is_some())
@@ -338,7 +350,8 @@ fn no_pod(room: &str, mode: &Mode, observed: &Observed) -> Problem {
         Mode::Stateless(_) => ("Deployment", names::deployment(room), observed.objects.deployment.is_some()),
     };
     let message = if exists {
-        let describe = kubectl(&observed.namespace, &format!("describe {} {name}", kind.to_lowercase()));
+        let describe =
+            kubectl_command(&observed.namespace, &format!("describe {} {name}", kind.to_lowercase()));
         format!("{kind} {name} has no pod yet: see {describe}")
     } else {
         format!("{kind} {name} is being created")
@@ -346,11 +359,11 @@ fn no_pod(room: &str, mode: &Mode, observed: &Observed) -> Problem {
     Problem::temporary(condition_types::CREATING, message)
 }
 
-fn node(reason: &str, name: &str, does: &str, status: &NodeStatus) -> Option<Problem> {
+fn node_problem(reason: &str, name: &str, does: &str, status: &NodeStatus) -> Option<Problem> {
     let why = if status.reason.is_empty() { String::new() } else { format!(": {}", status.reason) };
-    waiting(reason, format!("node {name} {does}{why}"))
+    temporary_problem(reason, format!("node {name} {does}{why}"))
 }
 
-fn waiting(reason: &str, message: String) -> Option<Problem> {
+fn temporary_problem(reason: &str, message: String) -> Option<Problem> {
     Some(Problem::temporary(reason, message))
 }

@@ -4,22 +4,26 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::{condition_types, conditions::Readiness};
 use crate::{
-    apply::{Cause, Obstacle, Part},
+    apply::{Cause, Obstacle, Purpose},
     reason::ReasonAndMessage,
 };
 
 /// Updates `readiness` with the errors from writing the room's objects. The room stays ready unless an object
 /// that clients depend on has a permanent error.
-pub(super) fn amend(mut readiness: Readiness, obstacles: &[Obstacle], old: &[Condition]) -> Readiness {
-    let permanent: Vec<_> = lasting(obstacles).collect();
+pub(super) fn add_to_readiness(
+    mut readiness: Readiness,
+    obstacles: &[Obstacle],
+    old: &[Condition],
+) -> Readiness {
+    let permanent: Vec<_> = permanent_errors(obstacles).collect();
     let Some(first) = permanent.first() else {
-        readiness.reconciling = passing(obstacles, old).or(readiness.reconciling);
+        readiness.reconciling = transient_error_reason(obstacles, old).or(readiness.reconciling);
         return readiness;
     };
     let reason =
         if first.cause == Cause::NameTaken { condition_types::NAME_TAKEN } else { condition_types::REFUSED };
-    let detail = ReasonAndMessage::new(reason, text(permanent.iter().copied()));
-    if permanent.iter().any(|obstacle| obstacle.part == Part::Chat) {
+    let detail = ReasonAndMessage::new(reason, join_messages(permanent.iter().copied()));
+    if permanent.iter().any(|obstacle| obstacle.part == Purpose::Chat) {
         return Readiness::stalled(detail);
     }
     let stalled = match readiness.stalled {
@@ -31,33 +35,33 @@ pub(super) fn amend(mut readiness: Readiness, obstacles: &[Obstacle], old: &[Con
 
 /// Describes the permanent write errors that prevent backups until an administrator intervenes, or returns
 /// `None` if there are none.
-pub(super) fn of_backups(obstacles: &[Obstacle]) -> Option<String> {
-    Some(text(lasting(obstacles).filter(|obstacle| obstacle.part == Part::Backup)))
+pub(super) fn describe_backup_errors(obstacles: &[Obstacle]) -> Option<String> {
+    Some(join_messages(permanent_errors(obstacles).filter(|obstacle| obstacle.part == Purpose::Backup)))
         .filter(|text| !text.is_empty())
 }
 
-fn lasting(obstacles: &[Obstacle]) -> impl Iterator<Item = &Obstacle> {
+fn permanent_errors(obstacles: &[Obstacle]) -> impl Iterator<Item = &Obstacle> {
     let failed_transiently = |object: &String| {
         obstacles.iter().any(|other| other.object == *object && matches!(other.cause, Cause::Failed(_)))
     };
     obstacles.iter().filter(move |obstacle| match &obstacle.cause {
         Cause::NameTaken | Cause::Rejected(_) => true,
         Cause::Failed(_) => false,
-        Cause::Needs(other) => !failed_transiently(other),
+        Cause::BlockedBy(other) => !failed_transiently(other),
     })
 }
 
-fn passing(obstacles: &[Obstacle], old: &[Condition]) -> Option<ReasonAndMessage> {
+fn transient_error_reason(obstacles: &[Obstacle], old: &[Condition]) -> Option<ReasonAndMessage> {
     let first = obstacles.first()?;
     // Keep the previous message: the error text may differ on each attempt, and every status change triggers
     // another reconcile.
     let known = condition_types::find(old, condition_types::RECONCILING)
         .filter(|old| old.reason == condition_types::WRITE_FAILED && old.message.starts_with(&first.object));
-    let message = known.map_or_else(|| text(obstacles.iter()), |old| old.message.clone());
+    let message = known.map_or_else(|| join_messages(obstacles.iter()), |old| old.message.clone());
     Some(ReasonAndMessage::new(condition_types::WRITE_FAILED, message))
 }
 
-fn text<'a>(obstacles: impl Iterator<Item = &'a Obstacle>) -> String {
+fn join_messages<'a>(obstacles: impl Iterator<Item = &'a Obstacle>) -> String {
     obstacles.map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
@@ -77,10 +81,10 @@ mod tests {
         model.settle();
         let room = validate(&model.room, &model.observed, &model.defaults).unwrap();
         for (part, cause, ready, rolled_out) in [
-            (Part::Upkeep, Cause::NameTaken, "True", "False NameTaken"),
-            (Part::Backup, Cause::Rejected("quota".into()), "True", "False RefusedByApiServer"),
-            (Part::Chat, Cause::Failed("timeout".into()), "True", "False WriteFailed"),
-            (Part::Chat, Cause::Rejected("quota".into()), "False", "False RefusedByApiServer"),
+            (Purpose::Maintenance, Cause::NameTaken, "True", "False NameTaken"),
+            (Purpose::Backup, Cause::Rejected("quota".into()), "True", "False RefusedByApiServer"),
+            (Purpose::Chat, Cause::Failed("timeout".into()), "True", "False WriteFailed"),
+            (Purpose::Chat, Cause::Rejected("quota".into()), "False", "False RefusedByApiServer"),
         ] {
             let obstacles = vec![Obstacle { object: "Service x".into(), part, cause }];
             let outcome = Outcome { obstacles, ..Outcome::default() };

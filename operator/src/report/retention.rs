@@ -6,22 +6,22 @@ use kube::ResourceExt;
 use super::condition_types::{self, ConditionStatus, RoomCondition};
 use crate::{
     observe::Observed,
-    plan::retention::{self, Lowered},
-    reason::{ReasonAndMessage, kubectl},
+    plan::retention::{self, PendingReduction},
+    reason::{ReasonAndMessage, kubectl_command},
 };
 
 pub(super) fn deadline(observed: &Observed) -> Option<Timestamp> {
-    Some(retention::lowered(observed.backups.objects.cron_job.as_deref()?)?.deadline)
+    Some(retention::pending_reduction(observed.backups.objects.cron_job.as_deref()?)?.deadline)
 }
 
 /// Returns the `RetentionHeld` condition while a lowered backup retention has not taken effect yet.
-pub(super) fn held(observed: &Observed) -> Option<RoomCondition> {
+pub(super) fn held_condition(observed: &Observed) -> Option<RoomCondition> {
     let cron_job = observed.backups.objects.cron_job.as_deref()?;
-    let Lowered { deadline, to: lowered_to, .. } = retention::lowered(cron_job)?;
+    let PendingReduction { deadline, description: lowered_to, .. } = retention::pending_reduction(cron_job)?;
     let message = format!(
         "spec.backup was lowered to {lowered_to}. Backups are kept as before until {deadline}, in case that was a \
          mistake. To apply it now, run {}: the operator creates it again",
-        kubectl(&observed.namespace, &format!("delete cronjob {}", cron_job.name_any()))
+        kubectl_command(&observed.namespace, &format!("delete cronjob {}", cron_job.name_any()))
     );
     Some(RoomCondition {
         type_: condition_types::RETENTION_HELD,

@@ -15,7 +15,7 @@ use crate::{apply::Obstacle, build, observe::Observed, reason::ReasonAndMessage}
 /// Returns the `SignInUnrestricted` condition if the sign-in rules are not enforced, or if any user of the
 /// OIDC provider can get an account name derived from an email address. `level` is the log's feature level,
 /// or `None` if no node is serving.
-pub(super) fn unrestricted(
+pub(super) fn unrestricted_condition(
     result: ReconcileResult<'_>,
     observed: &Observed,
     level: Option<u16>,

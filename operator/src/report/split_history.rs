@@ -12,59 +12,59 @@ use crate::{
     api::NodeHistory, observe::Observed, plan::StatefulView, reason::ReasonAndMessage, validate::Room,
 };
 
-pub(super) fn nodes(StatefulView { cluster, .. }: &StatefulView<'_>) -> Vec<NodeHistory> {
+pub(super) fn node_rows(StatefulView { cluster, .. }: &StatefulView<'_>) -> Vec<NodeHistory> {
     let text = |bytes| history_size::text(history_size::round_up(bytes));
-    let rows = cluster.history_parts().map(|(member, stored)| {
+    let rows = cluster.history_reports().map(|(member, stored)| {
         let copying = stored.shards_with(HistoryExtent::Copying);
         NodeHistory {
             name: member.name.clone(),
             size: text(stored.bytes()),
             shards: stored.shards_with(HistoryExtent::Whole),
             remaining: (!copying.is_empty())
-                .then(|| text(stored.bytes_to_copy(cluster.sized(copying.clone())))),
+                .then(|| text(stored.bytes_to_copy(cluster.history_sizes(copying.clone())))),
             copying,
         }
     });
     rows.collect()
 }
 
-pub(super) fn reconciling(
+pub(super) fn reconciling_reason(
     room: &Room,
     view: &StatefulView<'_>,
     observed: &Observed,
     now: Timestamp,
 ) -> Option<ReasonAndMessage> {
-    if room.pending_history.is_some() {
-        return Some(backup::restoring_history(observed, now));
+    if room.pending_history_restore.is_some() {
+        return Some(backup::history_restore_progress(observed, now));
     }
-    let Some(moving) = view.cluster.moving_history() else {
+    let Some(moving) = view.cluster.describe_history_copies() else {
         return Some(ReasonAndMessage::new(
             condition_types::CHANGING_MEMBERS,
-            view.scale_plan.lack_of_space.clone()?,
+            view.scale_plan.insufficient_space.clone()?,
         ));
     };
     Some(ReasonAndMessage::new(condition_types::MOVING_HISTORY, moving))
 }
 
-pub(super) fn stalled(
+pub(super) fn stalled_reason(
     room: &Room,
     StatefulView { cluster, stateful, .. }: &StatefulView<'_>,
 ) -> Option<ReasonAndMessage> {
-    let missing = cluster.missing_history();
+    let missing = cluster.shards_with_missing_history();
     if !missing.is_empty() && !room.is_restore_unrecorded {
         let message = format!(
             "no node has the older history of {}, so those pages and all backups fail. Start the nodes whose volumes may \
              have it, or restore a backup into a new room. To go on without it, set \
              spec.mode.stateful.abandonHistoryOf to \"{}\"",
             name_shards(&missing),
-            stateful.cluster.as_ref()?
+            stateful.cluster_id.as_ref()?
         );
         return Some(ReasonAndMessage::new(condition_types::HISTORY_MISSING, message));
     }
-    if stateful.splits_history || cluster.history_parts().all(|(_, stored)| !stored.is_split) {
+    if stateful.splits_history || cluster.history_reports().all(|(_, stored)| !stored.is_split) {
         return None;
     }
-    let size = cluster.needed_size(stateful, |_| (1..=stateful.shards).collect())?;
+    let size = cluster.required_volume_size(stateful, |_| (1..=stateful.shards).collect())?;
     let message = format!(
         "history stays split, because all of it does not fit on each volume: set spec.mode.stateful.storage.size to at \
          least {size}, or splitHistory to true again"

@@ -13,7 +13,7 @@ use crate::{
         rollout::Rollout,
         unsafe_recovery::RecoveryCandidate,
     },
-    reason::{ReasonAndMessage, kubectl},
+    reason::{ReasonAndMessage, kubectl_command},
     validate::Stateful,
 };
 
@@ -45,19 +45,21 @@ pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<R
                  data and delete the others, for example with {}: the room then continues with \
                  that volume, and the other nodes copy its data",
                 claims.join(", "),
-                kubectl(namespace, &format!("delete pvc {}", claims[1..].join(" "))),
+                kubectl_command(namespace, &format!("delete pvc {}", claims[1..].join(" "))),
             ),
         ),
-        VolumeFault::VolumesMixed { ids, pods } if bring_history(view, ids) => ReasonAndMessage::new(
-            condition_types::VOLUMES_MIXED,
-            format!(
-                "the nodes {} have yet to join the recovered room. They do so by themselves, and bring history that no \
+        VolumeFault::VolumesMixed { ids, pods } if may_hold_unique_history(view, ids) => {
+            ReasonAndMessage::new(
+                condition_types::VOLUMES_MIXED,
+                format!(
+                    "the nodes {} have yet to join the recovered room. They do so by themselves, and bring history that no \
                  other node may have: keep their volumes",
-                pods.join(", ")
-            ),
-        ),
+                    pods.join(", ")
+                ),
+            )
+        }
         VolumeFault::VolumesMixed { ids, pods } => {
-            let (own, which) = match &view.stateful.cluster {
+            let (own, which) = match &view.stateful.cluster_id {
                 Some(id) => (format!("; this room is cluster {id}"), ""),
                 None => (String::new(), " that do not belong to this room"),
             };
@@ -78,8 +80,8 @@ pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<R
 
 /// Returns whether one of `clusters` was abandoned by an unsafe recovery of a room with split history. The
 /// volumes of that cluster may hold history that no other node has.
-fn bring_history(view: &StatefulView<'_>, clusters: &[String]) -> bool {
-    let is_split = view.stateful.splits_history || view.cluster.history_parts().next().is_some();
+fn may_hold_unique_history(view: &StatefulView<'_>, clusters: &[String]) -> bool {
+    let is_split = view.stateful.splits_history || view.cluster.history_reports().next().is_some();
     is_split
         && view.stateful.unsafe_recovery.as_ref().is_some_and(|it| clusters.contains(&it.abandoned_cluster))
 }
@@ -103,7 +105,7 @@ pub(super) fn majority_lost(view: &StatefulView<'_>, namespace: &str) -> Option<
              messages. If these disks still exist, bring them back{first}. Otherwise the room can continue with the data of node \
              {pod}, the most complete that is left: {annotate}. Data loss: {}",
             gone.join(", "),
-            loss.describe(nodes::time),
+            loss.describe(nodes::format_unix_millis),
         ),
     ))
 }
@@ -151,7 +153,7 @@ pub(super) fn reconciling_reason(view: &StatefulView<'_>) -> Option<ReasonAndMes
             condition_types::ROLLING,
             "the last pod with the new spec is not ready yet",
         )),
-        Rollout::Complete | Rollout::CompleteButLost => tolerance_pending(&view.stateful, cluster),
+        Rollout::Complete | Rollout::CompleteExceptLostPods => tolerance_pending(&view.stateful, cluster),
     }
 }
 
@@ -166,7 +168,7 @@ fn tolerance_pending(stateful: &Stateful, cluster: &ClusterView<'_>) -> Option<R
         );
         return Some(ReasonAndMessage::new(condition_types::CHANGING_MEMBERS, message));
     }
-    let agreed = cluster.directory?.tolerate.filter(|&agreed| agreed != tolerate)?;
+    let agreed = cluster.directory_report?.tolerate.filter(|&agreed| agreed != tolerate)?;
     Some(ReasonAndMessage::new(
         condition_types::CHANGING_MEMBERS,
         format!("the nodes are changing how many of them may fail, from {agreed} to {tolerate}"),

@@ -12,13 +12,14 @@ use super::{
     backup,
     condition_types::{self, ConditionStatus, RoomCondition},
     conditions::{Readiness, desired_nodes, readiness},
-    data_loss, deletions, failover,
+    data_loss, deletions, failover, failover_capacity,
     guarantees::guarantees,
-    held_level::HeldLevel,
     hibernation::Hibernation,
     managed_accounts::AccountProblems,
-    nodes::{self, Nodes},
-    obstacles, places, retention, sign_in, store, volumes,
+    nodes::{self, NodeOverview},
+    obstacles,
+    pinned_feature_level::PinnedFeatureLevel,
+    retention, sign_in, store, volumes,
 };
 use crate::{
     api::{Bootstrap, ChatRoom, ChatRoomStatus, ClusterIdentity, Mode},
@@ -62,55 +63,57 @@ pub fn status(
     let nodes = nodes::summarize(&name, mode, observed, now);
     let feature_level = feature_level(observed, old);
     let (valid, outcome) = result.applied().unzip();
-    let held_level = valid.and_then(|room| HeldLevel::of(&room.config, feature_level));
-    let account_problems = AccountProblems::of(&chat_room.spec.chat.accounts, observed);
+    let held_level = valid.and_then(|room| PinnedFeatureLevel::detect(&room.config, feature_level));
+    let account_problems = AccountProblems::detect(&chat_room.spec.chat.accounts, observed);
     let lockout = lockout_reason(held_level.as_ref(), account_problems.as_ref());
     let readiness = readiness(&nodes, observed, view, result, now);
     let readiness = with_lockout_and_write_errors(readiness, lockout, result, old_conditions);
-    let hibernation = Hibernation::of(chat_room, observed, now);
-    let old_conditions = &*without_ended_rest(old_conditions, &readiness, hibernation.is_some());
+    let hibernation = Hibernation::detect(chat_room, observed, now);
+    let old_conditions = &*reset_ready_on_restart(old_conditions, &readiness, hibernation.is_some());
     let (late, readiness) = match &hibernation {
-        Some(hibernation) => (None, hibernation.readiness(readiness)),
-        None => (overdue(&readiness, old_conditions, now), readiness),
+        Some(hibernation) => (None, hibernation.adjust_readiness(readiness)),
+        None => (deadline_exceeded_reason(&readiness, old_conditions, now), readiness),
     };
-    let last_backup = backup::last(chat_room, observed, now);
-    let lacks_volumes = hibernation.as_ref().is_some_and(Hibernation::lacks_volumes);
+    let last_backup = backup::last_successful(chat_room, observed, now);
+    let lacks_volumes = hibernation.as_ref().is_some_and(Hibernation::has_lost_all_volumes);
     let (DataRecord { data, loss }, is_loss_accepted) =
-        data_loss::record(chat_room, observed, view, last_backup.as_ref(), lacks_volumes, now);
-    let stalled = readiness.stalled.clone().or(late).or_else(|| loss.as_ref().map(|_| data_loss::stalled()));
+        data_loss::update_record(chat_room, observed, view, last_backup.as_ref(), lacks_volumes, now);
+    let stalled =
+        readiness.stalled.clone().or(late).or_else(|| loss.as_ref().map(|_| data_loss::stalled_reason()));
     let summary = summary(&readiness, stalled.as_ref(), result);
     let message = status_message(&readiness, stalled.as_ref());
-    let rolled_out = rolled_out(&readiness, stalled.as_ref(), chat_room.spec.paused);
+    let rolled_out = rolled_out_condition(&readiness, stalled.as_ref(), chat_room.spec.paused);
     let mut room_conditions = room_conditions(&readiness, stalled, chat_room.spec.replicas, view);
     room_conditions.push(rolled_out);
-    room_conditions.extend(volumes::deleted(observed));
+    room_conditions.extend(volumes::deleted_condition(observed));
     let (bootstrap, cluster) =
         if is_loss_accepted { (None, None) } else { bootstrap_status(result, observed, view, old) };
     room_conditions.extend(loss.as_ref().map(|loss| data_loss::condition(chat_room, loss)));
-    room_conditions.extend(retention::held(observed));
-    room_conditions.extend(store::reachable(mode, observed, now));
+    room_conditions.extend(retention::held_condition(observed));
+    room_conditions.extend(store::reachable_condition(mode, observed, now));
     let is_autoscaled = chat_room.spec.autoscaling.is_some();
     room_conditions.extend(autoscaler_conflict(&name, is_autoscaled, &observed.autoscalers));
     room_conditions.extend(held_level.map(|held| held.condition()));
     let serving_level = feature_level.filter(|_| nodes.serving + nodes.unknown > 0);
-    room_conditions.extend(sign_in::unrestricted(result, observed, serving_level));
+    room_conditions.extend(sign_in::unrestricted_condition(result, observed, serving_level));
     room_conditions.extend(accounts_invalid_condition(chat_room, observed, account_problems, old_conditions));
     let (pending_deletions, deletion_pending) = deletions::pending(chat_room, observed);
     room_conditions.extend(deletion_pending);
     let (history, history_limited) = super::history::report(chat_room, valid, view, observed);
     room_conditions.extend(history_limited);
     let restore = restore::result(chat_room, observed);
-    room_conditions.extend(backup::backed_up(chat_room, observed, outcome, now));
-    room_conditions.extend(backup::restored(chat_room, observed, restore.as_ref(), now));
+    room_conditions.extend(backup::backed_up_condition(chat_room, observed, outcome, now));
+    room_conditions.extend(backup::restored_condition(chat_room, observed, restore.as_ref(), now));
     if let Some(room) = valid {
         let desired = desired_nodes(room, observed);
-        let limited = places::failover_limited(room, is_autoscaled, desired, &nodes, old_conditions);
+        let limited =
+            failover_capacity::failover_limited(room, is_autoscaled, desired, &nodes, old_conditions);
         room_conditions.extend(limited);
     } else {
-        room_conditions.extend(standing_warnings(old_conditions));
+        room_conditions.extend(carry_over_spec_warnings(old_conditions));
     }
     if let Some(hibernation) = &hibernation {
-        hibernation.adjust(&mut room_conditions);
+        hibernation.adjust_conditions(&mut room_conditions);
     }
     let scaling_decision = || observed.scaling_decision.clone().or_else(|| old?.autoscaling.clone());
     ChatRoomStatus {
@@ -129,21 +132,26 @@ pub fn status(
         autoscaling: if is_autoscaled { scaling_decision() } else { None },
         version: version(&nodes),
         feature_level,
-        volume_size: volumes::size(observed),
+        volume_size: volumes::min_allowed_size(observed),
         guarantees: Some(guarantees(chat_room, view, &nodes, observed, old, now)),
         bootstrap,
         cluster,
-        last_failover: failover::last(view.map_or(&[], |view| &view.cluster.nodes), old),
+        last_failover: failover::latest(view.map_or(&[], |view| &view.cluster.nodes), old),
         last_backup,
         data,
         data_loss: loss,
-        next_backup_at: backup::next_at(chat_room, observed, now),
+        next_backup_at: backup::next_run_at(chat_room, observed, now),
         backup_deadline: backup::deadline(chat_room, observed, now),
         restore,
         history,
         pending_deletions,
         nodes: nodes.rows,
-        conditions: condition_types::with_times(room_conditions, old_conditions, generation, &Time(now)),
+        conditions: condition_types::with_transition_times(
+            room_conditions,
+            old_conditions,
+            generation,
+            &Time(now),
+        ),
     }
 }
 
@@ -170,7 +178,7 @@ fn with_lockout_and_write_errors(
         _ => readiness,
     };
     match result.applied() {
-        Some((_, outcome)) => obstacles::amend(readiness, &outcome.obstacles, old_conditions),
+        Some((_, outcome)) => obstacles::add_to_readiness(readiness, &outcome.obstacles, old_conditions),
         None => readiness,
     }
 }
@@ -185,10 +193,10 @@ fn status_message(readiness: &Readiness, stalled: Option<&ReasonAndMessage>) -> 
 
 /// Returns the reason why no client can connect to a room that requires accounts, if there is one.
 fn lockout_reason(
-    pinned_level: Option<&HeldLevel>,
+    pinned_level: Option<&PinnedFeatureLevel>,
     account_problems: Option<&AccountProblems<'_>>,
 ) -> Option<ReasonAndMessage> {
-    pinned_level.and_then(HeldLevel::lockout).or_else(|| account_problems?.lockout())
+    pinned_level.and_then(PinnedFeatureLevel::lockout).or_else(|| account_problems?.lockout())
 }
 
 /// Returns the `AccountsInvalid` condition, if it applies. While no node can report on the accounts Secret, the previous
@@ -200,8 +208,8 @@ fn accounts_invalid_condition(
     old_conditions: &[Condition],
 ) -> Option<RoomCondition> {
     let has_secret = chat_room.spec.chat.accounts.secret_name.is_some();
-    if has_secret && nodes::with_state(observed).next().is_none() {
-        return standing(old_conditions, condition_types::ACCOUNTS_INVALID);
+    if has_secret && nodes::up_to_date_statuses(observed).next().is_none() {
+        return carry_over_warning(old_conditions, condition_types::ACCOUNTS_INVALID);
     }
     problems.map(|problems| problems.condition())
 }
@@ -215,7 +223,7 @@ fn mode_name(mode: &Mode) -> &'static str {
 
 /// Returns the `old` conditions, omitting `Ready` if the room was stopped intentionally and is starting
 /// again. This restarts the progress deadline, which counts from the last transition of `Ready`.
-fn without_ended_rest(old: &[Condition], readiness: &Readiness, hibernates: bool) -> Vec<Condition> {
+fn reset_ready_on_restart(old: &[Condition], readiness: &Readiness, hibernates: bool) -> Vec<Condition> {
     let stop_reasons =
         [condition_types::SCALED_TO_ZERO, condition_types::PAUSED, condition_types::HIBERNATING];
     let has_ended = |old: &Condition| {
@@ -229,7 +237,7 @@ fn without_ended_rest(old: &[Condition], readiness: &Readiness, hibernates: bool
 
 /// Returns the previous condition of the given type with status `True`, if there was one. Used to keep a
 /// warning that cannot be re-evaluated at the moment.
-fn standing(old: &[Condition], type_: &'static str) -> Option<RoomCondition> {
+fn carry_over_warning(old: &[Condition], type_: &'static str) -> Option<RoomCondition> {
     let old = condition_types::find(old, type_)?;
     let detail = ReasonAndMessage::new(&old.reason, old.message.clone());
     Some(RoomCondition { type_, status: ConditionStatus::True, detail })
@@ -237,14 +245,14 @@ fn standing(old: &[Condition], type_: &'static str) -> Option<RoomCondition> {
 
 /// Returns the previous warnings that were derived from a valid spec. They still apply while the spec is
 /// invalid, because the nodes keep running with the last valid spec.
-fn standing_warnings(old: &[Condition]) -> impl Iterator<Item = RoomCondition> {
+fn carry_over_spec_warnings(old: &[Condition]) -> impl Iterator<Item = RoomCondition> {
     let types = [condition_types::SETTINGS_IGNORED, condition_types::FAILOVER_LIMITED];
-    types.into_iter().filter_map(move |type_| standing(old, type_))
+    types.into_iter().filter_map(move |type_| carry_over_warning(old, type_))
 }
 
 /// Returns the time at which the room exceeds its progress deadline, or `None` if the room is ready or has no
 /// `Ready` condition.
-fn overdue_at(conditions: &[Condition]) -> Option<Timestamp> {
+fn progress_deadline(conditions: &[Condition]) -> Option<Timestamp> {
     let ready = condition_types::find(conditions, condition_types::READY)?;
     (ready.status != "True").then(|| ready.last_transition_time.0 + PROGRESS_DEADLINE)
 }
@@ -264,7 +272,7 @@ pub fn next_status_change(
     let pods = observed.pods.iter().flat_map(|pod| times(pod));
     let store = observed.store_pods.iter().filter_map(|pod| pods::lost_at(pod));
     let backups = status.next_backup_at.iter().chain(&status.backup_deadline).map(|at| at.0);
-    overdue_at(&status.conditions)
+    progress_deadline(&status.conditions)
         .into_iter()
         .chain(pods)
         .chain(store)
@@ -276,9 +284,14 @@ pub fn next_status_change(
 
 /// Returns a `ProgressDeadlineExceeded` reason if a reconciling room has not been ready for
 /// `PROGRESS_DEADLINE`.
-fn overdue(readiness: &Readiness, old: &[Condition], now: Timestamp) -> Option<ReasonAndMessage> {
-    let late =
-        !readiness.ready && readiness.reconciling.is_some() && overdue_at(old).is_some_and(|at| at <= now);
+fn deadline_exceeded_reason(
+    readiness: &Readiness,
+    old: &[Condition],
+    now: Timestamp,
+) -> Option<ReasonAndMessage> {
+    let late = !readiness.ready
+        && readiness.reconciling.is_some()
+        && progress_deadline(old).is_some_and(|at| at <= now);
     late.then(|| {
         ReasonAndMessage::new(
             condition_types::DEADLINE_EXCEEDED,
@@ -325,7 +338,11 @@ fn room_conditions(
 
 /// Builds the `RolledOut` condition, which deployment pipelines can wait for. They cannot use `Ready`, which
 /// stays true during a rollout, and `kubectl wait` cannot wait for `Reconciling` to be absent.
-fn rolled_out(readiness: &Readiness, stalled: Option<&ReasonAndMessage>, paused: bool) -> RoomCondition {
+fn rolled_out_condition(
+    readiness: &Readiness,
+    stalled: Option<&ReasonAndMessage>,
+    paused: bool,
+) -> RoomCondition {
     let paused = paused.then(|| {
         ReasonAndMessage::new(
             condition_types::PAUSED,
@@ -418,7 +435,7 @@ fn autoscaler_conflict(
     Some(RoomCondition { type_: condition_types::AUTOSCALER_CONFLICT, status: ConditionStatus::True, detail })
 }
 
-fn version(nodes: &Nodes) -> Option<String> {
+fn version(nodes: &NodeOverview) -> Option<String> {
     let versions: BTreeSet<&str> = nodes.rows.iter().filter_map(|row| row.version.as_deref()).collect();
     (!versions.is_empty()).then(|| versions.into_iter().collect::<Vec<_>>().join(", "))
 }

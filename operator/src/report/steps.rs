@@ -5,7 +5,7 @@ use super::{condition_types, nodes};
 use crate::plan::{RecreateReason, Step};
 
 /// Text that describes a plan step in the `Reconciling` condition and in a Kubernetes event.
-pub(super) struct Words {
+pub(super) struct StepDescription {
     /// Reason of the `Reconciling` condition.
     pub(super) reason: &'static str,
     /// Message of the `Reconciling` condition.
@@ -18,23 +18,23 @@ pub(super) struct Words {
 
 /// Returns the condition and event text for `step`. `desired_nodes` appears only in the condition message of
 /// a scale-down.
-pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
+pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
     match step {
-        Step::Bootstrap { pod, member, .. } => Words {
+        Step::Bootstrap { pod, member, .. } => StepDescription {
             reason: condition_types::BOOTSTRAPPING,
             message: format!("node {pod} is bootstrapping the room"),
             event_reason: "FoundedRoom",
             event_action: "TellFounder",
             note: format!("bootstrapped the room on node {pod} (member {member})"),
         },
-        Step::RemoveMember { member, name, because, .. } => Words {
+        Step::RemoveMember { member, name, because, .. } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!("node {name} is being removed from the room: {because}"),
             event_reason: "RemovingMember",
             event_action: "RemoveMember",
             note: format!("started to remove node {name} (member {member}) from the room: {because}"),
         },
-        Step::UnsafeRecovery { pod, request, loss, .. } => Words {
+        Step::UnsafeRecovery { pod, request, loss, .. } => StepDescription {
             reason: condition_types::UNSAFE_RECOVERY,
             message: format!(
                 "unsafe recovery: node {pod} restarts and continues the room alone, with the data that it has"
@@ -45,10 +45,10 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
                 "started unsafe recovery on node {pod} (member {}), which abandons cluster {}. Data loss: {}",
                 request.member,
                 request.abandoned_cluster,
-                loss.describe(nodes::time)
+                loss.describe(nodes::format_unix_millis)
             ),
         },
-        Step::RestartRemoved { target } => Words {
+        Step::RestartRemoved { target } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!("pod {} is being replaced, so that its node joins the room again", target.name),
             event_reason: "RestartedRemovedNode",
@@ -58,14 +58,14 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
                 target.name
             ),
         },
-        Step::DeleteClaim { target, because } => Words {
+        Step::DeleteClaim { target, because } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!("PersistentVolumeClaim {} is being deleted: {because}", target.name),
             event_reason: "ReleasedVolume",
             event_action: "DeleteClaim",
             note: format!("deleted PersistentVolumeClaim {}: {because}", target.name),
         },
-        Step::MarkAdditional { target } => Words {
+        Step::MarkAdditional { target } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!(
                 "pod {} is marked as additional: it is removed when the other nodes are back",
@@ -78,7 +78,7 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
                 target.name
             ),
         },
-        Step::MarkRestored { target } => Words {
+        Step::MarkRestored { target } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!("PersistentVolumeClaim {} is being marked as used by the room", target.name),
             event_reason: "RestoredVolume",
@@ -88,14 +88,14 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
                 target.name
             ),
         },
-        Step::DeleteStuckPod { target, because } => Words {
+        Step::DeleteStuckPod { target, because } => StepDescription {
             reason: condition_types::ROLLING,
             message: format!("pod {} is being replaced because it was stuck: {because}", target.name),
             event_reason: "DeletedStuckPod",
             event_action: "DeletePod",
             note: format!("deleted stuck pod {}, which had an outdated spec: {because}", target.name),
         },
-        Step::RestartNode { target } => Words {
+        Step::RestartNode { target } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!(
                 "pod {} is being restarted, so that its node reads the current configuration",
@@ -109,7 +109,7 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
             let mut deletion_costs: Vec<_> = deletion_costs.iter().collect();
             deletion_costs.sort_by_key(|entry| entry.cost);
             let order: Vec<_> = deletion_costs.iter().map(|entry| entry.pod.name.as_str()).collect();
-            Words {
+            StepDescription {
                 reason: condition_types::SCALING,
                 message: format!(
                     "scaling down to {desired_nodes} nodes, starting with those that have the fewest clients"
@@ -122,14 +122,14 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
                 ),
             }
         }
-        Step::ExpandVolume { target, size } => Words {
+        Step::ExpandVolume { target, size } => StepDescription {
             reason: condition_types::GROWING,
             message: format!("PersistentVolumeClaim {} is being expanded to {size}", target.name),
             event_reason: "GrowingVolume",
             event_action: "GrowClaim",
             note: format!("requested {size} for PersistentVolumeClaim {}", target.name),
         },
-        Step::WithdrawExpansion { target, size } => Words {
+        Step::WithdrawExpansion { target, size } => StepDescription {
             reason: condition_types::GROWING,
             message: format!(
                 "the request of PersistentVolumeClaim {} is being lowered to {size}",
@@ -146,7 +146,7 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
             } else {
                 "are deleted together with the room"
             };
-            Words {
+            StepDescription {
                 reason: condition_types::GROWING,
                 message: format!(
                     "changing whether {} volumes are deleted together with the room",
@@ -163,7 +163,7 @@ pub(super) fn words(step: &Step, desired_nodes: i32) -> Words {
     }
 }
 
-fn describe_stateful_set_replacement(name: &str, because: &RecreateReason) -> Words {
+fn describe_stateful_set_replacement(name: &str, because: &RecreateReason) -> StepDescription {
     let (reason, message, why) = match because {
         RecreateReason::ClaimSize => (
             condition_types::GROWING,
@@ -181,5 +181,11 @@ fn describe_stateful_set_replacement(name: &str, because: &RecreateReason) -> Wo
         ),
     };
     let note = format!("deleted StatefulSet {name} but not its pods, to recreate it {why}");
-    Words { reason, message, event_reason: "ReplacingStatefulSet", event_action: "DeleteStatefulSet", note }
+    StepDescription {
+        reason,
+        message,
+        event_reason: "ReplacingStatefulSet",
+        event_action: "DeleteStatefulSet",
+        note,
+    }
 }

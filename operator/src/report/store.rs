@@ -25,7 +25,7 @@ use crate::{
 const LISTENER_ERROR_PREFIX: &str = "chat-node: listeners.";
 
 /// Returns the `StoreReachable` condition, or `None` for a stateful room.
-pub(super) fn reachable(mode: &Mode, observed: &Observed, now: Timestamp) -> Option<RoomCondition> {
+pub(super) fn reachable_condition(mode: &Mode, observed: &Observed, now: Timestamp) -> Option<RoomCondition> {
     let Mode::Stateless(Stateless { store, .. }) = mode else { return None };
     let managed = matches!(store, Store::Managed(_));
     let condition = |status, reason: &str, message: String| RoomCondition {
@@ -39,10 +39,10 @@ pub(super) fn reachable(mode: &Mode, observed: &Observed, now: Timestamp) -> Opt
         .map(AsRef::as_ref)
         .filter(|pod| pod.metadata.deletion_timestamp.is_none())
         .collect();
-    let refused = live.iter().find_map(|pod| rejection(observed, pod));
+    let refused = live.iter().find_map(|pod| configuration_error(observed, pod));
     let unreachable_reason =
         live.iter().find_map(|pod| Some((pod.name_any(), unreachable_reason(node_status(observed, pod)?)?)));
-    let reached = live.iter().find(|pod| node_status(observed, pod).is_some_and(has_log));
+    let reached = live.iter().find(|pod| node_status(observed, pod).is_some_and(has_opened_log));
     Some(if let Some(message) = refused {
         condition(ConditionStatus::False, condition_types::STORE_REFUSED, message)
     } else if let Some((pod, why)) = unreachable_reason {
@@ -70,14 +70,14 @@ fn node_status<'a>(observed: &'a Observed, pod: &Pod) -> Option<&'a NodeStatus> 
 }
 
 /// Returns whether the node has opened its log. Until then, most fields of its status are empty.
-pub(super) fn has_log(status: &NodeStatus) -> bool {
+pub(super) fn has_opened_log(status: &NodeStatus) -> bool {
     !status.member.is_empty()
 }
 
 /// Returns the node's own explanation of why it cannot reach the store, or `None` if it reports no such
 /// problem.
 fn unreachable_reason(status: &NodeStatus) -> Option<String> {
-    let waits = !has_log(status) && !has_no_reason(status);
+    let waits = !has_opened_log(status) && !has_no_reason(status);
     let is_refused = status.state == NodeState::ReadOnly && status.reason != contract::status::OUT_OF_MEMORY;
     (waits || is_refused).then(|| status.reason.clone())
 }
@@ -91,14 +91,14 @@ fn has_no_reason(status: &NodeStatus) -> bool {
 /// Returns the exit message of a node that exited because of a bad store configuration (or any other
 /// configuration error outside the listeners). Returns `None` once the restarted node reports a more recent
 /// result.
-pub(super) fn rejection(observed: &Observed, pod: &Pod) -> Option<String> {
+pub(super) fn configuration_error(observed: &Observed, pod: &Pod) -> Option<String> {
     if pods::is_ready(pod) || pods::exit_code(pod) != Some(process::BAD_CONFIGURATION.into()) {
         return None;
     }
-    if node_status(observed, pod).is_some_and(|status| has_log(status) || !has_no_reason(status)) {
+    if node_status(observed, pod).is_some_and(|status| has_opened_log(status) || !has_no_reason(status)) {
         return None;
     }
-    let text = pods::stuck(pod).or_else(|| pods::previous_exit(pod))?.detail.message;
+    let text = pods::container_problem(pod).or_else(|| pods::previous_crash(pod))?.detail.message;
     (!text.contains(LISTENER_ERROR_PREFIX)).then_some(text)
 }
 
@@ -109,8 +109,8 @@ fn managed_store_problem(managed: bool, observed: &Observed, now: Timestamp) -> 
         return String::new();
     }
     let problem = observed.store_pods.iter().find_map(|pod| {
-        let (name, host) = (pod.name_any(), nodes::host(pod));
-        let lost = nodes::stopping(pod, true).filter(|_| pods::is_lost(pod, now));
+        let (name, host) = (pod.name_any(), nodes::kubernetes_node_name(pod));
+        let lost = nodes::terminating_problem(pod, true).filter(|_| pods::is_lost(pod, now));
         lost.or_else(|| pods::problem(pod)).map(|problem| problem.detail.message).or_else(|| {
             (!pods::is_ready(pod)).then(|| match pods::is_starting(pod) {
                 true => format!("pod {name} of the store is not ready yet"),
@@ -122,7 +122,7 @@ fn managed_store_problem(managed: bool, observed: &Observed, now: Timestamp) -> 
     });
     match problem {
         Some(problem) => format!("; {problem}"),
-        None if observed.store_pods.is_empty() => match observed.refused_pods.values().next() {
+        None if observed.store_pods.is_empty() => match observed.pod_creation_errors.values().next() {
             Some(why) => format!("; Kubernetes cannot create a pod for the store: {why}"),
             None => "; the store has no pod yet".into(),
         },
@@ -132,22 +132,22 @@ fn managed_store_problem(managed: bool, observed: &Observed, now: Timestamp) -> 
 
 /// Returns the weakest durability guarantee reported by any node that has opened its log.
 pub(super) fn observed_durability(observed: &Observed) -> Option<Durability> {
-    weakest(observed).map(|status| Durability::from(status.durability))
+    least_durable_node(observed).map(|status| Durability::from(status.durability))
 }
 
 /// Returns the status of the node that reports the weakest durability guarantee.
-fn weakest(observed: &Observed) -> Option<&NodeStatus> {
+fn least_durable_node(observed: &Observed) -> Option<&NodeStatus> {
     observed
         .nodes
         .values()
         .filter_map(|view| nodes::reported_status(Some(view)))
-        .filter(|status| has_log(status) && takes_part(status))
+        .filter(|status| has_opened_log(status) && acknowledges_messages(status))
         .min_by_key(|status| (Durability::from(status.durability), status.durability_caveat.is_none()))
 }
 
 /// Returns whether the node takes part in acknowledging messages. Nodes that have not joined the room yet, or
 /// were removed from it, do not.
-fn takes_part(status: &NodeStatus) -> bool {
+fn acknowledges_messages(status: &NodeStatus) -> bool {
     let membership = status.cluster.as_ref().map(|cluster| cluster.membership);
     matches!(membership, None | Some(Membership::Member | Membership::Leaving))
 }
@@ -155,7 +155,7 @@ fn takes_part(status: &NodeStatus) -> bool {
 /// Returns a warning that explains when the store can lose acknowledged messages and how to prevent that, or
 /// `None` if there is nothing to warn about.
 pub(super) fn durability_caveat(managed: bool, observed: &Observed) -> Option<String> {
-    let status = weakest(observed)?;
+    let status = least_durable_node(observed)?;
     let lost = match Durability::from(status.durability) {
         Durability::Memory => {
             "acknowledged messages are lost when the store stops, as it keeps nothing on disk"

@@ -165,7 +165,7 @@ fn a_room_that_is_not_ready_for_ten_minutes_is_stalled() {
     let stalled = find(&model.status().conditions, condition_types::STALLED).unwrap();
     assert_eq!(stalled.reason, condition_types::DEADLINE_EXCEEDED);
     assert!(find(&model.status().conditions, condition_types::RECONCILING).is_none());
-    assert!(model.reconcile().none());
+    assert!(model.reconcile().is_empty());
 }
 
 #[test]
@@ -252,10 +252,10 @@ fn refused_pods_are_reported_with_the_reason() {
     let mut model = Model::new(small_room());
     model.reconcile();
     let why = "pods \"lounge-0\" is forbidden: exceeded quota: small";
-    model.observed.refused_pods = [("lounge".to_owned(), why.to_owned())].into();
+    model.observed.pod_creation_errors = [("lounge".to_owned(), why.to_owned())].into();
     model.reconcile();
     let (status, reason, message) = ready(&model);
-    assert_eq!((status, reason), ("False", condition_types::NO_PODS));
+    assert_eq!((status, reason), ("False", condition_types::PODS_REFUSED));
     assert!(message.contains("StatefulSet lounge") && message.contains(why), "{message}");
 }
 
@@ -333,12 +333,12 @@ fn reasons(reported: &[Event]) -> Vec<&str> {
 fn condition_changes_publish_one_event() {
     let mut model = started();
     let before = model.status().clone();
-    let reported = events::of_status(None, &before);
+    let reported = events::for_status_change(None, &before);
     assert_eq!(reasons(&reported), ["Serving"]);
-    assert!(events::of_status(Some(&before), &before).is_empty());
+    assert!(events::for_status_change(Some(&before), &before).is_empty());
     model.edit(|spec| spec.replicas = Some(0));
     model.reconcile();
-    let reported = events::of_status(Some(&before), model.status());
+    let reported = events::for_status_change(Some(&before), model.status());
     assert_eq!(reasons(&reported), [condition_types::BELOW_TOLERANCE]);
 }
 
@@ -356,9 +356,9 @@ fn long_event_in_any_language_fits_into_what_the_api_server_accepts() {
 fn duplicate_request_publishes_no_event() {
     let step = Step::Bootstrap { pod: "lounge-0".into(), uid: "uid".into(), member: "c0ffee".into() };
     let mut outcome = Outcome { step_taken: Some(step), ..Outcome::default() };
-    assert_eq!(reasons(&events::of_outcome(&outcome)), ["FoundedRoom"]);
+    assert_eq!(reasons(&events::for_outcome(&outcome)), ["FoundedRoom"]);
     outcome.is_duplicate_request = true;
-    assert!(events::of_outcome(&outcome).is_empty());
+    assert!(events::for_outcome(&outcome).is_empty());
 }
 
 #[test]
@@ -382,7 +382,7 @@ fn failover_publishes_one_event() {
     lost(&mut model, 0, 1, 1_800_000_000_100);
     lost(&mut model, 2, 2, 1_800_000_000_130);
     model.reconcile();
-    let reported = events::of_status(Some(&before), model.status());
+    let reported = events::for_status_change(Some(&before), model.status());
     assert_eq!(reasons(&reported), ["FailedOver"]);
     let note = reported[0].note.clone().unwrap();
     assert!(note.starts_with(&from.name) && note.contains("shards 1, 2") && note.contains("42 ms"), "{note}");

@@ -13,7 +13,7 @@ use crate::{
     observe::Observed,
     plan::storage,
     quantity,
-    reason::{ReasonAndMessage, kubectl},
+    reason::{ReasonAndMessage, kubectl_command},
     validate::Room,
 };
 
@@ -22,10 +22,10 @@ use crate::{
 ///
 /// Each PVC counts with the smaller of its request and its capacity: a mistaken request can be reverted until
 /// it is fulfilled, and a volume may be larger than requested. The largest PVC determines the result.
-pub(super) fn size(observed: &Observed) -> Option<String> {
-    let milli = |size: &&Quantity| quantity::milli(&size.0);
+pub(super) fn min_allowed_size(observed: &Observed) -> Option<String> {
+    let milli = |size: &&Quantity| quantity::parse_milli(&size.0);
     let fulfilled =
-        |claim| [storage::requested(claim)?, storage::capacity(claim)?].into_iter().min_by_key(milli);
+        |claim| [storage::requested_size(claim)?, storage::capacity(claim)?].into_iter().min_by_key(milli);
     let largest = observed.claims.iter().map(Arc::as_ref).filter_map(fulfilled).max_by_key(milli);
     (!observed.claims.is_empty()).then(|| largest.map_or_else(|| "0".into(), |size| size.0.clone()))
 }
@@ -45,10 +45,10 @@ pub(super) fn expansion_rejected(room: &Room, outcome: &Outcome) -> Option<Reaso
 }
 
 /// Returns a `Reconciling` reason if a volume is still being expanded to the size in the spec.
-pub(super) fn expansion(room: &Room, observed: &Observed) -> Option<ReasonAndMessage> {
+pub(super) fn expansion_progress(room: &Room, observed: &Observed) -> Option<ReasonAndMessage> {
     let size = &room.volume()?.size;
     let mut used = observed.claims.iter().filter(|claim| storage::is_used(claim, &room.name, observed));
-    let claim = used.find(|claim| storage::is_growing(claim, size))?;
+    let claim = used.find(|claim| storage::is_expanding(claim, size))?;
     let name = claim.name_any();
     let pod = name.trim_start_matches(&names::claim(""));
     let message = format!(
@@ -56,22 +56,22 @@ pub(super) fn expansion(room: &Room, observed: &Observed) -> Option<ReasonAndMes
          drivers need a restart of the pod ({}), and a size that is too large can be set back to status.volumeSize",
         storage::capacity(claim)?.0,
         size.0,
-        kubectl(&room.namespace, &format!("describe pvc {name}")),
-        kubectl(&room.namespace, &format!("delete pod {pod}")),
+        kubectl_command(&room.namespace, &format!("describe pvc {name}")),
+        kubectl_command(&room.namespace, &format!("delete pod {pod}")),
     );
     Some(ReasonAndMessage::new(condition_types::GROWING, message))
 }
 
 /// Returns the status message for a PVC that is not bound yet. Kubernetes does not allow resizing an unbound
 /// PVC, so the message suggests deleting it if its request differs from `size`.
-pub(super) fn pending(claim: &PersistentVolumeClaim, size: &str, namespace: &str) -> String {
+pub(super) fn pending_claim_message(claim: &PersistentVolumeClaim, size: &str, namespace: &str) -> String {
     let name = claim.name_any();
-    let describe = kubectl(namespace, &format!("describe pvc {name}"));
-    match storage::requested(claim).filter(|request| !quantity::same(&request.0, size)) {
+    let describe = kubectl_command(namespace, &format!("describe pvc {name}"));
+    match storage::requested_size(claim).filter(|request| !quantity::are_equal(&request.0, size)) {
         Some(Quantity(request)) => format!(
             "PersistentVolumeClaim {name} has no volume yet: see {describe}. It requests {request}; for a new claim of \
              {size}, run {}",
-            kubectl(namespace, &format!("delete pvc {name}"))
+            kubectl_command(namespace, &format!("delete pvc {name}"))
         ),
         None => format!("PersistentVolumeClaim {name} has no volume yet: see {describe}"),
     }
@@ -79,12 +79,12 @@ pub(super) fn pending(claim: &PersistentVolumeClaim, size: &str, namespace: &str
 
 /// Returns the `VolumeDeleted` condition if a pod uses a deleted PVC, whose data is lost as soon as the pod
 /// stops.
-pub(super) fn deleted(observed: &Observed) -> Option<RoomCondition> {
+pub(super) fn deleted_condition(observed: &Observed) -> Option<RoomCondition> {
     let claims: Vec<_> = observed
         .pods
         .iter()
         .chain(&observed.store_pods)
-        .filter_map(|pod| storage::deleted_claim(pod, observed))
+        .filter_map(|pod| storage::terminating_claim(pod, observed))
         .collect();
     let claim_names: Vec<_> = claims.iter().map(|claim| claim.name_any()).collect();
     let volumes: Vec<_> =

@@ -21,14 +21,14 @@ use tokio::{sync::Notify, time::timeout};
 
 use super::defaults;
 use crate::{
-    api::{ChatRoom, ChatRoomStatus, Revised},
+    api::{ChatRoom, ChatRoomStatus, HasCrdRevision},
     controller::{Context, reconcile},
     error::Error,
-    managed_rooms::{ManagedRooms, ManagedScope},
+    managed_rooms::{ManagedRooms, ManagedScopeGuard},
     metrics::Metrics,
     nodes::NodeMonitor,
     observe::Caches,
-    upgrades::Upgrades,
+    upgrades::UpgradeQueue,
     watch_scope::WatchScope,
 };
 
@@ -55,14 +55,14 @@ pub(crate) struct Store {
 /// An operator under test. Its caches hold the objects that existed when it started, and are never updated.
 pub(crate) struct Operator {
     pub context: Arc<Context>,
-    _leadership: ManagedScope,
+    _leadership: ManagedScopeGuard,
 }
 
 impl ApiServer {
     pub(crate) fn with(room: &ChatRoom) -> Self {
         let server = Self::default();
         let mut room = json!(room);
-        room["status"] = ChatRoom::guarded(&room["status"]);
+        room["status"] = ChatRoom::status_with_revision(&room["status"]);
         server.store().objects.insert(ROOM.into(), room);
         server
     }
@@ -92,7 +92,7 @@ impl ApiServer {
     }
 
     pub(crate) async fn start_operator(&self) -> Operator {
-        let client = Client::new(Router::new().fallback(answer).with_state(self.clone()), "default");
+        let client = Client::new(Router::new().fallback(handle_request).with_state(self.clone()), "default");
         let (scope, defaults) = (WatchScope::Namespace("default".into()), defaults());
         let (node_monitor, _) = NodeMonitor::new(defaults.master_key.clone());
         let (caches, watches) = Caches::watch(&client, &scope, Arc::clone(&node_monitor));
@@ -109,7 +109,7 @@ impl ApiServer {
             skipped_rooms: Default::default(),
             autoscalers: Default::default(),
             managed_rooms,
-            upgrades: Arc::new(Upgrades::new(Duration::ZERO)),
+            upgrades: Arc::new(UpgradeQueue::new(Duration::ZERO)),
         };
         Operator { context: Arc::new(context), _leadership: leadership }
     }
@@ -118,7 +118,7 @@ impl ApiServer {
         let room = Arc::new(serde_json::from_value(self.room()).expect("an object"));
         let result = reconcile(Arc::clone(&room), Arc::clone(&operator.context)).await;
         if let Err(error) = &result {
-            _ = crate::controller::after_error(&room, error, &operator.context);
+            _ = crate::controller::error_policy(&room, error, &operator.context);
         }
         result.map(drop)
     }
@@ -129,7 +129,7 @@ impl ApiServer {
     }
 }
 
-async fn answer(
+async fn handle_request(
     State(server): State<ApiServer>,
     method: Method,
     uri: Uri,
@@ -144,7 +144,7 @@ async fn answer(
         return std::future::pending().await;
     }
     let body = serde_json::from_slice(&body).unwrap_or_default();
-    match server.store().answer(&method, path, query.get("labelSelector"), body) {
+    match server.store().respond(&method, path, query.get("labelSelector"), body) {
         Ok(answer) => (StatusCode::OK, Json(answer)),
         Err(code) => {
             let reason = if code == 404 { "NotFound" } else { "Forbidden" };
@@ -156,7 +156,7 @@ async fn answer(
 }
 
 impl Store {
-    fn answer(
+    fn respond(
         &mut self,
         method: &Method,
         path: &str,

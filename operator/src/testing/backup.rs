@@ -60,9 +60,9 @@ impl Model {
     }
 
     /// Simulates the restore pod exiting with the given exit code and termination message.
-    pub(crate) fn end_restore(&mut self, code: i32, message: &str) {
+    pub(crate) fn finish_restore(&mut self, code: i32, message: &str) {
         let run = self.observed.backups.restore.as_mut().expect("a restore runs");
-        run.pods = vec![exited(code, message)];
+        run.pods = vec![exited_pod(code, message)];
         if code == 0 {
             end(Arc::make_mut(&mut run.job), "Complete", "CompletionsReached");
             self.observed.backups.objects.restore_job = Some(Arc::clone(&run.job));
@@ -83,7 +83,7 @@ impl Model {
         self.observed.backups.runs.push(JobRun {
             job: job.into(),
             pods: pod.into_iter().collect(),
-            refusal: None,
+            pod_creation_error: None,
         });
     }
 }
@@ -94,7 +94,7 @@ fn end(job: &mut Job, type_: &str, reason: &str) {
 }
 
 /// Returns a Job pod whose container has exited with the given code and termination message.
-pub(crate) fn exited(code: i32, message: &str) -> Pod {
+pub(crate) fn exited_pod(code: i32, message: &str) -> Pod {
     with_state(&json!({"terminated": {"exitCode": code, "message": message}}))
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct Disk {
     pub history: Option<Box<StoredHistory>>,
     /// The node's last known view of the Raft cluster, which it reports after a restart until it has caught
     /// up.
-    last: Cluster,
+    last_known: Cluster,
 }
 
 /// Maps the name of each running chat node to the names of its PVC and its Kubernetes node.
@@ -50,13 +50,13 @@ impl Nodes {
     }
 
     /// Records the failure tolerance from a starting node's configuration. The highest revision wins.
-    pub(crate) fn configured(&mut self, revision: u64, tolerate: u16) {
+    pub(crate) fn record_config(&mut self, revision: u64, tolerate: u16) {
         self.tolerance = self.tolerance.max((revision, tolerate));
     }
 
     /// Simulates a restart of the chat node that uses the PVC `claim`. The node gets a new member ID if its
     /// disk is empty or its member was removed.
-    pub(crate) fn restarted(&mut self, claim: &str) {
+    pub(crate) fn restart_node(&mut self, claim: &str) {
         self.caught_up.remove(claim);
         let removed = self.disks.get(claim).is_some_and(|disk| self.is_removed(disk));
         if removed || !self.disks.contains_key(claim) {
@@ -67,13 +67,13 @@ impl Nodes {
     }
 
     fn is_removed(&self, disk: &Disk) -> bool {
-        !self.is_of_another(disk)
+        !self.is_from_other_cluster(disk)
             && !disk.cluster.is_empty()
             && !self.members.iter().any(|member| member.id == disk.member)
     }
 
     /// Returns whether the disk belongs to an abandoned Raft cluster instead of the current one.
-    fn is_of_another(&self, disk: &Disk) -> bool {
+    fn is_from_other_cluster(&self, disk: &Disk) -> bool {
         !disk.cluster.is_empty() && disk.cluster != self.cluster_id()
     }
 
@@ -294,11 +294,11 @@ impl Nodes {
 
     fn remember(&mut self, running: &Running) {
         for (claim, _) in running.values() {
-            if self.is_of_another(&self.disks[claim]) {
+            if self.is_from_other_cluster(&self.disks[claim]) {
                 continue;
             }
             let reported = self.known_cluster(claim);
-            self.disks.get_mut(claim).expect("a node that runs has a disk").last = reported;
+            self.disks.get_mut(claim).expect("a node that runs has a disk").last_known = reported;
         }
     }
 
@@ -309,12 +309,12 @@ impl Nodes {
             return Cluster::default();
         }
         if self.is_removed(disk) {
-            return Cluster { membership: Membership::Removed, ..disk.last.clone() };
+            return Cluster { membership: Membership::Removed, ..disk.last_known.clone() };
         }
         if self.caught_up.contains(claim) {
             return self.known_cluster(claim);
         }
-        let mut reported = disk.last.clone();
+        let mut reported = disk.last_known.clone();
         reported.id.clone_from(&disk.cluster);
         reported.membership = Membership::Joining;
         for group in &mut reported.groups {
@@ -353,7 +353,7 @@ impl Nodes {
     }
 
     /// Returns whether every shard has a leader and the desired number of voters, all of which are caught up.
-    pub(crate) fn is_whole(&self, running: &Running) -> bool {
+    pub(crate) fn is_fully_replicated(&self, running: &Running) -> bool {
         self.groups.iter().all(|group| group.voters.len() == self.voters()) && self.is_up_to_date(running)
     }
 
@@ -365,7 +365,7 @@ impl Nodes {
     }
 
     /// Whether every shard has a leader.
-    pub(crate) fn is_led(&self) -> bool {
+    pub(crate) fn all_shards_have_leaders(&self) -> bool {
         !self.groups.is_empty() && self.groups.iter().all(|group| !group.leader.is_empty())
     }
 

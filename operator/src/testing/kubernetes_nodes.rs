@@ -8,7 +8,7 @@ use kube::ResourceExt;
 use super::Model;
 use crate::{
     names,
-    observe::{KubernetesNode, VolumeHost},
+    observe::{KubernetesNodeState, VolumeHost},
     pods,
 };
 
@@ -18,15 +18,15 @@ pub(super) fn kubernetes_node_of(claim: &PersistentVolumeClaim) -> Option<&str> 
 }
 
 /// Number of Kubernetes nodes.
-const HOSTS: i32 = 4;
+const HOST_COUNT: i32 = 4;
 
 impl Model {
     /// Chooses the Kubernetes node for a pod's new volume. Picks the node with the fewest pods, not counting
     /// temporary replacement pods.
-    pub(super) fn place(&self, pod: &str) -> String {
+    pub(super) fn choose_host(&self, pod: &str) -> String {
         let ordinal = names::ordinal("lounge", pod).unwrap_or_default();
-        let host = |number: i32| format!("host-{}", number % HOSTS);
-        let there = (ordinal..ordinal + HOSTS).map(host).filter(|host| !self.is_gone(host));
+        let host = |number: i32| format!("host-{}", number % HOST_COUNT);
+        let there = (ordinal..ordinal + HOST_COUNT).map(host).filter(|host| !self.is_gone(host));
         let permanent =
             self.observed.pods.iter().filter(|pod| !pod.labels().contains_key(names::ADDITIONAL_LABEL));
         let permanent: BTreeSet<_> = permanent.map(|pod| names::claim(&pod.name_any())).collect();
@@ -42,7 +42,7 @@ impl Model {
     pub(super) fn host(&self, pod: &str) -> String {
         let claim = names::claim(pod);
         let claim = self.observed.claims.iter().find(|found| found.name_any() == claim);
-        claim.and_then(|claim| kubernetes_node_of(claim)).map_or_else(|| self.place(pod), str::to_owned)
+        claim.and_then(|claim| kubernetes_node_of(claim)).map_or_else(|| self.choose_host(pod), str::to_owned)
     }
 
     pub(super) fn is_down(&self, pod: &Pod) -> bool {
@@ -64,7 +64,7 @@ impl Model {
         self.hosts_deleted.insert(host.into());
         for pod in self.observed.pods.clone() {
             if self.host(&pod.name_any()) == host {
-                self.end_pod(&pod);
+                self.remove_pod(&pod);
             }
         }
     }
@@ -78,7 +78,7 @@ impl Model {
     }
 
     /// Brings all Kubernetes nodes up again.
-    pub(crate) fn hosts_are_up(&mut self) {
+    pub(crate) fn restore_all_hosts(&mut self) {
         self.hosts_down.clear();
         self.hosts_deleted.clear();
     }
@@ -88,12 +88,12 @@ impl Model {
     pub(super) fn volume_hosts(&self) -> BTreeMap<String, VolumeHost> {
         let unschedulable = self.observed.pods.iter().filter(|pod| pods::unschedulable_since(pod).is_some());
         let state = |host: &String| match () {
-            () if !self.sees_hosts => KubernetesNode::Forbidden,
-            () if self.is_gone(host) => KubernetesNode::Gone,
+            () if !self.can_read_nodes => KubernetesNodeState::Forbidden,
+            () if self.is_gone(host) => KubernetesNodeState::Gone,
             () if self.hosts_down.contains(host) => {
-                KubernetesNode::Tainted { taint: "node.kubernetes.io/unreachable".into() }
+                KubernetesNodeState::Tainted { taint: "node.kubernetes.io/unreachable".into() }
             }
-            () => KubernetesNode::Schedulable,
+            () => KubernetesNodeState::Schedulable,
         };
         let host_of = |pod: &std::sync::Arc<Pod>| {
             let name = self.host(&pod.name_any());

@@ -26,7 +26,7 @@ use crate::{
     build::Objects,
     data_record, names,
     observe::{Observed, adoption},
-    plan::{Certificates, Plan, StatefulView, Step, difference, object_key, plan},
+    plan::{CertificateWrite, Plan, StatefulView, Step, difference, object_key, plan},
     report::{
         status::{ReconcileResult, status},
         status_to_write,
@@ -45,7 +45,7 @@ pub(crate) struct Model {
     pub defaults: Defaults,
     pub allows_volume_expansion: bool,
     /// Maximum size to which a volume can be expanded.
-    pub largest_volume: &'static str,
+    pub max_volume_size: &'static str,
     /// The configuration revision that each chat node has loaded, keyed by pod UID. `None` simulates nodes
     /// that read their configuration only at startup.
     pub config_revisions: Option<std::collections::BTreeMap<String, u64>>,
@@ -55,7 +55,7 @@ pub(crate) struct Model {
     /// Simulated admission policy that mutates a stateful room's StatefulSet.
     pub policy: Option<fn(&mut StatefulSet)>,
     /// Whether the Secret of the managed store exists.
-    pub secret: bool,
+    pub has_store_secret: bool,
     /// The certificate Secrets, or `None` if they have not been created.
     pub certificates: Option<Vec<Secret>>,
     /// Why the nodes cannot reach their store; `None` if they can.
@@ -71,9 +71,9 @@ pub(crate) struct Model {
     /// Kubernetes nodes that are down and were deleted from the cluster.
     pub(super) hosts_deleted: BTreeSet<String>,
     /// Names of the pods whose chat nodes were notified that the room is hibernating.
-    pub told_of_hibernation: Vec<String>,
+    pub notified_of_hibernation: Vec<String>,
     /// Whether the operator may read Kubernetes nodes.
-    pub sees_hosts: bool,
+    pub can_read_nodes: bool,
     /// UID of the pod that is running on each volume, keyed by PVC name.
     pub(super) processes: BTreeMap<String, String>,
     pub(super) revisions: Revisions,
@@ -89,14 +89,14 @@ pub(crate) struct Writes {
 }
 
 impl Writes {
-    pub(crate) fn none(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
 impl Model {
     pub(crate) fn new(room: ChatRoom) -> Self {
-        let cluster = Stateful::of(&room, &Observed::default())
+        let cluster = Stateful::from_chat_room(&room, &Observed::default())
             .map_or_else(Nodes::default, |stateful| Nodes::new(stateful.shards));
         Self {
             room,
@@ -104,11 +104,11 @@ impl Model {
             now: NOW,
             defaults: defaults(),
             allows_volume_expansion: true,
-            largest_volume: "1Ei",
+            max_volume_size: "1Ei",
             config_revisions: None,
             waits_for_bad_pods: false,
             policy: None,
-            secret: false,
+            has_store_secret: false,
             certificates: None,
             store_error: None,
             store_data: (Some("0000000a"), 100),
@@ -116,8 +116,8 @@ impl Model {
             cluster,
             hosts_down: BTreeSet::new(),
             hosts_deleted: BTreeSet::new(),
-            told_of_hibernation: Vec::new(),
-            sees_hosts: true,
+            notified_of_hibernation: Vec::new(),
+            can_read_nodes: true,
             processes: BTreeMap::new(),
             revisions: Revisions::new(),
             versions: 10,
@@ -136,7 +136,7 @@ impl Model {
 
     /// Deletes the room, orphaning its objects, and recreates it with a new UID. This simulates
     /// `kubectl delete --cascade=orphan`, or a restore from a cluster backup.
-    pub(crate) fn recreate_around_objects(&mut self) {
+    pub(crate) fn recreate_orphaning_objects(&mut self) {
         self.room.metadata.uid = Some("another-uid".into());
         self.room.metadata.creation_timestamp = Some(Time(self.now));
         self.room.status = None;
@@ -175,7 +175,7 @@ impl Model {
         let mut writes = Writes::default();
         // As in the controller, the status describes what was observed before the plan was applied.
         let (chat_room, observed, now) = (self.room.clone(), self.with_config_revisions(), self.now);
-        let view = StatefulView::of(&chat_room, &observed, now);
+        let view = StatefulView::from_room(&chat_room, &observed, now);
         let status_after = |result| status(&chat_room, &observed, view.as_ref(), result, now);
         let fresh = match validate(&chat_room, &observed, &self.defaults) {
             Err(errors) => status_after(ReconcileResult::Invalid(&errors)),
@@ -213,8 +213,8 @@ impl Model {
     /// rounds.
     pub(crate) fn settle(&mut self) {
         for _ in 0..200 {
-            let wrote = !self.reconcile().none();
-            let acted = self.kubernetes();
+            let wrote = !self.reconcile().is_empty();
+            let acted = self.step_kubernetes();
             if !wrote && !acted {
                 return;
             }
@@ -232,13 +232,13 @@ impl Model {
             delete_network_policies,
             default_replicas,
             step,
-            protect_claims,
+            claim_annotations: protect_claims,
             copy_data_record,
-            refreshes,
+            config_refreshes: refreshes,
             relocations,
-            notices,
+            hibernation_notices: notices,
         } = plan;
-        self.told_of_hibernation.extend(notices.into_iter().map(|notice| notice.pod));
+        self.notified_of_hibernation.extend(notices.into_iter().map(|notice| notice.pod));
         for protected in protect_claims {
             let mut claims = self.observed.claims.iter_mut().chain(&mut self.observed.store_claim);
             let claim = claims.find(|claim| claim.uid().as_ref() == Some(&protected.claim.uid));
@@ -265,18 +265,18 @@ impl Model {
         let mut outcome =
             Outcome { workload_written, config_written: config_map.is_some(), ..Outcome::default() };
         match certificates {
-            Some(Certificates::CreateMissing(_)) if self.certificates.is_some() => {}
-            Some(Certificates::Apply(secrets) | Certificates::CreateMissing(secrets)) => {
+            Some(CertificateWrite::CreateMissing(_)) if self.certificates.is_some() => {}
+            Some(CertificateWrite::Apply(secrets) | CertificateWrite::CreateMissing(secrets)) => {
                 outcome.written.extend(secrets.iter().map(|secret| format!("Secret {}", secret.name_any())));
                 self.certificates = Some(secrets);
             }
             None => {}
         }
-        if create_missing_secret && !std::mem::replace(&mut self.secret, true) {
+        if create_missing_secret && !std::mem::replace(&mut self.has_store_secret, true) {
             outcome.written.push("Secret".into());
         }
         if adopt_secret {
-            assert!(self.secret, "the Secret exists as long as the store");
+            assert!(self.has_store_secret, "the Secret exists as long as the store");
             outcome.written.push("Secret".into());
         }
         if let (Some(new), Some(old)) = (&deployment, &self.observed.objects.deployment) {
@@ -291,7 +291,9 @@ impl Model {
         }
         let versions = &mut self.versions;
         store(service_account, &mut found.service_account, versions, &mut outcome);
-        let record = copy_data_record.map(|(_, text)| text).or_else(|| data_record::copy_in(found).cloned());
+        let record = copy_data_record
+            .map(|(_, text)| text)
+            .or_else(|| data_record::current_annotation(found).cloned());
         store(config_map, &mut found.config_map, versions, &mut outcome);
         if let Some((config_map, record)) = found.config_map.as_mut().zip(record) {
             Arc::make_mut(config_map).annotations_mut().insert(names::DATA_RECORD_ANNOTATION.into(), record);
@@ -327,7 +329,7 @@ impl Model {
         if let (Some(policy), Some(applied), Some(set)) = (self.policy, applied, &mut found.stateful_set) {
             policy(Arc::make_mut(set));
             let mutation =
-                difference::mutation(applied.as_ref(), set.as_ref()).expect("the policy changes it");
+                difference::mutation_hash(applied.as_ref(), set.as_ref()).expect("the policy changes it");
             self.observed.mutations.insert(object_key(set.as_ref()), mutation);
         }
         if let Some(set) = found.stateful_set.as_mut().filter(|set| set.status.is_none()) {
@@ -400,7 +402,7 @@ impl Model {
                     !self.cluster.members.iter().any(|found| found.id == *member),
                     "a member is restarted as if it was removed"
                 );
-                self.end_pod(&pod);
+                self.remove_pod(&pod);
             }
             Step::DeleteClaim { target, .. } => {
                 self.assert_released(&target.name);
@@ -430,7 +432,7 @@ impl Model {
                 }
                 for claim in &mut self.observed.claims {
                     if claim.uid().as_ref() == Some(&target.uid) {
-                        resize(Arc::make_mut(claim), size, self.largest_volume);
+                        resize(Arc::make_mut(claim), size, self.max_volume_size);
                     }
                 }
             }
@@ -459,10 +461,10 @@ impl Model {
     }
 
     /// Runs one step of the Kubernetes controllers. Returns whether anything changed.
-    pub(crate) fn kubernetes(&mut self) -> bool {
+    pub(crate) fn step_kubernetes(&mut self) -> bool {
         match self.room.spec.mode {
-            Mode::Stateful(_) => self.stateful_kubernetes(),
-            Mode::Stateless(_) => self.stateless_kubernetes(),
+            Mode::Stateful(_) => self.step_stateful(),
+            Mode::Stateless(_) => self.step_stateless(),
         }
     }
 }

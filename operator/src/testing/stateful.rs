@@ -39,22 +39,22 @@ pub(super) type Revisions = BTreeMap<String, PodTemplateSpec>;
 impl Model {
     /// Runs one step of Kubernetes and the nodes for a stateful room. Returns whether anything
     /// changed.
-    pub(super) fn stateful_kubernetes(&mut self) -> bool {
-        let before = self.seen_stateful();
+    pub(super) fn step_stateful(&mut self) -> bool {
+        let before = self.stateful_fingerprint();
         self.finish_stopping();
         if let Some(set) = self.observed.objects.stateful_set.clone() {
             let revision = build::hash(&set.spec.template);
             self.revisions.insert(revision.clone(), set.spec.template.clone());
-            let current = self.count_stateful(&set, &revision);
+            let current = self.update_stateful_set_status(&set, &revision);
             self.start_missing(&set, &current, &revision);
             self.stop_surplus(&set);
             self.replace_outdated(&set, &revision);
         }
         self.stateful_kubelets();
-        before != self.seen_stateful()
+        before != self.stateful_fingerprint()
     }
 
-    fn seen_stateful(&self) -> String {
+    fn stateful_fingerprint(&self) -> String {
         let pods: Vec<_> = self.observed.pods.iter().map(AsRef::as_ref).collect();
         let status = self.observed.objects.stateful_set.as_ref().and_then(|set| set.status.clone());
         format!("{}{}{:?}", json!([pods, status]), self.observed.claims.len(), self.observed.nodes)
@@ -64,13 +64,13 @@ impl Model {
     fn finish_stopping(&mut self) {
         for pod in self.observed.pods.clone() {
             if pod.metadata.deletion_timestamp.is_some() && !self.is_down(&pod) {
-                self.end_pod(&pod);
+                self.remove_pod(&pod);
             }
         }
     }
 
     /// Removes a pod and stops its chat node immediately.
-    pub(crate) fn end_pod(&mut self, pod: &Pod) {
+    pub(crate) fn remove_pod(&mut self, pod: &Pod) {
         self.observed.pods.retain(|found| found.uid() != pod.uid());
         self.forget(pod);
     }
@@ -87,7 +87,7 @@ impl Model {
     }
 
     /// Updates the status of the StatefulSet. Returns the revision of pods below the partition.
-    fn count_stateful(&mut self, set: &Arc<StatefulSet>, revision: &str) -> String {
+    fn update_stateful_set_status(&mut self, set: &Arc<StatefulSet>, revision: &str) -> String {
         let replicas = set.spec.replicas.unwrap_or_default();
         let count = |which: &dyn Fn(&Pod) -> bool| {
             let in_place = |pod: &&Arc<Pod>| names::ordinal("lounge", &pod.name_any()) < Some(replicas);
@@ -117,7 +117,7 @@ impl Model {
             let name = names::pod("lounge", ordinal);
             // A missing claim is also created for an existing pod that waits for it, as the
             // controller does.
-            self.claim(set, &name);
+            self.ensure_claim(set, &name);
             if self.observed.pods.iter().any(|pod| pod.name_any() == name) {
                 continue;
             }
@@ -140,15 +140,15 @@ impl Model {
         self.observed.pods.sort_by_key(|pod| pod.name_any());
     }
 
-    fn claim(&mut self, set: &StatefulSet, pod: &str) {
+    fn ensure_claim(&mut self, set: &StatefulSet, pod: &str) {
         let name = names::claim(pod);
         if self.observed.claims.iter().any(|claim| claim.name_any() == name) {
             return;
         }
         let template = set.spec.volume_claim_templates.as_ref().expect("a node has a volume");
-        let size = crate::plan::storage::requested(&template[0]).expect("the volume has a size");
+        let size = crate::plan::storage::requested_size(&template[0]).expect("the volume has a size");
         self.versions += 1;
-        let claim = claim_of(&name, &self.versions.to_string(), &size.0, &self.place(pod));
+        let claim = claim_of(&name, &self.versions.to_string(), &size.0, &self.choose_host(pod));
         self.observed.claims.push(Arc::new(claim));
         self.observed.claims.sort_by_key(|claim| claim.name_any());
     }
@@ -185,7 +185,7 @@ impl Model {
                         by_hand
                             || set.spec.replicas == Some(1)
                             || may_pause
-                            || self.cluster.is_whole(&running)
+                            || self.cluster.is_fully_replicated(&running)
                             || self.cluster.can_lose(&[&names::claim(&name)], &running),
                         "{name} is replaced although a shard needs it: {:#?}",
                         self.cluster.groups
@@ -211,9 +211,10 @@ impl Model {
 
     /// Returns the chat nodes whose processes are running.
     pub(super) fn running(&self) -> Running {
-        let runs =
-            |pod: &&Arc<Pod>| !is_bad(pod) && !self.is_down(pod) && pod.metadata.deletion_timestamp.is_none();
-        self.observed.pods.iter().filter(runs).map(|pod| self.place_of(pod)).collect()
+        let runs = |pod: &&Arc<Pod>| {
+            !has_bad_image(pod) && !self.is_down(pod) && pod.metadata.deletion_timestamp.is_none()
+        };
+        self.observed.pods.iter().filter(runs).map(|pod| self.running_entry(pod)).collect()
     }
 
     /// Returns the chat nodes that are running, plus those that the operator still believes to be running.
@@ -223,11 +224,11 @@ impl Model {
             matches!(view, Some(NodeView::Reported(_)))
         };
         let mut believed = self.running();
-        believed.extend(self.observed.pods.iter().filter(reported).map(|pod| self.place_of(pod)));
+        believed.extend(self.observed.pods.iter().filter(reported).map(|pod| self.running_entry(pod)));
         believed
     }
 
-    fn place_of(&self, pod: &Pod) -> (String, (String, String)) {
+    fn running_entry(&self, pod: &Pod) -> (String, (String, String)) {
         let name = pod.name_any();
         (name.clone(), (names::claim(&name), self.host(&name)))
     }
@@ -238,11 +239,11 @@ impl Model {
             let pod = self.observed.pods.iter().find(|pod| pod.name_any() == *name).and_then(|pod| pod.uid());
             let uid = pod.expect("a stored pod has a uid");
             if self.processes.insert(claim.clone(), uid.clone()) != Some(uid) {
-                self.cluster.restarted(claim);
+                self.cluster.restart_node(claim);
                 let config = self.observed.objects.config_map.as_deref().and_then(build::read_config);
                 if let Some(NodeConfig { revision: Some(revision), log: LogConfig::Raft(raft), .. }) = config
                 {
-                    self.cluster.configured(revision, raft.tolerate);
+                    self.cluster.record_config(revision, raft.tolerate);
                 }
             }
         }
@@ -269,7 +270,7 @@ impl Model {
             return self.set_status(
                 pod,
                 &json!({"phase": "Running", "podIP": "10.0.0.1", "conditions": [
-                    self.ready(pod, false), {"type": "ContainersReady", "status": "True"},
+                    self.ready_condition(pod, false), {"type": "ContainersReady", "status": "True"},
                 ]}),
             );
         }
@@ -280,7 +281,7 @@ impl Model {
                 "state": {"waiting": {"reason": "ImagePullBackOff", "message": "not found"}},
             }]});
             self.observed.nodes.insert(uid, NodeView::Unreachable("its pod is not running".into()));
-            if is_bad(pod) {
+            if has_bad_image(pod) {
                 self.set_status(pod, &waiting);
             }
             return;
@@ -289,11 +290,11 @@ impl Model {
         reported.tolerate = reported.tolerate.filter(|_| self.feature_level >= AGREED_TOLERANCE);
         let member = self.cluster.disks[claim].member.clone();
         let takes_part = matches!(reported.membership, Membership::Member | Membership::Leaving);
-        let ready = takes_part && self.cluster.is_led();
+        let ready = takes_part && self.cluster.all_shards_have_leaders();
         self.set_status(
             pod,
             &json!({"phase": "Running", "podIP": "10.0.0.1", "conditions": [
-                {"type": "PodScheduled", "status": "True"}, self.ready(pod, ready),
+                {"type": "PodScheduled", "status": "True"}, self.ready_condition(pod, ready),
             ]}),
         );
         let status = NodeStatus { feature_level: self.feature_level, ..node(member, reported, ready) };
@@ -305,7 +306,7 @@ impl Model {
 
     /// Returns a pod's `Ready` condition as JSON. The transition time is preserved if the status is
     /// unchanged.
-    fn ready(&self, pod: &Pod, ready: bool) -> serde_json::Value {
+    fn ready_condition(&self, pod: &Pod, ready: bool) -> serde_json::Value {
         let status = if ready { "True" } else { "False" };
         let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
         let before = conditions.filter(|known| known.type_ == "Ready" && known.status == status);
@@ -348,13 +349,13 @@ impl Model {
         self.cluster.disks.remove(&claim);
         self.processes.remove(&claim);
         if let Some(pod) = self.observed.pods.iter().find(|pod| pod.name_any() == name).cloned() {
-            self.end_pod(&pod);
+            self.remove_pod(&pod);
         }
     }
 
     /// Returns whether every shard of a hibernating room would keep the volumes of a majority of its voters
     /// after losing the volume of `ordinal`.
-    pub(crate) fn can_lose_asleep(&self, ordinal: i32) -> bool {
+    pub(crate) fn can_lose_while_hibernating(&self, ordinal: i32) -> bool {
         let lost = names::claim(&names::pod("lounge", ordinal));
         let others = || self.cluster.disks.iter().filter(|(claim, _)| **claim != lost);
         !self.cluster.groups.is_empty()
@@ -370,7 +371,7 @@ impl Model {
     }
 }
 
-fn is_bad(pod: &Pod) -> bool {
+fn has_bad_image(pod: &Pod) -> bool {
     pod.spec
         .as_ref()
         .and_then(|spec| spec.containers[0].image.as_ref())
@@ -406,7 +407,7 @@ pub(super) fn resize(claim: &mut PersistentVolumeClaim, size: &str, largest: &st
     changed["metadata"]["resourceVersion"] = size.into();
     changed["metadata"]["annotations"][names::REQUESTED_SIZE_ANNOTATION] = size.into();
     changed["spec"]["resources"]["requests"]["storage"] = size.into();
-    if crate::quantity::milli(size) <= crate::quantity::milli(largest) {
+    if crate::quantity::parse_milli(size) <= crate::quantity::parse_milli(largest) {
         changed["status"]["capacity"]["storage"] = size.into();
     }
     *claim = serde_json::from_value(changed).expect("a claim");

@@ -24,16 +24,16 @@ use crate::{build, names, nodes::NodeView, plan::DeletionCost, pods};
 
 impl Model {
     /// Runs one step of Kubernetes for a stateless room. Returns whether anything changed.
-    pub(super) fn stateless_kubernetes(&mut self) -> bool {
-        let before = self.seen();
-        self.store_pod();
+    pub(super) fn step_stateless(&mut self) -> bool {
+        let before = self.stateless_fingerprint();
+        self.step_store_pod();
         self.observed.pods.retain(|pod| pod.metadata.deletion_timestamp.is_none());
         if let Some(deployment) = self.observed.objects.deployment.clone() {
-            self.roll(&deployment);
-            self.count(&deployment);
+            self.step_deployment(&deployment);
+            self.update_deployment_status(&deployment);
         }
         self.kubelets();
-        before != self.seen()
+        before != self.stateless_fingerprint()
     }
 
     /// Panics if a Deployment is scaled down before its pods have deletion costs.
@@ -48,7 +48,7 @@ impl Model {
     }
 
     pub(super) fn set_deletion_costs(&mut self, deletion_costs: &[DeletionCost]) {
-        for DeletionCost { pod: target, cost, at } in deletion_costs {
+        for DeletionCost { pod: target, cost, computed_at: at } in deletion_costs {
             let pod = self.observed.pods.iter_mut().find(|pod| pod.uid().as_ref() == Some(&target.uid));
             let annotations = Arc::make_mut(pod.expect("the pod was seen")).annotations_mut();
             annotations.insert(names::DELETION_COST_ANNOTATION.into(), cost.to_string());
@@ -57,7 +57,7 @@ impl Model {
     }
 
     /// Sets the connection count of each chat node, in pod order.
-    pub(crate) fn connect(&mut self, connections: &[u32]) {
+    pub(crate) fn set_connections(&mut self, connections: &[u32]) {
         let uids: Vec<_> = self.live().filter_map(ResourceExt::uid).collect();
         for (uid, &connections) in uids.iter().zip(connections) {
             if let Some(NodeView::Reported(status)) = self.observed.nodes.get_mut(uid) {
@@ -78,7 +78,7 @@ impl Model {
         self.observed.pods.iter().map(AsRef::as_ref).filter(|pod| pod.metadata.deletion_timestamp.is_none())
     }
 
-    fn seen(&self) -> String {
+    fn stateless_fingerprint(&self) -> String {
         let pods: Vec<_> =
             self.observed.pods.iter().chain(&self.observed.store_pods).map(AsRef::as_ref).collect();
         let status =
@@ -86,7 +86,7 @@ impl Model {
         format!("{}{:?}", json!([pods, status]), self.observed.nodes)
     }
 
-    fn store_pod(&mut self) {
+    fn step_store_pod(&mut self) {
         let Some(set) = self.observed.objects.store_stateful_set.clone() else { return };
         if let Some(set) = &mut self.observed.objects.store_stateful_set {
             let observed_generation = set.metadata.generation;
@@ -109,14 +109,14 @@ impl Model {
             self.observed.store_pods.push(Arc::new(pod));
             return;
         }
-        let status = if self.secret { running(true) } else { creating() };
+        let status = if self.has_store_secret { running(true) } else { pending_status() };
         for pod in &mut self.observed.store_pods {
             Arc::make_mut(pod).status = Some(serde_json::from_value(status.clone()).expect("a pod's status"));
         }
     }
 
     /// Runs one step of the Deployment controller, with maxSurge 1 and maxUnavailable 0.
-    fn roll(&mut self, deployment: &Deployment) {
+    fn step_deployment(&mut self, deployment: &Deployment) {
         let revision = build::hash(&deployment.spec.template);
         let replicas = usize::try_from(deployment.spec.replicas.unwrap()).unwrap();
         let of_revision = |pod: &Pod| pod.labels().get(names::TEMPLATE_HASH_LABEL) == Some(&revision);
@@ -197,7 +197,7 @@ impl Model {
         });
     }
 
-    fn count(&mut self, deployment: &Deployment) {
+    fn update_deployment_status(&mut self, deployment: &Deployment) {
         let revision = build::hash(&deployment.spec.template);
         let count = |number: usize| i32::try_from(number).ok();
         let updated =
@@ -232,10 +232,10 @@ impl Model {
                     }]}),
                 );
             } else if managed
-                && !self.secret
+                && !self.has_store_secret
                 && pod.status.as_ref().is_none_or(|status| status.phase.as_deref() != Some("Running"))
             {
-                self.set_status(&pod, &creating());
+                self.set_status(&pod, &pending_status());
             } else {
                 self.run(&pod, store_error.as_deref());
             }
@@ -309,12 +309,12 @@ fn running(ready: bool) -> serde_json::Value {
 }
 
 /// Returns the status of a pending pod that is waiting for its volumes.
-fn creating() -> serde_json::Value {
+fn pending_status() -> serde_json::Value {
     json!({"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "True"}]})
 }
 
 /// Returns the number of connections of each pod, highest first.
-pub(crate) fn busiest_first(model: &Model) -> Vec<u32> {
+pub(crate) fn connections_descending(model: &Model) -> Vec<u32> {
     let mut connections: Vec<_> = model
         .live()
         .filter_map(|pod| match model.observed.nodes.get(&pod.uid()?) {

@@ -4,7 +4,7 @@ use contract::{age_keys, duration::Span};
 
 use super::{Defaults, Errors};
 use crate::{
-    api::{self, BackupPlace, ChatRoom, RoomData},
+    api::{self, BackupLocation, ChatRoom, RoomData},
     data_record::DataRecord,
     names,
     observe::Observed,
@@ -25,15 +25,15 @@ pub struct Backup {
     pub label: String,
     /// Whether the label may be stale: the room is not serving, so it may have lost its data unnoticed, and
     /// the data has no ID that would protect its backups from deletion.
-    pub is_label_in_doubt: bool,
+    pub may_have_stale_label: bool,
     /// Delay before a reduced retention setting takes effect.
     pub grace_period: Span,
     /// Value of [`names::LOWERED_RETENTION_ANNOTATION`]. The planning stage sets it while a reduced retention
     /// setting is in its grace period.
-    pub lowered: Option<String>,
+    pub lowered_retention: Option<String>,
 }
 
-pub(super) fn backup(
+pub(super) fn validate_backup(
     chat_room: &ChatRoom,
     observed: &Observed,
     grace_period: Span,
@@ -41,27 +41,28 @@ pub(super) fn backup(
     errors: &mut Errors,
 ) -> Option<Backup> {
     let spec = chat_room.spec.backup.as_ref()?;
-    let data = DataRecord::of(chat_room, &observed.objects).data;
+    let data = DataRecord::from_room(chat_room, &observed.objects).data;
     let is_served = chat_room.status.as_ref().is_some_and(|status| status.ready_replicas > 0);
-    check_place("spec.backup.to", &spec.to, chat_room, defaults, errors);
+    check_location("spec.backup.to", &spec.to, chat_room, defaults, errors);
     Some(Backup {
-        keep_for: spec.keep_for.as_ref().map(|text| errors.span("spec.backup.keepFor", text)),
-        timeout: errors.span_up_to("spec.backup.timeout", &spec.timeout, MAX_TIMEOUT),
+        keep_for: spec.keep_for.as_ref().map(|text| errors.parse_duration("spec.backup.keepFor", text)),
+        timeout: errors.parse_bounded_duration("spec.backup.timeout", &spec.timeout, MAX_TIMEOUT),
         recipients: spec
             .encryption
             .as_ref()
-            .map(|encryption| recipients(encryption, errors))
+            .map(|encryption| parse_recipients(encryption, errors))
             .unwrap_or_default(),
         spec: spec.clone(),
-        label: label(chat_room, data.as_ref()),
-        is_label_in_doubt: !is_served && data.is_some_and(|data| data.id.is_none() && data.events.is_some()),
+        label: backup_label(chat_room, data.as_ref()),
+        may_have_stale_label: !is_served
+            && data.is_some_and(|data| data.id.is_none() && data.events.is_some()),
         grace_period,
-        lowered: None,
+        lowered_retention: None,
     })
 }
 
 #[allow(deprecated, reason = "`age-keygen` makes classic keys by default")]
-fn recipients(encryption: &api::BackupEncryption, errors: &mut Errors) -> Vec<String> {
+fn parse_recipients(encryption: &api::BackupEncryption, errors: &mut Errors) -> Vec<String> {
     let named = |(index, text): (usize, &String)| (format!("recipients[{index}]"), text.clone());
     let inputs: Vec<_> = encryption.recipients.iter().enumerate().map(named).collect();
     let is_valid = |key: &str| {
@@ -72,14 +73,14 @@ fn recipients(encryption: &api::BackupEncryption, errors: &mut Errors) -> Vec<St
         Ok(keys) => return keys,
         Err(problem) => problem,
     };
-    errors.spec("spec.backup.encryption", problem);
+    errors.add("spec.backup.encryption", problem);
     Vec::new()
 }
 
 /// Returns the label for the room's backup file names, derived from its UID. The label changes after a data
 /// loss, because nodes below feature level 5 cannot otherwise tell the backups of the lost data from their
 /// own, and would delete them.
-fn label(chat_room: &ChatRoom, data: Option<&RoomData>) -> String {
+fn backup_label(chat_room: &ChatRoom, data: Option<&RoomData>) -> String {
     let room = names::short_uid(chat_room.metadata.uid.as_deref().unwrap_or_default());
     match data.and_then(|data| data.replaced_at.as_ref()) {
         Some(at) => format!("{room}.{:x}", at.0.as_second()),
@@ -89,7 +90,7 @@ fn label(chat_room: &ChatRoom, data: Option<&RoomData>) -> String {
 
 pub(super) fn check_restore(chat_room: &ChatRoom, defaults: &Defaults, errors: &mut Errors) {
     if let Some(restore) = &chat_room.spec.restore {
-        check_place("spec.restore.from", &restore.from, chat_room, defaults, errors);
+        check_location("spec.restore.from", &restore.from, chat_room, defaults, errors);
         if let Some(source) = &restore.private_key_from {
             check_key_secret(&source.secret_key_ref.name, chat_room, defaults, errors);
         }
@@ -100,8 +101,8 @@ pub(super) fn check_restore(chat_room: &ChatRoom, defaults: &Defaults, errors: &
 /// the private key, and that pod must not receive the operator's master key.
 fn check_key_secret(secret: &String, chat_room: &ChatRoom, defaults: &Defaults, errors: &mut Errors) {
     let of_bucket = chat_room.spec.backup.as_ref().and_then(|backup| match &backup.to {
-        BackupPlace::S3(s3) => s3.secret_name.as_ref(),
-        BackupPlace::Volume(_) => None,
+        BackupLocation::S3(s3) => s3.secret_name.as_ref(),
+        BackupLocation::Volume(_) => None,
     });
     let other_use = if of_bucket == Some(secret) {
         "spec.backup.to.s3.secretName, whose keys every backup gets"
@@ -116,31 +117,31 @@ fn check_key_secret(secret: &String, chat_room: &ChatRoom, defaults: &Defaults, 
     };
     let problem =
         format!("the Secret {secret} is also {other_use}: put the private key into a Secret of its own");
-    errors.spec("spec.restore.privateKeyFrom", problem);
+    errors.add("spec.restore.privateKeyFrom", problem);
 }
 
-fn check_place(
+fn check_location(
     field: &'static str,
-    place: &BackupPlace,
+    place: &BackupLocation,
     chat_room: &ChatRoom,
     defaults: &Defaults,
     errors: &mut Errors,
 ) {
     match place {
-        BackupPlace::Volume(volume) => {
+        BackupLocation::Volume(volume) => {
             let room = chat_room.metadata.name.as_deref().unwrap_or_default();
             let pod = volume.claim_name.strip_prefix(&names::claim(""));
             if pod.and_then(|pod| names::ordinal(room, pod)).is_some() {
                 let problem = "is the volume of a node: create another PersistentVolumeClaim for backups";
-                errors.spec(field, format!("{} {problem}", volume.claim_name));
+                errors.add(field, format!("{} {problem}", volume.claim_name));
             }
         }
-        BackupPlace::S3(s3) => {
+        BackupLocation::S3(s3) => {
             let is_of_operator = s3.service_account_name.as_ref() == Some(&defaults.installation)
                 || s3.secret_name == Some(names::master_key_secret(&defaults.installation));
             if is_of_operator && defaults.operator_namespace == chat_room.metadata.namespace {
                 let problem = "the operator's own ServiceAccount and master key cannot be used: name others";
-                errors.spec(field, problem.to_owned());
+                errors.add(field, problem.to_owned());
             }
         }
     }

@@ -36,12 +36,12 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
         ("spec.chat.limits.awayLength", limits.away_length, largest.away_length),
     ] {
         if length > largest {
-            errors.spec(field, format!("{length} is too long: write at most {largest}"));
+            errors.add(field, format!("{length} is too long: write at most {largest}"));
         }
     }
     for channel in channels {
         if let Some(key) = channel.key.as_ref().filter(|key| key.len() > usize::from(limits.key_length)) {
-            errors.spec(
+            errors.add(
                 "spec.chat.channels",
                 format!(
                     "the key of {} has {} characters: raise spec.chat.limits.keyLength",
@@ -52,13 +52,13 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
         }
     }
     if let Some(Err(problem)) = history.max_bytes.as_deref().map(contract::history_size::parse) {
-        errors.spec("spec.chat.history.maxBytes", problem);
+        errors.add("spec.chat.history.maxBytes", problem);
     }
     ChatSettings {
         motd,
         channels: channels.clone(),
         history: config::HistorySettings {
-            max_age: errors.span_up_to(
+            max_age: errors.parse_bounded_duration(
                 "spec.chat.history.maxAge",
                 &history.max_age,
                 Span::from_secs(MAX_SECONDS),
@@ -67,8 +67,9 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
             max_bytes: history.max_bytes.clone(),
         },
         limits: limits.clone(),
-        deletion_grace_period: (deletion_grace_period.as_ref())
-            .map_or(DEFAULT_GRACE_PERIOD, |text| errors.span("spec.chat.deletionGracePeriod", text)),
+        deletion_grace_period: (deletion_grace_period.as_ref()).map_or(DEFAULT_GRACE_PERIOD, |text| {
+            errors.parse_duration("spec.chat.deletionGracePeriod", text)
+        }),
         delete_now: Vec::new(),
     }
 }
@@ -82,13 +83,13 @@ pub(crate) fn confirmed_deletions(room: &api::ChatRoom) -> impl Iterator<Item = 
 
 /// Returns the confirmed deletion IDs to write to the nodes' configuration. The list is empty unless
 /// deletions are pending, because older nodes reject the `deleteNow` key.
-pub(super) fn delete_now(room: &api::ChatRoom) -> Vec<DeletionId> {
+pub(super) fn deletions_for_config(room: &api::ChatRoom) -> Vec<DeletionId> {
     let is_waiting = room.status.as_ref().is_some_and(|status| !status.pending_deletions.is_empty());
     confirmed_deletions(room).flatten().filter(|_| is_waiting).collect()
 }
 
 /// Validates `spec.chat.accounts` and converts it into the nodes' account configuration.
-pub(super) fn accounts(chat: &api::Chat, errors: &mut Errors) -> config::Accounts {
+pub(super) fn accounts_config(chat: &api::Chat, errors: &mut Errors) -> config::Accounts {
     let api::Accounts {
         registration,
         required,
@@ -102,11 +103,11 @@ pub(super) fn accounts(chat: &api::Chat, errors: &mut Errors) -> config::Account
     } = &chat.accounts;
     if *required && secret_name.is_none() && oidc.is_none() {
         let problem = "nobody could connect: people register when they are connected. Create accounts in a Secret, and set secretName, or set oidc";
-        errors.spec("spec.chat.accounts.required", problem.into());
+        errors.add("spec.chat.accounts.required", problem.into());
     }
     if guests.is_some() && !required {
         let problem = "people connect without a password, unless you also set required: true";
-        errors.spec("spec.chat.accounts.guests", problem.into());
+        errors.add("spec.chat.accounts.guests", problem.into());
     }
     let of_channels = chat.channels.iter().flat_map(|channel| &channel.operators);
     let linked = oidc.iter().flat_map(|oidc| &oidc.links).flatten();
@@ -115,11 +116,10 @@ pub(super) fn accounts(chat: &api::Chat, errors: &mut Errors) -> config::Account
         .chain(linked.map(|(name, _)| ("spec.chat.accounts.oidc.links", name)))
         .chain(of_channels.map(|name| ("spec.chat.channels", name)));
     for (field, name) in all {
-        if !is_nick(name) {
-            errors
-                .spec(field, format!("{name:?} is not the name of an account: that is a nick, such as ann"));
+        if !is_valid_nick(name) {
+            errors.add(field, format!("{name:?} is not the name of an account: that is a nick, such as ann"));
         } else if secret_name.is_none() && (oidc.is_none() || field == "spec.chat.accounts.guests") {
-            errors.spec(
+            errors.add(
                 field,
                 format!(
                     "{name} must be an account that you manage, since anybody could register it: create it in a Secret, and set spec.chat.accounts.secretName"
@@ -136,7 +136,7 @@ pub(super) fn accounts(chat: &api::Chat, errors: &mut Errors) -> config::Account
         operators: operators.clone(),
         operator_rules: operator_rules.clone(),
         stay_signed_in: stay_signed_in.as_ref().map_or(config::DEFAULT_STAY_SIGNED_IN, |text| {
-            errors.span("spec.chat.accounts.staySignedIn", text)
+            errors.parse_duration("spec.chat.accounts.staySignedIn", text)
         }),
         offline_messages: offline_messages.unwrap_or(true),
     }
@@ -157,7 +157,7 @@ fn identity_provider(oidc: &api::IdentityProvider, errors: &mut Errors) -> confi
         links,
     } = oidc;
     if let Err(problem) = config::IdentityProvider::check_issuer(issuer) {
-        errors.spec("spec.chat.accounts.oidc.issuer", format!("`{issuer}` {problem}"));
+        errors.add("spec.chat.accounts.oidc.issuer", format!("`{issuer}` {problem}"));
     }
     config::IdentityProvider {
         issuer: issuer.clone(),
@@ -167,10 +167,7 @@ fn identity_provider(oidc: &api::IdentityProvider, errors: &mut Errors) -> confi
         client_secret_file: client_secret_from.as_ref().map(|_| CLIENT_SECRET_FILE.into()),
         allow: allow.clone(),
         recheck_after: recheck_after.as_ref().and_then(|text| {
-            text.0
-                .parse()
-                .map_err(|problem| errors.spec("spec.chat.accounts.oidc.recheckAfter", problem))
-                .ok()
+            text.0.parse().map_err(|problem| errors.add("spec.chat.accounts.oidc.recheckAfter", problem)).ok()
         }),
         scopes: scopes.clone(),
         id_claim: id_claim.clone(),
@@ -188,7 +185,7 @@ pub(super) fn check_sign_in_rules(config: &config::NodeConfig, errors: &mut Erro
 }
 
 /// Returns whether `name` is a valid IRC nick, by the same rules that the nodes apply.
-fn is_nick(name: &str) -> bool {
+fn is_valid_nick(name: &str) -> bool {
     let special = |byte: u8| b"[]\\`_^{|}".contains(&byte);
     name.len() <= usize::from(config::ChatLimits::MAX.nick_length)
         && name.bytes().next().is_some_and(|first| first.is_ascii_alphabetic() || special(first))
@@ -199,10 +196,10 @@ fn check_motd(motd: &str, errors: &mut Errors) {
     let field = "spec.chat.motd";
     let (lines, longest_line) = (motd.lines().count(), motd.lines().map(str::len).max().unwrap_or_default());
     if lines > config::MAX_MOTD_LINES {
-        errors.spec(field, format!("has {lines} lines: write at most {}", config::MAX_MOTD_LINES));
+        errors.add(field, format!("has {lines} lines: write at most {}", config::MAX_MOTD_LINES));
     }
     if longest_line > config::MAX_MOTD_LINE_BYTES {
-        errors.spec(
+        errors.add(
             field,
             format!(
                 "has a line of {longest_line} bytes: break it after at most {}",
@@ -211,7 +208,7 @@ fn check_motd(motd: &str, errors: &mut Errors) {
         );
     }
     if motd.contains(['\0', '\r']) {
-        errors.spec(field, "contains a NUL or a carriage return: remove it".into());
+        errors.add(field, "contains a NUL or a carriage return: remove it".into());
     }
 }
 
@@ -226,13 +223,13 @@ fn check_channels(
     for channel in channels {
         let name = &channel.name;
         if name.len() > usize::from(name_bytes) {
-            errors.spec(
+            errors.add(
                 field,
                 format!("{name} has {} bytes: shorten it, or raise limits.channelLength", name.len()),
             );
         }
         if channel.topic.len() > usize::from(topic_bytes) {
-            errors.spec(
+            errors.add(
                 field,
                 format!(
                     "the topic of {name} has {} bytes: shorten it, or raise limits.topicLength",
@@ -241,7 +238,7 @@ fn check_channels(
             );
         }
         if let Some(other) = seen.insert(name.to_ascii_lowercase(), name) {
-            errors.spec(
+            errors.add(
                 field,
                 format!(
                     "{other} and {name} are the same channel, as names are not case-sensitive: remove one"

@@ -26,7 +26,7 @@ pub(super) fn node_listeners(
         } else {
             let problem =
                 format!("{network} is not a network: write 10.0.0.0/8, or 192.0.2.1/32 for one address");
-            errors.spec("spec.listeners.trustedProxies", problem);
+            errors.add("spec.listeners.trustedProxies", problem);
         }
     }
     config::Listeners {
@@ -38,19 +38,19 @@ pub(super) fn node_listeners(
             sts_duration: ircs
                 .sts_duration
                 .as_ref()
-                .map(|text| errors.span("spec.listeners.ircs.stsDuration", text)),
+                .map(|text| errors.parse_duration("spec.listeners.ircs.stsDuration", text)),
             // Clients connect to the port of the Service.
             sts_port: std::num::NonZeroU16::new(ircs.port),
         }),
         web: listeners.web.enabled.then(|| config::WebListener {
             address: any(ports::WEB),
-            allowed_origins: as_browsers_write(&listeners.web.allowed_origins),
+            allowed_origins: lowercase_origins(&listeners.web.allowed_origins),
         }),
         webs: listeners.webs.as_ref().map(|webs| config::SecureWebListener {
             address: any(ports::WEBS),
             certificate_file: file(WEBS_DIRECTORY, names::CERTIFICATE_KEY),
             key_file: file(WEBS_DIRECTORY, names::PRIVATE_KEY_KEY),
-            allowed_origins: as_browsers_write(&webs.allowed_origins),
+            allowed_origins: lowercase_origins(&webs.allowed_origins),
         }),
         trusted_proxies,
         admin: any(ports::ADMIN),
@@ -59,7 +59,7 @@ pub(super) fn node_listeners(
             address: any(ports::CONTROL),
             certificate_file: file(CONTROL_DIRECTORY, names::CERTIFICATE_KEY),
             key_file: file(CONTROL_DIRECTORY, names::PRIVATE_KEY_KEY),
-            client_ca_file: file(CONTROL_DIRECTORY, names::AUTHORITIES_KEY),
+            client_ca_file: file(CONTROL_DIRECTORY, names::CA_CERTIFICATES_KEY),
         }),
         peer: match mode {
             api::Mode::Stateful(_) => Some(config::PeerListener {
@@ -67,7 +67,7 @@ pub(super) fn node_listeners(
                 tls: Some(config::PeerTls {
                     certificate_file: file(PEER_DIRECTORY, names::CERTIFICATE_KEY),
                     key_file: file(PEER_DIRECTORY, names::PRIVATE_KEY_KEY),
-                    ca_file: file(PEER_DIRECTORY, names::AUTHORITIES_KEY),
+                    ca_file: file(PEER_DIRECTORY, names::CA_CERTIFICATES_KEY),
                 }),
             }),
             api::Mode::Stateless(_) => None,
@@ -76,7 +76,7 @@ pub(super) fn node_listeners(
 }
 
 /// Converts origins to lowercase, which is how browsers send them.
-fn as_browsers_write(origins: &[String]) -> Vec<String> {
+fn lowercase_origins(origins: &[String]) -> Vec<String> {
     origins.iter().map(|origin| origin.to_ascii_lowercase()).collect()
 }
 
@@ -91,9 +91,9 @@ pub(super) fn stop_delay_seconds(node: &api::Node, service: &api::Service, error
             _ => 0,
         };
     };
-    let span = errors.span(FIELD, text);
-    if span > super::MAX_DRAIN {
-        errors.spec(FIELD, format!("{span} is too long: write at most {}", super::MAX_DRAIN));
+    let span = errors.parse_duration(FIELD, text);
+    if span > super::MAX_DRAIN_DURATION {
+        errors.add(FIELD, format!("{span} is too long: write at most {}", super::MAX_DRAIN_DURATION));
     }
     i64::try_from(span.as_secs()).unwrap_or(i64::MAX)
 }

@@ -6,8 +6,8 @@ use contract::{
 };
 
 use super::{
-    Defaults, Errors, MAX_DRAIN, Stateful,
-    chat::{accounts, check_sign_in_rules, settings},
+    Defaults, Errors, MAX_DRAIN_DURATION, Stateful,
+    chat::{accounts_config, check_sign_in_rules, settings},
     listeners::node_listeners,
 };
 use crate::{
@@ -40,17 +40,21 @@ pub(super) fn node_config(
             commands_per_second: node.commands_per_second,
             ..config::ConnectionLimits::default()
         },
-        accounts: accounts(chat, errors),
+        accounts: accounts_config(chat, errors),
         contact: chat.contact.clone(),
         hide_addresses: chat.hide_addresses,
         chat: settings(chat, errors),
         feature_level: node.feature_level.or(defaults.feature_level),
-        resume_window: errors.span_up_to(
+        resume_window: errors.parse_bounded_duration(
             "spec.node.resumeWindow",
             &node.resume_window,
             config::MAX_RESUME_WINDOW,
         ),
-        drain_deadline: errors.span_up_to("spec.node.drainDeadline", &node.drain_deadline, MAX_DRAIN),
+        drain_deadline: errors.parse_bounded_duration(
+            "spec.node.drainDeadline",
+            &node.drain_deadline,
+            MAX_DRAIN_DURATION,
+        ),
         telemetry: config::Telemetry { level: node.log_level, format: node.log_format },
     };
     check_sign_in_rules(&config, errors);
@@ -61,7 +65,7 @@ pub(super) fn node_config(
 ///
 /// Several rooms may share a store, so the log is keyed by the room's `identity`. A room that is recreated
 /// with the same name therefore starts with an empty log.
-pub(super) fn log(
+pub(super) fn log_config(
     mode: &api::Mode,
     stateful: Option<&Stateful>,
     room: &str,

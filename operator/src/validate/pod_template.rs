@@ -14,7 +14,7 @@ use crate::{api, build, names};
 const FIELD: &str = "spec.podTemplate";
 
 /// Pod spec fields that users may not set, each with the reason or alternative shown in the error message.
-const POD_FIELDS: [(&str, &str); 9] = [
+const FORBIDDEN_POD_FIELDS: [(&str, &str); 9] = [
     ("activeDeadlineSeconds", "a node runs until it is replaced"),
     ("ephemeralContainers", "use `kubectl debug`"),
     ("hostNetwork", "two nodes on one Kubernetes node would need the same ports"),
@@ -27,11 +27,11 @@ const POD_FIELDS: [(&str, &str); 9] = [
 ];
 
 /// Container fields that users may set on the containers that the operator defines.
-const CONTAINER_FIELDS: [&str; 7] =
+const ALLOWED_CONTAINER_FIELDS: [&str; 7] =
     ["name", "env", "envFrom", "lifecycle", "securityContext", "volumeDevices", "volumeMounts"];
 
 /// Parses and validates `spec.podTemplate`, and adds the operator's default `pull_secrets` to it.
-pub(super) fn pod_template(
+pub(super) fn parse_pod_template(
     template: Option<&api::PodTemplate>,
     pull_secrets: &[String],
     errors: &mut Errors,
@@ -39,11 +39,11 @@ pub(super) fn pod_template(
     let api::PodTemplate { metadata, spec } = template.cloned().unwrap_or_default();
     for (kind, map) in [("labels", &metadata.labels), ("annotations", &metadata.annotations)] {
         for key in map.keys().filter(|key| names::is_reserved(key)) {
-            errors.spec(FIELD, format!("metadata.{kind}.{key} is set by the operator: remove it"));
+            errors.add(FIELD, format!("metadata.{kind}.{key} is set by the operator: remove it"));
         }
     }
-    let mut spec = parse(spec).unwrap_or_else(|problem| {
-        errors.spec(FIELD, problem);
+    let mut spec = parse_pod_spec(spec).unwrap_or_else(|problem| {
+        errors.add(FIELD, problem);
         PodSpec::default()
     });
     let defaults = pull_secrets.iter().map(|name| LocalObjectReference { name: name.clone() });
@@ -66,7 +66,7 @@ pub(super) fn pod_template(
 
 /// Rejects a pod template that refers to the operator's ServiceAccount or master key Secret. Only rooms in
 /// the operator's namespace could access them.
-pub(super) fn refuse_rights_of_operator(
+pub(super) fn reject_operator_credentials(
     template: &api::PodTemplate,
     installation: &str,
     errors: &mut Errors,
@@ -74,7 +74,7 @@ pub(super) fn refuse_rights_of_operator(
     let remedy = "remove it, or create the room in another namespace than the operator's";
     for field in ["serviceAccountName", "serviceAccount"] {
         if template.spec.get(field).is_some_and(|name| name == installation) {
-            errors.spec(
+            errors.add(
                 FIELD,
                 format!("spec.{field}: {installation} is the operator's own ServiceAccount: {remedy}"),
             );
@@ -83,7 +83,7 @@ pub(super) fn refuse_rights_of_operator(
     // Volumes, projected volumes and environment variables can all refer to a Secret, so search every value.
     let master_key = names::master_key_secret(installation);
     if template.spec.values().any(|value| contains_text(value, &master_key)) {
-        errors.spec(FIELD, format!("Secret {master_key} has the operator's master key: {remedy}"));
+        errors.add(FIELD, format!("Secret {master_key} has the operator's master key: {remedy}"));
     }
 }
 
@@ -95,8 +95,8 @@ fn contains_text(value: &Value, text: &str) -> bool {
     }
 }
 
-fn parse(fields: Map<String, Value>) -> Result<PodSpec, String> {
-    if let Some((field, why)) = POD_FIELDS.iter().find(|(field, _)| fields.contains_key(*field)) {
+fn parse_pod_spec(fields: Map<String, Value>) -> Result<PodSpec, String> {
+    if let Some((field, why)) = FORBIDDEN_POD_FIELDS.iter().find(|(field, _)| fields.contains_key(*field)) {
         return Err(format!("spec.{field} cannot be set: {why}"));
     }
     let mut fields = Value::Object(fields);
@@ -104,7 +104,7 @@ fn parse(fields: Map<String, Value>) -> Result<PodSpec, String> {
     let spec: PodSpec = serde_path_to_error::deserialize(&fields)
         .map_err(|error| format!("spec.{}: {}", error.path(), error.inner()))?;
     let parsed = serde_json::to_value(&spec).expect("a pod's spec has string keys");
-    if let Some(unknown) = unknown_field("spec", &fields, &parsed) {
+    if let Some(unknown) = find_unknown_field("spec", &fields, &parsed) {
         return Err(format!("{unknown} is not a field of a pod: see `kubectl explain pod.spec`"));
     }
     let given = fields["containers"].as_array().into_iter().flatten();
@@ -112,7 +112,7 @@ fn parse(fields: Map<String, Value>) -> Result<PodSpec, String> {
         check_container(container, given)?;
     }
     let volumes = spec.volumes.iter().flatten().map(|volume| volume.name.as_str());
-    if let Some(name) = volumes.into_iter().find(|name| build::VOLUMES.contains(name)) {
+    if let Some(name) = volumes.into_iter().find(|name| build::RESERVED_VOLUME_NAMES.contains(name)) {
         return Err(format!("spec.volumes: the operator has a volume {name} of its own: use another name"));
     }
     Ok(spec)
@@ -135,7 +135,7 @@ fn check_container(container: &Container, given: &Value) -> Result<(), String> {
     }
     let given = given.as_object().into_iter().flat_map(Map::keys);
     let is_allowed = |field: &str| {
-        CONTAINER_FIELDS.contains(&field) || (name, field) == (names::STORE_CONTAINER, "resources")
+        ALLOWED_CONTAINER_FIELDS.contains(&field) || (name, field) == (names::STORE_CONTAINER, "resources")
     };
     if let Some(field) = given.into_iter().find(|field| !is_allowed(field)) {
         let remedy = match (name, field.as_str()) {
@@ -151,7 +151,7 @@ fn check_container(container: &Container, given: &Value) -> Result<(), String> {
         return Err(format!("{place}.env: the operator sets the variables CHAT_*: remove {}", variable.name));
     }
     let mounts = container.volume_mounts.iter().flatten();
-    match mounts.into_iter().find(|mount| build::is_own_directory(&mount.mount_path)) {
+    match mounts.into_iter().find(|mount| build::is_reserved_mount_path(&mount.mount_path)) {
         Some(mount) => Err(format!(
             "{place}.volumeMounts: the operator mounts something at {} itself: use another path",
             mount.mount_path
@@ -181,13 +181,13 @@ fn quote_quantities(spec: &mut Value) {
 
 /// Returns the path of the first field that is in `given` but not in `parsed`, which means that
 /// deserialization ignored it as unknown.
-fn unknown_field(path: &str, given: &Value, parsed: &Value) -> Option<String> {
+fn find_unknown_field(path: &str, given: &Value, parsed: &Value) -> Option<String> {
     match (given, parsed) {
         (Value::Object(given), Value::Object(parsed)) => {
             given.iter().filter(|(_, value)| !value.is_null()).find_map(|(key, value)| {
                 let path = format!("{path}.{key}");
                 match parsed.get(key) {
-                    Some(parsed) => unknown_field(&path, value, parsed),
+                    Some(parsed) => find_unknown_field(&path, value, parsed),
                     None => Some(path),
                 }
             })
@@ -196,7 +196,7 @@ fn unknown_field(path: &str, given: &Value, parsed: &Value) -> Option<String> {
             .iter()
             .zip(parsed)
             .enumerate()
-            .find_map(|(at, (given, parsed))| unknown_field(&format!("{path}[{at}]"), given, parsed)),
+            .find_map(|(at, (given, parsed))| find_unknown_field(&format!("{path}[{at}]"), given, parsed)),
         _ => None,
     }
 }

@@ -11,7 +11,7 @@ pub(super) fn config_hash(config: &NodeConfig, observed: &Observed) -> String {
     // A node that has not responded yet is checked once it does.
     let cannot_reload =
         |view: &NodeView| matches!(view, NodeView::Reported(status) if status.config_revision.is_none());
-    match present(observed) {
+    match deployed_hashes(observed) {
         Some((hash, fixed))
             if fixed == build::hash(&config.fixed_part()) && !observed.nodes.values().any(cannot_reload) =>
         {
@@ -23,9 +23,9 @@ pub(super) fn config_hash(config: &NodeConfig, observed: &Observed) -> String {
 
 /// Returns the value of the ChatRoom's restart annotation, or `None` if it is unset, empty or already in the
 /// pod template.
-pub(super) fn new_request(chat_room: &ChatRoom, observed: &Observed) -> Option<String> {
+pub(super) fn pending_request(chat_room: &ChatRoom, observed: &Observed) -> Option<String> {
     let request = annotation(&chat_room.metadata, names::RESTART_ANNOTATION)?;
-    (!request.is_empty() && last_request(observed).as_ref() != Some(&request)).then_some(request)
+    (!request.is_empty() && applied_request(observed).as_ref() != Some(&request)).then_some(request)
 }
 
 /// Returns the restart annotation from the pod template, or from the newest pod if the workload does not
@@ -33,7 +33,7 @@ pub(super) fn new_request(chat_room: &ChatRoom, observed: &Observed) -> Option<S
 ///
 /// The annotation is kept there even if a tool replaces the ChatRoom without it, because removing it would
 /// restart the nodes again.
-pub(super) fn last_request(observed: &Observed) -> Option<String> {
+pub(super) fn applied_request(observed: &Observed) -> Option<String> {
     let request = |of: &ObjectMeta| annotation(of, names::RESTART_ANNOTATION);
     match workload(observed) {
         Some((_, template)) => request(template.metadata.as_ref()?),
@@ -43,7 +43,7 @@ pub(super) fn last_request(observed: &Observed) -> Option<String> {
 
 /// Returns two hashes of the deployed configuration: the hash in the pod template, and the hash of the
 /// settings that cannot be reloaded. Returns `None` if they cannot be determined.
-fn present(observed: &Observed) -> Option<(String, String)> {
+fn deployed_hashes(observed: &Observed) -> Option<(String, String)> {
     if let Some((workload, template)) = workload(observed) {
         let hash = annotation(template.metadata.as_ref()?, names::CONFIG_ANNOTATION)?;
         return Some((hash, annotation(workload, names::FIXED_CONFIG_ANNOTATION)?));

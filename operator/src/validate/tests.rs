@@ -11,7 +11,7 @@ use crate::{
     testing::{defaults, room, small_room},
 };
 
-fn messages(spec: serde_json::Value) -> Vec<String> {
+fn error_messages(spec: serde_json::Value) -> Vec<String> {
     let errors = validate(&room(spec), &Observed::default(), &defaults()).unwrap_err();
     errors.iter().map(ToString::to_string).collect()
 }
@@ -73,7 +73,7 @@ fn settings_reach_the_node() {
     assert_eq!((config.chat.motd.as_str(), config.chat.channels[0].name.as_str()), ("a\nb", "#a"));
     assert_eq!((config.chat.history.max_messages, config.chat.limits.nick_length), (5, 9));
     assert!(config.listeners.irc.is_none());
-    assert_eq!(room.ports.named(), [("web", 80)]);
+    assert_eq!(room.ports.service_ports(), [("web", 80)]);
     assert_eq!(config.listeners.web.as_ref().unwrap().address.port(), contract::ports::WEB);
 }
 
@@ -88,11 +88,11 @@ fn configuration_survives_the_config_map() {
         traffic_policy: None,
         is_upgrade: false,
         limits_store_cpu: false,
-        is_held: false,
+        is_rollout_paused: false,
         awaits_history: false,
         revision: 7,
-        control: String::new(),
-        template_size: None,
+        certificates_hash: String::new(),
+        claim_template_size: None,
         replicas: 3,
         partition: 3,
     };
@@ -102,7 +102,7 @@ fn configuration_survives_the_config_map() {
 
 #[test]
 fn all_errors_are_reported_at_once_with_remedies() {
-    let found = messages(json!({
+    let found = error_messages(json!({
         "mode": {"stateful": {}},
         "node": {"resumeWindow": "9999d", "drainDeadline": "1h"},
         "chat": {
@@ -124,7 +124,7 @@ fn all_errors_are_reported_at_once_with_remedies() {
 
 #[test]
 fn values_that_nodes_refuse_are_errors() {
-    let found = messages(json!({
+    let found = error_messages(json!({
         "mode": {"stateful": {}},
         "node": {"resumeWindow": "31d", "drainDeadline": "0s"},
         "chat": {
@@ -191,7 +191,7 @@ fn tls_listeners_use_the_room_s_certificates_and_are_disabled_by_default() {
         "mode": {"stateful": {}},
         "listeners": {"web": {"enabled": false}, "ircs": {"port": 7000, "certificateSecret": "a", "stsDuration": "30d"}, "webs": {"port": 443, "certificateSecret": "b"}},
     }));
-    assert_eq!(room.ports.named(), [("irc", 6667), ("ircs", 7000), ("webs", 443)]);
+    assert_eq!(room.ports.service_ports(), [("irc", 6667), ("ircs", 7000), ("webs", 443)]);
     assert_eq!(
         (room.certificates.ircs.as_deref(), room.certificates.webs.as_deref()),
         (Some("a"), Some("b"))
@@ -235,11 +235,11 @@ fn pod_template_that_would_break_the_room_is_refused_with_the_remedy() {
             "a port irc of its own",
         ),
     ] {
-        let found = messages(with_pod(&spec));
+        let found = error_messages(with_pod(&spec));
         assert!(matches!(&found[..], [one] if one.contains(words)), "{spec}: {found:?}");
     }
     let labels = json!({"labels": {"chatroom.dev/room": "x"}, "annotations": {"team": "a"}});
-    let found = messages(json!({"mode": {"stateful": {}}, "podTemplate": {"metadata": labels}}));
+    let found = error_messages(json!({"mode": {"stateful": {}}, "podTemplate": {"metadata": labels}}));
     assert!(
         matches!(&found[..], [one] if one.contains("chatroom.dev/room is set by the operator")),
         "{found:?}"
@@ -273,7 +273,7 @@ fn trusted_proxies_are_networks() {
     let listeners =
         |network: &str| json!({"mode": {"stateful": {}}, "listeners": {"trustedProxies": [network]}});
     assert_eq!(valid(listeners("10.0.0.0/8")).config.listeners.trusted_proxies[0].to_string(), "10.0.0.0/8");
-    let found = messages(listeners("proxy.example.org"));
+    let found = error_messages(listeners("proxy.example.org"));
     assert!(found[0].contains("write 10.0.0.0/8"), "{found:?}");
 }
 
@@ -282,12 +282,12 @@ fn nodes_listen_on_ipv6_where_it_is_used() {
     let variables = |room: &Room| {
         let build_inputs = build::BuildInputs {
             revision: 1,
-            control: String::new(),
-            template_size: None,
+            certificates_hash: String::new(),
+            claim_template_size: None,
             traffic_policy: None,
             is_upgrade: false,
             limits_store_cpu: false,
-            is_held: false,
+            is_rollout_paused: false,
             awaits_history: false,
             replicas: 1,
             partition: 0,

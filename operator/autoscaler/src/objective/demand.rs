@@ -6,59 +6,59 @@
 
 use std::time::Duration;
 
-use super::{HALF_LIFE, STEP};
+use super::{HALF_LIFE_STEPS, STEP};
 use crate::Observation;
 
 /// Time that the clients of a lost node are given to reconnect. Demand counts as unknown during this time.
-const RETURN_WITHIN: Duration = Duration::from_secs(30);
+const RECONNECT_PERIOD: Duration = Duration::from_secs(30);
 /// Time that waiting clients need to connect once the room is no longer full.
-const ENTER_WITHIN: Duration = Duration::from_secs(3);
+const BACKLOG_DRAIN_PERIOD: Duration = Duration::from_secs(3);
 /// Maximum number of steps buffered while demand is unknown. A room at its maximum size may stay full for
 /// days, so at this limit the connection count is taken as the demand.
-const MAX_HELD_STEPS: usize = 360;
+const MAX_PENDING_STEPS: usize = 360;
 /// Number of steps over which the growth rate of demand is measured just before the room became full.
-const RISE_STEPS: usize = 3;
+const TREND_STEPS: usize = 3;
 /// Maximum time for which the growth of demand is extrapolated while the room is full.
-const RISE_FOR: Duration = Duration::from_secs(120);
+const MAX_EXTRAPOLATION: Duration = Duration::from_secs(120);
 /// How long a measured node capacity below the connection limit stays in effect. After this time, nodes are
 /// assumed to reach the configured limit again.
-const FEWER_PLACES_FOR: Duration = Duration::from_secs(6 * 3_600);
+const OBSERVED_CAPACITY_TTL: Duration = Duration::from_secs(6 * 3_600);
 
 /// Estimates the number of clients that want to be connected, including clients that are waiting.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Demand {
+pub(super) struct DemandEstimator {
     connected: f64,
     serving: usize,
     /// Peak connection count in the current step. Using the peak avoids missing clients that are moving
     /// between nodes.
-    most: f64,
+    step_peak: f64,
     /// End time of the current step, or `None` before the first observation.
-    step_ends: Option<Duration>,
+    step_end: Option<Duration>,
     /// Demand in the most recent steps for which it is known, latest first.
-    known: [Option<f64>; RISE_STEPS + 1],
+    known_demand: [Option<f64>; TREND_STEPS + 1],
     /// Peak connection count of each step since demand was last known.
-    held: Vec<f64>,
+    pending_steps: Vec<f64>,
     unknown_until: Duration,
     full_since: Option<Duration>,
     /// Whether the room was full and rejected clients during any of the pending steps.
-    has_refused: bool,
-    places: Option<Places>,
+    was_full: bool,
+    observed_capacity: Option<ObservedCapacity>,
     /// Exponentially weighted sum of the demand in each step, in client-steps.
-    all: f64,
+    total_client_steps: f64,
     /// Exponentially weighted sum of the number of waiting clients in each step, in client-steps.
-    waited: f64,
+    waiting_client_steps: f64,
 }
 
 /// The per-node capacity measured when the room was last full. It is below the configured connection limit if
 /// the nodes ran short of memory.
 #[derive(Clone, Copy, Debug)]
-struct Places {
+struct ObservedCapacity {
     clients: f64,
     limit: u32,
     at: Duration,
 }
 
-impl Demand {
+impl DemandEstimator {
     /// Records an observation. Returns the demand of each newly completed step, or `None` if the current step
     /// has not ended or demand is still unknown.
     pub(super) fn observe(
@@ -70,62 +70,66 @@ impl Demand {
     ) -> Option<Vec<f64>> {
         let connections = observation.nodes.iter().flatten().map(|load| u64::from(load.connections));
         self.connected = connections.sum::<u64>() as f64;
-        let serving = observation.open().count();
+        let serving = observation.accepting_nodes().count();
         // After the operator starts, the nodes' first reports arrive one by one.
-        let expected = if self.step_ends.is_none() { usize::MAX } else { self.serving };
+        let expected = if self.step_end.is_none() { usize::MAX } else { self.serving };
         if serving < expected.min(observation.replicas as usize) || serving == 0 {
-            self.unknown_until = now + RETURN_WITHIN;
+            self.unknown_until = now + RECONNECT_PERIOD;
         }
         self.serving = serving;
         if is_full {
-            self.unknown_until = self.unknown_until.max(now + ENTER_WITHIN);
+            self.unknown_until = self.unknown_until.max(now + BACKLOG_DRAIN_PERIOD);
             self.full_since.get_or_insert(now);
-            self.has_refused = true;
-            self.places = Some(Places { clients: self.connected / serving as f64, limit, at: now });
+            self.was_full = true;
+            self.observed_capacity =
+                Some(ObservedCapacity { clients: self.connected / serving as f64, limit, at: now });
         } else {
             self.full_since = None;
-            self.places.take_if(|places| places.limit != limit || now - places.at > FEWER_PLACES_FOR);
-            if let Some(places) = &mut self.places {
-                let most = observation.open().map(|load| load.connections).max().unwrap_or(0);
+            self.observed_capacity
+                .take_if(|places| places.limit != limit || now - places.at > OBSERVED_CAPACITY_TTL);
+            if let Some(places) = &mut self.observed_capacity {
+                let most = observation.accepting_nodes().map(|load| load.connections).max().unwrap_or(0);
                 places.clients = places.clients.max(most.into());
             }
         }
-        self.most = self.most.max(self.connected);
-        let ends = *self.step_ends.get_or_insert(now);
+        self.step_peak = self.step_peak.max(self.connected);
+        let ends = *self.step_end.get_or_insert(now);
         if now < ends {
             return None;
         }
-        self.step_ends = Some((ends + STEP).max(now));
-        self.held.push(std::mem::take(&mut self.most));
-        (now >= self.unknown_until || self.held.len() >= MAX_HELD_STEPS).then(|| self.fill_in())
+        self.step_end = Some((ends + STEP).max(now));
+        self.pending_steps.push(std::mem::take(&mut self.step_peak));
+        (now >= self.unknown_until || self.pending_steps.len() >= MAX_PENDING_STEPS)
+            .then(|| self.interpolate_pending_steps())
     }
 
     /// Drains the pending steps and returns their demand, interpolated linearly between the last known demand
     /// and the latest step. No step's demand is lower than its observed connection count.
-    fn fill_in(&mut self) -> Vec<f64> {
-        let mut steps = std::mem::take(&mut self.held);
+    fn interpolate_pending_steps(&mut self) -> Vec<f64> {
+        let mut steps = std::mem::take(&mut self.pending_steps);
         let (count, to) = (steps.len() as f64, steps.last().copied().unwrap_or_default());
-        let from = self.known[0].unwrap_or(to);
+        let from = self.known_demand[0].unwrap_or(to);
         // Clients count as waiting only if the room was full. Otherwise, nodes were not reporting or clients
         // were reconnecting.
-        let has_refused = std::mem::take(&mut self.has_refused);
+        let has_refused = std::mem::take(&mut self.was_full);
         for (at, clients) in steps.iter_mut().enumerate() {
-            let decay = 1.0 - std::f64::consts::LN_2 / HALF_LIFE;
+            let decay = 1.0 - std::f64::consts::LN_2 / HALF_LIFE_STEPS;
             // For the waiting time, assume that all current clients arrived at the start of the pending
             // steps.
-            self.waited = self.waited * decay + if has_refused { (to - *clients).max(0.0) } else { 0.0 };
-            self.all = self.all * decay + to.max(*clients);
+            self.waiting_client_steps =
+                self.waiting_client_steps * decay + if has_refused { (to - *clients).max(0.0) } else { 0.0 };
+            self.total_client_steps = self.total_client_steps * decay + to.max(*clients);
             *clients = clients.max(from + (to - from) * (at + 1) as f64 / count);
-            self.known.rotate_right(1);
-            self.known[0] = Some(*clients);
+            self.known_demand.rotate_right(1);
+            self.known_demand[0] = Some(*clients);
         }
         steps
     }
 
     /// Returns the estimated fraction of client time spent waiting for a connection, weighted towards recent
     /// steps.
-    pub(super) fn waiting(&self) -> f64 {
-        self.waited / self.all.max(1.0)
+    pub(super) fn waiting_fraction(&self) -> f64 {
+        self.waiting_client_steps / self.total_client_steps.max(1.0)
     }
 
     pub(super) fn connected(&self) -> f64 {
@@ -135,20 +139,20 @@ impl Demand {
     /// Returns the estimated current demand. While the room is full, extrapolates the preceding growth, up to
     /// twice the last known demand.
     pub(super) fn estimate(&self, now: Duration) -> f64 {
-        let last = self.known[0].unwrap_or_default();
+        let last = self.known_demand[0].unwrap_or_default();
         let Some(full_since) = self.full_since else { return self.connected.max(last) };
-        let rise =
-            self.known[RISE_STEPS].map_or(0.0, |earlier| (last - earlier).max(0.0) / RISE_STEPS as f64);
-        let beyond = rise * (now - full_since).min(RISE_FOR).div_duration_f64(STEP);
+        let rise = self.known_demand[TREND_STEPS]
+            .map_or(0.0, |earlier| (last - earlier).max(0.0) / TREND_STEPS as f64);
+        let beyond = rise * (now - full_since).min(MAX_EXTRAPOLATION).div_duration_f64(STEP);
         self.connected.max(last + beyond.min(last))
     }
 
     /// Returns the number of clients that one node can hold: the observed capacity if that is below 90% of
     /// `max_connections`, and otherwise `max_connections`.
-    pub(super) fn places_of_a_node(&self, max_connections: u32) -> f64 {
+    pub(super) fn node_capacity(&self, max_connections: u32) -> f64 {
         let max = f64::from(max_connections.max(1));
         // A room counts as full slightly before all its slots are taken, so ignore small shortfalls.
-        self.places
+        self.observed_capacity
             .map(|places| places.clients)
             .filter(|places| (1.0..0.9 * max).contains(places))
             .unwrap_or(max)

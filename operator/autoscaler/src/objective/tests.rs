@@ -7,13 +7,13 @@ use crate::{Autoscaler, Load, Targets};
 struct Room {
     autoscaler: Autoscaler,
     policy: Policy,
-    start: u64,
+    start_secs: u64,
     /// Number of clients that fit in a node's memory.
-    places: u32,
+    memory_capacity: u32,
     /// The time, in seconds, at which each node starts serving.
     nodes: VecDeque<u64>,
     now: u64,
-    is_well: bool,
+    is_healthy: bool,
     /// Number of nodes whose load reports do not arrive.
     silent: u32,
     changes: Vec<Decision>,
@@ -31,20 +31,21 @@ impl Room {
             max_delay_ms: None,
             look_ahead: None,
             headroom_percent: 0,
-            grow_after: Duration::ZERO,
-            shrink_after: Duration::from_secs(300),
+            scale_up_window: Duration::ZERO,
+            scale_down_window: Duration::from_secs(300),
         };
         let nodes =
-            vec![0; policy.first_size(Load { connections: clients, ..Load::default() }) as usize].into();
+            vec![0; policy.initial_replicas(Load { connections: clients, ..Load::default() }) as usize]
+                .into();
         let autoscaler = Autoscaler::default();
         Self {
             autoscaler,
             policy,
-            start: 90,
-            places: u32::MAX,
+            start_secs: 90,
+            memory_capacity: u32::MAX,
             nodes,
             now: 0,
-            is_well: true,
+            is_healthy: true,
             silent: 0,
             changes: Vec::new(),
             waited: 0,
@@ -56,12 +57,12 @@ impl Room {
     }
 
     /// Runs the simulation for `seconds`. `clients` maps the seconds elapsed in this call to the demand.
-    fn pass(&mut self, seconds: u64, clients: impl Fn(u64) -> u32) {
+    fn run_for(&mut self, seconds: u64, clients: impl Fn(u64) -> u32) {
         for second in 0..seconds {
             self.now += 1;
             let (clients, serving) =
                 (clients(second), self.nodes.iter().filter(|at| **at <= self.now).count() as u32);
-            let connected = clients.min(self.policy.max_connections.min(self.places) * serving);
+            let connected = clients.min(self.policy.max_connections.min(self.memory_capacity) * serving);
             self.waited += u64::from(clients - connected);
             let load = |at: u32| {
                 let connections = || (connected + at) / serving;
@@ -72,10 +73,10 @@ impl Room {
                 })
             };
             let nodes = (0..self.size()).map(load).collect();
-            let observation = Observation { replicas: self.size(), nodes, is_well: self.is_well };
+            let observation = Observation { replicas: self.size(), nodes, is_healthy: self.is_healthy };
             let decision = self.autoscaler.decide(&self.policy, &observation, Duration::from_secs(self.now));
             if decision.replicas != self.size() {
-                self.nodes.resize(decision.replicas as usize, self.now + self.start);
+                self.nodes.resize(decision.replicas as usize, self.now + self.start_secs);
                 self.changes.push(decision);
             }
         }
@@ -88,10 +89,10 @@ const HOUR: u64 = 3_600;
 fn a_load_at_rest_gets_few_spare_places_and_no_further_changes() {
     let mut room = Room::new(10_000, 0.1, 0);
     assert_eq!(room.size(), 125);
-    room.pass(6 * HOUR, |_| 10_000);
+    room.run_for(6 * HOUR, |_| 10_000);
     assert!((103..=106).contains(&room.size()), "{}", room.size());
     room.changes.clear();
-    room.pass(12 * HOUR, |second| 10_000 + second as u32 % 7);
+    room.run_for(12 * HOUR, |second| 10_000 + second as u32 % 7);
     assert_eq!((room.changes, room.waited), (Vec::new(), 0));
 }
 
@@ -99,32 +100,32 @@ fn a_load_at_rest_gets_few_spare_places_and_no_further_changes() {
 fn after_a_restart_the_room_keeps_its_nodes_for_a_while() {
     let mut room = Room::new(5_000, 0.1, 0);
     let size = room.size();
-    room.pass(390, |_| 1_000);
+    room.run_for(390, |_| 1_000);
     assert_eq!(room.size(), size);
-    room.pass(60, |_| 1_000);
+    room.run_for(60, |_| 1_000);
     assert!((12..=20).contains(&room.size()), "still cautious: {}", room.size());
 }
 
 #[test]
 fn an_unwell_room_does_not_shrink() {
     let mut room = Room::new(1_000, 0.1, 0);
-    room.pass(HOUR, |_| 1_000);
+    room.run_for(HOUR, |_| 1_000);
     let size = room.size();
-    room.is_well = false;
-    room.pass(HOUR, |_| 0);
+    room.is_healthy = false;
+    room.run_for(HOUR, |_| 0);
     assert!(room.size() >= size);
-    room.is_well = true;
-    room.pass(HOUR, |_| 0);
+    room.is_healthy = true;
+    room.run_for(HOUR, |_| 0);
     assert_eq!(room.size(), 1);
 }
 
 #[test]
 fn a_steady_rise_is_foreseen_for_the_time_that_nodes_really_need() {
     for (start, seconds) in [(20, "in 19 s"), (300, "in 299 s")] {
-        let mut room = Room { start, ..Room::new(2_000, 0.1, 0) };
-        room.pass(HOUR, |second| 2_000 + 2 * second as u32);
+        let mut room = Room { start_secs: start, ..Room::new(2_000, 0.1, 0) };
+        room.run_for(HOUR, |second| 2_000 + 2 * second as u32);
         room.waited = 0;
-        room.pass(HOUR, |second| 9_200 + 2 * second as u32);
+        room.run_for(HOUR, |second| 9_200 + 2 * second as u32);
         let reason = &room.changes.last().unwrap().reason;
         assert!(reason.contains(seconds) && reason.contains("at most 0.1% waiting"), "{reason}");
         assert!(room.waited == 0 && room.size() <= 185, "{} waited, {} nodes", room.waited, room.size());
@@ -137,7 +138,7 @@ fn a_stricter_objective_buys_less_waiting() {
         |second: u64| if second % 1_800 < 200 { 3_000 + 400 * (second / 1_800 % 4) as u32 } else { 3_000 };
     let waiting_percent = |objective| {
         let mut room = Room::new(3_000, objective, 0);
-        room.pass(24 * HOUR, bursts);
+        room.run_for(24 * HOUR, bursts);
         100.0 * room.waited as f64 / (0..24 * HOUR).map(|second| f64::from(bursts(second))).sum::<f64>()
     };
     let (strict, lax) = (waiting_percent(0.1), waiting_percent(2.0));
@@ -147,24 +148,24 @@ fn a_stricter_objective_buys_less_waiting() {
 #[test]
 fn a_full_room_grows_until_all_have_a_place() {
     let mut room = Room::new(500, 0.1, 0);
-    room.pass(HOUR, |_| 500);
+    room.run_for(HOUR, |_| 500);
     room.changes.clear();
-    room.pass(400, |_| 3_000);
+    room.run_for(400, |_| 3_000);
     assert!(room.changes[0].reason.contains("more clients want to connect"), "{:?}", room.changes[0]);
     room.waited = 0;
-    room.pass(2 * HOUR, |_| 3_000);
+    room.run_for(2 * HOUR, |_| 3_000);
     assert!(room.waited == 0 && room.size() <= 63, "{} waited, {} nodes", room.waited, room.size());
 }
 
 #[test]
 fn a_huge_burst_gets_its_places_in_three_steps_and_is_not_paid_for_long() {
     let mut room = Room::new(50, 0.1, 0);
-    room.pass(HOUR, |_| 50);
-    room.pass(290, |_| 2_200);
+    room.run_for(HOUR, |_| 50);
+    room.run_for(290, |_| 2_200);
     room.waited = 0;
-    room.pass(HOUR, |_| 2_200);
+    room.run_for(HOUR, |_| 2_200);
     assert_eq!(room.waited, 0, "{:?}", room.changes);
-    room.pass(900, |_| 50);
+    room.run_for(900, |_| 50);
     assert!(room.size() <= 3, "{} nodes", room.size());
 }
 
@@ -172,10 +173,10 @@ fn a_huge_burst_gets_its_places_in_three_steps_and_is_not_paid_for_long() {
 fn places_for_the_loss_of_a_node_are_kept_where_the_room_asks() {
     for (node_failures, has_waiting) in [(0, true), (1, false)] {
         let mut room = Room::new(330, 1.0, node_failures);
-        room.pass(2 * HOUR, |_| 330);
+        room.run_for(2 * HOUR, |_| 330);
         room.nodes.pop_front();
-        room.nodes.push_back(room.now + room.start);
-        room.pass(300, |_| 330);
+        room.nodes.push_back(room.now + room.start_secs);
+        room.run_for(300, |_| 330);
         assert_eq!(room.waited > 0, has_waiting, "{node_failures}");
     }
 }
@@ -184,10 +185,10 @@ fn places_for_the_loss_of_a_node_are_kept_where_the_room_asks() {
 fn bounds_and_targets_hold_too() {
     let mut room = Room::new(1_000, 0.1, 0);
     room.policy.targets.connections = Some(50);
-    room.pass(HOUR, |_| 1_000);
+    room.run_for(HOUR, |_| 1_000);
     assert_eq!(room.size(), 20);
     room.policy.max = 8;
-    room.pass(HOUR, |_| 1_000);
+    room.run_for(HOUR, |_| 1_000);
     assert_eq!(room.size(), 8);
 }
 
@@ -195,11 +196,11 @@ fn bounds_and_targets_hold_too() {
 fn nodes_that_report_late_or_are_silent_for_a_while_do_not_grow_the_room() {
     for (before, silent) in [(0, 13), (0, 7), (60, 13), (60, 7)] {
         let mut room = Room::new(1_000, 0.1, 0);
-        room.pass(before, |_| 1_000);
+        room.run_for(before, |_| 1_000);
         room.silent = silent;
-        room.pass(8, |_| 1_000);
+        room.run_for(8, |_| 1_000);
         room.silent = 0;
-        room.pass(HOUR, |_| 1_000);
+        room.run_for(HOUR, |_| 1_000);
         assert!(room.changes.iter().all(|change| change.replicas <= 14), "{before} s: {:?}", room.changes);
     }
 }
@@ -207,18 +208,18 @@ fn nodes_that_report_late_or_are_silent_for_a_while_do_not_grow_the_room() {
 #[test]
 fn nodes_that_got_more_places_are_trusted_with_them() {
     let crowded = |places| {
-        let mut room = Room { places, ..Room::new(100, 1.0, 0) };
-        room.pass(HOUR, |_| 2_000);
-        room.places = u32::MAX;
+        let mut room = Room { memory_capacity: places, ..Room::new(100, 1.0, 0) };
+        room.run_for(HOUR, |_| 2_000);
+        room.memory_capacity = u32::MAX;
         room
     };
     let mut room = crowded(100);
     room.policy.max_connections = 500;
-    room.pass(600, |_| 2_000);
+    room.run_for(600, |_| 2_000);
     assert!(room.size() <= 9, "a higher limit: {}", room.size());
     let mut room = crowded(30);
     assert!(room.size() >= 67, "little memory: {}", room.size());
-    room.pass(7 * HOUR, |_| 2_000);
+    room.run_for(7 * HOUR, |_| 2_000);
     assert!(room.size() <= 43, "more memory: {}", room.size());
 }
 
@@ -227,7 +228,7 @@ fn a_latency_limit_that_is_kept_changes_nothing() {
     let changes = |max_delay_ms| {
         let mut room = Room::new(5_000, 0.1, 0);
         room.policy.max_delay_ms = max_delay_ms;
-        room.pass(HOUR, |second| if second < 600 { 5_000 } else { 1_000 });
+        room.run_for(HOUR, |second| if second < 600 { 5_000 } else { 1_000 });
         room.changes
     };
     assert_eq!(changes(Some(50)), changes(None));

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, panic::resume_unwind};
 use harness::admin::Admin;
 
 /// Runs a blocking request to a chat node's admin API on Tokio's blocking thread pool.
-pub(super) async fn ask<T: Send + 'static>(
+pub(super) async fn admin_request<T: Send + 'static>(
     node: SocketAddr,
     request: impl FnOnce(Admin) -> T + Send + 'static,
 ) -> T {

@@ -5,7 +5,7 @@ use super::{
     file::Experiment,
 };
 
-pub(super) fn about(experiment: &Experiment) -> Vec<String> {
+pub(super) fn settings_warnings(experiment: &Experiment) -> Vec<String> {
     let reacts = |arm: &Arm| !matches!(arm.scaler, Scaler::Fixed | Scaler::Hindsight { .. });
     let speed = experiment.spec.load.speed;
     let speed = (speed > 1 && experiment.arms.iter().any(reacts)).then(|| {
@@ -15,7 +15,7 @@ pub(super) fn about(experiment: &Experiment) -> Vec<String> {
             15 * u64::from(speed)
         )
     });
-    let mut stuck = experiment.arms.iter().filter_map(|arm| Some((arm, never_grows(arm)?)));
+    let mut stuck = experiment.arms.iter().filter_map(|arm| Some((arm, scale_up_problem(arm)?)));
     let first = stuck.next();
     let stuck = first.map(|(arm, why)| {
         let others = match stuck.count() {
@@ -45,14 +45,14 @@ fn field_without_effect(arm: &Arm) -> Option<String> {
             ["headroomPercent", "lookAhead", "scaleUpAfter", "scaleDownAfter"].contains(&field)
         })
     };
-    arm.fields().into_iter().find(is_about_targets).filter(|_| has_only_an_objective)
+    arm.field_paths().into_iter().find(is_about_targets).filter(|_| has_only_an_objective)
 }
 
 /// Returns an explanation if the arm's autoscaler would not scale up before its nodes are full.
-fn never_grows(arm: &Arm) -> Option<String> {
+fn scale_up_problem(arm: &Arm) -> Option<String> {
     let capacity = arm.capacity;
     match &arm.scaler {
-        Scaler::Hpa(hpa) => hpa.grows_above().filter(|above| *above >= f64::from(capacity) - 1e-9).map(|above| {
+        Scaler::Hpa(hpa) => hpa.scale_up_threshold().filter(|above| *above >= f64::from(capacity) - 1e-9).map(|above| {
             format!(
                 "never grows: with its tolerance, an HPA waits for more than {above:.0} connections a node, and a node \
                  accepts {capacity}. Lower connectionsPerNode or behavior.scaleUp.tolerance"

@@ -13,13 +13,13 @@ use tokio::time::sleep;
 
 use super::{
     arm::{Arm, Scaler},
+    environment::Room,
     file, host,
     limits::{self, MAX_CLIENTS},
     load::Load,
     local_room::LocalRoom,
-    place::Room,
     population::{self, Population},
-    scaling::{ASSUMED_START, Trial},
+    scaling::{DEFAULT_START_TIME, Trial},
 };
 
 #[derive(Args)]
@@ -35,21 +35,21 @@ pub(crate) struct CalibrateOptions {
 }
 
 /// Delay before each measurement, which lets new clients join and an overloaded node recover.
-const SETTLE: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Duration of the measurement at each client count, in seconds.
-const HOLD: usize = 5;
+const MEASUREMENT_SECONDS: usize = 5;
 /// Maximum number of seconds in a passing measurement that may miss the SLO.
-const MAX_MISSED: usize = 1;
+const MAX_MISSED_SECONDS: usize = 1;
 /// Precision of the binary search, which stops when the remaining interval is at most `1 / PRECISION_DIVISOR`
 /// of the result.
-const PRECISION: u32 = 10;
+const PRECISION_DIVISOR: u32 = 10;
 /// Idle CPU percentage below which the host counts as saturated. The clients may then be the bottleneck
 /// instead of the node.
 const MIN_IDLE_PERCENT: f64 = 10.0;
 
 pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
     let experiment = file::read(&options.file)?;
-    limits::needs_no_cluster(&experiment)?;
+    limits::ensure_no_cluster_needed(&experiment)?;
     let within = experiment.spec.slo.as_ref().and_then(|slo| slo.acknowledged_within_milliseconds).context(
         "spec.slo has no delay: write the service that clients should get, such as {acknowledgedWithinMilliseconds: 100}",
     )?;
@@ -61,17 +61,17 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
             .find(|arm| arm.name == *name)
             .with_context(|| format!("--arm: the experiment has no arm {name:?}"))?,
     };
-    let program = host::chat_node(options.chat_node.as_deref())?;
+    let program = host::find_chat_node(options.chat_node.as_deref())?;
     let nodes = operator::autoscaling::required_nodes(&arm.room);
     let smallest =
         Arm { scaler: Scaler::Fixed, min: nodes, max: nodes, capacity: MAX_CLIENTS, ..arm.clone() };
     let demand = &experiment.load.demand(experiment.seed(1));
     let trial =
-        Trial { experiment: &experiment, arm: &smallest, repeat: 1, demand, start_time: ASSUMED_START };
+        Trial { experiment: &experiment, arm: &smallest, repeat: 1, demand, start_time: DEFAULT_START_TIME };
     let room = LocalRoom::start(&program, &trial).await?;
     let population = Population::new(room.endpoints(), &experiment.load, trial.seed());
-    let mut search = Search { room, population, within };
-    let mut found = search.find(experiment.load.channel_size).await?;
+    let mut search = CapacitySearch { room, population, max_latency_ms: within };
+    let mut found = search.find_capacity(experiment.load.channel_size).await?;
     found.clients /= nodes;
     let violations = search.population.check().await?.violations;
     if !violations.is_empty() {
@@ -81,65 +81,65 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
     Ok(())
 }
 
-struct Found {
+struct Calibration {
     /// Largest number of clients with which the SLO was met.
     clients: u32,
     /// Whether the SLO was missed at a higher client count. `false` if the host could not run more clients.
-    is_limit: bool,
+    reached_limit: bool,
     /// Whether the host's CPU was saturated in the last measurement that missed the SLO.
     host_was_busy: bool,
 }
 
 /// State of the capacity search: a room of minimum size and the clients that load it.
-struct Search {
+struct CapacitySearch {
     room: LocalRoom,
     population: Population,
     /// Maximum acknowledgement latency that the SLO allows, in milliseconds.
-    within: u32,
+    max_latency_ms: u32,
 }
 
-impl Search {
+impl CapacitySearch {
     /// Doubles the number of channels until the SLO is missed, then finds the limit by binary search.
-    async fn find(&mut self, channel_size: u32) -> Result<Found> {
-        let most = population::raise_limit(MAX_CLIENTS) / channel_size;
+    async fn find_capacity(&mut self, channel_size: u32) -> Result<Calibration> {
+        let most = population::raise_open_file_limit(MAX_CLIENTS) / channel_size;
         let (mut kept, mut missed, mut host_was_busy) = (0, None, false);
         loop {
             let channels = match missed {
                 None if kept == most => break,
                 None => (2 * kept).clamp(1, most),
-                Some(missed) if missed - kept <= (kept / PRECISION).max(1) => break,
+                Some(missed) if missed - kept <= (kept / PRECISION_DIVISOR).max(1) => break,
                 Some(missed) => u32::midpoint(kept, missed),
             };
-            let (is_kept, is_busy) = self.hold(channels * channel_size).await?;
+            let (is_kept, is_busy) = self.measure(channels * channel_size).await?;
             if is_kept {
                 kept = channels;
             } else {
                 (missed, host_was_busy) = (Some(channels), is_busy);
             }
         }
-        Ok(Found { clients: kept * channel_size, is_limit: missed.is_some(), host_was_busy })
+        Ok(Calibration { clients: kept * channel_size, reached_limit: missed.is_some(), host_was_busy })
     }
 
     /// Measures the room under the given number of clients. Returns whether the SLO was met, and whether the
     /// host's CPU was saturated.
-    async fn hold(&mut self, clients: u32) -> Result<(bool, bool)> {
+    async fn measure(&mut self, clients: u32) -> Result<(bool, bool)> {
         self.population.resize(clients);
-        sleep(SETTLE).await;
+        sleep(SETTLE_TIME).await;
         let (mut missed, mut slowest) = (0, 0.0_f64);
         let before = idle_time()?;
         let start = Instant::now();
-        for _ in 0..HOLD {
+        for _ in 0..MEASUREMENT_SECONDS {
             let second = Instant::now();
             sleep(Duration::from_secs(1)).await;
             self.room.observe().await?;
-            let totals = self.population.experience(second).totals(start.elapsed(), &self.room.nodes());
-            missed += usize::from(!totals.keeps(Some(self.within)));
+            let totals = self.population.collect_metrics(second).totals(start.elapsed(), &self.room.nodes());
+            missed += usize::from(!totals.meets_slo(Some(self.max_latency_ms)));
             slowest = slowest.max(totals.p99_ms);
         }
         let cores = std::thread::available_parallelism()?.get() as f64;
         let idle = (idle_time()? - before).as_secs_f64() / start.elapsed().as_secs_f64();
         eprintln!("  {clients} clients: 99 of 100 messages within {slowest:.0} ms");
-        Ok((missed <= MAX_MISSED, 100.0 * idle / cores < MIN_IDLE_PERCENT))
+        Ok((missed <= MAX_MISSED_SECONDS, 100.0 * idle / cores < MIN_IDLE_PERCENT))
     }
 }
 
@@ -151,7 +151,7 @@ fn idle_time() -> Result<Duration> {
     Ok(Duration::from_millis(hundredths.context("/proc/stat has an unknown format")? * 10))
 }
 
-impl Found {
+impl Calibration {
     fn describe(&self, arm: &Arm, load: &Load, within: u32) -> String {
         let cpu = arm.cpu_limit.map(|cpu| format!(" with {cpu}m of CPU")).unwrap_or_default();
         let name = &arm.name;
@@ -165,7 +165,7 @@ impl Found {
             );
         }
         let clients = self.clients;
-        let limit = match (self.is_limit, self.host_was_busy) {
+        let limit = match (self.reached_limit, self.host_was_busy) {
             (false, _) => " It may serve more: one host has no more clients.",
             (true, true) => {
                 " It may serve more: this host had no CPU left. Limit the nodes with room.node.resources.limits.cpu."

@@ -1,14 +1,14 @@
 //! SVG charts of an experiment. Each chart is written to its own file and embedded in the report.
 
-mod course;
+mod time_series;
 mod trade_off;
 
-use super::{front::Front, results::Results};
+use super::{pareto::ParetoFront, results::Results};
 
 /// Prefix of every generated SVG document. It also identifies old chart files for deletion.
-pub(crate) const OPENING: &str = "<svg class=\"chatctl\" xmlns=\"http://www.w3.org/2000/svg\"";
+pub(crate) const SVG_PREFIX: &str = "<svg class=\"chatctl\" xmlns=\"http://www.w3.org/2000/svg\"";
 
-const FITS: &str = "writing to a String cannot fail";
+const INFALLIBLE_WRITE: &str = "writing to a String cannot fail";
 const WIDTH: f64 = 760.0;
 /// Colour-blind-safe palette for the charts.
 const COLOURS: [&str; 8] =
@@ -20,20 +20,21 @@ pub(crate) struct Chart {
 }
 
 /// Returns the chart of cost against client waiting time, or `None` if there are fewer than two arms.
-pub(crate) fn of_front(front: &Front<'_>) -> Option<Chart> {
+pub(crate) fn pareto_chart(front: &ParetoFront<'_>) -> Option<Chart> {
     (front.points.len() > 1).then(|| Chart { file: "front.svg".to_owned(), svg: trade_off::chart(front) })
 }
 
 /// Returns the name of each highlighted arm with the time-series charts of its first run.
-pub(crate) fn of_arms<'a>(results: &Results, front: &Front<'a>) -> Vec<(&'a str, Vec<Chart>)> {
-    let runs: Vec<_> = front.most_interesting().into_iter().map(|point| point.runs.all[0]).collect();
-    let scale = course::Scale::of(results, &runs);
+pub(crate) fn arm_charts<'a>(results: &Results, front: &ParetoFront<'a>) -> Vec<(&'a str, Vec<Chart>)> {
+    let runs: Vec<_> = front.highlighted().into_iter().map(|point| point.runs.all[0]).collect();
+    let scale = time_series::Scale::for_runs(results, &runs);
     let of_run = |(number, run): (usize, &'a super::results::Run)| {
         let words = run.arm.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
         let mut name = words.collect::<Vec<_>>().join("-");
         name.truncate(80);
-        let delays = (!results.is_simulated()).then(|| ("delays", course::delays(run, &scale)));
-        let charts = [("nodes", course::nodes(run, &scale)), ("clients", course::clients(run, &scale))];
+        let delays = (!results.is_simulated()).then(|| ("delays", time_series::delays(run, &scale)));
+        let charts =
+            [("nodes", time_series::nodes(run, &scale)), ("clients", time_series::clients(run, &scale))];
         let chart = |(kind, svg)| Chart { file: format!("{number:02}-{name}-{kind}.svg"), svg };
         (run.arm.as_str(), charts.into_iter().chain(delays).map(chart).collect())
     };
@@ -42,20 +43,20 @@ pub(crate) fn of_arms<'a>(results: &Results, front: &Front<'a>) -> Vec<(&'a str,
 
 fn svg(label: &str, height: f64, content: &str) -> String {
     format!(
-        "{OPENING} viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\" font-family=\"sans-serif\" font-size=\"11\" \
+        "{SVG_PREFIX} viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\" font-family=\"sans-serif\" font-size=\"11\" \
          fill=\"#555\"><rect width=\"{WIDTH}\" height=\"{height}\" fill=\"#fff\"/>{content}</svg>\n",
-        escaped(label)
+        escape_html(label)
     )
 }
 
 /// Escapes text for HTML and XML. Control characters other than newlines become spaces.
-pub(crate) fn escaped(text: &str) -> String {
+pub(crate) fn escape_html(text: &str) -> String {
     let text = text.replace(|char: char| char.is_control() && char != '\n', " ");
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 /// Formats a number compactly for an axis label, such as `280` or `100M`.
-fn short(number: f64) -> String {
+fn format_axis_label(number: f64) -> String {
     match number {
         ..10_000.0 => format!("{number:.0}"),
         ..10_000_000.0 => format!("{:.0}k", number / 1e3),

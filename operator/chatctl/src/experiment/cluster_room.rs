@@ -39,26 +39,26 @@ use serde_json::{Value, json};
 use tokio::{net::lookup_host, time::sleep};
 
 use super::{
-    admin::ask,
+    admin::admin_request,
     arm::{Arm, Scaler},
     conditions,
+    environment::Room,
     hpa::Target,
-    place::Room,
     scaling::{Scaling, Trial},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for a new room to become ready. The cluster may first have to add Kubernetes nodes and pull
 /// images.
-const READY_WITHIN: Duration = Duration::from_secs(20 * 60);
+const READY_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 /// Timeout for the pods of a deleted room to terminate. The clients have already left, so there is nothing to
 /// drain.
-const END_WITHIN: Duration = Duration::from_secs(180);
+const TERMINATION_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Longest API server outage that a run tolerates.
-const UNSEEN_FOR: Duration = Duration::from_secs(30);
+const MAX_API_OUTAGE: Duration = Duration::from_secs(30);
 /// Timeout for an HPA to get its first CPU metrics for new pods. Some metrics servers need a minute.
-const MEASURED_WITHIN: Duration = Duration::from_secs(180);
+const HPA_METRICS_TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(crate) struct ClusterRoom {
     client: Client,
@@ -67,16 +67,16 @@ pub(crate) struct ClusterRoom {
     address: SocketAddr,
     nodes: Vec<Node>,
     /// Time at which the room and its pods were last fetched successfully.
-    seen: Instant,
+    last_observed: Instant,
     arm: Arm,
     scaling: Scaling,
     replicas: u32,
 }
 
 /// Builds the ChatRoom for a trial from the arm's room spec, with the overrides that experiments require.
-fn chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &OwnerReference) -> ChatRoom {
+fn build_chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &OwnerReference) -> ChatRoom {
     let arm = trial.arm;
-    let replicas = Some(i32::try_from(trial.first_size()).unwrap_or(i32::MAX));
+    let replicas = Some(i32::try_from(trial.initial_replicas()).unwrap_or(i32::MAX));
     // Autoscaling is enabled later, because it would shrink the room before the clients connect.
     let mut spec = ChatRoomSpec { replicas, autoscaling: None, ..arm.room.clone() };
     // All clients come from one pod, also those that return to a full node.
@@ -84,7 +84,7 @@ fn chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &OwnerRefer
     if let Mode::Stateful(stateful) = &mut spec.mode {
         stateful.storage.retain = Retain::Delete;
     }
-    if arm.has_kills {
+    if arm.has_kill_faults {
         allow_crashes(&mut spec);
     }
     let clients = LabelSelector {
@@ -132,9 +132,9 @@ impl ClusterRoom {
     ) -> Result<Self> {
         let arm = trial.arm;
         let rooms = Api::<ChatRoom>::namespaced(client.clone(), namespace);
-        let room = chat_room(trial, name, experiment, owner);
+        let room = build_chat_room(trial, name, experiment, owner);
         let created = rooms.create(&PostParams::default(), &room).await;
-        created.map_err(plain).with_context(|| format!("cannot create the ChatRoom {name}"))?;
+        created.map_err(simplify_kube_error).with_context(|| format!("cannot create the ChatRoom {name}"))?;
         wait_until_ready(&rooms, name, async |text| progress(&format!("{}: {text}", arm.name)).await).await?;
         let port = arm.room.listeners.irc.port;
         let host = format!("{}.{namespace}.svc", names::client_service(name));
@@ -151,10 +151,10 @@ impl ClusterRoom {
             name: name.to_owned(),
             address,
             nodes: Vec::new(),
-            seen: Instant::now(),
+            last_observed: Instant::now(),
             arm: arm.clone(),
             scaling,
-            replicas: trial.first_size(),
+            replicas: trial.initial_replicas(),
         })
     }
 
@@ -163,48 +163,61 @@ impl ClusterRoom {
     }
 
     /// Fetches the ChatRoom (`None` if it was deleted) and its pods.
-    async fn look(&self) -> Result<(Option<ChatRoom>, Vec<Pod>)> {
+    async fn fetch_room_and_pods(&self) -> Result<(Option<ChatRoom>, Vec<Pod>)> {
         let rooms = self.rooms();
         let (room, pods) = tokio::join!(rooms.get_opt(&self.name), self.pods());
-        Ok((room.map_err(plain).with_context(|| format!("cannot read the ChatRoom {}", self.name))?, pods?))
+        Ok((
+            room.map_err(simplify_kube_error)
+                .with_context(|| format!("cannot read the ChatRoom {}", self.name))?,
+            pods?,
+        ))
     }
 
     async fn pods(&self) -> Result<Vec<Pod>> {
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
         let of_room = ListParams::default().labels(&names::selector_text(&self.name));
-        Ok(pods.list(&of_room).await.map_err(plain).context("cannot list the pods of the room")?.items)
+        Ok(pods
+            .list(&of_room)
+            .await
+            .map_err(simplify_kube_error)
+            .context("cannot list the pods of the room")?
+            .items)
     }
 }
 
-fn is_true(room: &ChatRoom, type_: &str) -> bool {
+fn is_condition_true(room: &ChatRoom, type_: &str) -> bool {
     let found = room.status.as_ref().and_then(|status| find(&status.conditions, type_));
     found.is_some_and(|found| found.status == "True")
 }
 
 /// Returns the room's status message, or an error if its `Stalled` condition is true.
-fn message(room: &ChatRoom) -> Result<&str> {
+fn status_message(room: &ChatRoom) -> Result<&str> {
     let message = room.status.as_ref().map_or("", |status| &status.message);
-    ensure!(!is_true(room, condition_types::STALLED), "the ChatRoom {}: {message}", room.name_any());
+    ensure!(
+        !is_condition_true(room, condition_types::STALLED),
+        "the ChatRoom {}: {message}",
+        room.name_any()
+    );
     Ok(message)
 }
 
 async fn wait_until_ready(rooms: &Api<ChatRoom>, name: &str, progress: impl AsyncFn(&str)) -> Result<()> {
-    let deadline = Deadline::after(READY_WITHIN);
+    let deadline = Deadline::after(READY_TIMEOUT);
     loop {
         let room = rooms
             .get(name)
             .await
-            .map_err(plain)
+            .map_err(simplify_kube_error)
             .with_context(|| format!("cannot read the ChatRoom {name}"))?;
         let is_current =
             room.status.as_ref().map(|status| status.observed_generation) == room.metadata.generation;
         if is_current
-            && is_true(&room, condition_types::READY)
-            && !is_true(&room, condition_types::RECONCILING)
+            && is_condition_true(&room, condition_types::READY)
+            && !is_condition_true(&room, condition_types::RECONCILING)
         {
             return Ok(());
         }
-        let message = message(&room)?;
+        let message = status_message(&room)?;
         deadline.check(&format!("the ChatRoom {name} is ready: {message}"))?;
         if !message.is_empty() {
             progress(message).await;
@@ -214,7 +227,7 @@ async fn wait_until_ready(rooms: &Api<ChatRoom>, name: &str, progress: impl Asyn
 }
 
 /// Reduces a Kubernetes API error to its human-readable message. Other errors are passed through.
-pub(crate) fn plain(error: kube::Error) -> anyhow::Error {
+pub(crate) fn simplify_kube_error(error: kube::Error) -> anyhow::Error {
     match error {
         kube::Error::Api(status) => anyhow!(status.message),
         error => error.into(),
@@ -226,19 +239,19 @@ impl Room for ClusterRoom {
         Endpoints::fixed(vec![self.address])
     }
 
-    async fn begin(&mut self, progress: impl AsyncFn(&str)) -> Result<()> {
+    async fn start_autoscaler(&mut self, progress: impl AsyncFn(&str)) -> Result<()> {
         let Self { client, namespace, name, arm, .. } = &*self;
         if let Some(autoscaling) = &arm.room.autoscaling {
             let patch = Patch::Merge(json!({"spec": {"autoscaling": autoscaling}}));
             let patched = self.rooms().patch(name, &PatchParams::default(), &patch).await;
             patched
-                .map_err(plain)
+                .map_err(simplify_kube_error)
                 .with_context(|| format!("cannot give the ChatRoom {name} its autoscaler"))?;
         }
         if let Scaler::Hpa(hpa) = &arm.scaler
             && matches!(hpa.target, Target::CpuPercent(_))
         {
-            let room = self.rooms().get(name).await.map_err(plain);
+            let room = self.rooms().get(name).await.map_err(simplify_kube_error);
             let room = room.with_context(|| format!("cannot read the ChatRoom {name}"))?;
             create_autoscaler(client, namespace, &room, hpa.spec(arm.min, arm.max)).await?;
             let waits = format!("{}: waiting for the autoscaler's first measurement", arm.name);
@@ -248,15 +261,15 @@ impl Room for ClusterRoom {
     }
 
     async fn observe(&mut self) -> Result<()> {
-        let (room, pods) = match self.look().await {
+        let (room, pods) = match self.fetch_room_and_pods().await {
             Ok(seen) => seen,
             // Keep the previous observation during a short API server outage.
-            Err(_) if self.seen.elapsed() < UNSEEN_FOR => return Ok(()),
+            Err(_) if self.last_observed.elapsed() < MAX_API_OUTAGE => return Ok(()),
             Err(error) => return Err(error),
         };
-        self.seen = Instant::now();
+        self.last_observed = Instant::now();
         let room = room.with_context(|| format!("somebody deleted the ChatRoom {}", self.name))?;
-        message(&room)?;
+        status_message(&room)?;
         self.replicas =
             room.spec.replicas.and_then(|replicas| replicas.try_into().ok()).unwrap_or(self.replicas);
         let has_ended = |pod: &Pod| {
@@ -264,7 +277,7 @@ impl Room for ClusterRoom {
             matches!(phase, Some("Failed" | "Succeeded"))
         };
         let running: Vec<&Pod> = pods.iter().filter(|pod| !has_ended(pod)).collect();
-        let counts = join_all(running.iter().map(|pod| connections(pod))).await;
+        let counts = join_all(running.iter().map(|pod| fetch_connection_count(pod))).await;
         let before = std::mem::take(&mut self.nodes);
         for (pod, connections) in running.into_iter().zip(counts) {
             let name = pod.name_any().into();
@@ -293,7 +306,7 @@ impl Room for ClusterRoom {
         let observation = Observation {
             replicas: self.replicas,
             nodes: self.nodes.iter().map(load).collect(),
-            is_well: self.nodes.iter().all(|node| node.serves),
+            is_healthy: self.nodes.iter().all(|node| node.serves),
         };
         let replicas = self.scaling.decide(&observation, now)?;
         if replicas == self.replicas {
@@ -303,16 +316,16 @@ impl Room for ClusterRoom {
         self.rooms()
             .patch_scale(&self.name, &PatchParams::default(), &patch)
             .await
-            .map_err(plain)
+            .map_err(simplify_kube_error)
             .context("cannot scale the room")?;
         self.replicas = replicas;
         Ok(())
     }
 
-    async fn programs(&self) -> Vec<String> {
+    async fn software_versions(&self) -> Vec<String> {
         let pods = self.pods().await.unwrap_or_default();
         let pod = pods.iter().find(|pod| pods::is_ready(pod));
-        let node = conditions::node_program(pod.and_then(admin_address)).await;
+        let node = conditions::fetch_node_version(pod.and_then(admin_address)).await;
         let containers = pod.and_then(|pod| pod.spec.as_ref()).into_iter().flat_map(|spec| &spec.containers);
         let own = containers.filter(|container| container.name == names::NODE_CONTAINER);
         let images = own.filter_map(|container| Some(format!("image {}", container.image.as_ref()?)));
@@ -328,22 +341,22 @@ impl Room for ClusterRoom {
         let all = self.pods().await?;
         let doomed = all.iter().filter(|pod| chosen.iter().any(|node| *node.name == pod.name_any()));
         // Older chat nodes do not have the crash endpoint.
-        let crashes = doomed.filter_map(admin_address).map(|admin| ask(admin, Admin::crash));
+        let crashes = doomed.filter_map(admin_address).map(|admin| admin_request(admin, Admin::crash));
         let have_crashed = join_all(crashes).await.into_iter().all(|has_crashed| has_crashed);
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
         let at_once = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
         for node in chosen {
             pods.delete(&node.name, &at_once)
                 .await
-                .map_err(plain)
+                .map_err(simplify_kube_error)
                 .with_context(|| format!("cannot kill {}", node.name))?;
         }
         Ok(have_crashed)
     }
 
-    async fn end(self) -> Result<()> {
+    async fn shut_down(self) -> Result<()> {
         delete(&self.client, &self.namespace, &self.name).await?;
-        let deadline = Deadline::after(END_WITHIN);
+        let deadline = Deadline::after(TERMINATION_TIMEOUT);
         while !self.pods().await?.is_empty() {
             deadline.check(&format!("the pods of the deleted room {} are gone", self.name))?;
             sleep(POLL_INTERVAL).await;
@@ -358,7 +371,9 @@ pub(crate) async fn delete(client: &Client, namespace: &str, name: &str) -> Resu
     match rooms.delete(name, &DeleteParams::background()).await {
         Ok(_) => Ok(()),
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        Err(error) => Err(plain(error)).with_context(|| format!("cannot delete the ChatRoom {name}")),
+        Err(error) => {
+            Err(simplify_kube_error(error)).with_context(|| format!("cannot delete the ChatRoom {name}"))
+        }
     }
 }
 
@@ -373,7 +388,7 @@ async fn create_autoscaler(client: &Client, namespace: &str, room: &ChatRoom, mu
     let created = api.create(&PostParams::default(), &autoscaler).await;
     created
         .map(drop)
-        .map_err(plain)
+        .map_err(simplify_kube_error)
         .with_context(|| format!("cannot create the HorizontalPodAutoscaler {name}"))
 }
 
@@ -389,14 +404,14 @@ async fn wait_for_autoscaler(
     loop {
         let autoscaler = autoscalers.get(name).await;
         let autoscaler = autoscaler
-            .map_err(plain)
+            .map_err(simplify_kube_error)
             .with_context(|| format!("cannot read the HorizontalPodAutoscaler {name}"))?;
         let conditions = autoscaler.status.and_then(|status| status.conditions).unwrap_or_default();
         let active = conditions.into_iter().find(|condition| condition.type_ == "ScalingActive");
         if active.as_ref().is_some_and(|active| active.status == "True") {
             return Ok(());
         }
-        if start.elapsed() > MEASURED_WITHIN {
+        if start.elapsed() > HPA_METRICS_TIMEOUT {
             let message = active.and_then(|active| active.message).unwrap_or_default();
             bail!(
                 "the HorizontalPodAutoscaler does not know the CPU of the nodes; does the cluster have a metrics server? {message}"
@@ -408,8 +423,8 @@ async fn wait_for_autoscaler(
 }
 
 /// Reads a chat node's connection count from its metrics endpoint. Returns `None` if the node is unreachable.
-async fn connections(pod: &Pod) -> Option<u32> {
-    let text = ask(admin_address(pod)?, Admin::metrics).await.ok()?;
+async fn fetch_connection_count(pod: &Pod) -> Option<u32> {
+    let text = admin_request(admin_address(pod)?, Admin::metrics).await.ok()?;
     Some(count_connections(&text))
 }
 

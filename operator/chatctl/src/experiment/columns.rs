@@ -1,20 +1,20 @@
 //! The metrics shown in result tables, each with its heading, formula and source.
 
-use elasticity::{figures::Summary, statistics};
+use elasticity::{metrics::Summary, statistics};
 
-use super::results::{Results, Run, Runs};
+use super::results::{ArmRuns, Results, Run};
 
 /// Maximum percentage of a run in which the SLO may be missed despite sufficient nodes. Above it, the
 /// configured node capacity is too high, so the required node count is unknown.
 const MAX_MISSED_PERCENT: f64 = 10.0;
 
 /// Legend that explains the symbols used in the metric formulas.
-pub(crate) const SYMBOLS: &str = "Each sum is over the samples of a run, a second Δt apart; T is its length. In a sample, c \
+pub(crate) const FORMULA_LEGEND: &str = "Each sum is over the samples of a run, a second Δt apart; T is its length. In a sample, c \
     clients want to chat, k are connected, s nodes serve and r run. They need d = ⌈c / maxConnections⌉ nodes. [x] is 1 \
     if x holds, otherwise 0.";
 
-const OWN: &str = "this project";
-const SPEC: &str = "SPEC Research Group's elasticity metrics (Herbst et al.)";
+const SOURCE_PROJECT: &str = "this project";
+const SOURCE_SPEC: &str = "SPEC Research Group's elasticity metrics (Herbst et al.)";
 
 /// A metric that is shown as a column in result tables.
 pub(crate) struct Column {
@@ -27,17 +27,17 @@ pub(crate) struct Column {
     pub(crate) value: fn(&Summary) -> Option<f64>,
     /// Number of decimal places and unit suffix used to display a value.
     format: (usize, &'static str),
-    about: About,
+    category: MetricCategory,
     /// Whether the column is included in compact tables, such as the terminal summary.
     pub(crate) is_important: bool,
 }
 
 /// The category of a metric, which determines when the metric is available.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum About {
+enum MetricCategory {
     Room,
     /// Compares the number of serving nodes with the number that the load requires.
-    Need,
+    Provisioning,
     /// Measures message delivery, and is therefore unavailable in simulations.
     Messages,
 }
@@ -47,58 +47,58 @@ pub(crate) const WAITING: Column = Column {
     key: "waitingPercent",
     meaning: "Part of their time that clients spent without a connection",
     formula: "100 · Σ (c − k) Δt / Σ c Δt",
-    source: OWN,
+    source: SOURCE_PROJECT,
     value: |of| Some(of.waiting_percent),
     format: (1, "%"),
-    about: About::Room,
+    category: MetricCategory::Room,
     is_important: true,
 };
 
-const MISSED: Column = Column {
+const SLO_MISSED: Column = Column {
     heading: "SLO missed",
     key: "slo.missedPercent",
     meaning: "Part of the time in which messages were too slow, or more than 1 of 100 clients had no connection",
     formula: "100 / T · Σ [p99 > limit or c − k > c / 100] Δt",
-    source: OWN,
+    source: SOURCE_PROJECT,
     value: |of| Some(of.slo?.missed_percent),
     format: (1, "%"),
-    about: About::Room,
+    category: MetricCategory::Room,
     is_important: true,
 };
 
-const KEPT: Column = Column {
+const MAX_CLIENTS_WITHIN_SLO: Column = Column {
     heading: "kept with",
     key: "slo.keptWith",
     meaning: "Most clients of one node while the objective was kept",
     formula: "the largest number of connections of a node in a sample that kept it",
-    source: OWN,
+    source: SOURCE_PROJECT,
     value: |of| Some(of.slo?.kept_with.into()),
     format: (0, ""),
-    about: About::Room,
+    category: MetricCategory::Room,
     is_important: false,
 };
 
-const UNDER: Column = Column {
+const UNDER_PROVISIONED: Column = Column {
     heading: "too few nodes",
     key: "underPercent",
     meaning: "Part of the time with fewer nodes than the clients needed",
     formula: "τU = 100 / T · Σ [s < d] Δt",
-    source: SPEC,
+    source: SOURCE_SPEC,
     value: |of| Some(of.under_percent),
     format: (0, "%"),
-    about: About::Need,
+    category: MetricCategory::Provisioning,
     is_important: true,
 };
 
-const LONGEST: Column = Column {
+const LONGEST_UNDER_PROVISIONED: Column = Column {
     heading: "for at most",
     key: "longestUnderSeconds",
     meaning: "Longest time without enough nodes",
     formula: "the longest stretch with s < d",
-    source: OWN,
+    source: SOURCE_PROJECT,
     value: |of| Some(of.longest_under_seconds),
     format: (0, " s"),
-    about: About::Need,
+    category: MetricCategory::Provisioning,
     is_important: true,
 };
 
@@ -107,22 +107,22 @@ const MISSING: Column = Column {
     key: "missingPercent",
     meaning: "Nodes too few, as a part of the needed ones",
     formula: "θU = 100 / T · Σ max(d − s, 0) / max(d, 1) · Δt",
-    source: SPEC,
+    source: SOURCE_SPEC,
     value: |of| Some(of.missing_percent),
     format: (0, "%"),
-    about: About::Need,
+    category: MetricCategory::Provisioning,
     is_important: false,
 };
 
-const OVER: Column = Column {
+const OVER_PROVISIONED: Column = Column {
     heading: "too many nodes",
     key: "overPercent",
     meaning: "Part of the time with more nodes than the clients needed",
     formula: "τO = 100 / T · Σ [s > d] Δt",
-    source: SPEC,
+    source: SOURCE_SPEC,
     value: |of| Some(of.over_percent),
     format: (0, "%"),
-    about: About::Need,
+    category: MetricCategory::Provisioning,
     is_important: true,
 };
 
@@ -131,10 +131,10 @@ const EXCESS: Column = Column {
     key: "excessPercent",
     meaning: "Nodes too many, as a part of the needed ones",
     formula: "θO = 100 / T · Σ max(s − d, 0) / max(d, 1) · Δt",
-    source: SPEC,
+    source: SOURCE_SPEC,
     value: |of| of.excess_percent,
     format: (0, "%"),
-    about: About::Need,
+    category: MetricCategory::Provisioning,
     is_important: false,
 };
 
@@ -143,14 +143,14 @@ const SPARE: Column = Column {
     key: "sparePercent",
     meaning: "Nodes too many, as a part of the serving ones",
     formula: "100 / T · Σ max(s − d, 0) / max(s, 1) · Δt",
-    source: OWN,
+    source: SOURCE_PROJECT,
     value: |of| Some(of.spare_percent),
     format: (0, "%"),
-    about: About::Need,
+    category: MetricCategory::Provisioning,
     is_important: false,
 };
 
-const UNEVEN: Column = Column {
+const LONGEST_IMBALANCE: Column = Column {
     heading: "uneven",
     key: "longestUnevenSeconds",
     meaning: "Longest time in which the nodes had clearly different numbers of clients",
@@ -158,7 +158,7 @@ const UNEVEN: Column = Column {
     source: "the fairness index of Jain, Chiu and Hawe",
     value: |of| Some(of.longest_uneven_seconds),
     format: (0, " s"),
-    about: About::Room,
+    category: MetricCategory::Room,
     is_important: false,
 };
 
@@ -167,22 +167,22 @@ pub(crate) const COST: Column = Column {
     key: "nodeMinutes",
     meaning: "What the room cost, also while nodes started and stopped",
     formula: "Σ r Δt / 60",
-    source: OWN,
+    source: SOURCE_PROJECT,
     value: |of| Some(of.node_minutes),
     format: (1, ""),
-    about: About::Room,
+    category: MetricCategory::Room,
     is_important: true,
 };
 
-pub(crate) const MULTIPLE: Column = Column {
+pub(crate) const COST_MULTIPLE: Column = Column {
     heading: "× hindsight",
     key: "costMultiple",
     meaning: "The cost as a multiple of that of an autoscaler that knows the future",
     formula: "Σ r Δt / Σ h Δt, where h is the largest d from now until a node that starts now serves, and at least the smallest size of the room",
-    source: OWN,
+    source: SOURCE_PROJECT,
     value: |of| of.cost_multiple,
     format: (2, ""),
-    about: About::Need,
+    category: MetricCategory::Provisioning,
     is_important: true,
 };
 
@@ -191,10 +191,10 @@ const ACTIONS: Column = Column {
     key: "scalingActions",
     meaning: "How often the room was given another size",
     formula: "Σ [replicas differs from the sample before]",
-    source: OWN,
+    source: SOURCE_PROJECT,
     value: |of| of.scaling_actions.map(f64::from),
     format: (0, ""),
-    about: About::Room,
+    category: MetricCategory::Room,
     is_important: false,
 };
 
@@ -203,10 +203,10 @@ pub(crate) const RECONNECTS: Column = Column {
     key: "reconnectsPerClientHour",
     meaning: "How often each client had to connect again per hour: because it was moved, or by a fault",
     formula: "3600 · ended connections / Σ c Δt",
-    source: OWN,
+    source: SOURCE_PROJECT,
     value: |of| Some(of.reconnects_per_client_hour),
     format: (1, "/h"),
-    about: About::Room,
+    category: MetricCategory::Room,
     is_important: true,
 };
 
@@ -215,101 +215,101 @@ const P99: Column = Column {
     key: "p99Ms",
     meaning: "99 of 100 messages were acknowledged within this time",
     formula: "the median, over the samples with messages, of each one's 99th percentile",
-    source: OWN,
+    source: SOURCE_PROJECT,
     value: |of| Some(of.p99_ms),
     format: (1, " ms"),
-    about: About::Messages,
+    category: MetricCategory::Messages,
     is_important: true,
 };
 
 pub(crate) const COLUMNS: [&Column; 15] = [
     &WAITING,
-    &MISSED,
-    &KEPT,
-    &UNDER,
-    &LONGEST,
+    &SLO_MISSED,
+    &MAX_CLIENTS_WITHIN_SLO,
+    &UNDER_PROVISIONED,
+    &LONGEST_UNDER_PROVISIONED,
     &MISSING,
-    &OVER,
+    &OVER_PROVISIONED,
     &EXCESS,
     &SPARE,
-    &UNEVEN,
+    &LONGEST_IMBALANCE,
     &COST,
-    &MULTIPLE,
+    &COST_MULTIPLE,
     &ACTIONS,
     &RECONNECTS,
     &P99,
 ];
 
-pub(crate) const LOST: &str = "lost messages";
+pub(crate) const LOST_MESSAGES_HEADING: &str = "lost messages";
 
 impl Column {
     /// Returns the columns for which at least one run has a value.
-    pub(crate) fn all(results: &Results) -> impl Iterator<Item = &'static Self> {
+    pub(crate) fn available(results: &Results) -> impl Iterator<Item = &'static Self> {
         let is_there = |column: &&Self| results.runs.iter().any(|run| (column.value)(&run.summary).is_some());
         COLUMNS.into_iter().filter(is_there)
     }
 
     pub(crate) fn is_simulated(&self) -> bool {
-        self.about != About::Messages
+        self.category != MetricCategory::Messages
     }
 
     /// Returns this metric's value for `run`, or `None` if it was not measured or is not meaningful for the
     /// run.
-    pub(crate) fn of(&self, results: &Results, run: &Run) -> Option<f64> {
-        let is_known = match self.about {
-            About::Room => true,
-            About::Need => !capacity_is_refuted(run),
-            About::Messages => !results.is_simulated(),
+    pub(crate) fn value_for(&self, results: &Results, run: &Run) -> Option<f64> {
+        let is_known = match self.category {
+            MetricCategory::Room => true,
+            MetricCategory::Provisioning => !is_capacity_overstated(run),
+            MetricCategory::Messages => !results.is_simulated(),
         };
         (self.value)(&run.summary).filter(|_| is_known)
     }
 
     /// Returns this metric's values for `runs` in ascending order. The list is empty if any run has no value.
-    fn values(&self, results: &Results, runs: &Runs<'_>) -> Vec<f64> {
-        let values: Option<Vec<f64>> = runs.all.iter().map(|run| self.of(results, run)).collect();
+    fn sorted_values(&self, results: &Results, runs: &ArmRuns<'_>) -> Vec<f64> {
+        let values: Option<Vec<f64>> = runs.all.iter().map(|run| self.value_for(results, run)).collect();
         let mut values = values.unwrap_or_default();
         values.sort_by(f64::total_cmp);
         values
     }
 
-    pub(crate) fn median(&self, results: &Results, runs: &Runs<'_>) -> Option<f64> {
-        statistics::median(&self.values(results, runs))
+    pub(crate) fn median(&self, results: &Results, runs: &ArmRuns<'_>) -> Option<f64> {
+        statistics::median(&self.sorted_values(results, runs))
     }
 
-    pub(crate) fn text(&self, value: f64) -> String {
+    pub(crate) fn format_value(&self, value: f64) -> String {
         // Good arms differ by only 0.01% in waiting time, so show more digits for small values.
         let is_small = self.key == WAITING.key && value != 0.0 && value.abs() < 1.0;
         format!("{value:.*}{}", if is_small { 3 } else { self.format.0 }, self.format.1)
     }
 
-    pub(crate) fn signed(&self, value: f64) -> String {
-        let text = self.text(value.abs());
+    pub(crate) fn format_signed(&self, value: f64) -> String {
+        let text = self.format_value(value.abs());
         let is_visible = text.contains(|digit| ('1'..='9').contains(&digit));
         format!("{}{text}", if value < 0.0 && is_visible { "−" } else { "+" })
     }
 
-    pub(crate) fn cell(&self, results: &Results, runs: &Runs<'_>) -> String {
-        self.median(results, runs).map_or_else(|| "–".to_owned(), |median| self.text(median))
+    pub(crate) fn cell(&self, results: &Results, runs: &ArmRuns<'_>) -> String {
+        self.median(results, runs).map_or_else(|| "–".to_owned(), |median| self.format_value(median))
     }
 
     /// Formats the confidence interval of the median. Returns `None` if there is no interval or its bounds
     /// are equal.
-    pub(crate) fn interval(&self, results: &Results, runs: &Runs<'_>) -> Option<String> {
-        let (least, most) = statistics::interval_of_median(&self.values(results, runs))?;
-        (least < most).then(|| format!("{} – {}", self.text(least), self.text(most)))
+    pub(crate) fn format_interval(&self, results: &Results, runs: &ArmRuns<'_>) -> Option<String> {
+        let (least, most) = statistics::median_confidence_interval(&self.sorted_values(results, runs))?;
+        (least < most).then(|| format!("{} – {}", self.format_value(least), self.format_value(most)))
     }
 
     /// Returns the mean difference of `runs` minus `base` with its confidence interval, pairing runs that
     /// used the same seed.
-    pub(crate) fn paired(
+    pub(crate) fn paired_difference(
         &self,
         results: &Results,
-        base: &Runs<'_>,
-        runs: &Runs<'_>,
+        base: &ArmRuns<'_>,
+        runs: &ArmRuns<'_>,
     ) -> Option<statistics::Difference> {
         let within_pair = |run: &&Run| {
             let partner = base.all.iter().find(|other| other.repeat == run.repeat)?;
-            Some(self.of(results, run)? - self.of(results, partner)?)
+            Some(self.value_for(results, run)? - self.value_for(results, partner)?)
         };
         let differences: Vec<f64> = runs.all.iter().filter_map(within_pair).collect();
         statistics::Difference::paired(&differences)
@@ -317,12 +317,17 @@ impl Column {
 
     /// Formats the paired difference of `runs` minus `base`. An asterisk marks a statistically significant
     /// difference.
-    pub(crate) fn difference(&self, results: &Results, base: &Runs<'_>, runs: &Runs<'_>) -> String {
-        self.paired(results, base, runs).map_or_else(
+    pub(crate) fn format_difference(
+        &self,
+        results: &Results,
+        base: &ArmRuns<'_>,
+        runs: &ArmRuns<'_>,
+    ) -> String {
+        self.paired_difference(results, base, runs).map_or_else(
             || "–".to_owned(),
             |difference| {
-                let [mean, least, most] =
-                    [difference.mean, difference.least, difference.most].map(|value| self.signed(value));
+                let [mean, least, most] = [difference.mean, difference.lower, difference.upper]
+                    .map(|value| self.format_signed(value));
                 format!("{mean} ({least} to {most}){}", if difference.is_significant() { " *" } else { "" })
             },
         )
@@ -331,11 +336,11 @@ impl Column {
 
 /// Returns whether the run often missed the SLO despite having enough nodes. This shows that a node cannot
 /// serve as many clients as it accepts.
-pub(crate) fn capacity_is_refuted(run: &Run) -> bool {
+pub(crate) fn is_capacity_overstated(run: &Run) -> bool {
     run.summary.slo.is_some_and(|slo| slo.missed_with_enough_nodes_percent > MAX_MISSED_PERCENT)
 }
 
-pub(crate) fn lost(results: &Results, runs: &Runs<'_>) -> String {
+pub(crate) fn format_lost_messages(results: &Results, runs: &ArmRuns<'_>) -> String {
     let lost: usize = runs.all.iter().map(|run| run.violations.len()).sum();
     match runs.all.iter().any(|run| run.unread_channels > 0) {
         _ if results.is_simulated() => "–".to_owned(),

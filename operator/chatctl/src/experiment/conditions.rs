@@ -11,17 +11,17 @@ use harness::admin::Admin;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::admin::ask;
+use super::admin::admin_request;
 
 /// Duration for which the host's background CPU usage is sampled before a run.
-const QUIET_FOR: Duration = Duration::from_secs(1);
+const BASELINE_DURATION: Duration = Duration::from_secs(1);
 /// Maximum CPU pressure or background CPU usage, in percent. Above it, measured latencies reflect the host
 /// more than the room.
 const MAX_DISTURBANCE_PERCENT: f64 = 25.0;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct Conditions {
+pub(crate) struct RunConditions {
     /// Start time of the load, as an RFC 3339 timestamp.
     pub(crate) started: String,
     /// Names and versions of the software used in the run.
@@ -35,7 +35,7 @@ pub(crate) struct Conditions {
     pub(crate) were_kills_stops: bool,
 }
 
-impl Conditions {
+impl RunConditions {
     pub(crate) fn is_disturbed(&self) -> bool {
         [self.other_work_percent, self.cpu_pressure_percent]
             .into_iter()
@@ -45,53 +45,53 @@ impl Conditions {
 }
 
 /// Measures the host's CPU contention during a run.
-pub(crate) struct Watch {
-    conditions: Conditions,
+pub(crate) struct HostMonitor {
+    conditions: RunConditions,
     since: Instant,
     waited_before: Option<Duration>,
 }
 
-impl Watch {
+impl HostMonitor {
     /// Samples the host's background CPU usage for one second, then starts monitoring CPU pressure. Call this
     /// before the load starts.
-    pub(crate) async fn begin(mut programs: Vec<String>) -> Self {
+    pub(crate) async fn start(mut programs: Vec<String>) -> Self {
         let read = || cpu_ticks(&fs::read_to_string("/proc/stat").ok()?);
         let before = read();
-        sleep(QUIET_FOR).await;
+        sleep(BASELINE_DURATION).await;
         let other_work_percent = before.zip(read()).map(|((busy, all), (busy_after, all_after))| {
             100.0 * busy_after.saturating_sub(busy) as f64 / all_after.saturating_sub(all).max(1) as f64
         });
-        programs.push(program("chatctl", env!("CARGO_PKG_VERSION"), cfg!(debug_assertions)));
+        programs.push(format_version("chatctl", env!("CARGO_PKG_VERSION"), cfg!(debug_assertions)));
         let started = format!("{:.0}", jiff::Timestamp::now());
-        let conditions = Conditions { started, programs, other_work_percent, ..Conditions::default() };
-        Self { conditions, since: Instant::now(), waited_before: waited() }
+        let conditions = RunConditions { started, programs, other_work_percent, ..RunConditions::default() };
+        Self { conditions, since: Instant::now(), waited_before: cpu_stall_time() }
     }
 
-    pub(crate) fn end(self, were_kills_stops: bool) -> Conditions {
-        let cpu_pressure_percent = (self.waited_before.zip(waited())).map(|(before, after)| {
+    pub(crate) fn finish(self, were_kills_stops: bool) -> RunConditions {
+        let cpu_pressure_percent = (self.waited_before.zip(cpu_stall_time())).map(|(before, after)| {
             100.0 * after.saturating_sub(before).div_duration_f64(self.since.elapsed())
         });
-        Conditions { cpu_pressure_percent, were_kills_stops, ..self.conditions }
+        RunConditions { cpu_pressure_percent, were_kills_stops, ..self.conditions }
     }
 }
 
 /// Returns the version and build profile of the chat node at `admin`, or a placeholder if they cannot be
 /// read.
-pub(crate) async fn node_program(admin: Option<SocketAddr>) -> String {
+pub(crate) async fn fetch_node_version(admin: Option<SocketAddr>) -> String {
     let text = match admin {
-        Some(admin) => ask(admin, Admin::metrics).await.ok(),
+        Some(admin) => admin_request(admin, Admin::metrics).await.ok(),
         None => None,
     };
-    text.as_deref().and_then(program_in).unwrap_or_else(|| "chat-node of an unknown version".to_owned())
+    text.as_deref().and_then(parse_build_info).unwrap_or_else(|| "chat-node of an unknown version".to_owned())
 }
 
-fn program_in(metrics_text: &str) -> Option<String> {
+fn parse_build_info(metrics_text: &str) -> Option<String> {
     let line = metrics_text.lines().find(|line| line.starts_with(metrics::BUILD))?;
     let label = |name: &str| line.split_once(&format!("{name}=\""))?.1.split('"').next();
-    Some(program("chat-node", label("version")?, label("profile")? == "debug"))
+    Some(format_version("chat-node", label("version")?, label("profile")? == "debug"))
 }
 
-fn program(name: &str, version: &str, is_debug: bool) -> String {
+fn format_version(name: &str, version: &str, is_debug: bool) -> String {
     format!("{name} {version} ({})", if is_debug { "not optimised" } else { "optimised" })
 }
 
@@ -105,7 +105,7 @@ fn cpu_ticks(stat: &str) -> Option<(u64, u64)> {
 
 /// Returns the cumulative CPU stall time from `/proc/pressure/cpu`, or `None` if the kernel does not provide
 /// it.
-fn waited() -> Option<Duration> {
+fn cpu_stall_time() -> Option<Duration> {
     let text = fs::read_to_string("/proc/pressure/cpu").ok()?;
     Some(Duration::from_micros(text.lines().next()?.rsplit_once("total=")?.1.parse().ok()?))
 }
@@ -122,6 +122,6 @@ mod tests {
     #[test]
     fn a_node_names_its_build() {
         let text = "# TYPE chat_build info\nchat_build_info{version=\"0.3.0\",profile=\"debug\"} 1\n";
-        assert_eq!(program_in(text).unwrap(), "chat-node 0.3.0 (not optimised)");
+        assert_eq!(parse_build_info(text).unwrap(), "chat-node 0.3.0 (not optimised)");
     }
 }

@@ -14,7 +14,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 const PERIOD: Duration = Duration::from_millis(100);
 /// Minimum interval between CPU usage checks of a process that is close to its quota.
-const LEAST_PAUSE: Duration = Duration::from_millis(1);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Spawns a thread that limits the process to `millicores` of CPU until the process exits.
 pub(crate) fn limit(process: &Process, millicores: u32) -> Result<()> {
@@ -24,13 +24,13 @@ pub(crate) fn limit(process: &Process, millicores: u32) -> Result<()> {
     let handle = pidfd_open(pid, PidfdFlags::empty())?;
     thread::Builder::new()
         .name("cpu limit".to_owned())
-        .spawn(move || while hold_back(&handle, clock, PERIOD * millicores / 1_000).is_some() {})
+        .spawn(move || while throttle_one_period(&handle, clock, PERIOD * millicores / 1_000).is_some() {})
         .context("cannot start a thread")?;
     Ok(())
 }
 
 /// Enforces the CPU quota `share` on the process for one period. Returns `None` once the process has exited.
-fn hold_back(process: &OwnedFd, clock: ClockId, share: Duration) -> Option<()> {
+fn throttle_one_period(process: &OwnedFd, clock: ClockId, share: Duration) -> Option<()> {
     let used = || Some(Duration::from(clock.now().ok()?));
     let (start, before) = (Instant::now(), used()?);
     loop {
@@ -47,7 +47,7 @@ fn hold_back(process: &OwnedFd, clock: ClockId, share: Duration) -> Option<()> {
             return pidfd_send_signal(process, Signal::CONT).ok();
         }
         // Sleep for only half of the remaining quota, since a multi-threaded process can use it up sooner.
-        thread::sleep((left / 2).max(LEAST_PAUSE).min(rest));
+        thread::sleep((left / 2).max(MIN_POLL_INTERVAL).min(rest));
     }
 }
 

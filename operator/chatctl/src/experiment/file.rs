@@ -12,14 +12,14 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use contract::duration::Span;
 use elasticity::{simulation::Fault, start_time::StartTime};
 use kube::Resource;
-use operator::api::{Begin, ChatExperiment, ChatExperimentSpec, NodeStart};
+use operator::api::{ChatExperiment, ChatExperimentSpec, InitialState, NodeStartupTime};
 use serde_json::Value;
 
 use super::{
     arm::{self, Arm},
     load::{self, Load},
     sweep, thresholds,
-    yaml::{self, strict},
+    yaml::{self, deserialize_strict},
 };
 
 /// Maximum size of an input file, enough for about a million lines of recorded load.
@@ -41,7 +41,7 @@ pub(crate) struct Experiment {
     pub(crate) directory: PathBuf,
 }
 
-pub(super) fn bytes(file: &Path) -> Result<Vec<u8>> {
+pub(super) fn read_bytes(file: &Path) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = File::open(file).and_then(|opened| opened.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
     read.with_context(|| format!("cannot read {}", file.display()))?;
@@ -55,7 +55,7 @@ pub(super) fn bytes(file: &Path) -> Result<Vec<u8>> {
 }
 
 pub(crate) fn read(file: &Path) -> Result<Experiment> {
-    let text = contract::text::decode(&bytes(file)?);
+    let text = contract::text::decode(&read_bytes(file)?);
     let text =
         text.with_context(|| format!("{} is not UTF-8 text: save it in that encoding", file.display()))?;
     let directory = file.parent().filter(|parent| *parent != "").unwrap_or(Path::new("."));
@@ -76,9 +76,9 @@ pub(crate) fn parse(text: &str, directory: &Path) -> Result<Experiment> {
     ensure!(!name.is_empty(), "metadata.name is missing");
     let mut spec = manifest["spec"].take();
     sweep::expand(&mut spec)?;
-    let mut spec: ChatExperimentSpec = strict(spec, "spec.")?;
+    let mut spec: ChatExperimentSpec = deserialize_strict(spec, "spec.")?;
     let notes = load::inline_file(&mut spec.load, directory)?;
-    let mut experiment = Experiment::of(name, spec)?;
+    let mut experiment = Experiment::from_spec(name, spec)?;
     // Prefer the notes about the original load file to the notes about its inlined copy.
     if !notes.is_empty() {
         experiment.load.notes = notes;
@@ -86,14 +86,14 @@ pub(crate) fn parse(text: &str, directory: &Path) -> Result<Experiment> {
     Ok(Experiment { metadata: manifest["metadata"].take(), directory: directory.to_owned(), ..experiment })
 }
 
-pub(crate) fn duration(text: &str, place: &str) -> Result<Duration> {
+pub(crate) fn parse_duration(text: &str, place: &str) -> Result<Duration> {
     text.parse::<Span>().map(Span::as_duration).map_err(|error| anyhow!("{place}: {error}"))
 }
 
-fn faults(spec: &ChatExperimentSpec, duration_of_load: Duration) -> Result<Vec<(Duration, Fault)>> {
+fn parse_faults(spec: &ChatExperimentSpec, duration_of_load: Duration) -> Result<Vec<(Duration, Fault)>> {
     let fault = |(n, fault): (usize, &operator::api::Fault)| {
         let place = format!("spec.faults[{n}]");
-        let at = duration(&fault.at.0, &format!("{place}.at"))?;
+        let at = parse_duration(&fault.at.0, &format!("{place}.at"))?;
         ensure!(at < duration_of_load, "{place}.at: the load has ended by then");
         let what = match (fault.reconnect_percent, fault.kill_nodes) {
             (Some(percent @ 1..=100), None) => Fault::ReconnectPercent(percent),
@@ -108,45 +108,47 @@ fn faults(spec: &ChatExperimentSpec, duration_of_load: Duration) -> Result<Vec<(
 }
 
 impl Experiment {
-    pub(crate) fn of(name: String, spec: ChatExperimentSpec) -> Result<Self> {
+    pub(crate) fn from_spec(name: String, spec: ChatExperimentSpec) -> Result<Self> {
         ensure!(!spec.arms.is_empty(), "spec.arms: an experiment needs at least one");
         ensure!((1..=MAX_REPEATS).contains(&spec.repeats), "spec.repeats must be from 1 to {MAX_REPEATS}");
         if let Some(slo) = &spec.slo {
             let is_percent = slo.waiting_percent.is_none_or(|percent| (0.0..=100.0).contains(&percent));
             ensure!(is_percent, "spec.slo.waitingPercent must be from 0 to 100");
         }
-        let load = Load::of(&spec.load)?;
+        let load = Load::from_spec(&spec.load)?;
         let mut names = BTreeSet::new();
         if let Some(arm) = spec.arms.iter().find(|arm| !names.insert(&arm.name)) {
             bail!("spec.arms: two have the same name, {:?}", arm.name);
         }
-        let arm = |(at, arm)| Arm::of(&spec, arm).with_context(|| format!("spec.arms[{at}] {:?}", arm.name));
+        let arm =
+            |(at, arm)| Arm::from_spec(&spec, arm).with_context(|| format!("spec.arms[{at}] {:?}", arm.name));
         let arms = spec.arms.iter().enumerate().map(arm).collect::<Result<_>>()?;
-        let faults = faults(&spec, load.curve.duration())?;
+        let faults = parse_faults(&spec, load.curve.duration())?;
         thresholds::validate(&spec)?;
         Ok(Self { name, load, faults, arms, spec, metadata: Value::Null, directory: ".".into() })
     }
 
-    pub(crate) fn runs(&self) -> usize {
+    pub(crate) fn run_count(&self) -> usize {
         self.arms.len() * self.spec.repeats as usize
     }
 
     /// Returns the default node startup time from `spec.nodeStart`, if set. Arms may override it.
     pub(crate) fn start_time(&self) -> Result<Option<StartTime>> {
-        self.spec.node_start.as_ref().map(arm::start_time).transpose()
+        self.spec.node_start.as_ref().map(arm::parse_start_time).transpose()
     }
 
-    pub(crate) fn set_node_start(&mut self, node_start: NodeStart) -> Result<()> {
+    pub(crate) fn set_node_start(&mut self, node_start: NodeStartupTime) -> Result<()> {
         self.spec.node_start = Some(node_start);
         if let Some(arm) = self.spec.arms.iter().find(|arm| arm.node_start.is_some()) {
             bail!("the arm {:?} has a nodeStart of its own: change that in the file", arm.name);
         }
-        self.arms = self.spec.arms.iter().map(|arm| Arm::of(&self.spec, arm)).collect::<Result<_>>()?;
+        self.arms =
+            self.spec.arms.iter().map(|arm| Arm::from_spec(&self.spec, arm)).collect::<Result<_>>()?;
         Ok(())
     }
 
-    pub(crate) fn begin(&self) -> Begin {
-        self.spec.begin.unwrap_or(Begin::Warm)
+    pub(crate) fn begin(&self) -> InitialState {
+        self.spec.begin.unwrap_or(InitialState::Warm)
     }
 
     /// Returns the random seed for a repeat. Repeats are numbered from 1.

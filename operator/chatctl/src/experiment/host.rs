@@ -9,30 +9,30 @@ use anstream::eprintln;
 use anyhow::{Context, Result, bail};
 use harness::process::find_program;
 
-use super::{local_room::LocalRoom, output, place::Place, results::Results, scaling::Trial};
+use super::{environment::Environment, local_room::LocalRoom, output, results::Results, scaling::Trial};
 
 pub(crate) struct Host {
     /// Path to the `chat-node` binary.
-    program: PathBuf,
+    node_binary: PathBuf,
     out: PathBuf,
 }
 
 impl Host {
     pub(crate) fn new(program: Option<&Path>, out: &Path) -> Result<Self> {
-        let program = chat_node(program)?;
+        let program = find_chat_node(program)?;
         output::prepare_for_runs(out)?;
-        Ok(Self { program, out: out.to_owned() })
+        Ok(Self { node_binary: program, out: out.to_owned() })
     }
 }
 
-impl Place for Host {
+impl Environment for Host {
     type Room = LocalRoom;
 
     async fn start_room(&self, trial: &Trial<'_>) -> Result<LocalRoom> {
-        LocalRoom::start(&self.program, trial).await
+        LocalRoom::start(&self.node_binary, trial).await
     }
 
-    async fn progress(&self, text: &str) {
+    async fn report_progress(&self, text: &str) {
         eprintln!("  {text}");
     }
 
@@ -43,7 +43,7 @@ impl Place for Host {
 
 /// Locates the `chat-node` binary. Uses `given` if set, and otherwise searches next to the current executable
 /// and in the PATH.
-pub(crate) fn chat_node(given: Option<&Path>) -> Result<PathBuf> {
+pub(crate) fn find_chat_node(given: Option<&Path>) -> Result<PathBuf> {
     if let Some(given) = given {
         if !given.is_file() {
             bail!("--chat-node: there is no binary {}", given.display());

@@ -5,12 +5,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use elasticity::hpa::{Amount, Behavior, Metric, Rules, Select, Settings, StepPolicy};
 use operator::{
-    api::{self, HpaMetric, HpaPolicyType, HpaSelect, Tolerance},
+    api::{self, HpaMetricType, HpaPolicyType, HpaSelectPolicy, HpaTolerance},
     quantity,
 };
 use serde_json::{Value, json};
 
-use super::file::duration;
+use super::file::parse_duration;
 
 const MAX_WINDOW: Duration = Duration::from_secs(3_600);
 const MAX_PERIOD_SECONDS: u32 = 1_800;
@@ -21,7 +21,7 @@ pub(crate) struct Hpa {
     metric: Metric,
     behavior: Option<Behavior>,
     /// The scaling behavior as JSON, for the `behavior` field of a real HorizontalPodAutoscaler.
-    written_behavior: Option<Value>,
+    behavior_json: Option<Value>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -33,7 +33,7 @@ pub(crate) enum Target {
 }
 
 impl Hpa {
-    pub(super) fn of(written: &api::Hpa) -> Result<Self> {
+    pub(super) fn from_spec(written: &api::Hpa) -> Result<Self> {
         let target = match (written.cpu_percent, written.connections_per_node) {
             (Some(percent), None) if percent > 0 => Target::CpuPercent(percent),
             (None, Some(connections)) if connections > 0 => Target::ConnectionsPerNode(connections),
@@ -43,10 +43,10 @@ impl Hpa {
             (Some(_), Target::CpuPercent(_)) => {
                 bail!("hpa.metricType is that of connectionsPerNode: remove it")
             }
-            (Some(HpaMetric::Pods), _) => Metric::Pods,
-            (Some(HpaMetric::External) | None, _) => Metric::External,
+            (Some(HpaMetricType::Pods), _) => Metric::Pods,
+            (Some(HpaMetricType::External) | None, _) => Metric::External,
         };
-        let window = duration(&written.scale_down_stabilization.0, "hpa.scaleDownStabilization")?;
+        let window = parse_duration(&written.scale_down_stabilization.0, "hpa.scaleDownStabilization")?;
         ensure!(window <= MAX_WINDOW, "hpa.scaleDownStabilization is at most 1h");
         let mut behavior = Behavior::default();
         if written.without_behavior {
@@ -54,7 +54,7 @@ impl Hpa {
                 written.behavior.is_none() && window == behavior.down.stabilization,
                 "hpa.withoutBehavior leaves nothing to set: remove it, or behavior and scaleDownStabilization"
             );
-            return Ok(Self { target, metric, behavior: None, written_behavior: None });
+            return Ok(Self { target, metric, behavior: None, behavior_json: None });
         }
         let is_in_behavior =
             written.behavior.as_ref().and_then(|own| own.scale_down.as_ref()?.stabilization_window_seconds);
@@ -70,22 +70,24 @@ impl Hpa {
             ("scaleUp", &mut behavior.up, own.and_then(|own| own.scale_up.as_ref())),
             ("scaleDown", &mut behavior.down, own.and_then(|own| own.scale_down.as_ref())),
         ] {
-            own.map(|own| apply(own, rules)).transpose().with_context(|| format!("hpa.behavior.{name}"))?;
+            own.map(|own| apply_rules(own, rules))
+                .transpose()
+                .with_context(|| format!("hpa.behavior.{name}"))?;
         }
         for_kubernetes["scaleDown"]["stabilizationWindowSeconds"] =
             behavior.down.stabilization.as_secs().into();
-        Ok(Self { target, metric, behavior: Some(behavior), written_behavior: Some(for_kubernetes) })
+        Ok(Self { target, metric, behavior: Some(behavior), behavior_json: Some(for_kubernetes) })
     }
 
     /// Returns the settings for the HPA emulator, or `None` for a CPU target, which is not emulated.
-    pub(crate) fn settings(&self, min: u32, max: u32) -> Option<Settings> {
+    pub(crate) fn emulator_settings(&self, min: u32, max: u32) -> Option<Settings> {
         let Target::ConnectionsPerNode(target) = self.target else { return None };
         Some(Settings { min, max, target, metric: self.metric, behavior: self.behavior.clone() })
     }
 
     /// Returns the average number of connections per node above which the HPA scales up, or `None` for a CPU
     /// target.
-    pub(crate) fn grows_above(&self) -> Option<f64> {
+    pub(crate) fn scale_up_threshold(&self) -> Option<f64> {
         let Target::ConnectionsPerNode(target) = self.target else { return None };
         let tolerance = self.behavior.clone().unwrap_or_default().up.tolerance;
         Some(f64::from(target) * (1.0 + tolerance))
@@ -109,7 +111,7 @@ impl Hpa {
             }
         };
         let mut spec = json!({"minReplicas": min, "maxReplicas": max, "metrics": [metric]});
-        if let Some(behavior) = &self.written_behavior {
+        if let Some(behavior) = &self.behavior_json {
             spec["behavior"] = behavior.clone();
         }
         spec
@@ -117,25 +119,27 @@ impl Hpa {
 }
 
 /// Validates the scaling rules from the manifest and applies them over the defaults in `rules`.
-fn apply(written: &api::HpaRules, rules: &mut Rules) -> Result<()> {
+fn apply_rules(written: &api::HpaRules, rules: &mut Rules) -> Result<()> {
     let api::HpaRules { stabilization_window_seconds, select_policy, policies, tolerance } = written;
     if let Some(seconds) = stabilization_window_seconds {
         rules.stabilization = Duration::from_secs((*seconds).into());
         ensure!(rules.stabilization <= MAX_WINDOW, "stabilizationWindowSeconds is at most 3600");
     }
     rules.select = match select_policy {
-        Some(HpaSelect::Max) | None => Select::Max,
-        Some(HpaSelect::Min) => Select::Min,
-        Some(HpaSelect::Disabled) => Select::Disabled,
+        Some(HpaSelectPolicy::Max) | None => Select::Max,
+        Some(HpaSelectPolicy::Min) => Select::Min,
+        Some(HpaSelectPolicy::Disabled) => Select::Disabled,
     };
     if let Some(policies) = policies {
         ensure!(!policies.is_empty(), "policies is empty: leave it out for Kubernetes' defaults");
-        rules.policies = policies.iter().map(policy).collect::<Result<_>>()?;
+        rules.policies = policies.iter().map(parse_policy).collect::<Result<_>>()?;
     }
     if let Some(tolerance) = tolerance {
         let part = match tolerance {
-            Tolerance::Number(part) => Some(*part),
-            Tolerance::Text(text) => text.parse().ok().or_else(|| Some(quantity::milli(text)? as f64 / 1e3)),
+            HpaTolerance::Number(part) => Some(*part),
+            HpaTolerance::Text(text) => {
+                text.parse().ok().or_else(|| Some(quantity::parse_milli(text)? as f64 / 1e3))
+            }
         };
         let part = part.filter(|part| *part >= 0.0 && part.is_finite());
         rules.tolerance = part.context("tolerance must be a number from 0 on, such as 0.05 for 5%")?;
@@ -143,7 +147,7 @@ fn apply(written: &api::HpaRules, rules: &mut Rules) -> Result<()> {
     Ok(())
 }
 
-fn policy(written: &api::HpaPolicy) -> Result<StepPolicy> {
+fn parse_policy(written: &api::HpaPolicy) -> Result<StepPolicy> {
     let api::HpaPolicy { type_, value, period_seconds } = *written;
     ensure!(
         value > 0 && (1..=MAX_PERIOD_SECONDS).contains(&period_seconds),

@@ -30,10 +30,10 @@ use operator::{
 };
 
 use super::{
-    cluster_room::{self, ClusterRoom, plain},
+    cluster_room::{self, ClusterRoom, simplify_kube_error},
+    environment::Environment,
     file::Experiment,
     limits, output,
-    place::Place,
     results::{self, Results},
     run_all,
     scaling::Trial,
@@ -70,14 +70,14 @@ struct InCluster {
     /// Reference to the ChatExperiment, which is set as the owner of the results ConfigMap.
     owner: OwnerReference,
     /// Total number of runs (arms × repeats).
-    runs: usize,
+    total_runs: usize,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    complete: usize,
-    started: usize,
+    completed_runs: usize,
+    started_runs: usize,
     /// Name of the current run's ChatRoom, or `None` between runs.
     room: Option<String>,
     reported: Option<Instant>,
@@ -87,10 +87,16 @@ pub(crate) async fn run(options: &JobOptions) -> Result<()> {
     let JobOptions { experiment: name, job, generation, namespace } = options;
     let client = Client::try_default().await?;
     let found = Api::<ChatExperiment>::namespaced(client.clone(), namespace).get(name).await;
-    let found = found.map_err(plain).with_context(|| format!("cannot read the ChatExperiment {name}"))?;
+    let found = found
+        .map_err(simplify_kube_error)
+        .with_context(|| format!("cannot read the ChatExperiment {name}"))?;
     ensure!(found.metadata.generation == Some(*generation), "the ChatExperiment {name} was changed");
     let jobs = Api::<Job>::namespaced(client.clone(), namespace);
-    let job = jobs.get(job).await.map_err(plain).with_context(|| format!("cannot read the Job {job}"))?;
+    let job = jobs
+        .get(job)
+        .await
+        .map_err(simplify_kube_error)
+        .with_context(|| format!("cannot read the Job {job}"))?;
     let in_cluster = InCluster {
         client,
         namespace: namespace.clone(),
@@ -98,7 +104,7 @@ pub(crate) async fn run(options: &JobOptions) -> Result<()> {
         generation: *generation,
         job: job.owner_ref(&()).context("the Job has no uid")?,
         owner: found.owner_ref(&()).context("the ChatExperiment has no uid")?,
-        runs: found.spec.arms.len() * found.spec.repeats as usize,
+        total_runs: found.spec.arms.len() * found.spec.repeats as usize,
         state: Mutex::default(),
     };
     let ended = in_cluster.run(found).await;
@@ -110,16 +116,17 @@ pub(crate) async fn run(options: &JobOptions) -> Result<()> {
         Ok(message) => Phase::Complete(message.clone()),
         Err(error) => Phase::Failed(format!("{error:#}")),
     };
-    in_cluster.report(phase).await.context("cannot write the status of the ChatExperiment")?;
+    in_cluster.update_status(phase).await.context("cannot write the status of the ChatExperiment")?;
     ended.map(|message| println!("{message}"))
 }
 
 impl InCluster {
     /// Runs the experiment. Returns a status message that says which ConfigMap contains the report.
     async fn run(&self, found: ChatExperiment) -> Result<String> {
-        let experiment = Experiment::of(self.experiment.clone(), found.spec)?;
-        limits::fits_cluster(&experiment)?;
-        let mut results = Results::new(&experiment, results::intervals(&experiment, experiment.runs()));
+        let experiment = Experiment::from_spec(self.experiment.clone(), found.spec)?;
+        limits::ensure_fits_cluster(&experiment)?;
+        let mut results =
+            Results::new(&experiment, results::sampling_intervals(&experiment, experiment.run_count()));
         let interrupted = run_all(&experiment, self, &mut results).await;
         let place = format!("the report is in ConfigMap {}", names::experiment_results(&self.experiment));
         let so_far = if results.runs.is_empty() { "there are no results".to_owned() } else { place.clone() };
@@ -137,8 +144,8 @@ impl InCluster {
 
     /// Writes `phase` to the ChatExperiment's status, retrying on conflicts. Does nothing if the generation
     /// has changed, because another Job then owns the status.
-    async fn report(&self, phase: Phase) -> Result<()> {
-        let progress = format!("{}/{}", self.state().complete, self.runs);
+    async fn update_status(&self, phase: Phase) -> Result<()> {
+        let progress = format!("{}/{}", self.state().completed_runs, self.total_runs);
         let experiments = Api::<ChatExperiment>::namespaced(self.client.clone(), &self.namespace);
         let deadline = Deadline::after(PATIENCE);
         loop {
@@ -158,23 +165,23 @@ impl InCluster {
     }
 }
 
-impl Place for InCluster {
+impl Environment for InCluster {
     type Room = ClusterRoom;
 
     async fn start_room(&self, trial: &Trial<'_>) -> Result<ClusterRoom> {
         let name = {
             let mut state = self.state();
-            state.started += 1;
-            let name = format!("{}-{}", self.experiment, state.started);
+            state.started_runs += 1;
+            let name = format!("{}-{}", self.experiment, state.started_runs);
             state.room = Some(name.clone());
             name
         };
         let names = (name.as_str(), self.experiment.as_str(), &self.job);
-        let progress = async |text: &str| self.progress(text).await;
+        let progress = async |text: &str| self.report_progress(text).await;
         ClusterRoom::start(&self.client, &self.namespace, names, trial, progress).await
     }
 
-    async fn progress(&self, text: &str) {
+    async fn report_progress(&self, text: &str) {
         let is_due = |state: &State| state.reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL);
         if !is_due(&self.state()) {
             return;
@@ -182,7 +189,7 @@ impl Place for InCluster {
         self.state().reported = Some(Instant::now());
         println!("{text}");
         // A failed progress update does not abort the experiment.
-        if let Err(error) = self.report(Phase::Running(text.to_owned())).await {
+        if let Err(error) = self.update_status(Phase::Running(text.to_owned())).await {
             eprintln!("cannot write the status of the ChatExperiment: {error:#}");
         }
     }
@@ -190,7 +197,7 @@ impl Place for InCluster {
     async fn save(&self, results: &Results) -> Result<()> {
         {
             let mut state = self.state();
-            state.complete = results.runs.len();
+            state.completed_runs = results.runs.len();
             // The finished run has already deleted its room.
             state.room = None;
         }
@@ -199,7 +206,10 @@ impl Place for InCluster {
         let params = PatchParams::apply("chatctl").force();
         let name = names::experiment_results(&self.experiment);
         let written = maps.patch(&name, &params, &Patch::Apply(&map)).await;
-        written.map(drop).map_err(plain).with_context(|| format!("cannot write the ConfigMap {name}"))
+        written
+            .map(drop)
+            .map_err(simplify_kube_error)
+            .with_context(|| format!("cannot write the ConfigMap {name}"))
     }
 }
 
@@ -207,11 +217,11 @@ impl Place for InCluster {
 /// files fit into `max_bytes`.
 fn config_map(results: &Results, owner: &OwnerReference, max_bytes: usize) -> Result<ConfigMap> {
     let mut results = results.clone();
-    let mut files = compressed(&results)?;
+    let mut files = compressed_files(&results)?;
     while files.values().map(|file| file.0.len() * 4 / 3).sum::<usize>() > max_bytes {
-        let more = results.keep_half_of_the_samples();
+        let more = results.downsample();
         ensure!(more, "the results of so many runs do not fit into a ConfigMap: use fewer arms or repeats");
-        files = compressed(&results)?;
+        files = compressed_files(&results)?;
     }
     Ok(ConfigMap {
         metadata: ObjectMeta {
@@ -226,13 +236,13 @@ fn config_map(results: &Results, owner: &OwnerReference, max_bytes: usize) -> Re
     })
 }
 
-fn compressed(results: &Results) -> Result<BTreeMap<String, ByteString>> {
+fn compressed_files(results: &Results) -> Result<BTreeMap<String, ByteString>> {
     let compress = |(name, text): (&str, String)| {
         let mut compressed = GzEncoder::new(Vec::new(), Compression::best());
         compressed.write_all(text.as_bytes())?;
         Ok((format!("{name}.gz"), ByteString(compressed.finish()?)))
     };
-    output::files(results)?.into_iter().map(compress).collect()
+    output::render_files(results)?.into_iter().map(compress).collect()
 }
 
 #[cfg(test)]

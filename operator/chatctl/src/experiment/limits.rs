@@ -33,7 +33,7 @@ const FIELDS_WITHOUT_CLUSTER: [&str; 15] = [
     "networkPolicy.",
 ];
 
-pub(crate) fn needs_no_cluster(experiment: &Experiment) -> Result<()> {
+pub(crate) fn ensure_no_cluster_needed(experiment: &Experiment) -> Result<()> {
     let is_known = |field: &String| {
         let known =
             |known: &str| if known.ends_with('.') { field.starts_with(known) } else { field == known };
@@ -41,7 +41,7 @@ pub(crate) fn needs_no_cluster(experiment: &Experiment) -> Result<()> {
     };
     for arm in &experiment.arms {
         let name = &arm.name;
-        if let Some(field) = arm.fields().into_iter().find(|field| !is_known(field)) {
+        if let Some(field) = arm.field_paths().into_iter().find(|field| !is_known(field)) {
             bail!(
                 "arm {name:?}: room.{field} has no effect without a cluster: run it there with kubectl apply"
             );
@@ -53,7 +53,7 @@ pub(crate) fn needs_no_cluster(experiment: &Experiment) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn can_be_simulated(arm: &Arm) -> Result<()> {
+pub(crate) fn ensure_can_be_simulated(arm: &Arm) -> Result<()> {
     let needs_cpu = matches!(
         &arm.scaler,
         Scaler::BuiltIn { policy, .. } if policy.targets.cpu.is_some() || policy.max_delay_ms.is_some()
@@ -66,17 +66,17 @@ pub(crate) fn can_be_simulated(arm: &Arm) -> Result<()> {
     Ok(())
 }
 
-fn fits_process(experiment: &Experiment) -> Result<()> {
-    let clients = experiment.load.curve.most_clients();
+fn ensure_fits_process(experiment: &Experiment) -> Result<()> {
+    let clients = experiment.load.curve.peak_clients();
     ensure!(clients <= MAX_CLIENTS, "load: {clients} clients are too many: at most {MAX_CLIENTS}");
     Ok(())
 }
 
-pub(crate) fn fits_host(experiment: &Experiment) -> Result<()> {
-    fits_process(experiment)?;
+pub(crate) fn ensure_fits_host(experiment: &Experiment) -> Result<()> {
+    ensure_fits_process(experiment)?;
     for arm in &experiment.arms {
         let nodes = match arm.scaler {
-            Scaler::Hindsight { .. } => experiment.load.curve.most_clients().div_ceil(arm.capacity),
+            Scaler::Hindsight { .. } => experiment.load.curve.peak_clients().div_ceil(arm.capacity),
             _ => arm.max,
         };
         ensure!(
@@ -88,7 +88,7 @@ pub(crate) fn fits_host(experiment: &Experiment) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn fits_cluster(experiment: &Experiment) -> Result<()> {
+pub(crate) fn ensure_fits_cluster(experiment: &Experiment) -> Result<()> {
     for Arm { name, scaler, start_time, .. } in &experiment.arms {
         ensure!(
             !matches!(scaler, Scaler::Program(_)),
@@ -99,5 +99,5 @@ pub(crate) fn fits_cluster(experiment: &Experiment) -> Result<()> {
             "arm {name:?}: pods take their own time to start, so remove nodeStart for a cluster"
         );
     }
-    fits_process(experiment)
+    ensure_fits_process(experiment)
 }

@@ -8,7 +8,7 @@ use k8s_openapi::{apimachinery::pkg::util::intstr::IntOrString, jiff::Timestamp}
 use operator::api;
 
 use self::recorded::{MONDAY, Recording, Selection, recorded};
-use super::file::{self, duration};
+use super::file::{self, parse_duration};
 
 mod recorded;
 
@@ -38,7 +38,7 @@ pub(crate) struct Load {
     pub(crate) curve: Curve,
     /// Mean session duration if clients arrive and leave at random. `None` if the client count follows the
     /// curve exactly.
-    pub(crate) stay: Option<Duration>,
+    pub(crate) mean_session_duration: Option<Duration>,
     /// Notes for the user about assumptions made while parsing a recorded load.
     pub(crate) notes: Vec<String>,
 }
@@ -52,7 +52,7 @@ pub(super) fn inline_file(written: &mut api::Load, directory: &Path) -> Result<V
         "spec.load: set exactly one of stages, csv and file"
     );
     let path = directory.join(&name);
-    let read = || read(&recorded::decode(&file::bytes(&path)?)?, written);
+    let read = || parse_recording(&recorded::decode(&file::read_bytes(&path)?)?, written);
     let Recording { first, start, stages, mut notes } =
         read().with_context(|| format!("spec.load.file {name}"))?;
     let (mut csv, mut at) = (format!("time,clients\n{first},{start}\n"), first);
@@ -73,7 +73,7 @@ fn scale(written: &api::Load) -> Result<f64> {
     Ok(scale)
 }
 
-fn read(csv: &str, written: &api::Load) -> Result<Recording> {
+fn parse_recording(csv: &str, written: &api::Load) -> Result<Recording> {
     let column = written.column.as_ref().map(|column| match column {
         IntOrString::Int(number) => number.to_string(),
         IntOrString::String(heading) => heading.clone(),
@@ -82,7 +82,7 @@ fn read(csv: &str, written: &api::Load) -> Result<Recording> {
     recorded(csv, &Selection { column: column.as_deref(), scale: scale(written)?, from, to })
 }
 
-fn in_stages(written: &api::Load) -> Result<Recording> {
+fn parse_stages(written: &api::Load) -> Result<Recording> {
     ensure!(
         written.column.is_none() && written.from.is_none() && written.to.is_none(),
         "spec.load: column, from and to select a part of a recording, so they need file or csv"
@@ -90,14 +90,17 @@ fn in_stages(written: &api::Load) -> Result<Recording> {
     let scale = scale(written)?;
     let scaled = |clients: u32| (f64::from(clients) * scale).round() as u32;
     let stage = |(at, stage): (usize, &api::Stage)| {
-        Ok((duration(&stage.duration.0, &format!("spec.load.stages[{at}].duration"))?, scaled(stage.target)))
+        Ok((
+            parse_duration(&stage.duration.0, &format!("spec.load.stages[{at}].duration"))?,
+            scaled(stage.target),
+        ))
     };
     let stages = written.stages.iter().enumerate().map(stage).collect::<Result<_>>()?;
     Ok(Recording { first: MONDAY, start: scaled(written.start), stages, notes: Vec::new() })
 }
 
 impl Load {
-    pub(crate) fn of(written: &api::Load) -> Result<Self> {
+    pub(crate) fn from_spec(written: &api::Load) -> Result<Self> {
         let api::Load { channel_size, messages_per_second, speed, .. } = *written;
         ensure!((2..=100).contains(&channel_size), "spec.load.channelSize must be between 2 and 100");
         ensure!(
@@ -106,13 +109,13 @@ impl Load {
         );
         ensure!(speed > 0, "spec.load.speed must be at least 1");
         let Recording { first, start, mut stages, notes } = match &written.csv {
-            None => in_stages(written)?,
+            None => parse_stages(written)?,
             Some(csv) => {
                 ensure!(
                     written.stages.is_empty() && written.start == 0,
                     "spec.load: set exactly one of stages, csv and file"
                 );
-                read(csv, written).context("spec.load.csv")?
+                parse_recording(csv, written).context("spec.load.csv")?
             }
         };
         for (duration, _) in &mut stages {
@@ -120,13 +123,14 @@ impl Load {
         }
         let curve = Curve { start, stages };
         ensure!(curve.duration() > Duration::ZERO, "spec.load: the load lasts no time");
-        ensure!(curve.most_clients() > 0, "spec.load: there is never a client");
+        ensure!(curve.peak_clients() > 0, "spec.load: there is never a client");
         let days = curve.duration().as_secs() / 86_400;
         ensure!(
             days < MAX_DAYS,
             "spec.load: the load lasts {days} days, and the limit is {MAX_DAYS}: select a part with from and to"
         );
-        let stay = written.visits.as_ref().map(|visits| duration(&visits.stay.0, "spec.load.visits.stay"));
+        let stay =
+            written.visits.as_ref().map(|visits| parse_duration(&visits.stay.0, "spec.load.visits.stay"));
         let stay = stay.transpose()?.map(|stay| stay / speed);
         ensure!(
             stay.is_none_or(|stay| stay >= Duration::from_secs(1)),
@@ -137,14 +141,14 @@ impl Load {
             channel_size,
             messages_per_second,
             curve,
-            stay,
+            mean_session_duration: stay,
             notes,
         })
     }
 
     pub(crate) fn demand(&self, seed: u64) -> Demand {
-        match self.stay {
-            Some(stay) => Demand::visits(&self.curve, stay, seed),
+        match self.mean_session_duration {
+            Some(stay) => Demand::random_sessions(&self.curve, stay, seed),
             None => Demand::exact(&self.curve),
         }
     }
@@ -157,8 +161,11 @@ mod tests {
     use super::*;
 
     fn clients(written: &api::Load) -> Result<Vec<u32>> {
-        let demand = Load::of(written)?.demand(1);
-        Ok([demand.first].into_iter().chain(demand.seconds.iter().map(|crowd| crowd.clients)).collect())
+        let demand = Load::from_spec(written)?.demand(1);
+        Ok([demand.initial_clients]
+            .into_iter()
+            .chain(demand.seconds.iter().map(|crowd| crowd.clients))
+            .collect())
     }
 
     fn written(json: Value) -> api::Load {

@@ -15,7 +15,7 @@ use harness::{
 };
 use operator::api::Mode;
 
-use super::{admin::ask, local_node::LocalNode};
+use super::{admin::admin_request, local_node::LocalNode};
 
 /// Returns the log configuration for a room. For a stateless room, also starts a Valkey server and returns
 /// its process.
@@ -42,7 +42,7 @@ pub(super) fn start(
 }
 
 pub(super) async fn bootstrap(first: SocketAddr) -> Result<()> {
-    ask(first, |admin| {
+    admin_request(first, |admin| {
         let member = wait_until("the first node reports its member ID", || admin.member())?;
         admin.bootstrap(&member).context("cannot bootstrap the room")
     })
@@ -51,7 +51,7 @@ pub(super) async fn bootstrap(first: SocketAddr) -> Result<()> {
 
 /// Requests the removal of `node` from the Raft membership through the admin address `other`. Returns `true`
 /// once `node` is no longer a member.
-pub(super) async fn has_handed_over(node: &LocalNode, other: SocketAddr) -> Result<bool> {
+pub(super) async fn try_remove_member(node: &LocalNode, other: SocketAddr) -> Result<bool> {
     let member = match (node.membership(), &node.status) {
         (Some(Membership::Removed), _) => return Ok(true),
         (Some(Membership::Joining | Membership::Member | Membership::Leaving), Some(status)) => {
@@ -60,7 +60,7 @@ pub(super) async fn has_handed_over(node: &LocalNode, other: SocketAddr) -> Resu
         // The node may be admitted at any moment, and stopping it would then leave a dead member.
         _ => return Ok(false),
     };
-    match ask(other, move |admin| admin.remove_member(&member)).await {
+    match admin_request(other, move |admin| admin.remove_member(&member)).await {
         Err(AdminError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(true),
         // The caller retries, for example after an election.
         Ok(()) | Err(AdminError::Refused { .. } | AdminError::NoAnswer { .. }) => Ok(false),

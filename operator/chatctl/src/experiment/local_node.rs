@@ -21,15 +21,15 @@ use super::cpu_limit;
 
 /// How long before a node is due to serve its process is spawned, when the node has a configured startup
 /// time.
-const PROCESS_START: Duration = Duration::from_millis(1_500);
+const SPAWN_LEAD_TIME: Duration = Duration::from_millis(1_500);
 /// Half of the one-second polling interval. Subtracting it rounds a node's startup time to the nearest poll.
-const HALF_A_LOOK: Duration = Duration::from_millis(500);
+const HALF_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct LocalNode {
     pub(super) spec: NodeSpec,
     running: Option<Node>,
     /// Earliest time at which the node may receive clients.
-    due: Instant,
+    ready_at: Instant,
     pub(super) phase: Phase,
     /// Latest status reported by the node, or `None` before its first response.
     pub(super) status: Option<NodeStatus>,
@@ -37,27 +37,27 @@ pub(super) struct LocalNode {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    Staying,
+    Active,
     /// The node is leaving, but keeps serving until other nodes have taken over its shards.
     HandingOver,
     /// The node is draining its clients and will then exit.
-    Ending,
+    Terminating,
 }
 
 impl LocalNode {
     pub(super) fn new(spec: NodeSpec, start_time: Duration) -> Self {
-        let due = Instant::now() + start_time.saturating_sub(HALF_A_LOOK);
-        Self { spec, running: None, due, phase: Phase::Staying, status: None }
+        let due = Instant::now() + start_time.saturating_sub(HALF_POLL_INTERVAL);
+        Self { spec, running: None, ready_at: due, phase: Phase::Active, status: None }
     }
 
     pub(super) fn has_process(&self) -> bool {
         self.running.is_some()
     }
 
-    pub(super) fn serves(&self) -> bool {
-        self.phase != Phase::Ending
+    pub(super) fn is_serving(&self) -> bool {
+        self.phase != Phase::Terminating
             && self.status.as_ref().is_some_and(|status| status.state == NodeState::Serving)
-            && self.due <= Instant::now()
+            && self.ready_at <= Instant::now()
     }
 
     pub(super) fn connections(&self) -> u32 {
@@ -71,8 +71,8 @@ impl LocalNode {
     /// Returns the node's load as input for an autoscaler, or `None` if the node is not serving and has no
     /// connections.
     pub(super) fn load(&self) -> Option<Load> {
-        let load = operator::autoscaling::load(self.status.as_ref()?);
-        (self.serves() || load.connections > 0).then_some(Load { is_closed: !self.serves(), ..load })
+        let load = operator::autoscaling::node_load(self.status.as_ref()?);
+        (self.is_serving() || load.connections > 0).then_some(Load { is_closed: !self.is_serving(), ..load })
     }
 
     /// Spawns the node's process if it is due to start and not running yet. `cpu_limit` is in millicores.
@@ -82,7 +82,10 @@ impl LocalNode {
         shared: &NodeConfig,
         cpu_limit: Option<u32>,
     ) -> Result<()> {
-        if self.has_process() || self.phase == Phase::Ending || Instant::now() + PROCESS_START < self.due {
+        if self.has_process()
+            || self.phase == Phase::Terminating
+            || Instant::now() + SPAWN_LEAD_TIME < self.ready_at
+        {
             return Ok(());
         }
         let running = self.running.insert(Node::start(Command::new(program), &self.spec.config(shared))?);
@@ -92,8 +95,8 @@ impl LocalNode {
         Ok(())
     }
 
-    pub(super) fn end(&mut self) -> Result<()> {
-        self.phase = Phase::Ending;
+    pub(super) fn terminate(&mut self) -> Result<()> {
+        self.phase = Phase::Terminating;
         // Kill a process that has not responded yet: it has no clients, and may not have installed its signal
         // handler.
         self.running.take_if(|_| self.status.is_none());
@@ -102,10 +105,10 @@ impl LocalNode {
 
     /// Returns whether the node has terminated. Fails if its process exited unexpectedly or with an error
     /// status.
-    pub(super) fn has_ended(&mut self) -> Result<bool> {
-        let Some(running) = &mut self.running else { return Ok(self.phase == Phase::Ending) };
+    pub(super) fn has_exited(&mut self) -> Result<bool> {
+        let Some(running) = &mut self.running else { return Ok(self.phase == Phase::Terminating) };
         let Some(status) = running.process.exit_status() else { return Ok(false) };
-        if self.phase == Phase::Staying || !status.success() {
+        if self.phase == Phase::Active || !status.success() {
             let log = running.log_output();
             bail!(
                 "{} ended with {status}: {}",

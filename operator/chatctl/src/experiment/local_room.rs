@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use autoscaler::{MOVE_INTERVAL, Observation, Refusals};
+use autoscaler::{Observation, REBALANCE_INTERVAL, Saturation};
 use clients::endpoints::{Endpoint, Endpoints};
 use contract::{
     config::{ConnectionLimits, NodeConfig},
@@ -28,26 +28,27 @@ use tempfile::TempDir;
 use tokio::{sync::watch, time::sleep};
 
 use super::{
-    admin::ask,
+    admin::admin_request,
     arm::Arm,
-    conditions, local_log,
+    conditions,
+    environment::Room,
+    local_log,
     local_node::{LocalNode, Phase},
-    place::Room,
     scaling::{Scaling, Trial},
 };
 
-const START_WITHIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct LocalRoom {
-    program: PathBuf,
+    node_binary: PathBuf,
     arm: Arm,
     /// Base configuration shared by all chat nodes of the room.
     config: NodeConfig,
     scaling: Scaling,
     start_times: Box<dyn Iterator<Item = Duration> + Send + Sync>,
-    evened_out: Option<Instant>,
+    last_rebalance: Option<Instant>,
     /// Time at which a node most recently started serving.
-    grown: Instant,
+    last_scale_up: Instant,
     /// The room's chat nodes, oldest first.
     nodes: Vec<LocalNode>,
     started: u32,
@@ -79,16 +80,16 @@ impl LocalRoom {
             ..NodeConfig::default()
         };
         let mut room = Self {
-            program: program.to_owned(),
+            node_binary: program.to_owned(),
             arm: arm.clone(),
             config,
             scaling,
             start_times: match arm.start_time {
-                Some(start_time) => Box::new(start_time.times(trial.seed())),
+                Some(start_time) => Box::new(start_time.samples(trial.seed())),
                 None => Box::new(iter::empty()),
             },
-            evened_out: None,
-            grown: Instant::now(),
+            last_rebalance: None,
+            last_scale_up: Instant::now(),
             nodes,
             started,
             endpoints: watch::Sender::new(Vec::new()),
@@ -99,8 +100,8 @@ impl LocalRoom {
         if let Some(first) = room.nodes.first().filter(|_| arm.is_stateful()) {
             local_log::bootstrap(first.spec.admin).await?;
         }
-        let deadline = Deadline::after(START_WITHIN);
-        while !room.is_settled() || !room.has_its_voters() {
+        let deadline = Deadline::after(START_TIMEOUT);
+        while !room.is_settled() || !room.has_enough_voters() {
             deadline.check("the nodes serve")?;
             sleep(Duration::from_millis(100)).await;
             room.observe().await?;
@@ -110,11 +111,11 @@ impl LocalRoom {
 
     /// Returns whether all nodes are serving and none is leaving.
     fn is_settled(&self) -> bool {
-        self.nodes.iter().all(|node| node.serves() && node.phase == Phase::Staying)
+        self.nodes.iter().all(|node| node.is_serving() && node.phase == Phase::Active)
     }
 
     /// Returns whether every Raft group has enough voters to tolerate the configured number of node failures.
-    fn has_its_voters(&self) -> bool {
+    fn has_enough_voters(&self) -> bool {
         let required = operator::autoscaling::required_nodes(&self.arm.room) as usize;
         let clusters = self.nodes.iter().filter_map(|node| node.status.as_ref()?.cluster.as_ref());
         clusters.flat_map(|cluster| &cluster.groups).all(|group| group.voters.len() >= required)
@@ -129,7 +130,7 @@ impl LocalRoom {
     fn start_processes(&mut self) -> Result<()> {
         self.nodes
             .iter_mut()
-            .try_for_each(|node| node.start_if_due(&self.program, &self.config, self.arm.cpu_limit))
+            .try_for_each(|node| node.start_if_due(&self.node_binary, &self.config, self.arm.cpu_limit))
     }
 
     /// Adds or removes nodes to reach `replicas`. A stateful room removes its newest nodes first, and a
@@ -139,17 +140,17 @@ impl LocalRoom {
             self.add_node();
         }
         while self.replicas() > replicas {
-            let mut staying = self.nodes.iter_mut().filter(|node| node.phase == Phase::Staying).rev();
+            let mut staying = self.nodes.iter_mut().filter(|node| node.phase == Phase::Active).rev();
             let node = match self.arm.is_stateful() {
                 true => staying.next(),
-                false => staying.min_by_key(|node| (node.serves(), node.connections())),
+                false => staying.min_by_key(|node| (node.is_serving(), node.connections())),
             };
             let Some(node) = node else { break };
             // A node that has data may be a Raft member even while it is down.
             if self.arm.is_stateful() && (node.has_process() || node.spec.data.exists()) {
                 node.phase = Phase::HandingOver;
             } else {
-                node.end()?;
+                node.terminate()?;
             }
         }
         Ok(())
@@ -158,34 +159,34 @@ impl LocalRoom {
     /// Advances the removal of one leaving node from the Raft membership, and terminates the node once it is
     /// removed.
     async fn hand_over(&mut self) -> Result<()> {
-        let other = self.nodes.iter().find(|node| node.serves() && node.phase == Phase::Staying);
+        let other = self.nodes.iter().find(|node| node.is_serving() && node.phase == Phase::Active);
         let other = other.map(|node| node.spec.admin);
         let leaving = self.nodes.iter_mut().rfind(|node| node.phase == Phase::HandingOver);
         if let Some((node, other)) = leaving.zip(other)
-            && local_log::has_handed_over(node, other).await?
+            && local_log::try_remove_member(node, other).await?
         {
-            node.end()?;
+            node.terminate()?;
         }
         Ok(())
     }
 
-    fn forget_ended(&mut self) -> Result<()> {
+    fn remove_exited_nodes(&mut self) -> Result<()> {
         for at in (0..self.nodes.len()).rev() {
-            if self.nodes[at].has_ended()? {
+            if self.nodes[at].has_exited()? {
                 self.nodes.remove(at);
             }
         }
         Ok(())
     }
 
-    fn publish(&mut self) {
-        let serving = self.nodes.iter().filter(|node| node.serves());
+    fn publish_endpoints(&mut self) {
+        let serving = self.nodes.iter().filter(|node| node.is_serving());
         let endpoints: Vec<_> = serving
             .map(|node| Endpoint { pod: Some(node.spec.name.clone()), address: node.spec.irc })
             .collect();
         self.endpoints.send_if_modified(|known| {
             if endpoints.iter().any(|endpoint| !known.contains(endpoint)) {
-                self.grown = Instant::now();
+                self.last_scale_up = Instant::now();
             }
             let is_new = *known != endpoints;
             *known = endpoints;
@@ -195,24 +196,30 @@ impl LocalRoom {
 
     /// Asks overloaded nodes to move some of their clients to other nodes. Returns whether rebalancing was
     /// requested.
-    async fn even_out(&self) -> Result<bool> {
+    async fn rebalance(&self) -> Result<bool> {
         let statuses = self.nodes.iter().filter_map(|node| node.status.as_ref());
         // `movable` is `None` during a connection surge, when no clients are moved.
         let Some(clients) = statuses.clone().map(|status| status.movable).collect::<Option<Vec<u32>>>()
         else {
             return Ok(false);
         };
-        let refusals =
-            Refusals::of(statuses.map(|status| (status.connections, status.is_overrun)), self.arm.capacity);
-        let Some(keep) =
-            autoscaler::clients_to_keep(&clients, refusals, self.grown.elapsed() < MOVE_INTERVAL)
-        else {
+        let refusals = Saturation::from_nodes(
+            statuses.map(|status| (status.connections, status.is_overrun)),
+            self.arm.capacity,
+        );
+        let Some(keep) = autoscaler::clients_to_keep(
+            &clients,
+            refusals,
+            self.last_scale_up.elapsed() < REBALANCE_INTERVAL,
+        ) else {
             return Ok(false);
         };
         let above = self.nodes.iter().zip(clients).filter(|(_, clients)| *clients > keep);
         let requests = above.map(|(node, clients)| {
             let per_second = autoscaler::move_rate(clients - keep, self.arm.room.node.rebalance_rate);
-            ask(node.spec.admin, move |admin| admin.move_clients(MoveClientsRequest { keep, per_second }))
+            admin_request(node.spec.admin, move |admin| {
+                admin.move_clients(MoveClientsRequest { keep, per_second })
+            })
         });
         for answer in join_all(requests).await {
             match answer {
@@ -233,18 +240,18 @@ impl Room for LocalRoom {
         Endpoints::following(self.endpoints.subscribe())
     }
 
-    async fn begin(&mut self, _: impl AsyncFn(&str)) -> Result<()> {
+    async fn start_autoscaler(&mut self, _: impl AsyncFn(&str)) -> Result<()> {
         Ok(())
     }
 
     async fn observe(&mut self) -> Result<()> {
-        self.forget_ended()?;
+        self.remove_exited_nodes()?;
         let look = async |node: &mut LocalNode| {
             // If a node does not respond in time, keep its last known status.
-            node.status = ask(node.spec.admin, Admin::status).await.ok().or(node.status.take());
+            node.status = admin_request(node.spec.admin, Admin::status).await.ok().or(node.status.take());
         };
         join_all(self.nodes.iter_mut().filter(|node| node.has_process()).map(look)).await;
-        self.publish();
+        self.publish_endpoints();
         Ok(())
     }
 
@@ -252,38 +259,39 @@ impl Room for LocalRoom {
         let node = |node: &LocalNode| Node {
             name: node.spec.name.as_str().into(),
             connections: node.connections(),
-            serves: node.serves(),
+            serves: node.is_serving(),
         };
         self.nodes.iter().map(node).collect()
     }
 
     fn replicas(&self) -> u32 {
-        self.nodes.iter().map(|node| u32::from(node.phase == Phase::Staying)).sum()
+        self.nodes.iter().map(|node| u32::from(node.phase == Phase::Active)).sum()
     }
 
     async fn scale(&mut self, now: Duration) -> Result<()> {
         let nodes = self.nodes.iter().map(LocalNode::load).collect();
-        let observation = Observation { replicas: self.replicas(), nodes, is_well: self.is_settled() };
+        let observation = Observation { replicas: self.replicas(), nodes, is_healthy: self.is_settled() };
         let replicas = self.scaling.decide(&observation, now)?;
         self.resize(replicas)?;
         self.start_processes()?;
         self.hand_over().await?;
-        self.publish();
+        self.publish_endpoints();
         let may_even_out = self.arm.room.node.rebalance_rate > 0
-            && self.evened_out.is_none_or(|at| at.elapsed() >= MOVE_INTERVAL);
-        if may_even_out && self.is_settled() && self.even_out().await? {
-            self.evened_out = Some(Instant::now());
+            && self.last_rebalance.is_none_or(|at| at.elapsed() >= REBALANCE_INTERVAL);
+        if may_even_out && self.is_settled() && self.rebalance().await? {
+            self.last_rebalance = Some(Instant::now());
         }
         Ok(())
     }
 
-    async fn programs(&self) -> Vec<String> {
-        vec![conditions::node_program(self.nodes.first().map(|node| node.spec.admin)).await]
+    async fn software_versions(&self) -> Vec<String> {
+        vec![conditions::fetch_node_version(self.nodes.first().map(|node| node.spec.admin)).await]
     }
 
     async fn kill(&mut self, nodes: u32) -> Result<bool> {
         for _ in 0..nodes {
-            let Some(at) = self.nodes.iter().position(|node| node.serves() && node.phase == Phase::Staying)
+            let Some(at) =
+                self.nodes.iter().position(|node| node.is_serving() && node.phase == Phase::Active)
             else {
                 break;
             };
@@ -296,11 +304,11 @@ impl Room for LocalRoom {
             }
         }
         self.start_processes()?;
-        self.publish();
+        self.publish_endpoints();
         Ok(true)
     }
 
-    async fn end(self) -> Result<()> {
+    async fn shut_down(self) -> Result<()> {
         Ok(())
     }
 }

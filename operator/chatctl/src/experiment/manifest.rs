@@ -27,7 +27,7 @@ pub(super) fn for_cluster(mut experiment: Experiment) -> Result<String> {
             arm.name
         );
     }
-    limits::fits_cluster(&experiment)?;
+    limits::ensure_fits_cluster(&experiment)?;
     let arms = experiment.arms.len();
     ensure!(
         arms <= MAX_ARMS,

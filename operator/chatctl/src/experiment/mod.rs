@@ -18,15 +18,14 @@ mod advice;
 mod arm;
 mod calibrate;
 mod charts;
-mod check;
 mod cluster_room;
 mod columns;
 #[cfg(test)]
 mod compatibility_tests;
 mod conditions;
 mod cpu_limit;
+mod environment;
 mod file;
-mod front;
 mod host;
 mod hpa;
 mod job;
@@ -37,15 +36,16 @@ mod local_node;
 mod local_room;
 mod manifest;
 mod output;
-mod place;
+mod pareto;
+mod policy_process;
 mod population;
-mod program;
 mod report;
 mod results;
 mod run;
 mod scaling;
 mod simulate_command;
 mod simulation;
+mod simulation_check;
 mod sweep;
 mod table;
 mod thresholds;
@@ -66,15 +66,15 @@ pub(crate) use self::{
     calibrate::{CalibrateOptions, calibrate},
     job::{JobOptions, run as run_job},
     simulate_command::{SimulateOptions, simulate},
-    thresholds::Crossed,
+    thresholds::ThresholdsViolated,
 };
 use self::{
+    environment::Environment,
     file::Experiment,
     host::Host,
-    place::Place,
-    program::PolicyFailed,
+    policy_process::PolicyFailed,
     results::{FailedRun, Results},
-    scaling::{ASSUMED_START, Trial},
+    scaling::{DEFAULT_START_TIME, Trial},
 };
 
 #[derive(Args)]
@@ -90,9 +90,9 @@ pub(crate) struct RunOptions {
 }
 
 /// Listeners for SIGINT (Ctrl-C) and SIGTERM (pod termination).
-struct Interruptions([Signal; 2]);
+struct ShutdownSignals([Signal; 2]);
 
-impl Interruptions {
+impl ShutdownSignals {
     fn listen() -> Result<Self> {
         Ok(Self([signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?]))
     }
@@ -109,25 +109,25 @@ impl Interruptions {
 /// Runs an experiment on this host.
 pub(crate) async fn run(options: &RunOptions) -> Result<()> {
     let experiment = file::read(&options.file)?;
-    limits::needs_no_cluster(&experiment)?;
-    limits::fits_host(&experiment).context("use `simulate` for larger experiments")?;
+    limits::ensure_no_cluster_needed(&experiment)?;
+    limits::ensure_fits_host(&experiment).context("use `simulate` for larger experiments")?;
     let host = Host::new(options.chat_node.as_deref(), &options.out)?;
-    let (runs, duration) = (experiment.runs(), experiment.load.curve.duration());
+    let (runs, duration) = (experiment.run_count(), experiment.load.curve.duration());
     // Allow 10 s per run for starting the room and checking its messages.
     let minutes = ((duration + Duration::from_secs(10)).as_secs() * runs as u64).div_ceil(60);
     eprintln!("{}: {runs} × {} s, in all about {minutes} min", experiment.name, duration.as_secs());
-    advice::about(&experiment).iter().for_each(|advice| eprintln!("{advice}"));
+    advice::settings_warnings(&experiment).iter().for_each(|advice| eprintln!("{advice}"));
 
-    let mut results = Results::new(&experiment, results::intervals(&experiment, runs));
+    let mut results = Results::new(&experiment, results::sampling_intervals(&experiment, runs));
     let is_interrupted = run_all(&experiment, &host, &mut results).await?;
-    conclude(&results, &options.out, is_interrupted)
+    report_outcome(&results, &options.out, is_interrupted)
 }
 
 /// Prints a summary of the results and the path of the report in `out`.
 ///
 /// Fails if the experiment was interrupted, an arm failed, the message check did not pass, or a threshold was
 /// violated.
-fn conclude(results: &Results, out: &Path, is_interrupted: bool) -> Result<()> {
+fn report_outcome(results: &Results, out: &Path, is_interrupted: bool) -> Result<()> {
     if results.runs.is_empty() {
         match results.failed.first() {
             Some(FailedRun { arm, cause, .. }) => bail!("the arm {arm:?} failed: {cause}"),
@@ -145,13 +145,13 @@ fn conclude(results: &Results, out: &Path, is_interrupted: bool) -> Result<()> {
 
 /// Runs every repeat of every arm, saving the results after each run. Returns `true` if a signal interrupted
 /// the experiment.
-async fn run_all(experiment: &Experiment, place: &impl Place, results: &mut Results) -> Result<bool> {
-    let intervals = results::intervals(experiment, experiment.runs());
-    let mut interruptions = Interruptions::listen()?;
+async fn run_all(experiment: &Experiment, place: &impl Environment, results: &mut Results) -> Result<bool> {
+    let intervals = results::sampling_intervals(experiment, experiment.run_count());
+    let mut interruptions = ShutdownSignals::listen()?;
     for repeat in 1..=experiment.spec.repeats {
         let demand = &experiment.load.demand(experiment.seed(repeat));
-        let clients = demand.most_clients();
-        let possible = population::raise_limit(clients);
+        let clients = demand.peak_clients();
+        let possible = population::raise_open_file_limit(clients);
         ensure!(
             possible >= clients,
             "{clients} clients need as many open files, and this process may have {possible}: raise its limit with `ulimit -n`"
@@ -169,7 +169,7 @@ async fn run_all(experiment: &Experiment, place: &impl Place, results: &mut Resu
                 arm,
                 repeat,
                 demand,
-                start_time: arm.start_time.unwrap_or(ASSUMED_START),
+                start_time: arm.start_time.unwrap_or(DEFAULT_START_TIME),
             };
             let run = tokio::select! {
                 run = run::run(&trial, intervals, place) => run,
@@ -184,7 +184,7 @@ async fn run_all(experiment: &Experiment, place: &impl Place, results: &mut Resu
             match run.map_err(anyhow::Error::downcast) {
                 Ok(run) => results.runs.push(run),
                 Err(Ok(PolicyFailed(cause))) => {
-                    place.progress(&format!("{} failed: {cause}", arm.name)).await;
+                    place.report_progress(&format!("{} failed: {cause}", arm.name)).await;
                     results.failed.push(FailedRun { arm: arm.name.clone(), repeat, cause });
                 }
                 Err(Err(error)) => return Err(error.context(format!("the arm {:?} failed", arm.name))),
@@ -207,9 +207,9 @@ pub(crate) fn compare(before: &Path, after: &Path) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn report_again(directory: &Path) -> Result<()> {
+pub(crate) fn regenerate_report(directory: &Path) -> Result<()> {
     let results = Results::read(directory)?;
-    output::write_again(&results, directory)?;
+    output::regenerate(&results, directory)?;
     println!("{}", table::summary(&results));
     Ok(())
 }

@@ -9,17 +9,17 @@ use elasticity::sample::Totals;
 use super::{
     charts,
     columns::Column,
-    front::Front,
+    pareto::ParetoFront,
     report,
     results::{self, Results},
 };
 
-const SAMPLES: &str = "samples.csv";
-const SUMMARY: &str = "summary.csv";
-const CHARTS: &str = "charts";
-const FITS: &str = "writing to a String cannot fail";
+const SAMPLES_FILE: &str = "samples.csv";
+const SUMMARY_FILE: &str = "summary.csv";
+const CHARTS_DIRECTORY: &str = "charts";
+const INFALLIBLE_WRITE: &str = "writing to a String cannot fail";
 
-pub(crate) fn create(directory: &Path) -> Result<()> {
+pub(crate) fn create_directory(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot create the directory {}", directory.display()))
 }
@@ -45,20 +45,20 @@ pub(crate) fn prepare_for_simulation(directory: &Path) -> Result<()> {
             directory.display()
         );
     }
-    create(directory)
+    create_directory(directory)
 }
 
 /// Creates the output directory for real runs. Existing results of real runs are moved to an `earlier-N`
 /// subdirectory.
 pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
-    create(directory)?;
+    create_directory(directory)?;
     if !has_real_runs(directory) {
         return Ok(());
     }
     let mut names = (1..).map(|number| directory.join(format!("earlier-{number}")));
     let Some(earlier) = names.find(|name| !name.exists()) else { return Ok(()) };
-    create(&earlier)?;
-    for name in [SAMPLES, SUMMARY, CHARTS, report::FILE, results::FILE] {
+    create_directory(&earlier)?;
+    for name in [SAMPLES_FILE, SUMMARY_FILE, CHARTS_DIRECTORY, report::FILE, results::FILE] {
         let file = directory.join(name);
         if file.exists() {
             fs::rename(&file, earlier.join(name))
@@ -71,49 +71,50 @@ pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
 
 /// Returns the name and contents of each result file. Chart files are omitted, since the report embeds the
 /// charts.
-pub(crate) fn files(results: &Results) -> Result<[(&'static str, String); 4]> {
+pub(crate) fn render_files(results: &Results) -> Result<[(&'static str, String); 4]> {
     Ok([
         (results::FILE, serde_json::to_string_pretty(results)? + "\n"),
-        (SAMPLES, samples(results)),
-        (SUMMARY, summary(results)),
+        (SAMPLES_FILE, samples_csv(results)),
+        (SUMMARY_FILE, summary_csv(results)),
         (report::FILE, report::html(results)),
     ])
 }
 
 pub(crate) fn write(results: &Results, out: &Path) -> Result<()> {
-    files(results)?.iter().try_for_each(|(name, text)| replace(&out.join(name), text))?;
+    render_files(results)?.iter().try_for_each(|(name, text)| write_atomically(&out.join(name), text))?;
     write_charts(results, out)
 }
 
 /// Regenerates the files derived from `results.json`. An existing `samples.csv` is kept, because for long
 /// runs it has more samples than `results.json`.
-pub(crate) fn write_again(results: &Results, out: &Path) -> Result<()> {
-    for (name, text) in files(results)? {
+pub(crate) fn regenerate(results: &Results, out: &Path) -> Result<()> {
+    for (name, text) in render_files(results)? {
         let file = out.join(name);
-        if ![results::FILE, SAMPLES].contains(&name) || !file.exists() {
-            replace(&file, &text)?;
+        if ![results::FILE, SAMPLES_FILE].contains(&name) || !file.exists() {
+            write_atomically(&file, &text)?;
         }
     }
     write_charts(results, out)
 }
 
 fn write_charts(results: &Results, out: &Path) -> Result<()> {
-    let directory = out.join(CHARTS);
-    create(&directory)?;
+    let directory = out.join(CHARTS_DIRECTORY);
+    create_directory(&directory)?;
     // Delete previously generated charts, so that charts of removed arms are not mistaken for current ones.
     for file in fs::read_dir(&directory)?.flatten().map(|entry| entry.path()) {
-        if file.is_file() && fs::read_to_string(&file).is_ok_and(|text| text.starts_with(charts::OPENING)) {
+        if file.is_file() && fs::read_to_string(&file).is_ok_and(|text| text.starts_with(charts::SVG_PREFIX))
+        {
             fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
         }
     }
-    let front = Front::of(results);
-    let of_arms = charts::of_arms(results, &front).into_iter().flat_map(|(_, charts)| charts);
-    let mut all = charts::of_front(&front).into_iter().chain(of_arms);
-    all.try_for_each(|chart| replace(&directory.join(chart.file), &chart.svg))
+    let front = ParetoFront::from_results(results);
+    let of_arms = charts::arm_charts(results, &front).into_iter().flat_map(|(_, charts)| charts);
+    let mut all = charts::pareto_chart(&front).into_iter().chain(of_arms);
+    all.try_for_each(|chart| write_atomically(&directory.join(chart.file), &chart.svg))
 }
 
 /// Replaces a file atomically by writing a temporary file and renaming it.
-fn replace(file: &Path, text: &str) -> Result<()> {
+fn write_atomically(file: &Path, text: &str) -> Result<()> {
     let new = file.with_added_extension("new");
     let written = fs::write(&new, text).and_then(|()| fs::rename(&new, file));
     written.with_context(|| format!("cannot write {}", file.display()))
@@ -123,7 +124,7 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
-fn samples(results: &Results) -> String {
+fn samples_csv(results: &Results) -> String {
     let mut text =
         "arm,repeat,seconds,clients,connected,needed,serving,running,p50_ms,p99_ms,clients_cpu\n".to_owned();
     for run in &results.runs {
@@ -131,28 +132,30 @@ fn samples(results: &Results) -> String {
         for totals in run.rows.iter().chain(run.totals().filter(|_| run.rows.is_empty())) {
             let Totals { seconds, clients, connected, serving, running, p50_ms, p99_ms, clients_cpu } =
                 totals;
-            let needed = totals.needed(run.capacity);
+            let needed = totals.needed_nodes(run.capacity);
             writeln!(
                 text,
                 "{arm},{repeat},{seconds:.1},{clients},{connected},{needed},{serving},{running},{p50_ms:.2},{p99_ms:.2},{clients_cpu:.2}"
             )
-            .expect(FITS);
+            .expect(INFALLIBLE_WRITE);
         }
     }
     text
 }
 
 /// Renders `summary.csv`, with one row per run.
-fn summary(results: &Results) -> String {
-    let columns: Vec<&Column> = Column::all(results).collect();
+fn summary_csv(results: &Results) -> String {
+    let columns: Vec<&Column> = Column::available(results).collect();
     let keys: Vec<&str> = columns.iter().map(|column| column.key).collect();
     let mut text = format!("arm,repeat,seed,{}\n", keys.join(","));
     for run in &results.runs {
         let seed = run.seed.map(|seed| seed.to_string()).unwrap_or_default();
-        let cell =
-            |column: &&Column| column.of(results, run).map(|value| value.to_string()).unwrap_or_default();
+        let cell = |column: &&Column| {
+            column.value_for(results, run).map(|value| value.to_string()).unwrap_or_default()
+        };
         let cells: Vec<String> = columns.iter().map(cell).collect();
-        writeln!(text, "{},{},{seed},{}", quoted(&run.arm), run.repeat, cells.join(",")).expect(FITS);
+        writeln!(text, "{},{},{seed},{}", quoted(&run.arm), run.repeat, cells.join(","))
+            .expect(INFALLIBLE_WRITE);
     }
     text
 }

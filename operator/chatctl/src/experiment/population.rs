@@ -16,8 +16,8 @@ use clients::{
     record::{Record, SeenMessage},
 };
 use elasticity::{
-    Chance,
-    demand::Crowd,
+    RandomStream,
+    demand::DemandSample,
     sample::{Node, Totals},
 };
 use futures::future::try_join_all;
@@ -32,16 +32,16 @@ use super::load::Load;
 
 const READER: ClientBehavior = ClientBehavior { send_interval: None, resumes: true };
 /// Timeout for in-flight messages to be delivered before a channel is closed.
-const SETTLE_WITHIN: Duration = Duration::from_secs(10);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for reading a channel's history for the final message check.
-const HISTORY_WITHIN: Duration = Duration::from_secs(20);
-const LEAVE_WITHIN: Duration = Duration::from_secs(5);
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(20);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Minimum number of messages that a channel's history retains before it drops old ones.
-const FULL_HISTORY: usize = 10_000;
+const MIN_RETAINED_MESSAGES: usize = 10_000;
 
 /// Number of file descriptors reserved for uses other than clients, such as connections that read history.
-const OTHER_FILES: u64 = 500;
+const RESERVED_FILE_DESCRIPTORS: u64 = 500;
 
 pub(crate) struct Population {
     endpoints: Endpoints,
@@ -49,13 +49,13 @@ pub(crate) struct Population {
     writer: ClientBehavior,
     channels: Vec<Channel>,
     /// Tasks that close and check the channels removed from the load.
-    left: Vec<JoinHandle<LeftChannel>>,
+    closing_channels: Vec<JoinHandle<ChannelOutcome>>,
     /// Counter of client batches started so far, used to make nicks and channel names unique.
     arrivals: u32,
     /// CPU time that this process had used at the previous measurement.
     cpu_time: Duration,
     /// Random number generator that selects which clients leave.
-    chance: Xoshiro256PlusPlus,
+    rng: Xoshiro256PlusPlus,
 }
 
 struct Channel {
@@ -63,16 +63,16 @@ struct Channel {
     clients: ClientGroup,
     size: u32,
     /// Records of the readers that have already left the channel.
-    former: Vec<Record>,
+    departed_records: Vec<Record>,
     /// Total number of reconnects of the readers that have already left.
-    former_reconnects: usize,
+    departed_reconnects: usize,
     /// For each client name, the number of messages already acknowledged when the client was first seen in
     /// the channel.
     joined_after: BTreeMap<String, usize>,
 }
 
 /// The result of checking a channel after its clients have left.
-struct LeftChannel {
+struct ChannelOutcome {
     reconnects: usize,
     /// Descriptions of lost, duplicated or reordered messages. `None` if the channel's history could not be
     /// read.
@@ -81,7 +81,7 @@ struct LeftChannel {
 
 /// The result of checking message delivery in all channels of a run.
 #[derive(Debug, Default)]
-pub(crate) struct Checked {
+pub(crate) struct DeliveryReport {
     pub(crate) reconnects: usize,
     /// A description of each message that was lost, duplicated or reordered.
     pub(crate) violations: Vec<String>,
@@ -91,15 +91,15 @@ pub(crate) struct Checked {
 
 /// Raises the soft limit on open files to fit `clients`, up to the hard limit. Returns how many of those
 /// clients the resulting limit supports.
-pub(crate) fn raise_limit(clients: u32) -> u32 {
-    let wanted = u64::from(clients) + OTHER_FILES;
+pub(crate) fn raise_open_file_limit(clients: u32) -> u32 {
+    let wanted = u64::from(clients) + RESERVED_FILE_DESCRIPTORS;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     // `None` means that there is no limit.
     let Some(soft) = current.filter(|soft| *soft < wanted) else { return clients };
     let reachable = maximum.map_or(wanted, |hard| hard.min(wanted));
     let raised = setrlimit(Resource::Nofile, Rlimit { current: Some(reachable), maximum });
     let limit = if raised.is_ok() { reachable } else { soft };
-    u32::try_from(limit.saturating_sub(OTHER_FILES)).unwrap_or(clients)
+    u32::try_from(limit.saturating_sub(RESERVED_FILE_DESCRIPTORS)).unwrap_or(clients)
 }
 
 fn cpu_time() -> Duration {
@@ -112,52 +112,52 @@ fn acknowledged(records: &[Record]) -> usize {
 }
 
 /// Returns how many times a client was disconnected, including by injected faults.
-fn reconnects(record: &Record) -> usize {
+fn count_reconnects(record: &Record) -> usize {
     record.connection_records.iter().filter(|connection| connection.ended.is_some()).count()
 }
 
 impl Channel {
-    fn let_a_reader_go(&mut self, chance: &mut Xoshiro256PlusPlus) {
+    fn remove_random_reader(&mut self, chance: &mut Xoshiro256PlusPlus) {
         let leaving = self.clients.take(chance.random_range(1..self.size) as usize);
         self.size -= 1;
         for mut record in leaving.records() {
-            self.former_reconnects += reconnects(&record);
+            self.departed_reconnects += count_reconnects(&record);
             if let Some(connection) = record.connection_records.last_mut() {
                 connection.ended.get_or_insert_with(|| "left".to_owned());
             }
-            self.former.push(record);
+            self.departed_records.push(record);
         }
-        tokio::spawn(leaving.quit(LEAVE_WITHIN));
+        tokio::spawn(leaving.quit(QUIT_TIMEOUT));
     }
 
     /// Waits for in-flight messages, disconnects the clients, and checks the messages they received against
     /// the channel's history.
-    async fn leave(self, endpoints: Endpoints) -> LeftChannel {
+    async fn close(self, endpoints: Endpoints) -> ChannelOutcome {
         self.clients.pause(true);
         let is_settled = || self.clients.records().iter().all(|record| record.pending().is_empty());
         let start = Instant::now();
-        while !is_settled() && start.elapsed() < SETTLE_WITHIN {
+        while !is_settled() && start.elapsed() < SETTLE_TIMEOUT {
             sleep(Duration::from_millis(100)).await;
         }
         sleep(Duration::from_millis(500)).await;
         let mut records = self.clients.records();
-        let reconnects = self.former_reconnects + records.iter().map(reconnects).sum::<usize>();
-        records.extend(self.former.iter().cloned());
+        let reconnects = self.departed_reconnects + records.iter().map(count_reconnects).sum::<usize>();
+        records.extend(self.departed_records.iter().cloned());
         // Keep one member connected, since a channel and its history are deleted when the last member leaves.
         let last = self.clients.connected().into_iter().next().unwrap_or_default();
         self.clients.quit_all_but(&last);
         let violations = match records.iter().all(|record| record.sessions.iter().all(Vec::is_empty)) {
             true => Some(Vec::new()),
-            false => self.compare(&records, &endpoints).await,
+            false => self.check_against_history(&records, &endpoints).await,
         };
         // Ignore errors, since disconnected clients cannot send QUIT.
-        let _ = self.clients.quit(LEAVE_WITHIN).await;
-        LeftChannel { reconnects, violations }
+        let _ = self.clients.quit(QUIT_TIMEOUT).await;
+        ChannelOutcome { reconnects, violations }
     }
 
-    async fn compare(&self, records: &[Record], endpoints: &Endpoints) -> Option<Vec<String>> {
+    async fn check_against_history(&self, records: &[Record], endpoints: &Endpoints) -> Option<Vec<String>> {
         let name = format!("checker-{}", self.name.trim_start_matches('#'));
-        let read = timeout(HISTORY_WITHIN, async {
+        let read = timeout(HISTORY_TIMEOUT, async {
             loop {
                 if let Some(endpoint) = endpoints.next()
                     && let Ok(history) = history::whole(endpoint.address, &self.name, &name).await
@@ -172,14 +172,14 @@ impl Channel {
         let missed =
             |record: &Record| self.joined_after.get(&record.name).is_some_and(|before| *before < all);
         let records: Vec<Record> =
-            records.iter().filter_map(|record| comparable(record, &history, missed(record))).collect();
-        Some(checkers::check(&checkers::without_dropped(records, &history, FULL_HISTORY), &history))
+            records.iter().filter_map(|record| comparable_record(record, &history, missed(record))).collect();
+        Some(checkers::check(&checkers::without_dropped(records, &history, MIN_RETAINED_MESSAGES), &history))
     }
 }
 
 /// Client-side measurements for one sampling interval.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Experience {
+pub(crate) struct ClientMetrics {
     clients: u32,
     /// Number of connected clients.
     pub(crate) connected: u32,
@@ -189,7 +189,7 @@ pub(crate) struct Experience {
     cpu: f64,
 }
 
-impl Experience {
+impl ClientMetrics {
     pub(crate) fn totals(&self, time: Duration, nodes: &[Node]) -> Totals {
         let percentile = |percent: usize| {
             let at = self.delays.len() * percent / 100;
@@ -217,10 +217,10 @@ impl Population {
             channel_size: load.channel_size,
             writer,
             channels: Vec::new(),
-            left: Vec::new(),
+            closing_channels: Vec::new(),
             arrivals: 0,
             cpu_time: cpu_time(),
-            chance: Chance::WhoLeaves.generator(seed),
+            rng: RandomStream::Departures.generator(seed),
         }
     }
 
@@ -229,14 +229,14 @@ impl Population {
         self.channels.iter().map(|channel| channel.size).sum()
     }
 
-    /// Applies one second of demand: `left` clients leave, and the total becomes `clients`. Departures beyond
+    /// Applies one second of demand: `departures` clients leave, and the total becomes `clients`. Departures beyond
     /// the net decrease are random readers, which new clients replace.
-    pub(crate) fn follow(&mut self, Crowd { clients, left }: Crowd) {
+    pub(crate) fn apply_demand(&mut self, DemandSample { clients, departures }: DemandSample) {
         let before = self.len();
         self.resize(clients.min(before));
-        for _ in before.saturating_sub(clients)..left {
+        for _ in before.saturating_sub(clients)..departures {
             let readers: u32 = self.channels.iter().map(|channel| channel.size - 1).sum();
-            let mut rest = self.chance.random_range(0..readers.max(1));
+            let mut rest = self.rng.random_range(0..readers.max(1));
             let mut chosen = None;
             for channel in &mut self.channels {
                 let channel_readers = channel.size - 1;
@@ -247,7 +247,7 @@ impl Population {
                 rest -= channel_readers;
             }
             let Some(channel) = chosen else { break };
-            channel.let_a_reader_go(&mut self.chance);
+            channel.remove_random_reader(&mut self.rng);
         }
         self.resize(clients);
     }
@@ -259,11 +259,12 @@ impl Population {
             // Without shuffling, the newest clients would leave first, and they tend to be waiting or on the
             // newest nodes.
             let full = self.channels.len() - 1;
-            self.channels[..full].shuffle(&mut self.chance);
+            self.channels[..full].shuffle(&mut self.rng);
         }
         let leaving = self.channels.split_off(channels.min(self.channels.len()));
         let endpoints = &self.endpoints;
-        self.left.extend(leaving.into_iter().map(|channel| tokio::spawn(channel.leave(endpoints.clone()))));
+        self.closing_channels
+            .extend(leaving.into_iter().map(|channel| tokio::spawn(channel.close(endpoints.clone()))));
         while self.channels.len() < channels {
             self.arrivals += 1;
             let name = format!("#channel-{}", self.arrivals);
@@ -274,8 +275,8 @@ impl Population {
                 name,
                 clients,
                 size: 1,
-                former,
-                former_reconnects: 0,
+                departed_records: former,
+                departed_reconnects: 0,
                 joined_after,
             });
         }
@@ -284,7 +285,7 @@ impl Population {
             let size = rest.min(self.channel_size);
             rest -= size;
             while size < channel.size {
-                channel.let_a_reader_go(&mut self.chance);
+                channel.remove_random_reader(&mut self.rng);
             }
             if size > channel.size {
                 self.arrivals += 1;
@@ -307,8 +308,8 @@ impl Population {
         }
     }
 
-    pub(crate) fn experience(&mut self, since: Instant) -> Experience {
-        let mut experience = Experience { clients: self.len(), ..Experience::default() };
+    pub(crate) fn collect_metrics(&mut self, since: Instant) -> ClientMetrics {
+        let mut experience = ClientMetrics { clients: self.len(), ..ClientMetrics::default() };
         for Channel { clients, joined_after, .. } in &mut self.channels {
             let connected = clients.connected();
             experience.connected += u32::try_from(connected.len()).unwrap_or(u32::MAX);
@@ -328,10 +329,10 @@ impl Population {
     }
 
     /// Disconnects all clients and checks every channel for lost, duplicated or reordered messages.
-    pub(crate) async fn check(mut self) -> Result<Checked> {
+    pub(crate) async fn check(mut self) -> Result<DeliveryReport> {
         self.resize(0);
-        let mut checked = Checked::default();
-        for channel in try_join_all(self.left).await? {
+        let mut checked = DeliveryReport::default();
+        for channel in try_join_all(self.closing_channels).await? {
             checked.reconnects += channel.reconnects;
             match channel.violations {
                 Some(violations) => checked.violations.extend(violations),
@@ -347,7 +348,7 @@ impl Population {
 /// A client that ended up disconnected is credited with the remaining messages, which it would have received
 /// on resuming. Returns `None` for a client that saw no messages, unless it is connected and `was_there` says
 /// that messages were acknowledged after it joined.
-fn comparable(record: &Record, history: &[SeenMessage], was_there: bool) -> Option<Record> {
+fn comparable_record(record: &Record, history: &[SeenMessage], was_there: bool) -> Option<Record> {
     let is_connected = record.connection_records.last().is_some_and(|connection| connection.ended.is_none());
     let has_seen_nothing = record.acknowledged.is_empty() && record.sessions.iter().all(Vec::is_empty);
     if has_seen_nothing && !(was_there && is_connected) {
@@ -376,7 +377,7 @@ mod tests {
         for (clients, left) in
             [(10, 0), (1, 9), (1, 1), (90, 0), (90, 30), (41, 60), (40, 1), (47, 40), (3, 44)]
         {
-            population.follow(Crowd { clients, left });
+            population.apply_demand(DemandSample { clients, departures: left });
             let started: usize =
                 population.channels.iter().map(|channel| channel.clients.records().len()).sum();
             assert_eq!((population.len(), started), (clients, clients as usize));
@@ -394,7 +395,7 @@ mod tests {
         };
         population.resize(100);
         let before = names(&population);
-        population.follow(Crowd { clients: 100, left: 30 });
+        population.apply_demand(DemandSample { clients: 100, departures: 30 });
         assert_eq!(names(&population).iter().filter(|name| !before.contains(name)).count(), 30);
     }
 }

@@ -1,12 +1,12 @@
 //! Renders the results of an experiment as a self-contained HTML report.
 
-use operator::api::Begin;
+use operator::api::InitialState;
 
 use super::{
-    charts::{self, escaped},
-    columns::{Column, LOST, SYMBOLS, lost},
-    conditions::Conditions,
-    front::Front,
+    charts::{self, escape_html},
+    columns::{Column, FORMULA_LEGEND, LOST_MESSAGES_HEADING, format_lost_messages},
+    conditions::RunConditions,
+    pareto::ParetoFront,
     results::{Results, Run},
     table::DIFFERENCES,
     thresholds, warnings,
@@ -18,50 +18,53 @@ const STYLE: &str = include_str!("report.css");
 const SCRIPT: &str = include_str!("report.js");
 
 pub(crate) fn html(results: &Results) -> String {
-    let (name, front) = (escaped(&results.name), Front::of(results));
+    let (name, front) = (escape_html(&results.name), ParetoFront::from_results(results));
     let mut text = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
          <title>{name}</title>\n<style>{STYLE}</style>\n<h1>{name}</h1>\n"
     );
-    let about = [conditions(results)].into_iter().chain(facts(results)).chain(results.notes.iter().cloned());
+    let about = [describe_method(results)]
+        .into_iter()
+        .chain(describe_environment(results))
+        .chain(results.notes.iter().cloned());
     text.extend(about.map(|fact| paragraph(&fact)));
     let crossed = thresholds::check(results).err().map(|crossed| format!("Failed: {crossed}."));
     text.extend(
-        warnings::about(results)
+        warnings::run_warnings(results)
             .iter()
             .chain(&crossed)
-            .map(|warning| format!("<p><b>{}</b></p>\n", escaped(warning))),
+            .map(|warning| format!("<p><b>{}</b></p>\n", escape_html(warning))),
     );
-    text.extend(charts::of_front(&front).map(|chart| chart.svg));
-    for (sentence, yaml) in front.verdicts() {
+    text.extend(charts::pareto_chart(&front).map(|chart| chart.svg));
+    for (sentence, yaml) in front.recommendations() {
         text += &paragraph(&sentence);
-        text.extend(yaml.map(|yaml| format!("<pre>{}</pre>\n", escaped(&yaml))));
+        text.extend(yaml.map(|yaml| format!("<pre>{}</pre>\n", escape_html(&yaml))));
     }
-    text += &figures(results, &front);
-    text += &differences(results, &front);
+    text += &metrics_section(results, &front);
+    text += &differences_section(results, &front);
     if let Some(check) = &results.check {
-        let rows = check.rows().into_iter().map(|row| row.iter().map(|cell| escaped(cell)).collect());
+        let rows = check.rows().into_iter().map(|row| row.iter().map(|cell| escape_html(cell)).collect());
         text += &format!(
             "<h2>Simulated against real</h2>\n{}{}",
             paragraph(&check.introduction()),
             table("", rows)
         );
     }
-    let charted = charts::of_arms(results, &front);
+    let charted = charts::arm_charts(results, &front);
     let which = if charted.len() < front.points.len() { "the best arms" } else { "each arm" };
     text += &format!(
         "<h2>Over time</h2>\n<p>The first run of {which}, with red lines at the times of faults. A long run has the worst \
          second of each interval. The numbers are in samples.csv.</p>\n"
     );
     for (arm, charts) in charted {
-        text += &format!("<h3>{}</h3>\n", escaped(arm));
+        text += &format!("<h3>{}</h3>\n", escape_html(arm));
         text.extend(charts.into_iter().map(|chart| chart.svg));
     }
-    text + &definitions(results) + &format!("<script>{SCRIPT}</script>\n</html>\n")
+    text + &definitions_section(results) + &format!("<script>{SCRIPT}</script>\n</html>\n")
 }
 
 fn paragraph(text: &str) -> String {
-    format!("<p>{}</p>\n", escaped(text))
+    format!("<p>{}</p>\n", escape_html(text))
 }
 
 /// Renders an HTML table whose first row is the header. Cells must already be HTML-escaped.
@@ -81,57 +84,57 @@ fn headings(columns: &[&Column]) -> Vec<String> {
     ["Arm".to_owned()].into_iter().chain(columns.iter().map(heading)).collect()
 }
 
-fn figures(results: &Results, front: &Front<'_>) -> String {
-    let columns: Vec<&Column> = Column::all(results).collect();
+fn metrics_section(results: &Results, front: &ParetoFront<'_>) -> String {
+    let columns: Vec<&Column> = Column::available(results).collect();
     let rows = front.points.iter().map(|point| {
         let cell = |column: &&Column| {
             let interval = column
-                .interval(results, &point.runs)
+                .format_interval(results, &point.runs)
                 .map(|interval| format!("<br><small>{interval}</small>"));
             column.cell(results, &point.runs) + &interval.unwrap_or_default()
         };
-        let cells = columns.iter().map(cell).chain([lost(results, &point.runs)]);
-        [escaped(&point.runs.arm.name)].into_iter().chain(cells).collect()
+        let cells = columns.iter().map(cell).chain([format_lost_messages(results, &point.runs)]);
+        [escape_html(&point.runs.arm.name)].into_iter().chain(cells).collect()
     });
-    let headings = [headings(&columns), vec![LOST.to_owned()]].concat();
+    let headings = [headings(&columns), vec![LOST_MESSAGES_HEADING.to_owned()]].concat();
     format!("<h2>Figures</h2>\n{}", table("", [headings].into_iter().chain(rows)))
 }
 
-fn differences(results: &Results, front: &Front<'_>) -> String {
+fn differences_section(results: &Results, front: &ParetoFront<'_>) -> String {
     let [base, others @ ..] = &front.points[..] else { return String::new() };
     if others.is_empty() || base.runs.all.len() < 2 {
         return String::new();
     }
     let is_known = |column: &&Column| column.is_important && column.median(results, &base.runs).is_some();
-    let columns: Vec<&Column> = Column::all(results).filter(is_known).collect();
+    let columns: Vec<&Column> = Column::available(results).filter(is_known).collect();
     let rows = others.iter().map(|point| {
-        let cell = |column: &&Column| match column.difference(results, &base.runs, &point.runs) {
+        let cell = |column: &&Column| match column.format_difference(results, &base.runs, &point.runs) {
             text if text.contains(" (") => text.replacen(" (", "<br><small>(", 1) + "</small>",
             text => text,
         };
-        [escaped(&point.runs.arm.name)].into_iter().chain(columns.iter().map(cell)).collect()
+        [escape_html(&point.runs.arm.name)].into_iter().chain(columns.iter().map(cell)).collect()
     });
     let about = paragraph(&format!("Each arm less {}: {DIFFERENCES}.", base.runs.arm.name));
     format!("<h2>Differences</h2>\n{about}{}", table("", [headings(&columns)].into_iter().chain(rows)))
 }
 
-fn definitions(results: &Results) -> String {
+fn definitions_section(results: &Results) -> String {
     let headings = ["figure", "key", "meaning", "formula", "source"];
     let lost = [
-        LOST,
+        LOST_MESSAGES_HEADING,
         "violations",
         "Acknowledged messages that a client missed, or got twice or out of order",
         "what each client received, compared with the history of its channel",
         "this project",
     ];
-    let rows = Column::all(results)
+    let rows = Column::available(results)
         .map(|column| [column.heading, column.key, column.meaning, column.formula, column.source]);
-    let rows = [headings].into_iter().chain(rows).chain([lost]).map(|row| row.map(escaped).to_vec());
-    format!("<h2>Definitions</h2>\n{}{}", paragraph(SYMBOLS), table("words", rows))
+    let rows = [headings].into_iter().chain(rows).chain([lost]).map(|row| row.map(escape_html).to_vec());
+    format!("<h2>Definitions</h2>\n{}{}", paragraph(FORMULA_LEGEND), table("words", rows))
 }
 
 /// Returns a paragraph that describes how the experiment was run.
-fn conditions(results: &Results) -> String {
+fn describe_method(results: &Results) -> String {
     let spec = &results.experiment;
     let repeats = results.runs.iter().map(|run| run.repeat).max().unwrap_or_default();
     let table = match repeats {
@@ -145,8 +148,8 @@ fn conditions(results: &Results) -> String {
         ),
     };
     let begin = match results.begin {
-        Begin::Warm => "Rooms began warm, with the nodes for the first load.",
-        Begin::Cold => "Rooms began cold, at their minimum.",
+        InitialState::Warm => "Rooms began warm, with the nodes for the first load.",
+        InitialState::Cold => "Rooms began cold, at their minimum.",
     };
     let visits = spec.load.visits.as_ref().map(|visits| {
         format!(
@@ -155,7 +158,7 @@ fn conditions(results: &Results) -> String {
         )
     });
     let start = match (&spec.node_start, results.simulated_start_seconds) {
-        (Some(operator::api::NodeStart { median, p95: Some(p95) }), _) => {
+        (Some(operator::api::NodeStartupTime { median, p95: Some(p95) }), _) => {
             Some(format!("{} (median; 95% within {})", median.0, p95.0))
         }
         (Some(start), _) => Some(start.median.0.clone()),
@@ -185,7 +188,7 @@ fn conditions(results: &Results) -> String {
 
 /// Returns sentences with the details needed to cite or reproduce the runs: start time, software versions and
 /// host load.
-fn facts(results: &Results) -> Vec<String> {
+fn describe_environment(results: &Results) -> Vec<String> {
     let all = || results.runs.iter().filter_map(|run| run.conditions.as_ref());
     let Some(first) = all().next() else { return Vec::new() };
     let mut programs: Vec<&str> = Vec::new();
@@ -197,7 +200,7 @@ fn facts(results: &Results) -> Vec<String> {
     let samples = || results.runs.iter().flat_map(Run::totals);
     let clients = samples().map(|sample| sample.clients).max().unwrap_or_default();
     let connected = samples().map(|sample| sample.connected).max().unwrap_or_default();
-    let most = |value: fn(&Conditions) -> Option<f64>| {
+    let most = |value: fn(&RunConditions) -> Option<f64>| {
         let most = all().filter_map(value).reduce(f64::max);
         most.map_or_else(|| "an unknown part".to_owned(), |percent| format!("up to {percent:.0}%"))
     };
@@ -215,7 +218,7 @@ fn facts(results: &Results) -> Vec<String> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::{
-        super::{columns::COLUMNS, conditions::Conditions, simulation},
+        super::{columns::COLUMNS, conditions::RunConditions, simulation},
         *,
     };
 
@@ -238,7 +241,7 @@ pub(crate) mod tests {
     #[test]
     fn a_report_names_its_conditions_and_warns_of_a_busy_host() {
         let mut results = results("one");
-        results.runs[0].conditions = Some(Conditions {
+        results.runs[0].conditions = Some(RunConditions {
             started: "2026-01-31T12:00:00Z".into(),
             programs: vec!["chat-node 0.3.0 (optimised)".into()],
             other_work_percent: Some(3.0),

@@ -4,30 +4,32 @@ use std::{fs, num::NonZero, path::Path};
 
 use anyhow::{Context, Result};
 use elasticity::{
-    figures::Summary,
+    metrics::Summary,
     recorder::{Intervals, Recorder, Recording},
     sample::{Sample, Totals},
 };
-use operator::api::{Begin, ChatExperimentSpec};
+use operator::api::{ChatExperimentSpec, InitialState};
 use serde::{Deserialize, Serialize};
 
-use super::{advice, check::Check, conditions::Conditions, file::Experiment, scaling::Trial};
+use super::{
+    advice, conditions::RunConditions, file::Experiment, scaling::Trial, simulation_check::SimulationCheck,
+};
 
 pub(crate) const FILE: &str = "results.json";
 /// Length in seconds of the window at the end of a run that is checked for a collapse (persistently too few
 /// connected clients).
-const COLLAPSED_FOR: f64 = 10.0;
+const COLLAPSE_WINDOW_SECONDS: f64 = 10.0;
 /// Fraction of the clients that fit on the serving nodes that must be connected. Below it, a room counts as
 /// collapsed.
-const MIN_CONNECTED: f64 = 0.9;
+const MIN_CONNECTED_FRACTION: f64 = 0.9;
 /// Maximum number of samples stored per run. The summary is still computed from every second.
-const MAX_SAMPLES: usize = 1_000;
-const ALL_SAMPLES: usize = 40_000;
-const MIN_SAMPLES: usize = 20;
+const MAX_SAMPLES_PER_RUN: usize = 1_000;
+const TOTAL_SAMPLE_BUDGET: usize = 40_000;
+const MIN_SAMPLES_PER_RUN: usize = 20;
 /// Maximum number of rows (about 23 days) for which `samples.csv` has one row per second. Larger experiments
 /// are downsampled to `DOWNSAMPLED_ROWS`.
-const ALL_ROWS: usize = 2_000_000;
-const FEWER_ROWS: usize = 200_000;
+const MAX_FULL_RESOLUTION_ROWS: usize = 2_000_000;
+const DOWNSAMPLED_ROWS: usize = 200_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -36,14 +38,14 @@ pub(crate) struct Results {
     pub(crate) format: u32,
     pub(crate) name: String,
     pub(crate) experiment: ChatExperimentSpec,
-    #[serde(default = "cold")]
-    pub(crate) begin: Begin,
+    #[serde(default = "default_begin")]
+    pub(crate) begin: InitialState,
     /// Default node startup time of the simulation, in seconds. `None` if the runs were real.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) simulated_start_seconds: Option<f64>,
     /// Accuracy of the simulation compared with real runs, if it was validated with `--measured`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) check: Option<Check>,
+    pub(crate) check: Option<SimulationCheck>,
     /// Number of CPU cores available to the process that ran the clients.
     #[serde(default)]
     pub(crate) cores: usize,
@@ -57,8 +59,8 @@ pub(crate) struct Results {
 
 /// Returns the default for a missing `begin` key. Versions that did not write the key always started rooms
 /// cold.
-fn cold() -> Begin {
-    Begin::Cold
+fn default_begin() -> InitialState {
+    InitialState::Cold
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -80,7 +82,7 @@ pub(crate) struct Run {
     pub(crate) capacity: u32,
     /// Software versions and host load during the run. `None` for a simulated run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) conditions: Option<Conditions>,
+    pub(crate) conditions: Option<RunConditions>,
     pub(crate) summary: Summary,
     /// Descriptions of the messages that were lost, duplicated or reordered.
     pub(crate) violations: Vec<String>,
@@ -97,29 +99,33 @@ pub(crate) struct Run {
 }
 
 /// An experiment arm together with all of its completed runs.
-pub(crate) struct Runs<'a> {
+pub(crate) struct ArmRuns<'a> {
     pub(crate) arm: &'a operator::api::Arm,
     pub(crate) all: Vec<&'a Run>,
 }
 
 /// Returns the downsampling intervals, in seconds, that keep the result files of `runs` runs within their
 /// size limits.
-pub(crate) fn intervals(experiment: &Experiment, runs: usize) -> Intervals {
+pub(crate) fn sampling_intervals(experiment: &Experiment, runs: usize) -> Intervals {
     let seconds = experiment.load.curve.duration().as_secs_f64().ceil() as usize;
-    let samples = (ALL_SAMPLES / runs).clamp(MIN_SAMPLES, MAX_SAMPLES);
-    let rows = if seconds * runs <= ALL_ROWS { 1 } else { (seconds * runs).div_ceil(FEWER_ROWS) };
+    let samples = (TOTAL_SAMPLE_BUDGET / runs).clamp(MIN_SAMPLES_PER_RUN, MAX_SAMPLES_PER_RUN);
+    let rows = if seconds * runs <= MAX_FULL_RESOLUTION_ROWS {
+        1
+    } else {
+        (seconds * runs).div_ceil(DOWNSAMPLED_ROWS)
+    };
     Intervals { samples: seconds.div_ceil(samples), rows }
 }
 
 impl Trial<'_> {
     pub(crate) fn recorder(&self, intervals: Intervals) -> Recorder {
-        Recorder::new(self.yardstick(), intervals)
+        Recorder::new(self.evaluation_criteria(), intervals)
     }
 }
 
 impl Results {
     pub(crate) fn new(experiment: &Experiment, intervals: Intervals) -> Self {
-        let mut notes = [experiment.load.notes.clone(), advice::about(experiment)].concat();
+        let mut notes = [experiment.load.notes.clone(), advice::settings_warnings(experiment)].concat();
         if intervals.rows > 1 {
             notes.push(format!(
                 "The figures count every second; samples.csv has the worst of each {} s. Fewer runs have them all.",
@@ -161,9 +167,9 @@ impl Results {
     }
 
     /// Groups the runs by arm, in manifest order. Arms without runs are omitted.
-    pub(crate) fn by_arm(&self) -> Vec<Runs<'_>> {
+    pub(crate) fn by_arm(&self) -> Vec<ArmRuns<'_>> {
         let arms = self.experiment.arms.iter();
-        arms.map(|arm| Runs { arm, all: self.runs.iter().filter(|run| run.arm == arm.name).collect() })
+        arms.map(|arm| ArmRuns { arm, all: self.runs.iter().filter(|run| run.arm == arm.name).collect() })
             .filter(|runs| !runs.all.is_empty())
             .collect()
     }
@@ -186,14 +192,14 @@ impl Results {
 
     /// Halves the resolution of each run's rows or samples, keeping the worse of each pair. Returns `false`
     /// if no run had more than one sample left.
-    pub(crate) fn keep_half_of_the_samples(&mut self) -> bool {
+    pub(crate) fn downsample(&mut self) -> bool {
         let mut dropped = false;
         for run in &mut self.runs {
             dropped |= run.samples.len() > 1;
             if run.rows.len() > run.samples.len() {
-                run.rows = worse_halves(&run.rows, |row| row);
+                run.rows = worse_of_each_pair(&run.rows, |row| row);
             } else {
-                run.samples = worse_halves(&run.samples, |sample| &sample.totals);
+                run.samples = worse_of_each_pair(&run.samples, |sample| &sample.totals);
                 run.rows = Vec::new();
             }
         }
@@ -201,7 +207,7 @@ impl Results {
     }
 }
 
-fn worse_halves<T: Clone>(all: &[T], totals: fn(&T) -> &Totals) -> Vec<T> {
+fn worse_of_each_pair<T: Clone>(all: &[T], totals: fn(&T) -> &Totals) -> Vec<T> {
     let worse = |pair: &[T]| match pair {
         [first, second] if totals(second).is_worse_than(totals(first)) => second.clone(),
         _ => pair[0].clone(),
@@ -232,14 +238,15 @@ impl Run {
 
     /// Returns the last sample if the room collapsed, meaning that throughout the final seconds of the run
     /// far fewer clients were connected than its nodes had capacity for.
-    pub(crate) fn collapse(&self) -> Option<&Totals> {
+    pub(crate) fn collapsed_sample(&self) -> Option<&Totals> {
         let (first, last) = (self.totals().next()?, self.totals().next_back()?);
-        let end = self.totals().rev().take_while(|totals| totals.seconds > last.seconds - COLLAPSED_FOR);
+        let end =
+            self.totals().rev().take_while(|totals| totals.seconds > last.seconds - COLLAPSE_WINDOW_SECONDS);
         // A single sample may be the one bad second of a long interval.
-        let is_long = last.seconds - first.seconds > COLLAPSED_FOR && end.clone().count() > 1;
+        let is_long = last.seconds - first.seconds > COLLAPSE_WINDOW_SECONDS && end.clone().count() > 1;
         let is_collapsed = |totals: &Totals| {
             let places = totals.clients.min(self.capacity.saturating_mul(totals.serving));
-            f64::from(totals.connected) < MIN_CONNECTED * f64::from(places)
+            f64::from(totals.connected) < MIN_CONNECTED_FRACTION * f64::from(places)
         };
         (is_long && end.into_iter().all(is_collapsed)).then_some(last)
     }

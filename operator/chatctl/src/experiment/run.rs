@@ -4,46 +4,46 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use elasticity::{recorder::Intervals, sample::Totals, simulation::Fault};
-use operator::api::Begin;
+use operator::api::InitialState;
 use tokio::time::{MissedTickBehavior, interval_at, sleep};
 
 use super::{
-    conditions::Watch,
-    place::{Place, Room},
-    population::{Checked, Population},
+    conditions::HostMonitor,
+    environment::{Environment, Room},
+    population::{DeliveryReport, Population},
     results::Run,
     scaling::Trial,
 };
 
 /// Interval at which nodes are polled and scaling decisions are made.
-const INTERVAL: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between progress messages, in seconds.
-const REPORT_EVERY: usize = 5;
+const PROGRESS_INTERVAL_SECONDS: usize = 5;
 /// Time without a new connection after which a warm start stops waiting for its initial clients.
-const ENTER_WITHIN: Duration = Duration::from_secs(3);
+const INITIAL_CONNECT_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) async fn run(trial: &Trial<'_>, intervals: Intervals, place: &impl Place) -> Result<Run> {
+pub(crate) async fn run(trial: &Trial<'_>, intervals: Intervals, place: &impl Environment) -> Result<Run> {
     let Trial { experiment, arm, repeat, demand, .. } = *trial;
     let mut room = place.start_room(trial).await?;
     let mut population = Population::new(room.endpoints(), &experiment.load, trial.seed());
-    if experiment.begin() == Begin::Warm {
-        enter(&mut population, demand.first).await;
+    if experiment.begin() == InitialState::Warm {
+        connect_initial_clients(&mut population, demand.initial_clients).await;
     }
-    room.begin(async |text| place.progress(text).await).await?;
+    room.start_autoscaler(async |text| place.report_progress(text).await).await?;
 
-    let watch = Watch::begin(room.programs().await).await;
+    let watch = HostMonitor::start(room.software_versions().await).await;
     let mut were_kills_stops = false;
     let mut faults = experiment.faults.iter().peekable();
     let mut recorder = trial.recorder(intervals);
     let start = Instant::now();
-    population.experience(start);
-    let mut ticks = interval_at((start + INTERVAL).into(), INTERVAL);
+    population.collect_metrics(start);
+    let mut ticks = interval_at((start + TICK_INTERVAL).into(), TICK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let (mut last, mut done) = (start, 0);
     while done < demand.seconds.len() {
         // A busy host may have missed some seconds.
         let due = (start.elapsed().as_secs() as usize + 1).clamp(done + 1, demand.seconds.len());
-        demand.seconds[done..due].iter().for_each(|crowd| population.follow(*crowd));
+        demand.seconds[done..due].iter().for_each(|crowd| population.apply_demand(*crowd));
         done = due;
         while let Some((_, fault)) = faults.next_if(|(at, _)| (at.as_secs() as usize) < done) {
             match fault {
@@ -54,28 +54,28 @@ pub(crate) async fn run(trial: &Trial<'_>, intervals: Intervals, place: &impl Pl
         ticks.tick().await;
         room.observe().await?;
         let nodes = room.nodes();
-        let totals = population.experience(last).totals(start.elapsed(), &nodes);
+        let totals = population.collect_metrics(last).totals(start.elapsed(), &nodes);
         last = Instant::now();
-        if done % REPORT_EVERY == 1 {
-            place.progress(&format!("{}, repeat {repeat}: {}", arm.name, describe(&totals))).await;
+        if done % PROGRESS_INTERVAL_SECONDS == 1 {
+            place.report_progress(&format!("{}, repeat {repeat}: {}", arm.name, describe(&totals))).await;
         }
-        recorder.take(totals, &nodes, room.replicas());
+        recorder.record(totals, &nodes, room.replicas());
         room.scale(start.elapsed()).await?;
     }
-    let conditions = Some(watch.end(were_kills_stops));
-    let Checked { reconnects, violations, unread_channels } = population.check().await?;
-    room.end().await?;
+    let conditions = Some(watch.finish(were_kills_stops));
+    let DeliveryReport { reconnects, violations, unread_channels } = population.check().await?;
+    room.shut_down().await?;
     let mut recording = recorder.finish(reconnects as u64);
     let start_seconds = Some(std::mem::take(&mut recording.starts));
     Ok(Run { conditions, violations, unread_channels, start_seconds, ..Run::new(trial, recording) })
 }
 
-async fn enter(population: &mut Population, clients: u32) {
+async fn connect_initial_clients(population: &mut Population, clients: u32) {
     population.resize(clients);
     let (mut most, mut since) = (0, Instant::now());
-    while most < clients && since.elapsed() < ENTER_WITHIN {
+    while most < clients && since.elapsed() < INITIAL_CONNECT_IDLE_TIMEOUT {
         sleep(Duration::from_millis(200)).await;
-        let connected = population.experience(Instant::now()).connected;
+        let connected = population.collect_metrics(Instant::now()).connected;
         if connected > most {
             (most, since) = (connected, Instant::now());
         }

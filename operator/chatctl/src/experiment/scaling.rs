@@ -5,23 +5,23 @@ use std::time::Duration;
 use autoscaler::{Autoscaler, Load, Observation, Policy};
 use elasticity::{
     demand::Demand,
-    figures::Yardstick,
     hindsight::Hindsight,
     hpa::{Hpa, Pods},
+    metrics::MetricsConfig,
     start_time::StartTime,
 };
-use operator::{api::Begin, autoscaling::required_nodes, schedule::Schedule};
+use operator::{api::InitialState, autoscaling::required_nodes, schedule::Schedule};
 
 use super::{
     arm::{Arm, Scaler},
     file::Experiment,
     hpa::Target,
     load::Clock,
-    program::{PolicyFailed, Program},
+    policy_process::{PolicyFailed, PolicyProcess},
 };
 
 /// Node startup time assumed when none is configured or measured. It corresponds to starting a local process.
-pub(crate) const ASSUMED_START: StartTime = StartTime::always(Duration::from_secs(2));
+pub(crate) const DEFAULT_START_TIME: StartTime = StartTime::constant(Duration::from_secs(2));
 
 /// The inputs for one run of an experiment arm.
 #[derive(Clone, Copy)]
@@ -44,7 +44,7 @@ pub(crate) enum Scaling {
         clock: Clock,
     },
     Hpa(Hpa),
-    Program(Program),
+    Program(PolicyProcess),
     Hindsight(Hindsight),
 }
 
@@ -58,11 +58,11 @@ impl Trial<'_> {
         Hindsight::new(self.demand, self.arm.capacity, lead, required_nodes(&self.arm.room))
     }
 
-    pub(crate) fn yardstick(&self) -> Yardstick {
+    pub(crate) fn evaluation_criteria(&self) -> MetricsConfig {
         let slo = self.experiment.spec.slo.as_ref();
         let lead_of = |arm: &Arm| if let Scaler::Hindsight { lead } = arm.scaler { Some(lead) } else { None };
         let lead = self.experiment.arms.iter().find_map(lead_of).flatten();
-        Yardstick {
+        MetricsConfig {
             capacity: self.arm.capacity,
             has_slo: slo.is_some(),
             acknowledged_within_ms: slo.and_then(|slo| slo.acknowledged_within_milliseconds),
@@ -71,19 +71,19 @@ impl Trial<'_> {
     }
 
     /// Returns the initial number of chat nodes. A user-defined policy may raise it in `start`.
-    pub(crate) fn first_size(&self) -> u32 {
+    pub(crate) fn initial_replicas(&self) -> u32 {
         let Self { experiment, arm, demand, .. } = self;
-        if experiment.begin() == Begin::Cold {
+        if experiment.begin() == InitialState::Cold {
             return arm.min;
         }
-        let clients = demand.first;
+        let clients = demand.initial_clients;
         let chosen = match &arm.scaler {
             Scaler::BuiltIn { is_dry_run: true, .. } => return arm.min,
             Scaler::BuiltIn { policy, schedule, .. } => {
                 let deliveries = clients.saturating_mul(experiment.load.messages_per_second);
                 let for_load =
-                    policy.first_size(Load { connections: clients, deliveries, ..Load::default() });
-                for_load.max(schedule.minimum(experiment.load.clock.at(Duration::ZERO)))
+                    policy.initial_replicas(Load { connections: clients, deliveries, ..Load::default() });
+                for_load.max(schedule.min_replicas_at(experiment.load.clock.at(Duration::ZERO)))
             }
             Scaler::Hpa(hpa) => match hpa.target {
                 Target::ConnectionsPerNode(target) => clients.div_ceil(target),
@@ -98,13 +98,13 @@ impl Trial<'_> {
     /// Creates the autoscaler and returns it with the initial node count. On a warm start, a user-defined
     /// policy is queried and may raise that count.
     pub(crate) fn start(&self) -> Result<(Scaling, u32), PolicyFailed> {
-        let (mut scaling, mut replicas) = (self.scaling()?, self.first_size());
-        if let (Scaling::Program(program), Begin::Warm) = (&mut scaling, self.experiment.begin()) {
+        let (mut scaling, mut replicas) = (self.scaling()?, self.initial_replicas());
+        if let (Scaling::Program(program), InitialState::Warm) = (&mut scaling, self.experiment.begin()) {
             let load = |at: u32| {
-                let share = self.demand.first.saturating_add(at) / replicas;
+                let share = self.demand.initial_clients.saturating_add(at) / replicas;
                 Some(Load { connections: share.min(self.arm.capacity), ..Load::default() })
             };
-            let room = Observation { replicas, nodes: (0..replicas).map(load).collect(), is_well: true };
+            let room = Observation { replicas, nodes: (0..replicas).map(load).collect(), is_healthy: true };
             replicas = replicas.max(program.decide(&room, Duration::ZERO)?);
         }
         Ok((scaling, replicas))
@@ -122,9 +122,9 @@ impl Trial<'_> {
                 clock: experiment.load.clock,
             },
             Scaler::Hpa(hpa) => {
-                hpa.settings(arm.min, arm.max).map(Hpa::new).map_or(Scaling::None, Scaling::Hpa)
+                hpa.emulator_settings(arm.min, arm.max).map(Hpa::new).map_or(Scaling::None, Scaling::Hpa)
             }
-            Scaler::Program(written) => Scaling::Program(Program::start(written, self)?),
+            Scaler::Program(written) => Scaling::Program(PolicyProcess::start(written, self)?),
             Scaler::Hindsight { lead } => Scaling::Hindsight(self.hindsight(*lead)),
         })
     }
@@ -135,11 +135,11 @@ impl Scaling {
         Ok(match self {
             Self::None => observation.replicas,
             Self::BuiltIn { autoscaler, policy, min, schedule, clock } => {
-                policy.min = schedule.minimum(clock.at(now)).clamp(*min, policy.max);
+                policy.min = schedule.min_replicas_at(clock.at(now)).clamp(*min, policy.max);
                 autoscaler.decide(policy, observation, now).replicas
             }
             Self::Hpa(hpa) => {
-                let (ready, connections) = observation.serving();
+                let (ready, connections) = observation.serving_totals();
                 hpa.decide(Pods { replicas: observation.replicas, ready, connections }, now)
             }
             Self::Program(program) => program.decide(observation, now)?,

@@ -14,17 +14,17 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use contract::duration::Span;
 use elasticity::start_time::StartTime;
-use operator::api::{DurationText, NodeStart};
+use operator::api::{DurationText, NodeStartupTime};
 
 use super::{
-    Interruptions,
-    check::Check,
-    conclude,
+    ShutdownSignals,
     file::{self, Experiment},
-    limits, output,
+    limits, output, report_outcome,
     results::Results,
-    scaling::ASSUMED_START,
-    simulation, table,
+    scaling::DEFAULT_START_TIME,
+    simulation,
+    simulation_check::SimulationCheck,
+    table,
 };
 
 #[derive(Args)]
@@ -47,34 +47,35 @@ pub(crate) struct SimulateOptions {
 pub(crate) async fn simulate(options: &SimulateOptions) -> Result<()> {
     let mut experiment = file::read(&options.file)?;
     if let Some(time) = options.node_start {
-        let node_start = NodeStart { median: DurationText(time.to_string()), p95: None };
+        let node_start = NodeStartupTime { median: DurationText(time.to_string()), p95: None };
         experiment.set_node_start(node_start).context("--node-start")?;
     }
-    limits::needs_no_cluster(&experiment)?;
-    experiment.arms.iter().try_for_each(limits::can_be_simulated)?;
+    limits::ensure_no_cluster_needed(&experiment)?;
+    experiment.arms.iter().try_for_each(limits::ensure_can_be_simulated)?;
     let check = options.measured.as_ref().map(|directory| {
-        Check::of(&Results::read(directory)?).with_context(|| format!("--measured {}", directory.display()))
+        SimulationCheck::from_results(&Results::read(directory)?)
+            .with_context(|| format!("--measured {}", directory.display()))
     });
     let check = check.transpose()?;
     if let Some(check) = &check {
-        println!("{}\n{}\n", check.introduction(), table::aligned(&check.rows()));
-        if let Some(failure) = check.failure().filter(|_| limits::fits_host(&experiment).is_err()) {
+        println!("{}\n{}\n", check.introduction(), table::format_table(&check.rows()));
+        if let Some(failure) = check.failure().filter(|_| limits::ensure_fits_host(&experiment).is_err()) {
             bail!("the simulation is too inexact for an experiment that no host can run: {failure}");
         }
     }
     output::prepare_for_simulation(&options.out)?;
 
     let is_interrupted = Arc::new(AtomicBool::new(false));
-    let (mut interruptions, flag) = (Interruptions::listen()?, is_interrupted.clone());
+    let (mut interruptions, flag) = (ShutdownSignals::listen()?, is_interrupted.clone());
     tokio::spawn(async move {
         interruptions.next().await;
         flag.store(true, Ordering::Relaxed);
     });
     let measured =
-        check.as_ref().map(|check| StartTime::always(Duration::from_secs_f64(check.start_seconds)));
-    let start_time = experiment.start_time()?.or(measured).unwrap_or(ASSUMED_START);
+        check.as_ref().map(|check| StartTime::constant(Duration::from_secs_f64(check.start_seconds)));
+    let start_time = experiment.start_time()?.or(measured).unwrap_or(DEFAULT_START_TIME);
     let mut results = simulation::simulate(&experiment, start_time, &is_interrupted);
-    results.notes.extend(doubts(&experiment, check.as_ref()));
+    results.notes.extend(accuracy_warning(&experiment, check.as_ref()));
     results.check = check;
     let is_interrupted = is_interrupted.load(Ordering::Relaxed);
     if is_interrupted {
@@ -83,10 +84,10 @@ pub(crate) async fn simulate(options: &SimulateOptions) -> Result<()> {
     if !results.runs.is_empty() {
         output::write(&results, &options.out)?;
     }
-    conclude(&results, &options.out, is_interrupted)
+    report_outcome(&results, &options.out, is_interrupted)
 }
 
-fn doubts(experiment: &Experiment, check: Option<&Check>) -> Option<String> {
+fn accuracy_warning(experiment: &Experiment, check: Option<&SimulationCheck>) -> Option<String> {
     if let Some(check) = check {
         return check.failure().map(|failure| format!("Warning: in the check against real runs, {failure}."));
     }
@@ -94,7 +95,7 @@ fn doubts(experiment: &Experiment, check: Option<&Check>) -> Option<String> {
         true => String::new(),
         false => format!(
             " Nodes start within {} s unless nodeStart says otherwise.",
-            ASSUMED_START.median.as_secs()
+            DEFAULT_START_TIME.median.as_secs()
         ),
     };
     Some(format!("This simulation was not checked against real runs: --measured does that.{start}"))

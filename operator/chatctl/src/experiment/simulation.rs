@@ -19,7 +19,7 @@ use elasticity::{
 use super::{
     arm::{Arm, Scaler},
     file::Experiment,
-    program::PolicyFailed,
+    policy_process::PolicyFailed,
     results::{self, FailedRun, Results, Run},
     scaling::Trial,
     thresholds,
@@ -27,10 +27,10 @@ use super::{
 
 /// Maximum number of simulated chat nodes, ten times the size of the largest room.
 const MAX_NODES: u32 = 100_000;
-const REPORT_EVERY: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Room fields that the simulation ignores, because it does not model pods, CPU, the log or messages.
-const NOT_SIMULATED: [&str; 7] = [
+const IGNORED_FIELDS: [&str; 7] = [
     "node.workers",
     "node.resources",
     "mode.stateless.shards",
@@ -40,7 +40,7 @@ const NOT_SIMULATED: [&str; 7] = [
     "networkPolicy",
 ];
 
-pub(crate) enum Stopped {
+pub(crate) enum SimulationError {
     Interrupted,
     Failed(String),
 }
@@ -52,12 +52,12 @@ pub(crate) fn simulate(
     start_time: StartTime,
     is_interrupted: &AtomicBool,
 ) -> Results {
-    let repeats = if has_chance(experiment) { experiment.spec.repeats } else { 1 };
+    let repeats = if is_stochastic(experiment) { experiment.spec.repeats } else { 1 };
     let count = experiment.arms.len() * repeats as usize;
-    let intervals = results::intervals(experiment, count);
+    let intervals = results::sampling_intervals(experiment, count);
     let mut results = Results::new(experiment, intervals);
     results.simulated_start_seconds = Some(start_time.median.as_secs_f64());
-    results.notes.extend(limits_of_the_model(experiment, repeats));
+    results.notes.extend(model_limitations(experiment, repeats));
 
     // All arms of a repeat share one generated demand, which is freed when the last of them finishes.
     let current = Mutex::new((0, std::sync::Arc::new(OnceLock::new())));
@@ -91,12 +91,14 @@ pub(crate) fn simulate(
             }
             let run = match simulate_run(&trial, intervals, is_interrupted) {
                 Ok(run) => Ok(run),
-                Err(Stopped::Failed(cause)) => Err(FailedRun { arm: arm.name.clone(), repeat, cause }),
-                Err(Stopped::Interrupted) => return,
+                Err(SimulationError::Failed(cause)) => {
+                    Err(FailedRun { arm: arm.name.clone(), repeat, cause })
+                }
+                Err(SimulationError::Interrupted) => return,
             };
             let (runs, reported) = &mut *lock();
             runs.push((at, run));
-            if reported.elapsed() >= REPORT_EVERY {
+            if reported.elapsed() >= PROGRESS_INTERVAL {
                 eprintln!("  {} of {count} runs", runs.len());
                 *reported = Instant::now();
             }
@@ -118,16 +120,16 @@ pub(crate) fn simulate_run(
     trial: &Trial<'_>,
     intervals: Intervals,
     is_interrupted: &AtomicBool,
-) -> Result<Run, Stopped> {
+) -> Result<Run, SimulationError> {
     let Trial { experiment, arm, demand, start_time, .. } = *trial;
-    let failed = |PolicyFailed(cause)| Stopped::Failed(cause);
+    let failed = |PolicyFailed(cause)| SimulationError::Failed(cause);
     let bounded = |nodes: u32| match nodes {
         ..=MAX_NODES => Ok(nodes),
-        _ => Err(Stopped::Failed(format!(
+        _ => Err(SimulationError::Failed(format!(
             "{nodes} nodes are more than the {MAX_NODES} that are simulated: raise maxConnections"
         ))),
     };
-    bounded(trial.first_size())?;
+    bounded(trial.initial_replicas())?;
     let (mut scaling, nodes) = trial.start().map_err(failed)?;
     let scenario = Scenario {
         demand,
@@ -142,7 +144,7 @@ pub(crate) fn simulate_run(
     };
     let recording = simulation::simulate(&scenario, trial.recorder(intervals), &mut |observation, now| {
         if is_interrupted.load(Ordering::Relaxed) {
-            return Err(Stopped::Interrupted);
+            return Err(SimulationError::Interrupted);
         }
         bounded(scaling.decide(observation, now).map_err(failed)?)
     })?;
@@ -150,31 +152,31 @@ pub(crate) fn simulate_run(
 }
 
 /// Returns whether the experiment involves randomness, so that repeats can give different results.
-fn has_chance(experiment: &Experiment) -> bool {
+fn is_stochastic(experiment: &Experiment) -> bool {
     let of_arm = |arm: &Arm| {
         arm.start_time.is_some_and(|start| start.p95 > start.median)
             || matches!(arm.scaler, Scaler::Program(_))
     };
-    experiment.load.stay.is_some() || experiment.arms.iter().any(of_arm)
+    experiment.load.mean_session_duration.is_some() || experiment.arms.iter().any(of_arm)
 }
 
 /// Returns notes that list the experiment's settings that the simulation ignores or only approximates.
-fn limits_of_the_model(experiment: &Experiment, repeats: u32) -> Vec<String> {
+fn model_limitations(experiment: &Experiment, repeats: u32) -> Vec<String> {
     let Experiment { spec, arms, .. } = experiment;
-    let written: Vec<String> = arms.iter().flat_map(Arm::fields).collect();
+    let written: Vec<String> = arms.iter().flat_map(Arm::field_paths).collect();
     let is_written = |field: &&str| written.iter().any(|path| path.starts_with(field));
     let mut ignored: Vec<String> =
-        NOT_SIMULATED.into_iter().filter(is_written).map(|field| format!("room.{field}")).collect();
+        IGNORED_FIELDS.into_iter().filter(is_written).map(|field| format!("room.{field}")).collect();
     if spec.slo.as_ref().is_some_and(|slo| slo.acknowledged_within_milliseconds.is_some()) {
         ignored.push("slo.acknowledgedWithinMilliseconds (only connections count for the SLO)".to_owned());
     }
-    if spec.load.channel_size != operator::api::Load::CHANNEL_SIZE {
+    if spec.load.channel_size != operator::api::Load::DEFAULT_CHANNEL_SIZE {
         ignored.push("load.channelSize".to_owned());
     }
     if spec.load.resources.is_some() {
         ignored.push("load.resources".to_owned());
     }
-    ignored.extend(thresholds::not_simulated(spec).map(|key| format!("the threshold for {key}")));
+    ignored.extend(thresholds::unsimulated_metrics(spec).map(|key| format!("the threshold for {key}")));
     let notes = [
         (!ignored.is_empty()).then(|| format!("The simulation has no messages, CPU or pods, so it ignores {}.", ignored.join(", "))),
         arms.iter().any(Arm::is_stateful).then(|| {

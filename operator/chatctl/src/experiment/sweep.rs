@@ -8,7 +8,7 @@ use super::yaml;
 
 const MAX_ARMS: usize = 1_000;
 /// Separator between a sweep's name and the parameter values in a generated arm name.
-const BEFORE_SETTING: &str = " (";
+const PARAMETERS_SEPARATOR: &str = " (";
 
 /// One combination of a parameter sweep: the expanded JSON value, and the path and label of each chosen
 /// alternative.
@@ -20,8 +20,8 @@ struct Variant {
 
 /// Extracts the sweep's name from a generated arm name, such as `HPA` from `HPA (connectionsPerNode 600)`.
 /// Returns `None` for other names.
-pub(crate) fn family(arm: &str) -> Option<&str> {
-    Some(arm.strip_suffix(')')?.rsplit_once(BEFORE_SETTING)?.0)
+pub(crate) fn sweep_name(arm: &str) -> Option<&str> {
+    Some(arm.strip_suffix(')')?.rsplit_once(PARAMETERS_SEPARATOR)?.0)
 }
 
 pub(super) fn expand(spec: &mut Value) -> Result<()> {
@@ -30,7 +30,7 @@ pub(super) fn expand(spec: &mut Value) -> Result<()> {
     let schema = schema_of_an_arm();
     for (at, arm) in std::mem::take(arms).into_iter().enumerate() {
         let variants = variants(&arm, &schema, "").with_context(|| format!("spec.arms[{at}]"))?;
-        arms.extend(variants.into_iter().map(named));
+        arms.extend(variants.into_iter().map(into_named_arm));
         ensure!(
             arms.len() <= MAX_ARMS,
             "spec.arms: with all combinations there are more than {MAX_ARMS}: shorten the lists"
@@ -55,12 +55,12 @@ fn variants(value: &Value, schema: &Value, path: &str) -> Result<Vec<Variant>> {
             alternatives(items, schema, path)
         }
         Value::Array(items) => items.iter().enumerate().try_fold(plain(value.clone()), |all, (at, item)| {
-            combined(&all, &variants(item, &schema["items"], path)?, |value, item| value[at] = item)
+            cartesian_product(&all, &variants(item, &schema["items"], path)?, |value, item| value[at] = item)
         }),
         Value::Object(fields) => fields.iter().try_fold(plain(value.clone()), |all, (key, field)| {
             let schema = schema["properties"].get(key).unwrap_or(&schema["additionalProperties"]);
             let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-            combined(&all, &variants(field, schema, &path)?, |value, field| value[key] = field)
+            cartesian_product(&all, &variants(field, schema, &path)?, |value, field| value[key] = field)
         }),
         _ => Ok(plain(value.clone())),
     }
@@ -69,7 +69,7 @@ fn variants(value: &Value, schema: &Value, path: &str) -> Result<Vec<Variant>> {
 fn alternatives(items: &[Value], schema: &Value, path: &str) -> Result<Vec<Variant>> {
     ensure!(!items.is_empty(), "{path}: the list is empty: write one value, or several for a sweep");
     let label = |item: &Value| match item {
-        Value::String(text) => Some(text.replace(BEFORE_SETTING, " ")),
+        Value::String(text) => Some(text.replace(PARAMETERS_SEPARATOR, " ")),
         Value::Object(fields) => fields.keys().next().filter(|_| fields.len() == 1).cloned(),
         Value::Array(_) => None,
         other => Some(other.to_string()),
@@ -89,7 +89,11 @@ fn alternatives(items: &[Value], schema: &Value, path: &str) -> Result<Vec<Varia
     Ok(all)
 }
 
-fn combined(wholes: &[Variant], parts: &[Variant], set: impl Fn(&mut Value, Value)) -> Result<Vec<Variant>> {
+fn cartesian_product(
+    wholes: &[Variant],
+    parts: &[Variant],
+    set: impl Fn(&mut Value, Value),
+) -> Result<Vec<Variant>> {
     ensure!(
         wholes.len() * parts.len() <= MAX_ARMS,
         "the lists have more than {MAX_ARMS} combinations: shorten them"
@@ -105,7 +109,7 @@ fn combined(wholes: &[Variant], parts: &[Variant], set: impl Fn(&mut Value, Valu
 
 /// Returns the variant's arm with the chosen values appended to its name, such as `HPA (connectionsPerNode
 /// 600, scaleUp.tolerance 0.05)`.
-fn named(Variant { mut value, choices }: Variant) -> Value {
+fn into_named_arm(Variant { mut value, choices }: Variant) -> Value {
     let end = |path: &str, keys: usize| {
         path.rmatch_indices('.').nth(keys - 1).map_or(path, |(at, _)| &path[at + 1..]).to_owned()
     };
@@ -116,8 +120,10 @@ fn named(Variant { mut value, choices }: Variant) -> Value {
         format!("{} {label}", end(path, (1..4).find(is_clear).unwrap_or(4)))
     };
     if let Some(Value::String(name)) = value.get_mut("name").filter(|_| !choices.is_empty()) {
-        *name =
-            format!("{name}{BEFORE_SETTING}{})", choices.iter().map(setting).collect::<Vec<_>>().join(", "));
+        *name = format!(
+            "{name}{PARAMETERS_SEPARATOR}{})",
+            choices.iter().map(setting).collect::<Vec<_>>().join(", ")
+        );
     }
     value
 }
@@ -145,7 +151,7 @@ mod tests {
             "hpa": {"connectionsPerNode": 8, "scaleDownStabilization": "5m"},
         });
         assert_eq!((arms.len(), &arms[3]), (4, &last));
-        assert_eq!(family(last["name"].as_str().unwrap()), Some("a"));
+        assert_eq!(sweep_name(last["name"].as_str().unwrap()), Some("a"));
         assert_eq!(
             names("{name: a, room: {mode: [{stateful: {}}, {stateless: {}}]}}"),
             ["a (mode stateful)", "a (mode stateless)"]

@@ -3,36 +3,41 @@
 use anyhow::{Result, ensure};
 
 use super::{
-    columns::{COST, Column, LOST, RECONNECTS, WAITING, lost},
-    front::Front,
-    results::{Results, Runs},
+    columns::{COST, Column, LOST_MESSAGES_HEADING, RECONNECTS, WAITING, format_lost_messages},
+    pareto::ParetoFront,
+    results::{ArmRuns, Results},
     warnings,
 };
 
 pub(crate) const DIFFERENCES: &str = "the mean over pairs of runs with the same seed, and its 95% interval (Student's t). * marks those without 0";
 
 fn columns(results: &Results) -> Vec<&'static Column> {
-    Column::all(results).filter(|column| column.is_important).collect()
+    Column::available(results).filter(|column| column.is_important).collect()
 }
 
 fn headings(first: &[&str], columns: &[&Column]) -> Vec<String> {
     let headings = columns.iter().map(|column| column.heading);
-    first.iter().copied().chain(headings).chain([LOST]).map(str::to_owned).collect()
+    first.iter().copied().chain(headings).chain([LOST_MESSAGES_HEADING]).map(str::to_owned).collect()
 }
 
-fn row(first: &[&str], columns: &[&Column], results: &Results, runs: &Runs<'_>) -> Vec<String> {
+fn row(first: &[&str], columns: &[&Column], results: &Results, runs: &ArmRuns<'_>) -> Vec<String> {
     let values = columns.iter().map(|column| column.cell(results, runs));
-    first.iter().map(|text| (*text).to_owned()).chain(values).chain([lost(results, runs)]).collect()
+    first
+        .iter()
+        .map(|text| (*text).to_owned())
+        .chain(values)
+        .chain([format_lost_messages(results, runs)])
+        .collect()
 }
 
 /// Formats the terminal summary: metrics per arm, differences from the first arm, recommendations and
 /// warnings.
 pub(crate) fn summary(results: &Results) -> String {
-    let (front, columns) = (Front::of(results), columns(results));
-    let shown = front.most_interesting();
+    let (front, columns) = (ParetoFront::from_results(results), columns(results));
+    let shown = front.highlighted();
     let mut rows = vec![headings(&["arm"], &columns)];
     rows.extend(shown.iter().map(|point| row(&[&point.runs.arm.name], &columns, results, &point.runs)));
-    let mut parts = vec![aligned(&rows)];
+    let mut parts = vec![format_table(&rows)];
     if shown.len() < front.points.len() {
         parts[0] += &format!(
             "\nThese are {} of {} arms. The report and summary.csv have all.",
@@ -46,16 +51,17 @@ pub(crate) fn summary(results: &Results) -> String {
         let mut rows =
             vec![[""].into_iter().chain(columns.map(|column| column.heading)).map(str::to_owned).collect()];
         for point in shown.iter().filter(|point| !std::ptr::eq(**point, base)) {
-            let differences = columns.map(|column| column.difference(results, &base.runs, &point.runs));
+            let differences =
+                columns.map(|column| column.format_difference(results, &base.runs, &point.runs));
             rows.push([format!("  {}", point.runs.arm.name)].into_iter().chain(differences).collect());
         }
-        parts.push(format!("Differences to {}: {DIFFERENCES}.\n{}", base.runs.arm.name, aligned(&rows)));
+        parts.push(format!("Differences to {}: {DIFFERENCES}.\n{}", base.runs.arm.name, format_table(&rows)));
     }
-    for (sentence, yaml) in front.verdicts() {
+    for (sentence, yaml) in front.recommendations() {
         parts
             .push(yaml.map_or_else(|| sentence.clone(), |yaml| format!("{sentence}\n\n{}", yaml.trim_end())));
     }
-    parts.push([results.notes.clone(), warnings::about(results)].concat().join("\n"));
+    parts.push([results.notes.clone(), warnings::run_warnings(results)].concat().join("\n"));
     parts.retain(|part| !part.is_empty());
     parts.join("\n\n")
 }
@@ -74,17 +80,21 @@ pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
         ]);
     }
     let example =
-        |all: &[Runs<'_>]| all.first().map_or("none".to_owned(), |runs| format!("{:?}", runs.arm.name));
+        |all: &[ArmRuns<'_>]| all.first().map_or("none".to_owned(), |runs| format!("{:?}", runs.arm.name));
     ensure!(
         rows.len() > 1,
         "the two have no arm of the same name, so there is nothing to compare: their first arms are {} and {}",
         example(&earlier),
         example(&later)
     );
-    Ok([aligned(&rows)].into_iter().chain(unequal_conditions(before, after)).collect::<Vec<_>>().join("\n"))
+    Ok([format_table(&rows)]
+        .into_iter()
+        .chain(comparability_warnings(before, after))
+        .collect::<Vec<_>>()
+        .join("\n"))
 }
 
-fn unequal_conditions(before: &Results, after: &Results) -> Vec<String> {
+fn comparability_warnings(before: &Results, after: &Results) -> Vec<String> {
     let begin = |results: &Results| format!("{:?}", results.begin).to_lowercase();
     let (one, other) = (&before.experiment, &after.experiment);
     let starts =
@@ -115,7 +125,7 @@ fn unequal_conditions(before: &Results, after: &Results) -> Vec<String> {
 }
 
 /// Formats rows as a text table. The first column is left-aligned and all other columns are right-aligned.
-pub(crate) fn aligned(rows: &[Vec<String>]) -> String {
+pub(crate) fn format_table(rows: &[Vec<String>]) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
     let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
     let line = |row: &Vec<String>| {
@@ -129,7 +139,7 @@ pub(crate) fn aligned(rows: &[Vec<String>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use elasticity::figures::SloSummary;
+    use elasticity::metrics::SloSummary;
 
     use super::{super::report::tests::results, *};
 

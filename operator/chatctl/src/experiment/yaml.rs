@@ -14,7 +14,7 @@ pub(super) fn parse(text: &str) -> Result<Value> {
 }
 
 /// Deserializes `value`, rejecting unknown fields. `place` is the field path that prefixes error messages.
-pub(super) fn strict<T: DeserializeOwned>(value: Value, place: &str) -> Result<T> {
+pub(super) fn deserialize_strict<T: DeserializeOwned>(value: Value, place: &str) -> Result<T> {
     let (mut track, mut unknown) = (serde_path_to_error::Track::new(), None);
     let path = |path: &str| format!("{place}{}", path.replace(".?", ""));
     let parsed =
@@ -24,12 +24,12 @@ pub(super) fn strict<T: DeserializeOwned>(value: Value, place: &str) -> Result<T
     let parsed = parsed.map_err(|error| {
         let place = path(&track.path().to_string());
         let place = place.trim_end_matches('.');
-        let problem = yaml::explain_value(&error.to_string(), text_at(place));
+        let problem = yaml::explain_value(&error.to_string(), expected_string_at(place));
         let problem = problem.replace("must be f64", "must be a number, without quotes or a unit");
         anyhow!("{place}: {problem}{}", example_at(place))
     })?;
     match unknown {
-        Some(unknown) => bail!("{}", no_such_field(&path(&unknown))),
+        Some(unknown) => bail!("{}", unknown_field_message(&path(&unknown))),
         None => Ok(parsed),
     }
 }
@@ -46,7 +46,7 @@ pub(super) fn schema() -> Value {
 
 /// Builds the error message for an unknown field, listing the valid fields. `path` starts with `spec` or
 /// `room` and separates list indices with dots, as in `spec.arms.0.name`.
-fn no_such_field(path: &str) -> String {
+fn unknown_field_message(path: &str) -> String {
     let (all, mut place) = (schema(), String::new());
     let (mut schema, mut parent) = (&all["properties"]["arms"]["items"], &Value::Null);
     for key in path.split('.') {
@@ -78,7 +78,7 @@ fn example_at(place: &str) -> &'static str {
 }
 
 /// Describes the kind of string that the field at path `place` expects, for use in error messages.
-fn text_at(place: &str) -> &'static str {
+fn expected_string_at(place: &str) -> &'static str {
     let ends = [".duration", ".at", ".stay", ".median", ".p95", ".lead", "After", "Ahead", "Stabilization"];
     let is_duration = ends.iter().any(|end| place.ends_with(end));
     if is_duration { "a duration with its unit, such as 90s" } else { "a text: write it in quotes" }

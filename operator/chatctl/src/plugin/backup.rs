@@ -9,35 +9,35 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
 use kube::{Resource, ResourceExt};
-use operator::{names, reason::kubectl, report::condition_types};
+use operator::{names, reason::kubectl_command, report::condition_types};
 use serde::Serialize;
 
 use super::{
     cluster::{Cluster, post_params},
-    job::{self, Failed},
-    output::{self, Printed},
+    job::{self, JobError},
+    output::{self, CommandOutput},
     room::{self, Room},
     wait::{self, Options, Progress, TimedOut},
 };
 
 /// How long to wait for the operator to observe a changed spec.
-const OBSERVED_WITHIN: Duration = Duration::from_secs(20);
+const OBSERVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Extra time to wait after a Job's deadline, so that Kubernetes can report the Job as failed.
-const AFTER_DEADLINE: Duration = Duration::from_mins(1);
+const DEADLINE_MARGIN: Duration = Duration::from_mins(1);
 
 #[derive(Serialize)]
-pub(super) struct Taken {
+pub(super) struct BackupOutcome {
     room: String,
     namespace: String,
     job: String,
     /// Details of the stored backup. `None` if the command did not wait for the Job.
     #[serde(flatten)]
-    stored: Option<Stored>,
+    stored: Option<StoredBackup>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Stored {
+struct StoredBackup {
     name: String,
     taken_at: String,
     bytes: u64,
@@ -45,9 +45,9 @@ struct Stored {
     not_deleted: Option<String>,
 }
 
-impl Printed for Taken {
+impl CommandOutput for BackupOutcome {
     fn lines(&self) -> Vec<String> {
-        let Some(Stored { name, bytes, not_deleted, .. }) = &self.stored else {
+        let Some(StoredBackup { name, bytes, not_deleted, .. }) = &self.stored else {
             return vec![format!("Job {} takes a backup of {}", self.job, self.room)];
         };
         let kept = not_deleted.as_ref().map(|why| format!("Expired backups are still there: {why}"));
@@ -55,16 +55,16 @@ impl Printed for Taken {
     }
 }
 
-pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Taken> {
-    let job = manual_job(&cron_job(cluster, &options.room).await?);
+pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<BackupOutcome> {
+    let job = manual_job(&current_cron_job(cluster, &options.room).await?);
     let job = cluster.request("create the Job", cluster.api().create(&post_params(), &job)).await?;
     let deadline = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
-    let usual = deadline.map(|seconds| Duration::from_secs(seconds.unsigned_abs()) + AFTER_DEADLINE);
+    let usual = deadline.map(|seconds| Duration::from_secs(seconds.unsigned_abs()) + DEADLINE_MARGIN);
     let stored = match options.limit(usual.unwrap_or_default()) {
-        Some(limit) => Some(result(cluster, &options.room, &job, limit).await?),
+        Some(limit) => Some(wait_for_backup(cluster, &options.room, &job, limit).await?),
         None => None,
     };
-    Ok(Taken {
+    Ok(BackupOutcome {
         room: options.room.clone(),
         namespace: cluster.namespace.clone(),
         job: job.name_any(),
@@ -74,13 +74,13 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Taken> {
 
 /// Returns the room's backup CronJob. First waits for the operator to apply the latest spec, because users
 /// often take a backup right after correcting the spec.
-async fn cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
+async fn current_cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
     let mut room = Room::get(cluster, name).await?;
     ensure!(
         room.spec()["backup"].is_object(),
         "ChatRoom {name} has no place for backups: set spec.backup.to (`kubectl explain chatroom.spec.backup.to`)"
     );
-    let observed = wait::until(OBSERVED_WITHIN, async || {
+    let observed = wait::until(OBSERVE_TIMEOUT, async || {
         room = Room::get(cluster, name).await?;
         let waiting = || Progress::Pending("waiting for the operator to apply the latest spec".into());
         Ok(if room.is_observed() { Progress::Done(()) } else { waiting() })
@@ -90,7 +90,7 @@ async fn cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
         Err(error) if !error.is::<TimedOut>() => return Err(error),
         Err(_) => Some("no operator has seen the latest spec".to_owned()),
         Ok(()) if room.is_paused() => Some("spec.paused is true".to_owned()),
-        Ok(()) => room.holds(condition_types::STALLED).map(|stalled| stalled.message.clone()),
+        Ok(()) => room.true_condition(condition_types::STALLED).map(|stalled| stalled.message.clone()),
     };
     let is_own = |found: &CronJob| {
         found.owner_references().iter().any(|owner| Some(&owner.uid) == room.object.metadata.uid.as_ref())
@@ -124,29 +124,32 @@ fn manual_job(cron_job: &CronJob) -> Job {
     job
 }
 
-async fn result(cluster: &Cluster, room: &str, job: &Job, limit: Duration) -> Result<Stored> {
+async fn wait_for_backup(cluster: &Cluster, room: &str, job: &Job, limit: Duration) -> Result<StoredBackup> {
     let name = job.name_any();
     let goes_on = format!(
         "Job {name} goes on; {} stops it",
-        kubectl(&cluster.namespace, &format!("delete job {name}"))
+        kubectl_command(&cluster.namespace, &format!("delete job {name}"))
     );
-    let run = job::follow(cluster, job, limit).await.map_err(|error| match error.downcast_ref() {
-        Some(Failed { cause, goes_on: true }) => anyhow!("no backup was taken: {cause}. {goes_on}"),
-        Some(Failed { cause, goes_on: false }) => anyhow!("no backup was taken: Job {name}: {cause}"),
-        None => error.context(goes_on),
-    })?;
+    let run =
+        job::wait_for_success(cluster, job, limit).await.map_err(|error| match error.downcast_ref() {
+            Some(JobError { cause, is_retrying: true }) => anyhow!("no backup was taken: {cause}. {goes_on}"),
+            Some(JobError { cause, is_retrying: false }) => {
+                anyhow!("no backup was taken: Job {name}: {cause}")
+            }
+            None => error.context(goes_on),
+        })?;
     if let Some(Report::Stored { name, taken_at, bytes, not_deleted, .. }) = run.and_then(|run| run.report())
     {
-        return Ok(Stored { name, taken_at, bytes, not_deleted });
+        return Ok(StoredBackup { name, taken_at, bytes, not_deleted });
     }
     // Kubernetes deletes a Job and its pods as soon as a later Job has finished. Fall back to the room's
     // status.
     let last = Room::get(cluster, room).await?.status.last_backup.filter(|last| last.job == name);
     let last = last.with_context(|| {
-        let list = kubectl(&cluster.namespace, &format!("chatroom backups {room}"));
+        let list = kubectl_command(&cluster.namespace, &format!("chatroom backups {room}"));
         format!("Job {name} or its pod was deleted before it had reported a backup: {list} shows whether there is one")
     })?;
-    Ok(Stored {
+    Ok(StoredBackup {
         name: last.name,
         taken_at: last.taken_at.0.to_string(),
         bytes: last.bytes,

@@ -18,7 +18,7 @@ use super::{cluster::Cluster, room, wait};
 #[command(next_help_heading = "Flags of kubectl")]
 pub(super) struct Connection {
     /// Namespace of the room. Default: the namespace of the kubeconfig context.
-    #[arg(short, long, value_parser = room::label)]
+    #[arg(short, long, value_parser = room::parse_dns_label)]
     pub(super) namespace: Option<String>,
     /// The kubeconfig file. Default: the files in KUBECONFIG, or ~/.kube/config.
     #[arg(long, value_name = "FILE")]
@@ -76,7 +76,7 @@ impl Connection {
         let mut config = if is_in_pod && !has_selection_flag && self.certificate_authority.is_none() {
             Config::incluster().context("there is no kubeconfig, and this pod has no ServiceAccount token")?
         } else {
-            self.choose(kubeconfig).await?
+            self.resolve_config(kubeconfig).await?
         };
         self.set_user(&mut config);
         config.tls_server_name = self.tls_server_name.clone().or(config.tls_server_name);
@@ -114,7 +114,7 @@ impl Connection {
 
     /// Builds the client configuration from the selected context, cluster and user, and applies the flags
     /// that override cluster settings.
-    async fn choose(&self, mut kubeconfig: Kubeconfig) -> Result<Config> {
+    async fn resolve_config(&self, mut kubeconfig: Kubeconfig) -> Result<Config> {
         let given = |name: &Option<String>| name.clone().filter(|name| !name.is_empty());
         let mut context = match given(&self.context).or_else(|| given(&kubeconfig.current_context)) {
             Some(name) => find("context", &name, &kubeconfig.contexts, |found| &found.name)?
@@ -150,7 +150,7 @@ impl Connection {
             cluster.certificate_authority_data = None;
             cluster.insecure_skip_tls_verify = None;
         }
-        let proxy = given(&cluster.proxy_url).or_else(|| proxy_of_environment(&address));
+        let proxy = given(&cluster.proxy_url).or_else(|| proxy_from_env(&address));
 
         let (name, options) = (context.cluster.clone(), KubeConfigOptions::default());
         kubeconfig.clusters =
@@ -198,7 +198,7 @@ fn find<'a, T>(kind: &str, name: &str, all: &'a [T], name_of: impl Fn(&T) -> &St
 
 /// Returns the proxy that kubectl would use for `server`, according to the environment. Returns `None` for
 /// loopback addresses and for hosts in `NO_PROXY`.
-fn proxy_of_environment(server: &Uri) -> Option<String> {
+fn proxy_from_env(server: &Uri) -> Option<String> {
     let variable = |name: &str| {
         [name.to_owned(), name.to_lowercase()]
             .iter()

@@ -21,14 +21,14 @@ pub(super) async fn find(cluster: &Cluster) -> Result<Option<Deployment>, Reques
         Ok(all) => all.items,
         Err(error) => cluster.list(&which).await.ok().filter(|beside| !beside.is_empty()).ok_or(error)?,
     };
-    let watched = |operator: &Deployment| setting(operator, "WATCH_NAMESPACE");
+    let watched = |operator: &Deployment| env_var(operator, "WATCH_NAMESPACE");
     let is_here = |list: String| list.split(',').any(|name| name.trim() == cluster.namespace);
     let own = all.iter().find(|operator| watched(operator).is_some_and(is_here));
     Ok(own.or_else(|| all.iter().find(|operator| watched(operator).is_none())).cloned())
 }
 
 /// Returns the value of an environment variable of the operator's container.
-pub(super) fn setting(operator: &Deployment, name: &str) -> Option<String> {
+pub(super) fn env_var(operator: &Deployment, name: &str) -> Option<String> {
     let containers = &operator.spec.template.spec.as_ref()?.containers;
     let container = containers.iter().find(|container| container.name == CONTAINER)?;
     let variable = container.env.as_ref()?.iter().rfind(|variable| variable.name == name)?;

@@ -9,7 +9,7 @@ use k8s_openapi::api::{
     core::v1::{ContainerStatus, Event, Pod},
 };
 use kube::{ResourceExt, api::ListParams};
-use operator::{jobs, names, observe::JobRun, pods, report::backup::problem};
+use operator::{jobs, names, observe::JobRun, pods, report::backup::job_problem};
 use tokio::time::Instant;
 
 use super::{
@@ -19,27 +19,31 @@ use super::{
 
 /// Number of failed attempts after which the plugin stops waiting. A single attempt may fail merely because
 /// its node stopped.
-const ATTEMPTS: i32 = 2;
+const MAX_FAILED_ATTEMPTS: i32 = 2;
 /// How long a Job may be stuck before the plugin stops waiting. Kubernetes starts a second attempt within
 /// this time.
-const PATIENCE: Duration = Duration::from_secs(20);
+const STUCK_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a pod may be unschedulable for lack of capacity. This leaves time for a cluster autoscaler to add
 /// a Kubernetes node.
-const PATIENCE_FOR_A_PLACE: Duration = Duration::from_mins(5);
+const UNSCHEDULABLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// Path of the ChatRoom field that error messages refer to.
-const FIELD: &str = "spec.backup";
+const SPEC_FIELD: &str = "spec.backup";
 
 /// Error for a Job that has failed or is not making progress.
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}")]
-pub(super) struct Failed {
+pub(super) struct JobError {
     pub(super) cause: String,
     /// Whether Kubernetes is still retrying the Job.
-    pub(super) goes_on: bool,
+    pub(super) is_retrying: bool,
 }
 
 /// Waits until the Job, identified by its UID, has succeeded. Returns `None` if the Job was deleted.
-pub(super) async fn follow(cluster: &Cluster, job: &Job, limit: Duration) -> Result<Option<JobRun>> {
+pub(super) async fn wait_for_success(
+    cluster: &Cluster,
+    job: &Job,
+    limit: Duration,
+) -> Result<Option<JobRun>> {
     let name = job.name_any();
     let mut stuck_since = None;
     wait::until(limit, async || {
@@ -50,26 +54,29 @@ pub(super) async fn follow(cluster: &Cluster, job: &Job, limit: Duration) -> Res
             return Ok(Progress::Done(Some(run)));
         }
         if jobs::is_failing(&run.job) {
-            let cause = problem(&run, FIELD, Timestamp::now()).unwrap_or_else(|| "it has failed".into());
-            bail!(Failed { cause, goes_on: false });
+            let cause =
+                job_problem(&run, SPEC_FIELD, Timestamp::now()).unwrap_or_else(|| "it has failed".into());
+            bail!(JobError { cause, is_retrying: false });
         }
-        let failures: i32 = run.pods.iter().map(failures).sum();
+        let failures: i32 = run.pods.iter().map(failure_count).sum();
         let is_running = run.pods.last().is_some_and(is_running);
-        let Some(cause) = obstacle(cluster, run).await else {
+        let Some(cause) = diagnose(cluster, run).await else {
             stuck_since = None;
             return Ok(Progress::Pending(format!(
                 "Job {name} is {}",
                 if is_running { "running" } else { "starting" }
             )));
         };
-        if is_running && failures < ATTEMPTS {
+        if is_running && failures < MAX_FAILED_ATTEMPTS {
             stuck_since = None;
             return Ok(Progress::Pending(format!("Job {name} is running again")));
         }
         let is_unschedulable = cause.contains("Insufficient") || cause.contains("Too many pods");
-        let patience = if is_unschedulable { PATIENCE_FOR_A_PLACE } else { PATIENCE };
-        if failures >= ATTEMPTS || stuck_since.get_or_insert_with(Instant::now).elapsed() >= patience {
-            bail!(Failed { cause, goes_on: true });
+        let patience = if is_unschedulable { UNSCHEDULABLE_TIMEOUT } else { STUCK_TIMEOUT };
+        if failures >= MAX_FAILED_ATTEMPTS
+            || stuck_since.get_or_insert_with(Instant::now).elapsed() >= patience
+        {
+            bail!(JobError { cause, is_retrying: true });
         }
         Ok(Progress::Pending(format!("Job {name}: {cause}")))
     })
@@ -83,11 +90,11 @@ async fn observe(cluster: &Cluster, job: &Job) -> Result<Option<JobRun>> {
     let mut pods: Vec<Pod> = cluster.list(&labelled(&format!("{}={uid}", jobs::UID_LABEL))).await?;
     pods.sort_by_key(ResourceExt::creation_timestamp);
     let refusal = if pods.is_empty() { last_event(cluster, &uid, "FailedCreate").await } else { None };
-    Ok(Some(JobRun { job: job.into(), pods, refusal }))
+    Ok(Some(JobRun { job: job.into(), pods, pod_creation_error: refusal }))
 }
 
 /// Returns why the Job's latest pod cannot start or has failed, or `None` if there is no known problem.
-async fn obstacle(cluster: &Cluster, mut run: JobRun) -> Option<String> {
+async fn diagnose(cluster: &Cluster, mut run: JobRun) -> Option<String> {
     run.pods = Vec::from_iter(run.pods.pop());
     if let Some(pod) = run.pods.first().filter(|pod| pods::waits_for_volumes(pod)) {
         let event = last_event(cluster, &pod.uid()?, "FailedMount").await;
@@ -98,7 +105,7 @@ async fn obstacle(cluster: &Cluster, mut run: JobRun) -> Option<String> {
             return Some(format!("pod {} cannot start: {event}", pod.name_any()));
         }
     }
-    problem(&run, FIELD, Timestamp::now())
+    job_problem(&run, SPEC_FIELD, Timestamp::now())
 }
 
 /// Returns the message of an object's latest Event with the given reason. Returns `None` if there is no such
@@ -110,7 +117,7 @@ async fn last_event(cluster: &Cluster, uid: &str, reason: &str) -> Option<String
 }
 
 /// Returns how many times the `chat-node` container has failed in the pod.
-fn failures(pod: &Pod) -> i32 {
+fn failure_count(pod: &Pod) -> i32 {
     let has_just_failed = !is_running(pod) && pods::last_exit(pod).is_some();
     container(pod).map_or(0, |container| container.restart_count) + i32::from(has_just_failed)
 }

@@ -28,12 +28,12 @@ use connection::Connection;
 use output::Format;
 
 /// File name of the plugin's binary, which kubectl uses to discover the plugin.
-pub const PROGRAM: &str = "kubectl-chatroom";
+pub const BINARY_NAME: &str = "kubectl-chatroom";
 
 /// Exit code of `status` if the room has a problem. Code 2 is reserved for usage errors.
-const UNHEALTHY: u8 = 3;
+const EXIT_UNHEALTHY: u8 = 3;
 /// Exit code when `--timeout` expires.
-const TIMED_OUT: u8 = 4;
+const EXIT_TIMED_OUT: u8 = 4;
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -47,7 +47,7 @@ Exit codes: 0 success, 1 failure, 2 wrong command line, 3 the room has a problem
 
 /// Operate chat rooms in a cluster.
 #[derive(Parser)]
-#[command(name = PROGRAM, bin_name = "kubectl chatroom", version, after_help = AFTER_HELP)]
+#[command(name = BINARY_NAME, bin_name = "kubectl chatroom", version, after_help = AFTER_HELP)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -81,12 +81,12 @@ pub struct WithFlags<T: Args> {
 
 /// Parses the process's arguments as `kubectl chatroom` and runs the command.
 pub fn main() -> ExitCode {
-    Arguments::parse_from(command_first(env::args_os().collect())).command.run()
+    Arguments::parse_from(move_subcommand_first(env::args_os().collect())).command.run()
 }
 
 /// Moves the subcommand in front of any flags, so that `kubectl chatroom -n team status lounge` works like
 /// kubectl's built-in commands.
-fn command_first(mut words: Vec<OsString>) -> Vec<OsString> {
+fn move_subcommand_first(mut words: Vec<OsString>) -> Vec<OsString> {
     let mut at = 1;
     while let Some(flag) = words.get(at).and_then(|word| word.to_str()).filter(|word| word.starts_with('-')) {
         let has_value = flag.contains('=') || (!flag.starts_with("--") && flag.len() > 2);
@@ -102,23 +102,23 @@ impl Command {
     pub fn run(self) -> ExitCode {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let result = runtime.map_err(Into::into).and_then(|runtime| {
-            let result = runtime.block_on(self.carry_out());
+            let result = runtime.block_on(self.execute());
             // A DNS lookup that timed out may still be running, so do not wait for it.
             runtime.shutdown_background();
             result
         });
         result.unwrap_or_else(|error| {
             output::note(&format!("error: {error:#}"));
-            if error.is::<wait::TimedOut>() { TIMED_OUT.into() } else { ExitCode::FAILURE }
+            if error.is::<wait::TimedOut>() { EXIT_TIMED_OUT.into() } else { ExitCode::FAILURE }
         })
     }
 
-    async fn carry_out(self) -> Result<ExitCode> {
+    async fn execute(self) -> Result<ExitCode> {
         match self {
             Self::Status(WithFlags { options, output, connection }) => {
                 let overview = status::run(&connection.open().await?, &options).await?;
                 output.print(&overview)?;
-                return Ok(if overview.is_healthy() { ExitCode::SUCCESS } else { UNHEALTHY.into() });
+                return Ok(if overview.is_healthy() { ExitCode::SUCCESS } else { EXIT_UNHEALTHY.into() });
             }
             Self::Backup(WithFlags { options, output, connection }) => {
                 output.print(&backup::run(&connection.open().await?, &options).await?)?;

@@ -18,7 +18,7 @@ pub(super) enum Format {
 }
 
 /// A command result that can be printed as text or JSON.
-pub(super) trait Printed: Serialize {
+pub(super) trait CommandOutput: Serialize {
     /// Returns the result as lines of human-readable text.
     fn lines(&self) -> Vec<String>;
 
@@ -28,10 +28,10 @@ pub(super) trait Printed: Serialize {
 }
 
 impl Format {
-    pub(super) fn print(self, result: &impl Printed) -> Result<()> {
+    pub(super) fn print(self, result: &impl CommandOutput) -> Result<()> {
         let text = match self {
             Self::Text => result.text(),
-            Self::Json => json(result)?,
+            Self::Json => to_safe_json(result)?,
         };
         match io::stdout().write_all(text.as_bytes()) {
             // The reader, such as `head`, has closed the pipe because it needs no more output.
@@ -67,7 +67,7 @@ fn controls_terminal(char: char) -> bool {
 
 /// Serializes `value` as pretty-printed JSON and escapes all characters that could control the terminal. JSON
 /// itself only escapes those below U+0020.
-fn json(value: &impl Serialize) -> Result<String> {
+fn to_safe_json(value: &impl Serialize) -> Result<String> {
     let mut text = String::new();
     for char in serde_json::to_string_pretty(value)?.chars().chain(['\n']) {
         if char != '\n' && controls_terminal(char) {

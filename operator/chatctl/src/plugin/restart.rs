@@ -19,15 +19,15 @@ use tokio::time::Instant;
 
 use super::{
     cluster::{Cluster, patch_params},
-    output::{self, Printed, count},
+    output::{self, CommandOutput, count},
     room::{self, Room},
     wait::{self, Options, Progress},
 };
 
-const USUAL_LIMIT: Duration = Duration::from_mins(30);
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(30);
 /// How long to wait for the operator to start the rollout. Includes time for another operator replica to take
 /// over as leader.
-const BEGINS_WITHIN: Duration = Duration::from_mins(1);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -40,7 +40,7 @@ pub(super) struct Restart {
     pods: Option<Vec<String>>,
 }
 
-impl Printed for Restart {
+impl CommandOutput for Restart {
     fn lines(&self) -> Vec<String> {
         vec![match &self.pods {
             Some(pods) => format!("ChatRoom {} is restarted: {}", self.room, pods.join(", ")),
@@ -52,7 +52,7 @@ impl Printed for Restart {
 pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Restart> {
     let name = &options.room;
     let room = Room::get(cluster, name).await?;
-    check_operator_acts(&room)?;
+    ensure_room_is_reconciled(&room)?;
     let before = room::node_pods(cluster, name).await?;
     ensure!(!before.is_empty(), "ChatRoom {name} has no node to restart: {}", room.status.message);
     if before.len() == 1 && room.spec()["mode"]["stateful"].is_object() {
@@ -63,8 +63,8 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Restart>
     let patch = json!({"metadata": {"annotations": {names::RESTART_ANNOTATION: restarted_at}}});
     let (api, params, patch) = (room::api(cluster), patch_params(), Patch::Merge(patch));
     cluster.request(&format!("annotate ChatRoom {name}"), api.patch(name, &params, &patch)).await?;
-    let pods = match options.limit(USUAL_LIMIT) {
-        Some(limit) => Some(follow(cluster, &room, &before, &restarted_at, limit).await?),
+    let pods = match options.limit(DEFAULT_TIMEOUT) {
+        Some(limit) => Some(wait_for_rollout(cluster, &room, &before, &restarted_at, limit).await?),
         None => None,
     };
     Ok(Restart { room: name.clone(), namespace: cluster.namespace.clone(), restarted_at, pods })
@@ -72,18 +72,18 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Restart>
 
 /// Fails if the operator is currently not reconciling the room. A restart request would otherwise stay
 /// pending and take effect unexpectedly later.
-fn check_operator_acts(room: &Room) -> Result<()> {
+fn ensure_room_is_reconciled(room: &Room) -> Result<()> {
     let name = room.name();
     ensure!(room.object.metadata.deletion_timestamp.is_none(), "ChatRoom {name} is being deleted");
-    if let Some(why) = room.old_crd() {
+    if let Some(why) = room.outdated_crd_message() {
         bail!("{why}");
     }
     ensure!(!room.is_paused(), "the operator restarts no node of ChatRoom {name} while spec.paused is true");
-    match room.holds(STALLED).filter(|_| room.is_observed()) {
+    match room.true_condition(STALLED).filter(|_| room.is_observed()) {
         // A name conflict does not block a ready room, which already has every object that its nodes need.
         Some(stalled)
             if stalled.reason == INVALID_SPEC
-                || (stalled.reason == NAME_TAKEN && room.holds(READY).is_none()) =>
+                || (stalled.reason == NAME_TAKEN && room.true_condition(READY).is_none()) =>
         {
             bail!(
                 "the operator restarts no node of ChatRoom {name} until this is corrected: {}",
@@ -96,7 +96,7 @@ fn check_operator_acts(room: &Room) -> Result<()> {
 
 /// Waits until all pods have been replaced and are ready, and returns their names. The room's status alone
 /// cannot show this, because changing an annotation does not increment the generation.
-async fn follow(
+async fn wait_for_rollout(
     cluster: &Cluster,
     first: &Room,
     before: &[Pod],
@@ -109,15 +109,15 @@ async fn follow(
         let templates = room::templates(cluster, &names::selector_text(&name)).await?;
         let mut all = room::node_pods(cluster, &name).await?;
         let room = Room::get(cluster, &name).await?;
-        check_operator_acts(&room)?;
+        ensure_room_is_reconciled(&room)?;
         // A later request replaces this one, and restarts the nodes as well.
         let is_requested = |of: &ObjectMeta| {
-            request_in(of).is_some_and(|found| found == request || Some(found) == request_in(&room.object.metadata))
+            restart_annotation(of).is_some_and(|found| found == request || Some(found) == restart_annotation(&room.object.metadata))
         };
         has_begun |= templates.iter().filter_map(|template| template.metadata.as_ref()).any(is_requested);
         if !has_begun {
             ensure!(
-                start.elapsed() < BEGINS_WITHIN,
+                start.elapsed() < START_TIMEOUT,
                 "no operator has begun the restart: it does not run, is older than 0.4.0, or cannot change the room \
                  ({}). The request stays, as the annotation {}",
                 room.status.summary,
@@ -129,12 +129,12 @@ async fn follow(
         all.retain(|pod| !pods::is_lost(pod, Timestamp::now()));
         let is_new = |pod: &&Pod| is_requested(&pod.metadata) && before.iter().all(|old| old.uid() != pod.uid());
         let new: Vec<_> = all.iter().filter(is_new).filter(|pod| pods::is_ready(pod)).map(ResourceExt::name_any).collect();
-        let is_settled = room.is_observed() && room.holds(READY).is_some() && room.holds(RECONCILING).is_none();
+        let is_settled = room.is_observed() && room.true_condition(READY).is_some() && room.true_condition(RECONCILING).is_none();
         if is_settled && !new.is_empty() && new.len() == all.len() {
             return Ok(Progress::Done(new));
         }
         // Users may restart a room because it is stalled, so fail only if it was not stalled before.
-        if let Some(stalled) = room.holds(STALLED).filter(|_| first.holds(STALLED).is_none()) {
+        if let Some(stalled) = room.true_condition(STALLED).filter(|_| first.true_condition(STALLED).is_none()) {
             bail!("the restart is stalled: {}", stalled.message);
         }
         let doing = if is_settled { String::new() } else { format!(": {}", room.status.message) };
@@ -143,6 +143,6 @@ async fn follow(
     .await
 }
 
-fn request_in(metadata: &ObjectMeta) -> Option<&str> {
+fn restart_annotation(metadata: &ObjectMeta) -> Option<&str> {
     metadata.annotations.as_ref()?.get(names::RESTART_ANNOTATION).map(String::as_str)
 }

@@ -22,7 +22,7 @@ use serde_json::Value;
 use super::cluster::{Cluster, RequestError, labelled};
 
 /// Maximum number of existing rooms listed in the error for a room that was not found.
-const SUGGESTED: u32 = 10;
+const MAX_SUGGESTED_ROOMS: u32 = 10;
 
 /// A ChatRoom with a typed status and an untyped spec. The spec is not deserialized, so that the plugin also
 /// works on rooms whose spec the operator cannot parse.
@@ -32,7 +32,7 @@ pub(super) struct Room {
 }
 
 impl Room {
-    pub(super) fn of(object: DynamicObject) -> Result<Self> {
+    pub(super) fn from_object(object: DynamicObject) -> Result<Self> {
         let status = object.data.get("status").map(serde_path_to_error::deserialize).transpose();
         let status =
             status.context("cannot read the room's status: is this plugin older than the operator?")?;
@@ -42,14 +42,14 @@ impl Room {
     pub(super) async fn get(cluster: &Cluster, name: &str) -> Result<Self> {
         match Self::find(cluster, name).await? {
             Some(room) => Ok(room),
-            None => bail!("{}", absence(cluster, name).await),
+            None => bail!("{}", not_found_message(cluster, name).await),
         }
     }
 
     /// Fetches the ChatRoom. Returns `None` if it does not exist or the CRD is not installed.
     pub(super) async fn find(cluster: &Cluster, name: &str) -> Result<Option<Self>> {
         match cluster.request(&format!("read ChatRoom {name}"), api(cluster).get(name)).await {
-            Ok(object) => Self::of(object).map(Some),
+            Ok(object) => Self::from_object(object).map(Some),
             Err(error) if error.code == Some(404) => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -74,7 +74,7 @@ impl Room {
 
     /// Returns an explanation if the installed CRD is outdated. The API server may then hide fields of the
     /// room, and any write removes those fields.
-    pub(super) fn old_crd(&self) -> Option<&'static str> {
+    pub(super) fn outdated_crd_message(&self) -> Option<&'static str> {
         let why = "the CRD of ChatRooms is older than 0.4.0. A newer operator changes nothing until you upgrade the chart \
                    chatroom-operator-crds, and any write to the room removes the fields that the CRD hides";
         self.status.crd_revisions.is_empty().then_some(why)
@@ -85,7 +85,7 @@ impl Room {
     }
 
     /// Returns the condition of the given type if its status is `True`.
-    pub(super) fn holds(&self, type_: &str) -> Option<&Condition> {
+    pub(super) fn true_condition(&self, type_: &str) -> Option<&Condition> {
         condition_types::find(&self.status.conditions, type_).filter(|condition| condition.status == "True")
     }
 }
@@ -96,9 +96,11 @@ pub(super) fn api(cluster: &Cluster) -> Api<DynamicObject> {
 
 /// Builds the error message for a ChatRoom that was not found. It points out a missing CRD, or lists the
 /// other rooms in the namespace.
-pub(super) async fn absence(cluster: &Cluster, name: &str) -> String {
+pub(super) async fn not_found_message(cluster: &Cluster, name: &str) -> String {
     let missing = format!("there is no ChatRoom {name} in namespace {}", cluster.namespace);
-    match cluster.request("list ChatRooms", api(cluster).list(&ListParams::default().limit(SUGGESTED))).await
+    match cluster
+        .request("list ChatRooms", api(cluster).list(&ListParams::default().limit(MAX_SUGGESTED_ROOMS)))
+        .await
     {
         Err(error) if error.code == Some(404) => format!(
             "the cluster at {} does not have the CRD of ChatRooms: check --context, or install the chart \
@@ -133,8 +135,8 @@ pub(super) async fn templates(
 
 /// Parses a room argument, `NAME` or `KIND/NAME`, and returns the name. The kind may use any spelling that
 /// kubectl accepts.
-pub(super) fn name(text: &str) -> Result<String, String> {
-    let Some((kind, name)) = text.trim().split_once('/') else { return label(text) };
+pub(super) fn parse_name(text: &str) -> Result<String, String> {
+    let Some((kind, name)) = text.trim().split_once('/') else { return parse_dns_label(text) };
     let lower = kind.to_ascii_lowercase();
     let (resource, group) = lower.split_once('.').unwrap_or((&lower, "chatroom.dev"));
     if !["chatroom", "chatrooms", "chat"].contains(&resource) || !group.ends_with("chatroom.dev") {
@@ -142,11 +144,11 @@ pub(super) fn name(text: &str) -> Result<String, String> {
             "{kind} is not a ChatRoom: write NAME or chatroom/NAME, and the namespace after --namespace"
         ));
     }
-    label(name)
+    parse_dns_label(name)
 }
 
 /// Validates the name of a room or namespace, and converts it to lowercase.
-pub(super) fn label(text: &str) -> Result<String, String> {
+pub(super) fn parse_dns_label(text: &str) -> Result<String, String> {
     let name = text.trim().to_ascii_lowercase();
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || char == '-';
     if name.is_empty() || name.len() > 63 || !name.chars().all(is_allowed) {

@@ -9,14 +9,14 @@ use tokio::time::{sleep, timeout};
 
 use super::{cluster::RequestError, output, room};
 
-const INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 // Options shared by the commands that start an operation on a room. This is not a doc comment, because clap
 // would use it as their help text.
 #[derive(Args)]
 pub struct Options {
     /// The room: NAME or chatroom/NAME.
-    #[arg(value_parser = room::name)]
+    #[arg(value_parser = room::parse_name)]
     pub(super) room: String,
     /// Whether to wait for the result.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true", action = clap::ArgAction::Set)]
@@ -72,7 +72,7 @@ pub(super) async fn until<T>(
                 output::note(&now);
                 state = now;
             }
-            sleep(INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     let ended = timeout(if limit.is_zero() { Duration::MAX } else { limit }, repeat).await;

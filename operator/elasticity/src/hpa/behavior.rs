@@ -73,7 +73,7 @@ impl Default for Behavior {
 }
 
 impl Behavior {
-    pub(super) fn completed(mut self) -> Self {
+    pub(super) fn with_default_policies(mut self) -> Self {
         let default = Self::default();
         for (rules, default) in [(&mut self.up, default.up), (&mut self.down, default.down)] {
             if rules.policies.is_empty() {
@@ -87,13 +87,13 @@ impl Behavior {
 /// The HPA's own recent scale events, each as a time and a number of replicas. Changes made by other actors
 /// are not included.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Steps {
+pub(super) struct ScaleEvents {
     added: Vec<(Duration, u32)>,
     removed: Vec<(Duration, u32)>,
 }
 
-impl Steps {
-    pub(super) fn note(&mut self, behavior: &Behavior, from: u32, to: u32, now: Duration) {
+impl ScaleEvents {
+    pub(super) fn record(&mut self, behavior: &Behavior, from: u32, to: u32, now: Duration) {
         if from == to {
             return;
         }
@@ -118,7 +118,7 @@ impl Steps {
         }
         let (rules, sign) = if wanted > replicas { (&behavior.up, 1.0) } else { (&behavior.down, -1.0) };
         let allowed = rules.policies.iter().map(|policy| {
-            let start = f64::from(replicas) - self.growth(policy.period, now);
+            let start = f64::from(replicas) - self.net_change(policy.period, now);
             let end = match policy.amount {
                 Amount::Pods(pods) => start + sign * f64::from(pods),
                 Amount::Percent(percent) => start * (1.0 + sign * f64::from(percent) / 100.0),
@@ -137,7 +137,7 @@ impl Steps {
     }
 
     /// Returns the net number of replicas added within the last `period`.
-    fn growth(&self, period: Duration, now: Duration) -> f64 {
+    fn net_change(&self, period: Duration, now: Duration) -> f64 {
         let sum = |steps: &[(Duration, u32)]| -> f64 {
             steps.iter().filter(|(at, _)| is_recent(*at, period, now)).map(|(_, pods)| f64::from(*pods)).sum()
         };

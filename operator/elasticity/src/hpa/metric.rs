@@ -24,7 +24,7 @@ pub(super) fn recommend(settings: &Settings, pods: Pods) -> Option<u32> {
     // Kubernetes represents metric quantities as integer milli-units.
     let sum = u128::from(pods.connections) * 1000;
     let target = f64::from(settings.target) * 1000.0;
-    let tolerated = tolerated(settings.behavior.as_ref());
+    let tolerated = tolerance_range(settings.behavior.as_ref());
     match settings.metric {
         Metric::External => {
             let ratio = sum as f64 / (target * f64::from(pods.replicas));
@@ -44,7 +44,7 @@ pub(super) fn recommend(settings: &Settings, pods: Pods) -> Option<u32> {
 }
 
 /// Returns the range of metric-to-target ratios within which the HPA does not scale.
-fn tolerated(behavior: Option<&Behavior>) -> RangeInclusive<f64> {
+fn tolerance_range(behavior: Option<&Behavior>) -> RangeInclusive<f64> {
     let (down, up) = behavior.map_or((TOLERANCE, TOLERANCE), |it| (it.down.tolerance, it.up.tolerance));
     1.0 - as_quantity(down)..=1.0 + as_quantity(up)
 }

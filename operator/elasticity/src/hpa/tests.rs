@@ -144,13 +144,13 @@ fn it_decides_as_a_real_one_behind_keda() {
         let (seconds, sync) = line.split_once(',').unwrap();
         let now = Duration::from_secs_f64(seconds.parse().unwrap());
         let (pods, decided) = parse_sync(sync);
-        let before = hpa.steps.clone();
+        let before = hpa.scale_events.clone();
         assert_eq!(hpa.sync(pods, now), decided, "{line}");
         // The controller timestamps a scale event slightly after it reads the metric, which matters when the
         // event is exactly one period old.
-        hpa.steps = before;
+        hpa.scale_events = before;
         let behavior = hpa.settings.behavior.as_ref().unwrap();
-        hpa.steps.note(behavior, pods.replicas, decided, now + Duration::from_millis(20));
+        hpa.scale_events.record(behavior, pods.replicas, decided, now + Duration::from_millis(20));
     }
     assert_eq!(syncs.lines().count(), 67);
 }

@@ -8,7 +8,7 @@ use k8s_openapi::{
 
 use super::{
     metadata_of,
-    pod::{self, NodeAccess, Task},
+    pod::{self, NodeAccess, PodOptions},
 };
 use crate::{
     build::hash,
@@ -21,30 +21,30 @@ pub const KEEP_FOR_FLAG: &str = "--keep-for=";
 
 /// Maximum time that a backup attempt waits before it fails with an error. Long enough for a room's only chat
 /// node, or an S3 server, to restart.
-const WAIT_SECONDS: u64 = 120;
+const MAX_WAIT_SECONDS: u64 = 120;
 
 pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
-    let Backup { spec, keep_for, timeout, recipients, label, lowered, .. } = backup;
+    let Backup { spec, keep_for, timeout, recipients, label, lowered_retention: lowered, .. } = backup;
     let name = names::backup(&room.name);
-    let NodeAccess { address, flags: [certificates, node_name], volume, mount } = NodeAccess::of(room);
+    let NodeAccess { address, flags: [certificates, node_name], volume, mount } = NodeAccess::new(room);
     let mut args = vec![
         "backup".to_owned(),
         address,
-        format!("--to={}", pod::folder(&spec.to, &room.namespace, &room.name)),
+        format!("--to={}", pod::backup_directory(&spec.to, &room.namespace, &room.name)),
         format!("--label={label}"),
         format!("{KEEP_FLAG}{}", spec.keep),
         certificates,
         node_name,
-        format!("--wait={}", Span::from_secs(WAIT_SECONDS.min(timeout.as_secs() / 2))),
+        format!("--wait={}", Span::from_secs(MAX_WAIT_SECONDS.min(timeout.as_secs() / 2))),
     ];
     args.extend(keep_for.map(|keep_for| format!("{KEEP_FOR_FLAG}{keep_for}")));
     // Pass recipients as flags, not environment variables: an older image must reject them instead of storing
     // an unencrypted backup.
     args.extend(recipients.iter().map(|key| format!("--recipient={key}")));
-    let task = Task {
+    let task = PodOptions {
         args,
-        place: &spec.to,
-        only_reads: false,
+        location: &spec.to,
+        read_only: false,
         resources: spec.resources.as_ref(),
         env: Vec::new(),
         volumes: vec![volume],
@@ -77,7 +77,7 @@ pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
                     labels: Some(names::backup_labels(&room.name)),
                     annotations: Some(
                         [
-                            (names::TEMPLATE_ANNOTATION.into(), hash(&job)),
+                            (names::TEMPLATE_HASH_ANNOTATION.into(), hash(&job)),
                             (names::DESTINATION_ANNOTATION.into(), spec.to.describe()),
                         ]
                         .into(),

@@ -24,7 +24,7 @@ use super::metadata;
 use crate::{names, validate::Room};
 
 pub use cron_job::{KEEP_FLAG, KEEP_FOR_FLAG};
-pub use restore::Stage;
+pub use restore::RestoreStage;
 
 /// The Kubernetes objects that take and restore a room's backups. Each exists only while the room needs it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -43,7 +43,7 @@ pub struct BackupObjects {
 pub fn objects(room: &Room, has_nodes: bool) -> BackupObjects {
     let (backup, restore) = (room.backup.as_ref(), room.pending_restore.as_ref());
     let has_policy = room.network_policy.enabled && (room.has_backup_clients() || restore.is_some());
-    let history_job = || Some(restore::history_job(room, room.pending_history.as_ref()?).into());
+    let history_job = || Some(restore::history_job(room, room.pending_history_restore.as_ref()?).into());
     BackupObjects {
         cron_job: backup.map(|backup| cron_job::build(room, backup, has_nodes).into()),
         service: room.has_backup_clients().then(|| service::build(room).into()),
@@ -54,7 +54,7 @@ pub fn objects(room: &Room, has_nodes: bool) -> BackupObjects {
 }
 
 /// Returns a NetworkPolicy peer that selects the room's backup and restore pods.
-pub(super) fn pods(room: &Room) -> NetworkPolicyPeer {
+pub(super) fn network_policy_peer(room: &Room) -> NetworkPolicyPeer {
     NetworkPolicyPeer { pod_selector: Some(selector(room)), ..NetworkPolicyPeer::default() }
 }
 
@@ -63,5 +63,5 @@ fn selector(room: &Room) -> LabelSelector {
 }
 
 fn metadata_of(room: &Room, name: String) -> ObjectMeta {
-    ObjectMeta { labels: Some(names::backup_labels(&room.name)), ..metadata::of(room, name) }
+    ObjectMeta { labels: Some(names::backup_labels(&room.name)), ..metadata::for_room(room, name) }
 }

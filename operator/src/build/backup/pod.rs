@@ -13,10 +13,10 @@ use k8s_openapi::{
 };
 
 use crate::{
-    api::{BackupPlace, Resources},
+    api::{BackupLocation, Resources},
     build::{node_pod, pod_overrides, security, volumes},
     names,
-    node_tls::NODE_NAME,
+    node_tls::NODE_DNS_NAME,
     quantity,
     validate::Room,
 };
@@ -31,10 +31,10 @@ const CERTIFICATES_DIRECTORY: &str = "/etc/chat-backup";
 const REPORT_FILE: &str = "/dev/termination-log";
 
 /// The parts of a pod template that differ between backup and restore pods.
-pub struct Task<'a> {
+pub struct PodOptions<'a> {
     pub args: Vec<String>,
-    pub place: &'a BackupPlace,
-    pub only_reads: bool,
+    pub location: &'a BackupLocation,
+    pub read_only: bool,
     pub resources: Option<&'a Resources>,
     pub env: Vec<EnvVar>,
     pub volumes: Vec<Volume>,
@@ -51,10 +51,10 @@ pub(super) struct NodeAccess {
 }
 
 impl NodeAccess {
-    pub(super) fn of(room: &Room) -> Self {
+    pub(super) fn new(room: &Room) -> Self {
         Self {
             address: format!("{}.{}.svc:{}", names::backup(&room.name), room.namespace, ports::CONTROL),
-            flags: [format!("--certificates={CERTIFICATES_DIRECTORY}"), format!("--name={NODE_NAME}")],
+            flags: [format!("--certificates={CERTIFICATES_DIRECTORY}"), format!("--name={NODE_DNS_NAME}")],
             volume: volumes::secret(CERTIFICATES_VOLUME, &names::backup_secret(&room.name, &room.identity)),
             mount: volumes::read_only(CERTIFICATES_VOLUME, CERTIFICATES_DIRECTORY),
         }
@@ -62,19 +62,19 @@ impl NodeAccess {
 }
 
 /// Returns the S3 URL or in-pod path of the directory that contains a room's backups.
-pub fn folder(place: &BackupPlace, namespace: &str, room: &str) -> String {
+pub fn backup_directory(place: &BackupLocation, namespace: &str, room: &str) -> String {
     let root = match place {
-        BackupPlace::S3(s3) => s3.url(),
-        BackupPlace::Volume(_) => BACKUPS_DIRECTORY.to_owned(),
+        BackupLocation::S3(s3) => s3.url(),
+        BackupLocation::Volume(_) => BACKUPS_DIRECTORY.to_owned(),
     };
     format!("{root}/{namespace}/{room}")
 }
 
-pub fn template(room: &Room, task: Task<'_>) -> PodTemplateSpec {
-    let Task {
+pub fn template(room: &Room, task: PodOptions<'_>) -> PodTemplateSpec {
+    let PodOptions {
         mut args,
-        place,
-        only_reads,
+        location: place,
+        read_only: only_reads,
         resources,
         mut env,
         volumes: mut sources,
@@ -84,12 +84,12 @@ pub fn template(room: &Room, task: Task<'_>) -> PodTemplateSpec {
     args.push(format!("--report={REPORT_FILE}"));
     let (mut account, mut env_from) = (None, None);
     match place {
-        BackupPlace::Volume(volume) => {
+        BackupLocation::Volume(volume) => {
             sources.push(volumes::claim(BACKUPS_VOLUME, &volume.claim_name));
             let mount = if only_reads { volumes::read_only } else { volumes::mount };
             mounts.push(mount(BACKUPS_VOLUME, BACKUPS_DIRECTORY));
         }
-        BackupPlace::S3(s3) => {
+        BackupLocation::S3(s3) => {
             let ca_file = s3.ca_from.as_ref().map(|_| CA_FILE.to_owned());
             let values = [
                 (ENDPOINT_VARIABLE, &s3.endpoint),
@@ -102,7 +102,7 @@ pub fn template(room: &Room, task: Task<'_>) -> PodTemplateSpec {
             };
             env.extend(values.into_iter().filter_map(variable));
             if let Some(from) = &s3.ca_from {
-                let (source, mount) = node_pod::certificates(from, CA_VOLUME, CA_FILE);
+                let (source, mount) = node_pod::ca_bundle_file(from, CA_VOLUME, CA_FILE);
                 sources.extend(source);
                 mounts.extend(mount);
             }
@@ -124,7 +124,7 @@ pub fn template(room: &Room, task: Task<'_>) -> PodTemplateSpec {
         env_from,
         resources: Some(resources.map_or_else(|| default_resources(room), Resources::requirements)),
         termination_message_policy: Some("FallbackToLogsOnError".into()),
-        security_context: Some(security::of_container()),
+        security_context: Some(security::container_context()),
         volume_mounts: Some(mounts),
         ..Container::default()
     };
@@ -136,15 +136,15 @@ pub fn template(room: &Room, task: Task<'_>) -> PodTemplateSpec {
         // PID 1 ignores SIGTERM unless it installs a handler, and these commands can safely be killed at any
         // point.
         termination_grace_period_seconds: Some(1),
-        security_context: Some(security::of_pod(room.cluster_assigns_users)),
+        security_context: Some(security::pod_context(room.cluster_assigns_users)),
         tolerations: Some(node_pod::short_eviction_tolerations()),
-        node_selector: Some(names::on_linux()),
+        node_selector: Some(names::linux_node_selector()),
         containers: vec![container],
         volumes: Some(sources),
         ..PodSpec::default()
     };
     let metadata = ObjectMeta { labels: Some(names::backup_pod_labels(&room.name)), ..ObjectMeta::default() };
-    pod_overrides::into_backup(PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) }, room)
+    pod_overrides::apply_to_backup(PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) }, room)
 }
 
 /// Returns the default resources of a backup or restore pod.

@@ -8,7 +8,7 @@ use k8s_openapi::api::{
 
 use super::{
     metadata_of,
-    pod::{self, NodeAccess, Task},
+    pod::{self, NodeAccess, PodOptions},
 };
 use crate::{
     api::{KeyRef, Restore},
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Time that a restore waits for the store. Long enough for a managed store to start.
-const WAIT_FOR_STORE: &str = "1m";
+const STORE_WAIT_TIMEOUT: &str = "1m";
 const KEY_VOLUME: &str = "private-key";
 const KEY_DIRECTORY: &str = "/etc/chat-backup-key";
 const WITHOUT_HISTORY_FLAG: &str = "--without-history";
@@ -26,14 +26,14 @@ const HISTORY_COMMAND: &str = "restore-history";
 
 /// The part of a backup that a Job restores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum RestoreStage {
     Whole,
     WithoutHistory,
     History,
 }
 
-impl Stage {
-    pub fn of(job: &Job) -> Self {
+impl RestoreStage {
+    pub fn from_job(job: &Job) -> Self {
         let containers = job.spec.iter().flat_map(|spec| &spec.template.spec).flat_map(|pod| &pod.containers);
         let stage = |argument: &String| match argument.as_str() {
             WITHOUT_HISTORY_FLAG => Some(Self::WithoutHistory),
@@ -49,37 +49,40 @@ impl Stage {
 
 pub(super) fn job(room: &Room, restore: &Restore) -> Job {
     let (mut sources, mounts) = node_pod::config_and_log_volumes(room);
-    sources.extend(room.volume().map(|_| volumes::claim(names::DATA_VOLUME, &first_claim(room))));
+    sources.extend(room.volume().map(|_| volumes::claim(names::DATA_VOLUME, &first_claim_name(room))));
     let mut args = vec![
         "restore".to_owned(),
         from_flag(room, restore),
         format!("--config={}", node_pod::config_file()),
         "--if-empty".to_owned(),
-        format!("--wait={WAIT_FOR_STORE}"),
+        format!("--wait={STORE_WAIT_TIMEOUT}"),
     ];
     args.extend((restore.optional && restore.backup.is_none()).then(|| "--optional".to_owned()));
     args.extend(
         room.stateful().filter(|stateful| stateful.splits_history).map(|_| WITHOUT_HISTORY_FLAG.to_owned()),
     );
-    reading_job(room, restore, args, (sources, mounts))
+    build_job(room, restore, args, (sources, mounts))
 }
 
 /// Builds the Job that restores message history into the running chat nodes.
 ///
 /// The Job mounts no chat node's volume, so the volume with the backups may be bound to any Kubernetes node.
 pub(super) fn history_job(room: &Room, restore: &Restore) -> Job {
-    let NodeAccess { address, flags, volume, mount } = NodeAccess::of(room);
+    let NodeAccess { address, flags, volume, mount } = NodeAccess::new(room);
     let args = [HISTORY_COMMAND.to_owned(), from_flag(room, restore), address].into_iter().chain(flags);
-    reading_job(room, restore, args.collect(), (vec![volume], vec![mount]))
+    build_job(room, restore, args.collect(), (vec![volume], vec![mount]))
 }
 
 fn from_flag(room: &Room, Restore { from, namespace, room: name, backup, .. }: &Restore) -> String {
-    let folder =
-        pod::folder(from, namespace.as_ref().unwrap_or(&room.namespace), name.as_ref().unwrap_or(&room.name));
+    let folder = pod::backup_directory(
+        from,
+        namespace.as_ref().unwrap_or(&room.namespace),
+        name.as_ref().unwrap_or(&room.name),
+    );
     format!("--from={folder}/{}", backup.as_deref().unwrap_or_default())
 }
 
-fn reading_job(
+fn build_job(
     room: &Room,
     Restore { from, private_key_from, resources, .. }: &Restore,
     mut args: Vec<String>,
@@ -90,10 +93,10 @@ fn reading_job(
         sources.push(key_volume(&source.secret_key_ref));
         mounts.push(volumes::read_only(KEY_VOLUME, KEY_DIRECTORY));
     }
-    let task = Task {
+    let task = PodOptions {
         args,
-        place: from,
-        only_reads: true,
+        location: from,
+        read_only: true,
         resources: resources.as_ref(),
         env: node_pod::environment(room),
         volumes: sources,
@@ -103,7 +106,7 @@ fn reading_job(
     };
     let template = pod::template(room, task);
     let mut metadata = metadata_of(room, names::restore_job(&room.name));
-    metadata.annotations = Some([(names::TEMPLATE_ANNOTATION.into(), hash(&template))].into());
+    metadata.annotations = Some([(names::TEMPLATE_HASH_ANNOTATION.into(), hash(&template))].into());
     Job {
         metadata,
         spec: Some(JobSpec { backoff_limit: Some(i32::MAX), template, ..JobSpec::default() }),
@@ -123,11 +126,11 @@ fn key_volume(KeyRef { name, key }: &KeyRef) -> v1::Volume {
 pub(super) fn claim(room: &Room, volume: &Volume) -> PersistentVolumeClaim {
     let mut claim =
         volumes::claim_template(names::labels(&room.name), volume.class_name.as_ref(), &volume.size);
-    claim.metadata.name = Some(first_claim(room));
+    claim.metadata.name = Some(first_claim_name(room));
     claim.metadata.namespace = Some(room.namespace.clone());
     claim
 }
 
-fn first_claim(room: &Room) -> String {
+fn first_claim_name(room: &Room) -> String {
     names::claim(&names::pod(&room.name, 0))
 }

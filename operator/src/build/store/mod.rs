@@ -16,7 +16,7 @@ pub(super) const PORT: u16 = 6379;
 pub(super) const AUTH_VOLUME: &str = "auth";
 
 fn metadata_of(room: &Room, name: String) -> ObjectMeta {
-    ObjectMeta { labels: Some(names::store_labels(&room.name)), ..metadata::of(room, name) }
+    ObjectMeta { labels: Some(names::store_labels(&room.name)), ..metadata::for_room(room, name) }
 }
 
 pub(super) fn selector(room: &Room) -> LabelSelector {

@@ -15,7 +15,7 @@ use crate::{
 pub(in crate::build) fn build(room: &Room) -> NetworkPolicy {
     let nodes =
         NetworkPolicyPeer { pod_selector: Some(metadata::selector(room)), ..NetworkPolicyPeer::default() };
-    let restore = room.pending_restore.as_ref().map(|_| backup::pods(room));
+    let restore = room.pending_restore.as_ref().map(|_| backup::network_policy_peer(room));
     NetworkPolicy {
         metadata: metadata_of(room, names::store(&room.name)),
         spec: Some(NetworkPolicySpec {

@@ -20,19 +20,19 @@ use crate::{
 };
 
 /// Name of the server binary, which all Valkey and Redis images provide.
-const PROGRAM: &str = "redis-server";
+const SERVER_BINARY: &str = "redis-server";
 const AUTH_DIRECTORY: &str = "/etc/chat-store";
 const DATA_DIRECTORY: &str = "/data";
 /// Memory budget per shard, including the directory shard. It covers the shard's history and its log since
 /// the second-latest snapshot.
 ///
 /// When the total budget is exceeded, the server rejects writes, which the chat nodes report.
-const SHARD_MIB: u32 = 128;
+const MEMORY_PER_SHARD_MIB: u32 = 128;
 /// Memory that the server process needs in addition to its data.
-const SERVER_MIB: u32 = 128;
+const SERVER_OVERHEAD_MIB: u32 = 128;
 /// Failure threshold of the startup probe. At one probe per second, the server has 30 minutes to load its
 /// data before Kubernetes restarts it.
-const STARTUP_FAILURES: i32 = 1_800;
+const STARTUP_FAILURE_THRESHOLD: i32 = 1_800;
 
 /// CPU limit that is set if a ResourceQuota requires one. One core suffices, because the server executes
 /// commands on a single thread.
@@ -47,7 +47,7 @@ pub(in crate::build) fn build(room: &Room, store: &ManagedStore, build_inputs: &
             .get_or_insert_default()
             .insert(names::CPU_LIMITED_ANNOTATION.into(), "true".into());
     }
-    let template = pod_overrides::into_store(pod_template(room, store, build_inputs), room);
+    let template = pod_overrides::apply_to_store(pod_template(room, store, build_inputs), room);
     StatefulSet {
         metadata,
         spec: StatefulSetSpec {
@@ -88,8 +88,8 @@ fn pod_template(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -
             service_account_name: Some(names::service_account(&room.name)),
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
-            security_context: Some(security::of_pod(room.cluster_assigns_users)),
-            node_selector: Some(names::on_linux()),
+            security_context: Some(security::pod_context(room.cluster_assigns_users)),
+            node_selector: Some(names::linux_node_selector()),
             tolerations: Some(node_pod::short_eviction_tolerations()),
             containers: vec![container(room, store, build_inputs)],
             volumes: Some(vec![volumes::secret_key(
@@ -104,21 +104,21 @@ fn pod_template(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -
 }
 
 fn container(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> Container {
-    let max_memory_mib = managed_store_mib(room);
+    let max_memory_mib = managed_store_max_memory_mib(room);
     Container {
         name: names::STORE_CONTAINER.into(),
         image: Some(store.image.clone()),
         // Set explicitly, because an image's own entry point may need to start as root.
-        command: Some(vec![PROGRAM.into()]),
+        command: Some(vec![SERVER_BINARY.into()]),
         args: Some(arguments(max_memory_mib)),
         working_dir: Some(DATA_DIRECTORY.into()),
         ports: Some(vec![node_pod::container_port("store", PORT)]),
         resources: Some(resources(room, max_memory_mib, build_inputs)),
-        startup_probe: Some(probe(1, STARTUP_FAILURES)),
+        startup_probe: Some(probe(1, STARTUP_FAILURE_THRESHOLD)),
         liveness_probe: Some(probe(10, 3)),
         readiness_probe: Some(probe(1, 1)),
         termination_message_policy: Some("FallbackToLogsOnError".into()),
-        security_context: Some(security::of_container()),
+        security_context: Some(security::container_context()),
         volume_mounts: Some(vec![
             volumes::mount(names::DATA_VOLUME, DATA_DIRECTORY),
             volumes::read_only(AUTH_VOLUME, AUTH_DIRECTORY),
@@ -134,11 +134,12 @@ fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> Re
     let given = given.and_then(|container| container.resources.clone()).unwrap_or_default();
     let quantity = |text: &str| Quantity(text.into());
     // Twice the data size leaves room for a copy while the server rewrites its append-only file.
-    let memory = ("memory".to_owned(), Quantity(format!("{}Mi", 2 * max_memory_mib + SERVER_MIB)));
+    let memory = ("memory".to_owned(), Quantity(format!("{}Mi", 2 * max_memory_mib + SERVER_OVERHEAD_MIB)));
     let cpu = build_inputs.limits_store_cpu.then(|| ("cpu".to_owned(), quantity(CPU_LIMIT)));
     let at_least_the_request = |(name, limit): (String, Quantity)| {
         let request = given.requests.as_ref().and_then(|requests| requests.get(&name));
-        let larger = request.filter(|request| quantity::milli(&request.0) > quantity::milli(&limit.0));
+        let larger =
+            request.filter(|request| quantity::parse_milli(&request.0) > quantity::parse_milli(&limit.0));
         (name, larger.cloned().unwrap_or(limit))
     };
     let limits = [memory].into_iter().chain(cpu).map(at_least_the_request);
@@ -152,8 +153,8 @@ fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> Re
 }
 
 /// Returns the memory, in MiB, that the managed store may use for data (its `maxmemory`).
-pub(crate) fn managed_store_mib(room: &Room) -> u32 {
-    SHARD_MIB * (u32::from(room.config.log.shards()) + 1)
+pub(crate) fn managed_store_max_memory_mib(room: &Room) -> u32 {
+    MEMORY_PER_SHARD_MIB * (u32::from(room.config.log.shards()) + 1)
 }
 
 /// Returns the server's arguments: the configuration file with the password, then the options that make

@@ -9,7 +9,7 @@ use crate::{
     report::condition_types::{BACKED_UP, READY, RESTORED, find},
     testing::{
         Model,
-        backup::{exited, with_state},
+        backup::{exited_pod, with_state},
         small_room, stateful_room, stateless_room,
     },
 };
@@ -47,7 +47,7 @@ pub(super) fn condition(model: &Model, type_: &str) -> String {
 /// Returns a finished backup pod that reports a backup taken at the given minute of the previous hour.
 fn stored(minute: u8) -> Option<Pod> {
     let report = json!({"stored": {"name": format!("{minute}.tar.gz"), "takenAt": format!("2027-01-15T07:{minute}:00Z"), "bytes": 9}});
-    Some(exited(0, &report.to_string()))
+    Some(exited_pod(0, &report.to_string()))
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn failed_backup_is_reported_beside_the_last_good_one() {
     let old_image = "error: unrecognized subcommand 'backup'\n\nUsage: chat-node";
     let failures = [
         (
-            Some(exited(1, "chat-node: the bucket does not exist\n")),
+            Some(exited_pod(1, "chat-node: the bucket does not exist\n")),
             FAILED,
             "Job second: the bucket does not exist;",
         ),
@@ -107,7 +107,7 @@ fn failed_backup_is_reported_beside_the_last_good_one() {
             FAILED,
             "spec.backup.resources",
         ),
-        (Some(exited(2, old_image)), FAILED, "image is too old"),
+        (Some(exited_pod(2, old_image)), FAILED, "image is too old"),
         (None, Some(("Failed", "DeadlineExceeded")), "spec.backup.timeout"),
     ];
     for (pod, ends, cause) in failures {
@@ -140,7 +140,7 @@ fn nodes_start_only_after_the_restore() {
         let mut model = Model::new(room);
         restore_from(&mut model, "typo");
         assert!(condition(&model, READY).starts_with("False Restoring"));
-        model.end_restore(1, "chat-node: the bucket does not exist");
+        model.finish_restore(1, "chat-node: the bucket does not exist");
         model.settle();
         assert!(condition(&model, READY).starts_with("False RestoreFailed: the bucket does not exist"));
 
@@ -152,7 +152,7 @@ fn nodes_start_only_after_the_restore() {
         );
         assert_eq!(model.observed.pods.len(), 0);
 
-        model.end_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
+        model.finish_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
         model.settle();
         assert_eq!(model.status().summary, "Serving");
         assert_eq!(condition(&model, RESTORED), "True Complete: the room began with the backup 24.tar.gz");
@@ -170,7 +170,7 @@ fn nodes_start_only_after_the_restore() {
 fn restore_whose_report_is_gone_is_not_called_complete() {
     let mut model = Model::new(small_room());
     restore_from(&mut model, "backups");
-    model.end_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
+    model.finish_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
     model.observed.backups.restore.as_mut().unwrap().pods.clear();
     model.settle();
     assert!(condition(&model, RESTORED).starts_with("Unknown ResultLost"));
@@ -232,12 +232,12 @@ fn status_of_backups_stays_through_a_restart_and_overlapping_jobs() {
     let mut model = backed_up(small_room());
     model.run_backup("slow", stored(25), COMPLETE);
     model.run_backup("quick", stored(24), COMPLETE);
-    model.run_backup("failed", Some(exited(1, "no")), FAILED);
+    model.run_backup("failed", Some(exited_pod(1, "no")), FAILED);
     model.settle();
     assert_eq!(model.status().last_backup.as_ref().unwrap().job, "slow");
     model.observed.backups.runs.clear();
     model.observed.backups.is_incomplete = true;
-    assert!(model.reconcile().none());
+    assert!(model.reconcile().is_empty());
 }
 
 #[test]
@@ -258,9 +258,9 @@ fn restore_waits_for_the_volumes_of_a_deleted_room() {
 fn volume_that_is_too_small_for_the_backup_can_grow_or_go() {
     let mut model = Model::new(small_room());
     restore_from(&mut model, "backups");
-    super::size(&mut model, "2Gi");
+    super::set_volume_size(&mut model, "2Gi");
     model.settle();
-    assert_eq!(crate::plan::storage::requested(&model.observed.claims[0]).unwrap().0, "2Gi");
+    assert_eq!(crate::plan::storage::requested_size(&model.observed.claims[0]).unwrap().0, "2Gi");
     Arc::make_mut(&mut model.observed.claims[0]).metadata.deletion_timestamp = Some(Time(model.now));
     model.settle();
     assert!(model.observed.backups.restore.is_none(), "its pod keeps the claim");

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::backup::{COMPLETE, backed_up, both_shapes, bucket, condition};
 use crate::{
     report::condition_types::{BACKED_UP, READY, RESTORED, STALLED},
-    testing::{Model, backup::exited, small_room},
+    testing::{Model, backup::exited_pod, small_room},
 };
 
 const PUBLIC_KEY: &str = "age1qafzxr6cw8qxpnsxqqq7yc2arrxay6uugl38t89jxxlxa4gjq5psjgx53a";
@@ -49,7 +49,7 @@ fn encryption_is_a_flag_that_an_old_image_refuses() {
     assert!(has_flag(&backup_job(&model), &format!("--recipient={PUBLIC_KEY}")));
 
     let refusal = "error: unexpected argument '--recipient' found\n\nUsage: chat-node backup";
-    model.run_backup("first", Some(exited(2, refusal)), None);
+    model.run_backup("first", Some(exited_pod(2, refusal)), None);
     model.settle();
     let text = condition(&model, BACKED_UP);
     assert!(text.starts_with("False") && text.contains("image is too old"), "{text}");
@@ -87,7 +87,7 @@ fn only_the_pod_of_the_restore_gets_the_private_key() {
     let volumes = job["template"]["spec"]["volumes"].as_array().unwrap();
     let volume = volumes.iter().find(|volume| volume["secret"]["secretName"] == "vault").unwrap();
     assert_eq!(volume["secret"]["optional"], true, "the key may stay elsewhere until a backup needs it");
-    model.end_restore(0, r#"{"restored": {"name": "24.tar.gz.age"}}"#);
+    model.finish_restore(0, r#"{"restored": {"name": "24.tar.gz.age"}}"#);
     model.settle();
     let (objects, backups) = (&model.observed.objects, &model.observed.backups.objects);
     let left = json!([objects.stateful_set, objects.deployment, backups.cron_job, backups.restore_job]);
@@ -105,21 +105,21 @@ fn an_optional_restore_starts_empty_only_on_the_word_of_its_pod() {
         set_restore(&mut model, json!({"optional": true}));
         assert!(has_flag(&restore_job(&model), "--optional"));
 
-        model.end_restore(1, "chat-node: the bucket does not exist");
+        model.finish_restore(1, "chat-node: the bucket does not exist");
         model.settle();
         assert!(condition(&model, READY).starts_with("False RestoreFailed"));
         // The report is lost with its pod.
-        model.end_restore(0, "");
+        model.finish_restore(0, "");
         model.settle();
         assert!(condition(&model, RESTORED).starts_with("Unknown Restoring"));
         assert_eq!(model.observed.pods.len(), 0);
 
-        model.end_restore(0, r#""noBackup""#);
+        model.finish_restore(0, r#""noBackup""#);
         model.settle();
         assert_eq!(model.status().summary, "Serving");
         assert!(condition(&model, RESTORED).starts_with("False NoBackup"));
         assert_eq!(model.observed.backups.objects, Default::default());
-        assert!(model.reconcile().none());
+        assert!(model.reconcile().is_empty());
     }
 }
 
@@ -129,7 +129,7 @@ fn a_restore_of_the_newest_backup_names_the_alternatives() {
     set_restore(&mut model, json!({}));
     let report =
         json!({"restored": {"name": "24.tar.gz", "others": [other("lost", 3 << 19), other("older", 90)]}});
-    model.end_restore(0, &report.to_string());
+    model.finish_restore(0, &report.to_string());
     model.settle();
     let text = condition(&model, RESTORED);
     for part in [
@@ -150,7 +150,7 @@ fn a_room_that_finds_backups_of_a_predecessor_says_so() {
     let mut model = backed_up(room);
     let others = [other(&own, 90), other("lost", 2048), other("pruned-id_0000000a", 90)];
     let report = json!({"stored": {"name": "new-id_0000000a.tar.gz", "takenAt": model.now.to_string(), "bytes": 9, "others": others}});
-    model.run_backup("first", Some(exited(0, &report.to_string())), COMPLETE);
+    model.run_backup("first", Some(exited_pod(0, &report.to_string())), COMPLETE);
     model.settle();
     let text = condition(&model, BACKED_UP);
     assert!(text.starts_with("True") && text.contains("an earlier room"), "{text}");
@@ -165,13 +165,13 @@ fn the_end_of_encryption_and_of_backups_is_a_warning() {
         let before = model.status().clone();
         change(&mut model);
         model.settle();
-        let events = crate::report::events::of_status(Some(&before), model.status()).into_iter();
+        let events = crate::report::events::for_status_change(Some(&before), model.status()).into_iter();
         events.map(|event| event.reason).filter(|reason| reason.ends_with("Ended")).collect::<Vec<_>>()
     };
     let store = |name: &'static str| {
         move |model: &mut Model| {
             let report = json!({"stored": {"name": name, "takenAt": model.now.to_string(), "bytes": 9}});
-            model.run_backup(name, Some(exited(0, &report.to_string())), COMPLETE);
+            model.run_backup(name, Some(exited_pod(0, &report.to_string())), COMPLETE);
         }
     };
     assert_eq!(warnings_after(&store("1.tar.gz.age")), [""; 0]);
@@ -192,12 +192,12 @@ fn a_backup_is_attempted_until_its_timeout_also_beside_a_sidecar() {
 #[test]
 fn the_cause_of_failed_attempts_outlasts_their_pod() {
     let mut model = backed_up(small_room());
-    model.run_backup("first", Some(exited(1, "chat-node: the bucket does not exist")), None);
+    model.run_backup("first", Some(exited_pod(1, "chat-node: the bucket does not exist")), None);
     model.settle();
     model.observed.backups.runs.clear();
     model.run_backup("first", None, Some(("Failed", "DeadlineExceeded")));
     model.settle();
     let text = condition(&model, BACKED_UP);
     assert!(text.contains("the bucket does not exist") && text.contains("spec.backup.timeout"), "{text}");
-    assert!(model.reconcile().none());
+    assert!(model.reconcile().is_empty());
 }

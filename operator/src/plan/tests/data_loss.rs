@@ -11,7 +11,7 @@ use super::{
 use crate::{
     names::{ACCEPT_DATA_LOSS_ANNOTATION, IDENTITY_ANNOTATION},
     report::condition_types::{DATA_LOST, ROLLED_OUT, find},
-    testing::{Model, backup::exited, stateful_room, stateless_room},
+    testing::{Model, backup::exited_pod, stateful_room, stateless_room},
 };
 
 const GOOD: &str = "24-roomuid-id_0000000a.tar.gz";
@@ -26,7 +26,7 @@ fn end_backup(model: &mut Model, name: &str) {
     let report =
         json!({"stored": {"name": name, "takenAt": format!("2026-12-{}T03:00:00Z", &name[..2]), "bytes": 9}});
     model.observed.backups.runs.clear();
-    model.run_backup(name, Some(exited(0, &report.to_string())), COMPLETE);
+    model.run_backup(name, Some(exited_pod(0, &report.to_string())), COMPLETE);
 }
 
 fn store_has(model: &mut Model, data: (Option<&'static str>, u64)) {
@@ -67,7 +67,7 @@ fn empty_store_is_reported_with_the_last_good_backup_until_the_data_is_back() {
         }
         assert_eq!(model.status().summary, "DataLost");
         assert!(condition(&model, ROLLED_OUT).starts_with("False DataLost"));
-        assert!(model.reconcile().none());
+        assert!(model.reconcile().is_empty());
 
         store_has(&mut model, data);
         assert!(!is_lost(&model));
@@ -81,7 +81,7 @@ fn backup_of_the_empty_room_is_not_offered_after_the_operator_was_away() {
     end_backup(&mut model, GOOD);
     model.settle();
     model.store_data = EMPTY;
-    model.kubernetes();
+    model.step_kubernetes();
     end_backup(&mut model, "25-roomuid-id_0000000b.tar.gz");
     model.settle();
     assert!(condition(&model, DATA_LOST).contains(GOOD));
@@ -122,8 +122,8 @@ fn loss_is_noticed_with_nodes_that_know_no_id_and_their_backups_get_another_labe
     store_has(&mut model, (None, 1_000));
     let label = backup_flag(&model, "--label=");
     model.store_data = (None, 1_100);
-    model.kubernetes();
-    assert!(model.reconcile().none(), "a few messages cause no write");
+    model.step_kubernetes();
+    assert!(model.reconcile().is_empty(), "a few messages cause no write");
 
     store_has(&mut model, (None, 12));
     end_backup(&mut model, "25-roomuid.tar.gz");
@@ -164,7 +164,7 @@ fn volumes_of_another_room_are_a_loss_until_one_of_its_own_is_back() {
     assert!(is_lost(&model));
     let taken_at = model.now + SignedDuration::from_mins(1);
     let report = json!({"stored": {"name": "foreign.tar.gz", "takenAt": taken_at, "bytes": 9}});
-    model.run_backup("later", Some(exited(0, &report.to_string())), COMPLETE);
+    model.run_backup("later", Some(exited_pod(0, &report.to_string())), COMPLETE);
     model.settle();
     assert!(!condition(&model, DATA_LOST).contains("foreign"));
     model.cluster.disks.get_mut("data-lounge-1").unwrap().cluster = own;
@@ -206,7 +206,7 @@ fn rollback_hides_no_loss() {
         model.settle();
         erase_record(&mut model);
         model.store_data = EMPTY;
-        model.kubernetes();
+        model.step_kubernetes();
         model.settle();
         assert!(condition(&model, DATA_LOST).contains(GOOD), "{is_lost_before}");
         accept(&mut model);
@@ -223,7 +223,7 @@ fn wrong_identity_ends_with_its_annotation() {
     stateless.room.annotations_mut().insert(IDENTITY_ANNOTATION.into(), "typo".into());
     // Nodes of the earlier identity do not count as the room's.
     stateless.store_data = EMPTY;
-    stateless.kubernetes();
+    stateless.step_kubernetes();
     stateless.settle();
     assert!(condition(&stateless, DATA_LOST).contains(IDENTITY_ANNOTATION));
     stateless.room.annotations_mut().remove(IDENTITY_ANNOTATION);
@@ -234,7 +234,7 @@ fn wrong_identity_ends_with_its_annotation() {
 
     let mut stateful = backed_up(stateful_room(3, 1));
     stateful.room.annotations_mut().insert(IDENTITY_ANNOTATION.into(), "typo".into());
-    assert!(stateful.reconcile().none());
+    assert!(stateful.reconcile().is_empty());
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn no_backup_of_data_without_an_id_starts_before_a_loss_could_be_noticed() {
     for _ in 0..10 {
         model.reconcile();
         assert!(is_suspended(&model) || backup_flag(&model, "--label=") != label);
-        model.kubernetes();
+        model.step_kubernetes();
     }
     assert!(is_lost(&model) && !is_suspended(&model));
 }

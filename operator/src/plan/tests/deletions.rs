@@ -57,7 +57,7 @@ fn the_status_lists_deadlines_and_its_command_reaches_the_nodes() {
     assert_eq!(olga.delete_at.0.to_string(), "2026-01-08T12:00:01Z");
     let message = condition(&model, condition_types::DELETION_PENDING).unwrap().message.clone();
     assert!(message.contains("account olga") && message.contains("2026-01-08"), "{message}");
-    assert!(model.reconcile().none(), "a room that waits causes no writes");
+    assert!(model.reconcile().is_empty(), "a room that waits causes no writes");
 
     let order = message.split_once("delete-now=").unwrap().1.split([' ', '`']).next().unwrap();
     model.room.annotations_mut().insert(names::DELETE_NOW_ANNOTATION.into(), format!("{order}, olga"));

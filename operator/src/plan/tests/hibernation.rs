@@ -10,12 +10,12 @@ use k8s_openapi::{
 use kube::ResourceExt;
 use serde_json::json;
 
-use super::{size, stateful};
+use super::{set_volume_size, stateful};
 use crate::{
     api::{ChatRoom, Retain},
     plan::{storage, upgrade},
     report::condition_types::find,
-    testing::{self, Model, backup::exited, stateful_room, stateless_room},
+    testing::{self, Model, backup::exited_pod, stateful_room, stateless_room},
     validate::validate,
 };
 
@@ -50,7 +50,7 @@ fn assert_asleep(model: &mut Model) {
         assert_eq!(condition(model, absent), "", "{absent}");
     }
     assert_eq!((model.status().summary.as_str(), pods(model)), ("Hibernated", 0));
-    assert!(model.reconcile().none());
+    assert!(model.reconcile().is_empty());
 }
 
 fn wake(model: &mut Model, nodes: i32) {
@@ -97,7 +97,7 @@ fn room_keeps_volumes_and_members_whatever_retain_says() {
         let before = (model.observed.claims.clone(), member_ids(&model), model.status().cluster.clone());
         model.edit(|spec| spec.hibernated = true);
         model.reconcile();
-        assert_eq!(model.told_of_hibernation.len(), 5);
+        assert_eq!(model.notified_of_hibernation.len(), 5);
         for (type_, expected) in [
             ("Ready", "False Hibernating"),
             ("Reconciling", "True Hibernating"),
@@ -128,7 +128,7 @@ fn managed_store_stops_after_the_nodes() {
     model.edit(|spec| spec.hibernated = true);
     for _ in 0..10 {
         model.reconcile();
-        model.kubernetes();
+        model.step_kubernetes();
         assert!(model.observed.pods.is_empty() || model.observed.store_pods.len() == 1);
     }
     assert_asleep(&mut model);
@@ -186,21 +186,21 @@ fn retained_volumes_of_former_members_get_no_pods() {
     set_hibernated(&mut model, true);
     model.edit(|spec| spec.hibernated = false);
     model.reconcile();
-    model.kubernetes();
+    model.step_kubernetes();
     assert_eq!((model.observed.claims.len(), pods(&model)), (5, 3));
 }
 
 #[test]
 fn room_wakes_with_its_new_spec_and_without_a_rollout() {
     let mut model = asleep(stateful_room(3, 1));
-    size(&mut model, "2Gi");
+    set_volume_size(&mut model, "2Gi");
     model.edit(|spec| spec.node.image = Some("bad:1".into()));
     model.settle();
     assert_asleep(&mut model);
     model.edit(|spec| (spec.node.image, spec.hibernated) = (Some("good:2".into()), false));
     for _ in 0..3 {
         model.reconcile();
-        model.kubernetes();
+        model.step_kubernetes();
     }
     let uids = |model: &Model| model.observed.pods.iter().map(|pod| pod.uid()).collect::<Vec<_>>();
     let first = uids(&model);
@@ -218,7 +218,7 @@ fn room_hibernates_at_every_step_of_its_bootstrap() {
         let mut model = Model::new(stateful_room(3, 1));
         for _ in 0..rounds {
             model.reconcile();
-            model.kubernetes();
+            model.step_kubernetes();
         }
         set_hibernated(&mut model, true);
         assert_asleep(&mut model);
@@ -239,7 +239,7 @@ fn unsafe_recovery_continues_after_waking() {
         model.room.annotations_mut().insert(crate::names::UNSAFE_RECOVERY_ANNOTATION.into(), order);
         model.reconcile();
         for _ in 0..rounds {
-            model.kubernetes();
+            model.step_kubernetes();
             model.reconcile();
         }
         set_hibernated(&mut model, true);
@@ -258,7 +258,7 @@ fn new_room_starts_nothing_and_is_restored_when_it_wakes() {
         assert_asleep(&mut model);
         assert!(model.observed.claims.is_empty() && model.observed.backups.restore.is_none());
         set_hibernated(&mut model, false);
-        model.end_restore(0, r#"{"restored": {"name": "monday"}}"#);
+        model.finish_restore(0, r#"{"restored": {"name": "monday"}}"#);
         wake(&mut model, 3);
         assert_eq!(condition(&model, "Restored"), "True Complete");
     }
@@ -272,12 +272,12 @@ fn running_restore_ends_first_and_a_failed_one_is_repeated_after_waking() {
         model.observed.backups.restore.as_mut().unwrap().pods = vec![running()];
         set_hibernated(&mut model, true);
         assert!(message(&model, "Hibernated").contains("when Job lounge-restore has ended"));
-        model.end_restore(i32::from(!succeeds), r#"{"restored": {"name": "monday"}}"#);
+        model.finish_restore(i32::from(!succeeds), r#"{"restored": {"name": "monday"}}"#);
         model.settle();
         assert_asleep(&mut model);
         if !succeeds {
             set_hibernated(&mut model, false);
-            model.end_restore(0, r#"{"restored": {"name": "monday"}}"#);
+            model.finish_restore(0, r#"{"restored": {"name": "monday"}}"#);
         }
         wake(&mut model, 3);
         assert_eq!(condition(&model, "Restored"), "True Complete");
@@ -296,7 +296,7 @@ fn running_backup_ends_first_and_no_other_starts_until_the_room_wakes() {
         assert_eq!((model.status().ready_replicas, is_suspended(&model)), (3, Some(true)));
         assert_eq!(condition(&model, "Reconciling"), "True Hibernating");
         // A failed attempt does not prevent hibernation, and a manual backup does not wake the room.
-        model.observed.backups.runs[0].pods = vec![exited(1, "the volume is full")];
+        model.observed.backups.runs[0].pods = vec![exited_pod(1, "the volume is full")];
         model.settle();
         model.run_backup("by-hand", Some(running()), None);
         model.settle();
@@ -315,7 +315,7 @@ fn pod_is_not_stopped_if_its_volume_would_go_with_it() {
         (condition(&model, "Stalled").as_str(), model.status().ready_replicas),
         ("True ClaimDeleted", 3)
     );
-    assert!(message(&model, "Stalled").contains("data-lounge-1") && model.told_of_hibernation.is_empty());
+    assert!(message(&model, "Stalled").contains("data-lounge-1") && model.notified_of_hibernation.is_empty());
 }
 
 #[test]
@@ -377,7 +377,7 @@ fn pod_on_a_dead_kubernetes_node_is_named() {
     model.settle();
     assert_eq!(condition(&model, "Hibernated"), "False Hibernating");
     assert_eq!((condition(&model, "Stalled").as_str(), member_ids(&model).len()), ("True NodeLost", 3));
-    model.hosts_are_up();
+    model.restore_all_hosts();
     model.settle();
     assert_asleep(&mut model);
 }

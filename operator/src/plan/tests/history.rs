@@ -18,7 +18,7 @@ fn a_limit_that_removes_messages_is_reported_until_it_does_not() {
     assert_eq!((&*history.size, &*history.max_size), ("64Mi", "256Mi"));
     let message = &condition(&model, HISTORY_LIMITED).expect("a warning").message;
     assert!(message.contains("256Mi") && message.contains("spec.chat.history.maxBytes"), "{message}");
-    assert!(model.reconcile().none(), "a full room causes no writes");
+    assert!(model.reconcile().is_empty(), "a full room causes no writes");
     report(&mut model, |status| status.history = size(50, 0));
     assert_eq!(condition(&model, HISTORY_LIMITED), None);
 }

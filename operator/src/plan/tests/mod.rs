@@ -38,7 +38,7 @@ fn stateful(model: &mut Model, change: impl FnOnce(&mut crate::api::Stateful)) {
     });
 }
 
-fn size(model: &mut Model, size: &str) {
+fn set_volume_size(model: &mut Model, size: &str) {
     stateful(model, |stateful| stateful.storage.size = size.into());
 }
 
@@ -63,7 +63,7 @@ fn new_room_gets_all_objects_once() {
     );
     model.settle();
     assert_eq!(model.status().summary, "Serving");
-    assert!(model.reconcile().none());
+    assert!(model.reconcile().is_empty());
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn policy_that_changes_the_workload_does_not_keep_the_room_busy() {
     assert_eq!(model.reconcile().objects, ["StatefulSet lounge"], "manual changes are still reverted");
     model.edit(|spec| spec.chat.motd = "Hello".into());
     model.settle();
-    assert!(model.reconcile().none());
+    assert!(model.reconcile().is_empty());
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn recreated_room_adopts_the_objects_that_were_left() {
     for mut model in [started(), stateless::managed(2)] {
         model.settle();
         let (pods, certificates) = (model.observed.pods.clone(), model.certificates.clone());
-        model.recreate_around_objects();
+        model.recreate_orphaning_objects();
         model.settle();
         assert_eq!(model.status().summary, "Serving", "{:#?}", model.status());
         assert_eq!(model.status().identity.as_deref(), Some("room-uid"));
@@ -201,7 +201,7 @@ fn recreated_room_adopts_the_objects_that_were_left() {
         assert_eq!(names(&model.certificates), names(&certificates));
         let owner = model.observed.objects.config_map.as_ref().unwrap().owner_references()[0].uid.clone();
         assert_eq!(owner, "another-uid");
-        assert!(model.reconcile().none());
+        assert!(model.reconcile().is_empty());
     }
 }
 
@@ -209,7 +209,7 @@ fn recreated_room_adopts_the_objects_that_were_left() {
 fn volume_expansion_changes_claim_then_template() {
     let mut model = started();
     let pod = model.observed.pods.clone();
-    size(&mut model, "2Gi");
+    set_volume_size(&mut model, "2Gi");
     assert!(matches!(model.reconcile().step, Some(Step::ExpandVolume { size, .. }) if size == "2Gi"));
     assert!(matches!(model.reconcile().step, Some(Step::ReplaceStatefulSet { .. })));
     model.settle();
@@ -222,7 +222,7 @@ fn volume_expansion_changes_claim_then_template() {
 fn rejected_volume_expansion_is_reported() {
     let mut model = started();
     model.allows_volume_expansion = false;
-    size(&mut model, "2Gi");
+    set_volume_size(&mut model, "2Gi");
     for _ in 0..3 {
         model.reconcile();
     }
@@ -230,7 +230,7 @@ fn rejected_volume_expansion_is_reported() {
     assert_eq!(stalled.reason, condition_types::GROWTH_REFUSED);
     assert!(stalled.message.contains("back to status.volumeSize"), "{}", stalled.message);
     assert_eq!(find(&model.status().conditions, condition_types::READY).unwrap().status, "True");
-    size(&mut model, "1Gi");
+    set_volume_size(&mut model, "1Gi");
     model.settle();
     assert_eq!(model.status().summary, "Serving");
 }
@@ -242,7 +242,7 @@ fn new_operator_updates_a_room_when_it_is_its_turn() {
         model.settle();
         let before = uids(&model);
         model.defaults.node_image = Some("chat-node:2".into());
-        model.observed.held_by = Some("another room is first".into());
+        model.observed.rollout_hold_reason = Some("another room is first".into());
         model.settle();
         assert_eq!(uids(&model), before, "no pod is replaced while the room waits");
         let reconciling = find(&model.status().conditions, condition_types::RECONCILING).unwrap();
@@ -253,7 +253,7 @@ fn new_operator_updates_a_room_when_it_is_its_turn() {
             upgrade::is_pending(&room, &model.observed, model.now)
         };
         assert!(is_pending(&model));
-        model.observed.held_by = None;
+        model.observed.rollout_hold_reason = None;
         model.settle();
         assert!(uids(&model).iter().all(|uid| !before.contains(uid)));
         assert!(!is_pending(&model), "the turn ends");

@@ -42,7 +42,7 @@ fn certificate_renewal_triggers_no_rollout() {
         assert_ne!(model.certificates, secret);
         model.settle();
         assert_eq!(pods(&model), before);
-        assert!(model.reconcile().none());
+        assert!(model.reconcile().is_empty());
     }
 }
 
@@ -50,7 +50,7 @@ fn certificate_renewal_triggers_no_rollout() {
 fn deleted_certificate_secret_is_recreated_when_a_pod_needs_it() {
     for mut model in rooms() {
         model.certificates = None;
-        assert!(model.reconcile().none(), "no pod needs it");
+        assert!(model.reconcile().is_empty(), "no pod needs it");
         let waits = json!({"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "True"}]});
         let pod = Arc::make_mut(&mut model.observed.pods[0]);
         pod.status = Some(serde_json::from_value(waits).unwrap());

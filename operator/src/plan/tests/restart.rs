@@ -37,7 +37,7 @@ fn each_request_replaces_all_nodes_once_and_not_the_store() {
             assert_eq!(uids(&model).len(), before.len());
             assert!(uids(&model).iter().all(|uid| !before.contains(uid)));
             assert_eq!(model.status().summary, "Serving");
-            assert!(model.reconcile().none());
+            assert!(model.reconcile().is_empty());
         }
         assert_eq!(model.observed.objects.store_stateful_set, store);
     }
@@ -50,7 +50,7 @@ fn removed_annotation_restarts_nothing() {
         model.settle();
         let before = uids(&model);
         model.room.annotations_mut().clear();
-        assert!(model.reconcile().none());
+        assert!(model.reconcile().is_empty());
         request(&mut model, "");
         model.settle();
         assert_eq!(uids(&model), before);

@@ -72,7 +72,7 @@ fn other_settings_replace_the_nodes_before_the_room_is_rolled_out() {
                 if rolled_out(&model) == "True" {
                     break;
                 }
-                model.kubernetes();
+                model.step_kubernetes();
             }
             assert_eq!(rolled_out(&model), "True", "{path}");
             assert!(uids(&model).iter().all(|uid| !before.contains(uid)), "{path}");

@@ -157,7 +157,7 @@ fn the_history_of_the_same_backup_follows_when_the_nodes_run() {
             .to_string()
     };
     assert!(arguments(&mut model).contains("--without-history"));
-    model.end_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
+    model.finish_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
     assert!(
         arguments(&mut model)
             .starts_with(r#"["restore-history","--from=s3://backups/chat/default/lounge/24.tar.gz""#)
@@ -165,10 +165,10 @@ fn the_history_of_the_same_backup_follows_when_the_nodes_run() {
     assert_eq!((model.status().ready_replicas, &*model.status().summary), (5, "Restoring"));
     assert!(model.observed.backups.objects.service.is_some());
 
-    model.end_restore(1, "chat-node: its disk has no space");
+    model.finish_restore(1, "chat-node: its disk has no space");
     model.settle();
     assert!(condition(&model, RESTORED).starts_with("Unknown RestoreFailed: its disk has no space"));
-    model.end_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
+    model.finish_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
     model.settle();
     assert_eq!(condition(&model, RESTORED), "True Complete: the room began with the backup 24.tar.gz");
     assert_eq!(model.observed.backups.objects, Default::default());

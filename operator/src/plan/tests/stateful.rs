@@ -14,7 +14,7 @@ use kube::ResourceExt;
 use proptest::prelude::*;
 use serde_json::json;
 
-use super::{size, stateful};
+use super::{set_volume_size, stateful};
 use crate::{
     api::{DurationText, Retain},
     names,

@@ -7,7 +7,7 @@ use crate::{
         condition_types::{self, find},
         events,
     },
-    testing::{Model, busiest_first, stateless_room},
+    testing::{Model, connections_descending, stateless_room},
 };
 
 pub(super) fn managed(replicas: i32) -> Model {
@@ -50,7 +50,7 @@ fn room_with_managed_store_gets_all_objects_once() {
     );
     model.settle();
     assert_eq!((model.status().summary.as_str(), model.status().ready_replicas), ("Serving", 2));
-    assert!(model.reconcile().none());
+    assert!(model.reconcile().is_empty());
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn scale_down_removes_nodes_with_fewest_clients() {
     scale(&mut model, 8);
     model.settle();
     assert_eq!((model.status().ready_replicas, model.live().count()), (8, 8));
-    model.connect(&[5, 80, 7, 60, 5, 5, 5, 5]);
+    model.set_connections(&[5, 80, 7, 60, 5, 5, 5, 5]);
     scale(&mut model, 2);
     assert!(
         matches!(model.reconcile().step, Some(Step::SetDeletionCosts { deletion_costs }) if deletion_costs.len() == 8)
@@ -74,8 +74,8 @@ fn scale_down_removes_nodes_with_fewest_clients() {
     let lowered = model.reconcile();
     assert_eq!((lowered.objects, lowered.step), (vec!["Deployment lounge".to_owned()], None));
     model.settle();
-    assert_eq!(busiest_first(&model), [80, 60]);
-    assert!(model.reconcile().none());
+    assert_eq!(connections_descending(&model), [80, 60]);
+    assert!(model.reconcile().is_empty());
     assert!(find(&model.status().conditions, condition_types::SCALING_LIMITED).is_none());
 }
 
@@ -85,7 +85,7 @@ fn a_room_with_more_clients_than_the_other_nodes_have_places_for_is_warned() {
     model.edit(|spec| spec.node.max_connections = 1_000);
     model.settle();
     let warning = |model: &mut Model, connections: &[u32]| {
-        model.connect(connections);
+        model.set_connections(connections);
         model.reconcile();
         let limited = find(&model.status().conditions, condition_types::FAILOVER_LIMITED);
         limited.map(|condition| condition.message.clone())
@@ -97,7 +97,7 @@ fn a_room_with_more_clients_than_the_other_nodes_have_places_for_is_warned() {
         message.contains("`kubectl scale chatroom lounge --replicas=4 --namespace default`"),
         "{message}"
     );
-    let events = events::of_status(None, model.status());
+    let events = events::for_status_change(None, model.status());
     let event = events.iter().find(|event| event.reason == condition_types::TOO_MANY_CLIENTS).unwrap();
     assert!(matches!(event.type_, kube::runtime::events::EventType::Warning));
     // The warning persists after a small drop in clients, and after the node loss that it warns about.
@@ -106,7 +106,7 @@ fn a_room_with_more_clients_than_the_other_nodes_have_places_for_is_warned() {
     assert_eq!(warning(&mut model, &[1_000, 500]), Some(message));
     model.settle();
     assert_eq!(warning(&mut model, &[900, 900, 50]), None);
-    model.connect(&[900, 900, 300]);
+    model.set_connections(&[900, 900, 300]);
     scale(&mut model, 4);
     model.settle();
     assert_eq!(warning(&mut model, &[900, 900, 300, 0]), None);
@@ -121,7 +121,7 @@ fn terminating_nodes_are_counted_separately() {
     scale(&mut model, 2);
     model.reconcile();
     model.reconcile();
-    model.kubernetes();
+    model.step_kubernetes();
     model.reconcile();
     let status = model.status();
     assert_eq!((status.replicas, status.terminating_replicas, status.nodes.len()), (2, 1, 3));
@@ -133,15 +133,15 @@ fn terminating_nodes_are_counted_separately() {
 #[test]
 fn expired_deletion_costs_are_renewed() {
     let mut model = started(4);
-    model.connect(&[1, 2, 3, 4]);
+    model.set_connections(&[1, 2, 3, 4]);
     scale(&mut model, 3);
     model.settle();
-    assert_eq!(busiest_first(&model), [4, 3, 2]);
+    assert_eq!(connections_descending(&model), [4, 3, 2]);
     model.now += k8s_openapi::jiff::SignedDuration::from_secs(60);
-    model.connect(&[9, 1, 1]);
+    model.set_connections(&[9, 1, 1]);
     scale(&mut model, 1);
     model.settle();
-    assert_eq!(busiest_first(&model), [9]);
+    assert_eq!(connections_descending(&model), [9]);
 }
 
 #[test]
@@ -150,8 +150,8 @@ fn manual_scaling_of_the_deployment_is_reverted() {
     let mut deployment = model.observed.objects.deployment.as_deref().unwrap().clone();
     deployment.spec.replicas = Some(5);
     model.observed.objects.deployment = Some(deployment.into());
-    model.kubernetes();
-    model.kubernetes();
+    model.step_kubernetes();
+    model.step_kubernetes();
     assert!(matches!(model.reconcile().step, Some(Step::SetDeletionCosts { .. })));
     model.settle();
     assert_eq!(model.live().count(), 2);
@@ -194,11 +194,11 @@ fn bad_image_stops_the_rollout_at_one_pod_while_the_room_serves() {
 fn lost_store_secret_is_recreated() {
     let mut model = managed(1);
     model.settle();
-    model.secret = false;
-    assert!(model.reconcile().none(), "no pod needs it");
+    model.has_store_secret = false;
+    assert!(model.reconcile().is_empty(), "no pod needs it");
     model.observed.store_pods.clear();
-    model.kubernetes();
-    model.kubernetes();
+    model.step_kubernetes();
+    model.step_kubernetes();
     assert_eq!(model.reconcile().objects, ["Secret"]);
     model.settle();
     assert_eq!(model.status().summary, "Serving");
@@ -251,14 +251,14 @@ fn apply_event(model: &mut Model, event: &Event) {
         Event::Replicas(replicas) => model.edit(|spec| spec.replicas = *replicas),
         Event::Image(image) => model.edit(|spec| spec.node.image = image.map(Into::into)),
         Event::Motd(text) => model.edit(|spec| spec.chat.motd = text.to_string()),
-        Event::Connect(connections) => model.connect(connections),
+        Event::Connect(connections) => model.set_connections(connections),
         Event::Store(reachable) => {
             model.store_error = (!reachable).then(|| "the store does not answer".into());
         }
         Event::Paused(paused) => model.edit(|spec| spec.paused = *paused),
         Event::LosePod(number) => model.lose_pod(*number),
         Event::LoseStorePod => model.observed.store_pods.clear(),
-        Event::LoseSecret => model.secret = false,
+        Event::LoseSecret => model.has_store_secret = false,
         Event::LoseDeployment => {
             model.observed.objects.deployment = None;
             while !model.observed.pods.is_empty() {
@@ -273,7 +273,7 @@ fn apply_event(model: &mut Model, event: &Event) {
             }
         }
         Event::Kubernetes => {
-            model.kubernetes();
+            model.step_kubernetes();
         }
         Event::Reconcile => {
             model.reconcile();
@@ -305,7 +305,7 @@ proptest! {
             spec.replicas = Some(spec_replicas);
         });
         model.settle();
-        prop_assert!(model.reconcile().none());
+        prop_assert!(model.reconcile().is_empty());
         let status = model.status();
         prop_assert_eq!((status.ready_replicas, status.replicas), (spec_replicas, spec_replicas));
         prop_assert_eq!(status.summary.as_str(), "Serving");

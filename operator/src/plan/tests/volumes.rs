@@ -6,7 +6,7 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 
-use super::{size, started, stateful};
+use super::{set_volume_size, started, stateful};
 use crate::{
     api::Retain,
     names,
@@ -16,7 +16,7 @@ use crate::{
 };
 
 fn requests(model: &Model) -> Vec<&str> {
-    model.observed.claims.iter().map(|claim| storage::requested(claim).unwrap().0.as_str()).collect()
+    model.observed.claims.iter().map(|claim| storage::requested_size(claim).unwrap().0.as_str()).collect()
 }
 
 #[test]
@@ -48,13 +48,13 @@ fn new_claims_are_written_after_the_scheduler_or_if_it_does_not_come() {
 fn size_that_is_too_large_can_be_taken_back() {
     for (corrected, expected) in [("2Gi", ["2Gi", "2Gi", "2Gi"]), ("1Gi", ["1025Mi", "1Gi", "1Gi"])] {
         let mut model = Model::new(stateful_room(3, 1));
-        model.largest_volume = "10Gi";
+        model.max_volume_size = "10Gi";
         model.settle();
-        size(&mut model, "100Gi");
+        set_volume_size(&mut model, "100Gi");
         model.settle();
         assert_eq!(requests(&model), ["100Gi", "1Gi", "1Gi"]);
         assert_eq!(model.status().volume_size.as_deref(), Some("1Gi"));
-        size(&mut model, corrected);
+        set_volume_size(&mut model, corrected);
         model.settle();
         assert_eq!((requests(&model), model.status().summary.as_str()), (expected.into(), "Serving"));
     }

@@ -4,21 +4,21 @@ use contract::duration::Span;
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
-use super::CLOCKS_DIFFER;
+use super::MAX_CLOCK_SKEW;
 use crate::{
     api::{Backup, ChatRoom, LastBackup},
     cron::Cron,
     jobs, names,
     observe::Observed,
-    reason::{ReasonAndMessage, kubectl},
+    reason::{ReasonAndMessage, kubectl_command},
     report::condition_types,
 };
 
 /// Time that Kubernetes is given to create a backup Job after its scheduled time.
-const JOB_STARTS_WITHIN: SignedDuration = SignedDuration::from_mins(1);
+const JOB_START_ALLOWANCE: SignedDuration = SignedDuration::from_mins(1);
 /// How long before a scheduled run a backup may be dated and still count for that run. The clock of the
 /// backup pod may be behind.
-const EARLY: SignedDuration = SignedDuration::from_secs(30);
+const EARLY_BACKUP_TOLERANCE: SignedDuration = SignedDuration::from_secs(30);
 
 /// Returns the time by which a backup newer than `last` must exist. While a backup Job is running, the Job's
 /// timeout is added unless the deadline was already missed.
@@ -31,14 +31,14 @@ pub(super) fn deadline(
 ) -> Option<Timestamp> {
     let cron_job = observed.backups.objects.cron_job.as_deref();
     let run = match last.filter(|last| !is_from_the_future(last, now)) {
-        Some(last) => cron.after(last.taken_at.0 + EARLY)?,
-        None => cron.after(cron_job?.creation_timestamp()?.0)?,
+        Some(last) => cron.next_after(last.taken_at.0 + EARLY_BACKUP_TOLERANCE)?,
+        None => cron.next_after(cron_job?.creation_timestamp()?.0)?,
     };
     let status = cron_job.and_then(|cron_job| cron_job.status.as_ref());
     // A scheduled run does not start until the previous run has finished.
     let ended = status.and_then(|status| Some(status.last_successful_time.as_ref()?.0));
     let start =
-        run.max(ended.filter(|ended| *ended <= now + CLOCKS_DIFFER).unwrap_or(run)) + JOB_STARTS_WITHIN;
+        run.max(ended.filter(|ended| *ended <= now + MAX_CLOCK_SKEW).unwrap_or(run)) + JOB_START_ALLOWANCE;
     let is_running = observed.backups.runs.iter().any(|run| !jobs::has_ended(&run.job))
         || status.is_some_and(|status| status.active.iter().flatten().next().is_some());
     let old = chat_room.status.as_ref()?;
@@ -52,11 +52,11 @@ pub(super) fn deadline(
 }
 
 fn is_from_the_future(backup: &LastBackup, now: Timestamp) -> bool {
-    backup.taken_at.0 > now + CLOCKS_DIFFER
+    backup.taken_at.0 > now + MAX_CLOCK_SKEW
 }
 
 /// Returns the reason why the backup deadline has passed even though no Job has failed.
-pub(super) fn why_missed(
+pub(super) fn overdue_reason(
     chat_room: &ChatRoom,
     last: Option<&LastBackup>,
     observed: &Observed,
@@ -89,18 +89,18 @@ pub(super) fn why_missed(
         }
         _ => format!(
             "its Job has not started, or was deleted: see {}",
-            kubectl(&observed.namespace, &format!("describe cronjob {cron_job}"))
+            kubectl_command(&observed.namespace, &format!("describe cronjob {cron_job}"))
         ),
     };
     overdue(condition_types::BACKUP_OVERDUE, &why)
 }
 
 /// Returns a message suffix that warns if a daylight saving time change will skip a scheduled backup.
-pub(super) fn summer_time_caveat(spec: &Backup, cron: &Cron, now: Timestamp) -> Option<String> {
+pub(super) fn daylight_saving_caveat(spec: &Backup, cron: &Cron, now: Timestamp) -> Option<String> {
     Some(format!(
         "; Kubernetes skips the run of {}, when summer time begins in {}: choose another hour in spec.backup.schedule, \
          or the time zone Etc/UTC",
-        cron.skipped(now)?.strftime("%F at %R"),
+        cron.first_run_skipped_by_dst(now)?.strftime("%F at %R"),
         spec.time_zone
     ))
 }

@@ -11,7 +11,7 @@ use crate::{
     report::{condition_types::BACKED_UP, status::next_status_change},
     testing::{
         Model,
-        backup::{exited, with_state},
+        backup::{exited_pod, with_state},
         condition, stateless_room,
     },
 };
@@ -26,7 +26,7 @@ fn scheduled() -> Model {
     model
 }
 
-fn set(model: &mut Model, field: &str, value: Value) {
+fn set_backup_field(model: &mut Model, field: &str, value: Value) {
     let mut backup = json!(model.room.spec.backup);
     backup[field] = value;
     model.edit(|spec| spec.backup = serde_json::from_value(backup).unwrap());
@@ -34,9 +34,13 @@ fn set(model: &mut Model, field: &str, value: Value) {
 }
 
 /// Simulates a successful backup dated `at`, followed by the deletion of its Job.
-fn take(model: &mut Model, at: Timestamp) {
+fn take_backup(model: &mut Model, at: Timestamp) {
     let report = json!({"stored": {"name": "good.tar.gz", "takenAt": at.to_string(), "bytes": 9}});
-    model.run_backup("good", Some(exited(0, &report.to_string())), Some(("Complete", "CompletionsReached")));
+    model.run_backup(
+        "good",
+        Some(exited_pod(0, &report.to_string())),
+        Some(("Complete", "CompletionsReached")),
+    );
     model.settle();
     model.observed.backups.runs.clear();
 }
@@ -44,18 +48,18 @@ fn take(model: &mut Model, at: Timestamp) {
 fn backed_up() -> Model {
     let mut model = scheduled();
     let now = model.now;
-    take(&mut model, now);
-    expect(&model, "True BackupStored", "");
+    take_backup(&mut model, now);
+    assert_backed_up(&model, "True BackupStored", "");
     model
 }
 
-fn go_to(model: &mut Model, time: &str) {
+fn advance_to(model: &mut Model, time: &str) {
     model.now = time.parse().unwrap();
     model.settle();
 }
 
 #[track_caller]
-fn expect(model: &Model, start: &str, words: &str) {
+fn assert_backed_up(model: &Model, start: &str, words: &str) {
     let text = condition(model.status(), BACKED_UP);
     assert!(text.starts_with(start) && text.contains(words), "{text}");
 }
@@ -64,63 +68,67 @@ fn expect(model: &Model, start: &str, words: &str) {
 fn operator_wakes_when_the_backup_is_too_old() {
     let mut model = backed_up();
     assert_eq!(json!(model.status())["nextBackupAt"], "2027-01-16T03:00:00Z");
-    go_to(&mut model, "2027-01-16T02:59:00Z");
-    assert!(model.reconcile().none());
+    advance_to(&mut model, "2027-01-16T02:59:00Z");
+    assert!(model.reconcile().is_empty());
     for (time, start) in [("2027-01-16T03:00:00Z", "True"), ("2027-01-16T03:01:00Z", "False BackupOverdue")] {
         let wakes = next_status_change(model.status(), &model.observed, None, model.now).unwrap();
         assert_eq!(wakes.to_string(), time);
         // A reconcile of the model takes a second.
         model.now = wakes - SignedDuration::from_secs(1);
         model.reconcile();
-        expect(&model, start, "good.tar.gz");
+        assert_backed_up(&model, start, "good.tar.gz");
     }
     assert_eq!(json!(model.status())["nextBackupAt"], "2027-01-17T03:00:00Z");
-    assert!(model.reconcile().none());
+    assert!(model.reconcile().is_empty());
 }
 
 #[test]
 fn first_backup_that_never_comes_is_overdue() {
     let mut model = scheduled();
-    go_to(&mut model, "2027-01-16T02:59:00Z");
-    expect(&model, "Unknown NoBackupYet", "");
-    go_to(&mut model, "2027-01-16T03:02:00Z");
-    expect(&model, "False BackupOverdue", "there is no backup yet");
+    advance_to(&mut model, "2027-01-16T02:59:00Z");
+    assert_backed_up(&model, "Unknown NoBackupYet", "");
+    advance_to(&mut model, "2027-01-16T03:02:00Z");
+    assert_backed_up(&model, "False BackupOverdue", "there is no backup yet");
 }
 
 #[test]
 fn running_job_has_its_timeout() {
     let mut model = backed_up();
     model.run_backup("slow", Some(with_state(&json!({"running": {}}))), None);
-    go_to(&mut model, "2027-01-16T03:59:00Z");
-    expect(&model, "True", "");
-    go_to(&mut model, "2027-01-16T04:02:00Z");
-    expect(&model, "False BackupOverdue", "Job slow has not finished");
+    advance_to(&mut model, "2027-01-16T03:59:00Z");
+    assert_backed_up(&model, "True", "");
+    advance_to(&mut model, "2027-01-16T04:02:00Z");
+    assert_backed_up(&model, "False BackupOverdue", "Job slow has not finished");
 }
 
 #[test]
 fn only_a_backup_ends_the_delay() {
     let mut model = backed_up();
-    model.run_backup("failed", Some(exited(1, "no")), Some(("Failed", "BackoffLimitExceeded")));
-    go_to(&mut model, "2027-01-16T03:05:00Z");
-    expect(&model, "False BackupFailed", "create job lounge-backup-$(date +%s) --from cronjob/lounge-backup");
+    model.run_backup("failed", Some(exited_pod(1, "no")), Some(("Failed", "BackoffLimitExceeded")));
+    advance_to(&mut model, "2027-01-16T03:05:00Z");
+    assert_backed_up(
+        &model,
+        "False BackupFailed",
+        "create job lounge-backup-$(date +%s) --from cronjob/lounge-backup",
+    );
     model.observed.backups.runs.clear();
     model.settle();
-    expect(&model, "False BackupOverdue", "was deleted");
+    assert_backed_up(&model, "False BackupOverdue", "was deleted");
     model.run_backup("late", Some(with_state(&json!({"running": {}}))), None);
     model.settle();
-    expect(&model, "False BackupOverdue", "");
+    assert_backed_up(&model, "False BackupOverdue", "");
     model.observed.backups.runs.clear();
     let now = model.now;
-    take(&mut model, now);
-    expect(&model, "True", "");
+    take_backup(&mut model, now);
+    assert_backed_up(&model, "True", "");
 }
 
 #[test]
 fn job_whose_report_is_gone_is_no_evidence() {
     let mut model = backed_up();
     model.run_backup("silent", None, Some(("Complete", "CompletionsReached")));
-    go_to(&mut model, "2027-01-16T03:05:00Z");
-    expect(&model, "False BackupOverdue", "the pod of Job silent was deleted");
+    advance_to(&mut model, "2027-01-16T03:05:00Z");
+    assert_backed_up(&model, "False BackupOverdue", "the pod of Job silent was deleted");
 }
 
 #[test]
@@ -136,10 +144,10 @@ fn backup_grows_old_whatever_stops_the_schedule() {
         let mut model = backed_up();
         model.edit(change);
         model.settle();
-        expect(&model, "True", "");
+        assert_backed_up(&model, "True", "");
         assert_eq!(json!(model.status())["nextBackupAt"].is_null(), start.ends_with("Suspended"));
-        go_to(&mut model, "2027-01-16T03:02:00Z");
-        expect(&model, start, words);
+        advance_to(&mut model, "2027-01-16T03:02:00Z");
+        assert_backed_up(&model, start, words);
     }
 }
 
@@ -149,48 +157,52 @@ fn paused_room_without_its_cron_job_is_not_backed_up() {
     model.edit(|spec| spec.paused = true);
     model.observed.backups.objects.cron_job = None;
     model.settle();
-    expect(&model, "False BackupFailed", "spec.paused");
+    assert_backed_up(&model, "False BackupFailed", "spec.paused");
 }
 
 #[test]
 fn schedule_that_never_comes_is_reported_at_once() {
     for mut model in [scheduled(), backed_up()] {
-        set(&mut model, "schedule", json!("0 3 30 2 *"));
-        expect(&model, "False ScheduleNeverComes", "spec.backup.schedule");
+        set_backup_field(&mut model, "schedule", json!("0 3 30 2 *"));
+        assert_backed_up(&model, "False ScheduleNeverComes", "spec.backup.schedule");
         assert!(json!(model.status())["nextBackupAt"].is_null());
-        set(&mut model, "schedule", json!("0 3 * * 7"));
-        expect(&model, "False BackupFailed", "spec.backup.schedule: the day of the week");
+        set_backup_field(&mut model, "schedule", json!("0 3 * * 7"));
+        assert_backed_up(&model, "False BackupFailed", "spec.backup.schedule: the day of the week");
     }
 }
 
 #[test]
 fn backup_in_another_destination_does_not_count() {
     let mut model = backed_up();
-    set(&mut model, "to", json!({"s3": {"bucket": "new", "secretName": "keys"}}));
-    expect(&model, "Unknown NoBackupYet", "PersistentVolumeClaim backups");
-    go_to(&mut model, "2027-01-16T03:02:00Z");
-    expect(&model, "False BackupOverdue", "");
+    set_backup_field(&mut model, "to", json!({"s3": {"bucket": "new", "secretName": "keys"}}));
+    assert_backed_up(&model, "Unknown NoBackupYet", "PersistentVolumeClaim backups");
+    advance_to(&mut model, "2027-01-16T03:02:00Z");
+    assert_backed_up(&model, "False BackupOverdue", "");
     let now = model.now;
-    take(&mut model, now);
-    set(&mut model, "to", json!({"s3": {"bucket": "new", "prefix": "/", "secretName": "other-keys"}}));
-    expect(&model, "True", "");
+    take_backup(&mut model, now);
+    set_backup_field(
+        &mut model,
+        "to",
+        json!({"s3": {"bucket": "new", "prefix": "/", "secretName": "other-keys"}}),
+    );
+    assert_backed_up(&model, "True", "");
 }
 
 #[test]
 fn backup_from_the_future_does_not_stay_young() {
     let mut model = scheduled();
-    take(&mut model, "2031-01-01T00:00:00Z".parse().unwrap());
-    go_to(&mut model, "2027-01-16T03:02:00Z");
-    expect(&model, "False BackupOverdue", "clock");
+    take_backup(&mut model, "2031-01-01T00:00:00Z".parse().unwrap());
+    advance_to(&mut model, "2027-01-16T03:02:00Z");
+    assert_backed_up(&model, "False BackupOverdue", "clock");
 }
 
 #[test]
 fn clock_that_is_a_little_behind_costs_no_backup() {
     let mut model = backed_up();
-    go_to(&mut model, "2027-01-16T03:00:05Z");
-    take(&mut model, "2027-01-16T02:59:50Z".parse().unwrap());
-    go_to(&mut model, "2027-01-16T12:00:00Z");
-    expect(&model, "True", "");
+    advance_to(&mut model, "2027-01-16T03:00:05Z");
+    take_backup(&mut model, "2027-01-16T02:59:50Z".parse().unwrap());
+    advance_to(&mut model, "2027-01-16T12:00:00Z");
+    assert_backed_up(&model, "True", "");
 }
 
 #[test]
@@ -198,28 +210,28 @@ fn backup_that_takes_longer_than_the_interval_is_not_overdue() {
     let mut model = backed_up();
     let began = model.now;
     model.run_backup("slow", Some(with_state(&json!({"running": {}}))), None);
-    set(&mut model, "schedule", json!("* * * * *"));
-    go_to(&mut model, "2027-01-15T08:30:00Z");
+    set_backup_field(&mut model, "schedule", json!("* * * * *"));
+    advance_to(&mut model, "2027-01-15T08:30:00Z");
     let cron_job = Arc::make_mut(model.observed.backups.objects.cron_job.as_mut().unwrap());
     cron_job.status.get_or_insert_default().last_successful_time = Some(Time(model.now));
     model.observed.backups.runs.clear();
-    take(&mut model, began);
-    expect(&model, "True", "");
+    take_backup(&mut model, began);
+    assert_backed_up(&model, "True", "");
 }
 
 #[test]
 fn operator_that_has_not_read_the_jobs_does_not_know() {
     let mut model = backed_up();
     model.observed.backups.is_incomplete = true;
-    go_to(&mut model, "2027-01-16T12:00:00Z");
-    expect(&model, "Unknown BackupOverdue", "Jobs");
+    advance_to(&mut model, "2027-01-16T12:00:00Z");
+    assert_backed_up(&model, "Unknown BackupOverdue", "Jobs");
 }
 
 #[test]
 fn run_that_summer_time_skips_is_announced() {
     let mut model = backed_up();
-    set(&mut model, "timeZone", json!("Europe/Helsinki"));
-    expect(&model, "True", "skips the run of 2027-03-28 at 03:00");
-    set(&mut model, "timeZone", json!("Europe/Berlin"));
+    set_backup_field(&mut model, "timeZone", json!("Europe/Helsinki"));
+    assert_backed_up(&model, "True", "skips the run of 2027-03-28 at 03:00");
+    set_backup_field(&mut model, "timeZone", json!("Europe/Berlin"));
     assert!(!condition(model.status(), BACKED_UP).contains("skips"));
 }

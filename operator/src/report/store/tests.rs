@@ -35,11 +35,11 @@ fn condition<'a>(model: &'a Model, type_: &str) -> (&'a str, &'a str, &'a str) {
     (&condition.status, &condition.reason, &condition.message)
 }
 
-fn durable(model: &mut Model, durability: Durability) {
-    promises(model, durability, None);
+fn report_durability(model: &mut Model, durability: Durability) {
+    report_durability_with_caveat(model, durability, None);
 }
 
-fn promises(model: &mut Model, durability: Durability, caveat: Option<&str>) {
+fn report_durability_with_caveat(model: &mut Model, durability: Durability, caveat: Option<&str>) {
     for view in model.observed.nodes.values_mut() {
         if let NodeView::Reported(status) = view {
             status.durability = durability;
@@ -123,7 +123,7 @@ fn store_is_not_called_reachable_while_the_nodes_are_silent_or_gone() {
 #[test]
 fn weak_durability_is_reported_with_a_remedy() {
     let mut model = started(valkey());
-    durable(&mut model, Durability::BestEffort);
+    report_durability(&mut model, Durability::BestEffort);
     for text in [&model.status().message, condition(&model, "StoreReachable").2] {
         assert!(
             text.contains("acknowledged in the last second") && text.contains("appendfsync always"),
@@ -131,9 +131,9 @@ fn weak_durability_is_reported_with_a_remedy() {
         );
     }
     assert_eq!(json!(model.status().guarantees)["durability"], "BestEffort");
-    durable(&mut model, Durability::Memory);
+    report_durability(&mut model, Durability::Memory);
     assert!(model.status().message.contains("keeps nothing on disk"), "{}", model.status().message);
-    durable(&mut model, Durability::LocalFsync);
+    report_durability(&mut model, Durability::LocalFsync);
     assert!(!model.status().message.contains("acknowledged"), "{}", model.status().message);
 }
 
@@ -141,13 +141,13 @@ fn weak_durability_is_reported_with_a_remedy() {
 fn nodes_name_the_setting_to_change() {
     let mut model = started(valkey());
     let caveat = "a failover can lose the latest acknowledged messages: set synchronous_standby_names";
-    promises(&mut model, Durability::LocalFsync, Some(caveat));
+    report_durability_with_caveat(&mut model, Durability::LocalFsync, Some(caveat));
     for text in [&model.status().message, condition(&model, "StoreReachable").2] {
         assert!(text.ends_with(&format!("; {caveat}")), "{text}");
     }
     // The operator controls the settings of a managed store, so the node's advice does not apply.
     let mut model = started(managed());
-    promises(&mut model, Durability::BestEffort, Some("set appendfsync always"));
+    report_durability_with_caveat(&mut model, Durability::BestEffort, Some("set appendfsync always"));
     let message = condition(&model, "StoreReachable").2;
     assert!(message.contains("delete its pod") && !message.contains("set appendfsync"), "{message}");
 }
@@ -156,7 +156,7 @@ fn nodes_name_the_setting_to_change() {
 fn store_outage_and_recovery_publish_one_event_each() {
     let mut model = started(valkey());
     let reasons = |old: &crate::api::ChatRoomStatus, model: &Model| {
-        events::of_status(Some(old), model.status())
+        events::for_status_change(Some(old), model.status())
             .into_iter()
             .filter(|event| event.reason.starts_with("Store"))
             .map(|event| (event.reason, event.type_ == kube::runtime::events::EventType::Warning))
@@ -214,7 +214,7 @@ fn unreachable_store_gives_no_durability() {
 fn managed_store_pod_problem_is_reported() {
     let mut model = managed();
     model.reconcile();
-    model.kubernetes();
+    model.step_kubernetes();
     model.observed.store_pods = vec![Arc::new(crate::testing::pod(
         "lounge-store-0",
         &json!({"phase": "Pending", "containerStatuses": [{
@@ -232,7 +232,7 @@ fn managed_store_pod_problem_is_reported() {
 }
 
 /// Simulates that the first node exited with `code` and the message `text`, and is in `CrashLoopBackOff`.
-fn ended(model: &mut Model, code: i32, text: &str) {
+fn crash_first_node(model: &mut Model, code: i32, text: &str) {
     let pod = Arc::make_mut(&mut model.observed.pods[0]);
     pod.status = Some(
         serde_json::from_value(json!({"phase": "Running", "containerStatuses": [{
@@ -250,7 +250,11 @@ fn ended(model: &mut Model, code: i32, text: &str) {
 #[test]
 fn rejected_store_stalls_the_room() {
     let mut model = started(valkey());
-    ended(&mut model, 2, "chat-node: the store at db:6379 drops keys: set maxmemory-policy noeviction\n");
+    crash_first_node(
+        &mut model,
+        2,
+        "chat-node: the store at db:6379 drops keys: set maxmemory-policy noeviction\n",
+    );
     for (type_, status) in [("Stalled", "True"), ("StoreReachable", "False"), ("Ready", "False")] {
         let found = condition(&model, type_);
         assert_eq!((found.0, found.1), (status, "StoreRefused"), "{type_}");
@@ -293,7 +297,7 @@ fn other_node_crash_does_not_blame_the_store() {
         (2, "chat-node: listeners.ircs.keyFile: /etc/chat-ircs/tls.key: is not the key of the certificate\n"),
     ] {
         let mut model = started(valkey());
-        ended(&mut model, code, text);
+        crash_first_node(&mut model, code, text);
         assert_eq!(condition(&model, "StoreReachable").0, "True");
         assert_eq!(condition(&model, "Ready").1, "Crashed");
         assert!(condition(&model, "Ready").2.contains(text.trim()), "{}", condition(&model, "Ready").2);
@@ -305,7 +309,7 @@ fn other_node_crash_does_not_blame_the_store() {
 fn missing_store_secret_is_reported() {
     let mut model = valkey();
     model.reconcile();
-    model.kubernetes();
+    model.step_kubernetes();
     for pod in &mut model.observed.pods {
         Arc::make_mut(pod).status = Some(
             serde_json::from_value(

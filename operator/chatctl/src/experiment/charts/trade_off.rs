@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use super::{
     super::{
         columns::{COST, WAITING},
-        front::{Front, Point},
+        pareto::{ParetoFront, Point},
     },
-    COLOURS, FITS, WIDTH, escaped, short, svg,
+    COLOURS, INFALLIBLE_WRITE, WIDTH, escape_html, format_axis_label, svg,
 };
 
 const HEIGHT: f64 = 380.0;
@@ -18,18 +18,18 @@ const RIGHT: f64 = WIDTH - 170.0;
 const BOTTOM: f64 = HEIGHT - 36.0;
 /// Values and labels of the grid lines on the logarithmic axis of waiting time, in percent. Smaller values
 /// are drawn on the lowest line.
-const LINES: [(f64, &str); 6] =
+const GRID_LINES: [(f64, &str); 6] =
     [(0.001, "≤0.001%"), (0.01, "0.01%"), (0.1, "0.1%"), (1.0, "1%"), (10.0, "10%"), (100.0, "100%")];
-const MAX_LEGEND: usize = 20;
+const MAX_LEGEND_ENTRIES: usize = 20;
 const MAX_LEGEND_CHARS: usize = 24;
 
 fn y(waiting: f64) -> f64 {
-    let (least, most) = (LINES[0].0, LINES[LINES.len() - 1].0);
+    let (least, most) = (GRID_LINES[0].0, GRID_LINES[GRID_LINES.len() - 1].0);
     BOTTOM - 8.0 - (BOTTOM - 8.0 - TOP) * (waiting.max(least) / least).ln() / (most / least).ln()
 }
 
 /// Returns a round tick interval that divides `range` into about five parts.
-fn tick(range: f64) -> f64 {
+fn tick_interval(range: f64) -> f64 {
     let power = 10_f64.powf((range / 5.0).log10().floor());
     [1.0, 2.0, 5.0]
         .map(|factor| factor * power)
@@ -38,7 +38,7 @@ fn tick(range: f64) -> f64 {
         .unwrap_or(10.0 * power)
 }
 
-pub(super) fn chart(front: &Front<'_>) -> String {
+pub(super) fn chart(front: &ParetoFront<'_>) -> String {
     let costs = || front.points.iter().map(|point| point.cost);
     let (least, most) = (costs().fold(f64::INFINITY, f64::min), costs().fold(0.0, f64::max));
     let margin = ((most - least) / 20.0).max(most / 200.0).max(0.1);
@@ -47,20 +47,20 @@ pub(super) fn chart(front: &Front<'_>) -> String {
 
     let title = "waiting against cost; the line joins the arms that no other one beats in both";
     let mut text = format!("<text x=\"{LEFT}\" y=\"13\">{title}</text>");
-    for (waiting, label) in LINES {
+    for (waiting, label) in GRID_LINES {
         let y = y(waiting);
         let beside = format!("x=\"{}\" y=\"{:.1}\" text-anchor=\"end\"", LEFT - 4.0, y + 4.0);
         write!(text, "<path d=\"M{LEFT} {y:.1}H{RIGHT}\" stroke=\"#e5e5e5\"/><text {beside}>{label}</text>")
-            .expect(FITS);
+            .expect(INFALLIBLE_WRITE);
     }
-    let step = tick(to - from);
+    let step = tick_interval(to - from);
     for cost in ((from / step).ceil() as u64..=(to / step) as u64).map(|count| count as f64 * step) {
         let label = if step < 1.0 {
             format!("{cost:.2}")
         } else if step < 1e3 {
             format!("{cost:.0}")
         } else {
-            short(cost)
+            format_axis_label(cost)
         };
         write!(
             text,
@@ -68,9 +68,9 @@ pub(super) fn chart(front: &Front<'_>) -> String {
             x(cost),
             BOTTOM + 14.0
         )
-        .expect(FITS);
+        .expect(INFALLIBLE_WRITE);
     }
-    let objective = y(front.objective);
+    let objective = y(front.max_waiting_percent);
     write!(
         text,
         "<path d=\"M{LEFT} {TOP}V{BOTTOM}H{RIGHT}\" fill=\"none\" stroke=\"#999\"/>\
@@ -81,13 +81,14 @@ pub(super) fn chart(front: &Front<'_>) -> String {
         COST.heading,
         objective - 4.0
     )
-    .expect(FITS);
+    .expect(INFALLIBLE_WRITE);
 
     let mut best: Vec<&Point<'_>> = front.points.iter().filter(|point| point.is_on_front).collect();
     best.sort_by(|a, b| a.cost.total_cmp(&b.cost));
     let corners: Vec<String> =
         best.iter().map(|point| format!("{:.1},{:.1}", x(point.cost), y(point.waiting))).collect();
-    write!(text, "<polyline points=\"{}\" fill=\"none\" stroke=\"#222\"/>", corners.join(" ")).expect(FITS);
+    write!(text, "<polyline points=\"{}\" fill=\"none\" stroke=\"#222\"/>", corners.join(" "))
+        .expect(INFALLIBLE_WRITE);
     for (at, (family, colour)) in front.families().into_iter().zip(COLOURS.iter().cycle()).enumerate() {
         for point in front.points.iter().filter(|point| point.family == family) {
             let (radius, edge) = if point.is_on_front { (4.5, " stroke=\"#222\"") } else { (3.5, "") };
@@ -96,18 +97,21 @@ pub(super) fn chart(front: &Front<'_>) -> String {
                 "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"{radius}\" fill=\"{colour}\"{edge}><title>{}: {}, {} {}</title></circle>",
                 x(point.cost),
                 y(point.waiting),
-                escaped(&point.runs.arm.name),
-                WAITING.text(point.waiting),
-                COST.text(point.cost),
+                escape_html(&point.runs.arm.name),
+                WAITING.format_value(point.waiting),
+                COST.format_value(point.cost),
                 COST.heading
             )
-            .expect(FITS);
+            .expect(INFALLIBLE_WRITE);
         }
-        if at < MAX_LEGEND {
-            let (y, name) =
-                (TOP + 16.0 * at as f64, escaped(&family.chars().take(MAX_LEGEND_CHARS).collect::<String>()));
+        if at < MAX_LEGEND_ENTRIES {
+            let (y, name) = (
+                TOP + 16.0 * at as f64,
+                escape_html(&family.chars().take(MAX_LEGEND_CHARS).collect::<String>()),
+            );
             let dot = format!("<circle cx=\"{}\" cy=\"{y}\" r=\"4\" fill=\"{colour}\"/>", RIGHT + 18.0);
-            write!(text, "{dot}<text x=\"{}\" y=\"{}\">{name}</text>", RIGHT + 27.0, y + 4.0).expect(FITS);
+            write!(text, "{dot}<text x=\"{}\" y=\"{}\">{name}</text>", RIGHT + 27.0, y + 4.0)
+                .expect(INFALLIBLE_WRITE);
         }
     }
     svg(title, HEIGHT, &text)

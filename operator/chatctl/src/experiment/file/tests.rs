@@ -36,18 +36,18 @@ fn arms_add_to_the_common_room_and_may_replace_its_mode() {
 fn large_experiments_do_not_fit_a_host() {
     for (from, to) in [("replicas: 1", "replicas: 99"), ("target: 30}, {", "target: 30000}, {")] {
         let large = parse(&valid().replacen(from, to, 1)).unwrap();
-        let error = limits::fits_host(&large).unwrap_err().to_string();
+        let error = limits::ensure_fits_host(&large).unwrap_err().to_string();
         assert!(error.contains("too many"), "{error}");
     }
-    limits::fits_host(&parse(&valid()).unwrap()).unwrap();
+    limits::ensure_fits_host(&parse(&valid()).unwrap()).unwrap();
 }
 
 #[test]
-fn fields_without_effect_on_a_host_are_refused_there() {
+fn cluster_only_fields_are_rejected_on_a_host() {
     let with_resources = "replicas: 1, node: {resources: {requests: {cpu: 1}}}";
     for fine in ["replicas: 1", "replicas: 3, mode: {stateful: {}}", with_resources] {
         let experiment = parse(&valid().replacen("replicas: 1", fine, 1)).unwrap();
-        limits::needs_no_cluster(&experiment).unwrap();
+        limits::ensure_no_cluster_needed(&experiment).unwrap();
     }
     for (to, field) in [
         ("replicas: 1, mode: {stateful: {replaceAfter: 5m}}", "room.mode.stateful.replaceAfter"),
@@ -56,7 +56,7 @@ fn fields_without_effect_on_a_host_are_refused_there() {
         ("}, hpa: {maxReplicas: 2, cpuPercent: 50", "hpa.cpuPercent"),
     ] {
         let experiment = parse(&valid().replacen("replicas: 1", to, 1)).unwrap();
-        let error = limits::needs_no_cluster(&experiment).unwrap_err().to_string();
+        let error = limits::ensure_no_cluster_needed(&experiment).unwrap_err().to_string();
         assert!(error.contains(field) && error.contains("kubectl apply"), "{error}");
     }
 }
@@ -74,7 +74,7 @@ fn all_examples_are_valid() {
 }
 
 #[test]
-fn wrong_files_get_a_message_that_names_the_place() {
+fn errors_locate_the_mistake_in_the_file() {
     for (from, to, expected) in [
         ("duration: 10s", "duration: 10x", "spec.load.stages[0].duration"),
         ("duration: 10s", "duration: 10", "spec.load.stages[0].duration: is 10, and must be a duration"),

@@ -1,19 +1,19 @@
 use std::path::Path;
 
-use elasticity::figures::Summary;
+use elasticity::metrics::Summary;
 
 use super::{
     super::{
-        check::Check,
         file::{parse, tests::manifest},
-        scaling::ASSUMED_START,
+        scaling::DEFAULT_START_TIME,
+        simulation_check::SimulationCheck,
         table,
     },
     *,
 };
 
 pub(crate) fn simulated(experiment: &Experiment) -> Results {
-    simulate(experiment, ASSUMED_START, &AtomicBool::new(false))
+    simulate(experiment, DEFAULT_START_TIME, &AtomicBool::new(false))
 }
 
 /// Simulates an experiment whose nodes accept 100 clients each. `more` contains additional fields of the
@@ -51,7 +51,7 @@ fn an_autoscaled_room_follows_after_the_start_of_its_nodes() {
 }
 
 #[test]
-fn a_newcomer_at_a_full_node_does_not_grow_a_room_with_free_places() {
+fn a_full_node_does_not_scale_up_a_room_with_spare_capacity() {
     let load = "{start: 75, stages: [{duration: 3s, target: 75}, {duration: 5s, target: 375}, {duration: 12s, target: 375}, \
                 {duration: 20s, target: 400}]}";
     let arms = "[{name: a, room: {node: {rebalanceRate: [0, 500]}, autoscaling: {maxReplicas: 14, connectionsPerNode: 80}}}]";
@@ -80,7 +80,7 @@ fn nobody_waits_in_the_arm_that_knows_the_future() {
 }
 
 #[test]
-fn each_option_is_honoured_or_named() {
+fn each_option_is_applied_or_reported_as_ignored() {
     let arms = "[{name: a, room: {replicas: 1, node: {workers: 2}}}]";
     let results = results(STEP, arms, &["slo: {acknowledgedWithinMilliseconds: 100}", "repeats: 6"]);
     assert_eq!(results.runs[0].summary.slo.unwrap().missed_percent.round(), 83.0);
@@ -116,7 +116,7 @@ fn settings_that_mislead_get_a_warning() {
 }
 
 #[test]
-fn a_sweep_names_its_cheapest_setting_that_keeps_the_objective() {
+fn a_sweep_reports_the_cheapest_setting_that_meets_the_objective() {
     let results = results(STEP, "[{name: a, room: {replicas: [3, 4, 5]}}]", &[]);
     let text = table::summary(&results);
     assert!(text.contains("waiting is a (replicas 4)") && text.contains("\nreplicas: 4"), "{text}");
@@ -135,7 +135,7 @@ fn thresholds_name_the_arms_that_cross_them() {
 }
 
 #[test]
-fn a_threshold_on_a_difference_is_crossed_only_beyond_chance() {
+fn a_threshold_on_a_difference_requires_significance() {
     let check = |load: &str, arms: &str| {
         let more = ["repeats: 4", "thresholds: [{figure: waitingPercent, versus: base, max: 0}]"];
         let results = results(load, &format!("[{{name: base, room: {{replicas: 3}}}}, {arms}]"), &more);
@@ -223,25 +223,25 @@ fn a_bad_policy_fails_its_arm_alone_and_says_why() {
 #[test]
 fn an_interrupted_simulation_has_no_incomplete_run() {
     let experiment = parse(&manifest(100, STEP, &format!("[{FIXED}]")), Path::new(".")).unwrap();
-    assert!(simulate(&experiment, ASSUMED_START, &AtomicBool::new(true)).runs.is_empty());
+    assert!(simulate(&experiment, DEFAULT_START_TIME, &AtomicBool::new(true)).runs.is_empty());
 }
 
 /// Returns simulated results that are marked as real measurements. Nodes take 5 s to start.
 fn measured(arms: &str) -> Results {
     let experiment = parse(&manifest(100, STEP, arms), Path::new(".")).unwrap();
-    let results = simulate(&experiment, StartTime::always(Duration::from_secs(5)), &AtomicBool::new(false));
+    let results = simulate(&experiment, StartTime::constant(Duration::from_secs(5)), &AtomicBool::new(false));
     Results { simulated_start_seconds: None, ..results }
 }
 
 #[test]
 fn the_check_predicts_each_run_from_the_others() {
     let mut measured = measured(&format!("[{BUILT_IN}, {HPA}]"));
-    let check = Check::of(&measured).unwrap();
+    let check = SimulationCheck::from_results(&measured).unwrap();
     assert_eq!((check.start_seconds, check.arms.len(), check.failure()), (5.0, 2, None));
     assert!(check.arms.iter().flat_map(|arm| &arm.figures).all(|figure| figure.real == figure.simulated));
-    assert!(table::aligned(&check.rows()).contains("reconnects"));
+    assert!(table::format_table(&check.rows()).contains("reconnects"));
     measured.runs[0].samples.iter_mut().skip(40).for_each(|sample| sample.totals.serving = 2);
-    assert!(Check::of(&measured).unwrap().failure().unwrap().contains("built-in"));
+    assert!(SimulationCheck::from_results(&measured).unwrap().failure().unwrap().contains("built-in"));
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn the_check_fails_where_there_is_nothing_to_check() {
         ("[{name: a, hindsight: {lead: [5s, 9s]}}]".to_owned(), "an HPA"),
         (format!("[{BUILT_IN}, {FIXED}]"), "repeats: 2"),
     ] {
-        let error = Check::of(&measured(&arms)).unwrap_err().to_string();
+        let error = SimulationCheck::from_results(&measured(&arms)).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct ImageFlags {
 }
 
 #[derive(Default)]
-struct Found {
+struct DiscoveredSettings {
     image: Option<String>,
     pull_secrets: Vec<String>,
     cluster_assigns_users: Option<bool>,
@@ -29,7 +29,7 @@ struct Found {
 
 impl ImageFlags {
     pub(super) async fn defaults(&self, cluster: &Cluster, source: &Source) -> Result<Defaults> {
-        let found = find(cluster, &source.room).await.unwrap_or_default();
+        let found = discover_settings(cluster, &source.room).await.unwrap_or_default();
         let of_spec = source.spec["node"]["image"].as_str().map(str::to_owned);
         let image = self.image.clone().or(of_spec).or(found.image).context(
             "the image of the chat nodes is unknown, because you can see neither the operator nor a room: name it \
@@ -58,31 +58,31 @@ impl ImageFlags {
     }
 }
 
-async fn find(cluster: &Cluster, room: &str) -> Option<Found> {
+async fn discover_settings(cluster: &Cluster, room: &str) -> Option<DiscoveredSettings> {
     let of_rooms = async |selector: String| {
-        room::templates(cluster, &selector).await.ok()?.into_iter().find_map(of_nodes)
+        room::templates(cluster, &selector).await.ok()?.into_iter().find_map(settings_from_pod_template)
     };
     if let Some(own) = of_rooms(names::selector_text(room)).await {
         return Some(own);
     }
-    match installation::find(cluster).await.ok().flatten().as_ref().map(of_operator) {
+    match installation::find(cluster).await.ok().flatten().as_ref().map(settings_from_operator) {
         Some(found) if found.image.is_some() => Some(found),
         _ => of_rooms(format!("{}={}", names::APP_LABEL, names::NODE_APP)).await,
     }
 }
 
-fn of_nodes(template: PodTemplateSpec) -> Option<Found> {
+fn settings_from_pod_template(template: PodTemplateSpec) -> Option<DiscoveredSettings> {
     let pod = template.spec?;
-    Some(Found {
+    Some(DiscoveredSettings {
         image: pod.containers.into_iter().find(|container| container.name == names::NODE_CONTAINER)?.image,
         pull_secrets: pod.image_pull_secrets.into_iter().flatten().map(|secret| secret.name).collect(),
         cluster_assigns_users: pod.security_context.map(|context| context.run_as_user.is_none()),
     })
 }
 
-fn of_operator(operator: &Deployment) -> Found {
-    let setting = |name| installation::setting(operator, name);
-    Found {
+fn settings_from_operator(operator: &Deployment) -> DiscoveredSettings {
+    let setting = |name| installation::env_var(operator, name);
+    DiscoveredSettings {
         image: setting("DEFAULT_NODE_IMAGE"),
         pull_secrets: setting("IMAGE_PULL_SECRETS")
             .iter()

@@ -25,8 +25,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{
     cluster::{Cluster, post_params},
     connection::Connection,
-    job::{self, Failed},
-    output::{self, Printed},
+    job::{self, JobError},
+    output::{self, CommandOutput},
     wait,
 };
 use objects::Objects;
@@ -52,7 +52,7 @@ pub(super) struct Listing {
     list: BackupList,
 }
 
-impl Printed for Listing {
+impl CommandOutput for Listing {
     fn lines(&self) -> Vec<String> {
         if self.list.backups.is_empty() {
             return vec![format!("There is no backup in {}", self.location)];
@@ -77,7 +77,7 @@ pub(super) async fn run(mut connection: Connection, options: &Options) -> Result
         connection.namespace = manifest.as_ref().and_then(ResourceExt::namespace);
     }
     let cluster = &connection.open().await?;
-    let source = options.source.choose(cluster, manifest).await?;
+    let source = options.source.resolve(cluster, manifest).await?;
     let defaults = options.image.defaults(cluster, &source).await?;
     let account = cluster.get::<ServiceAccount>(&names::service_account(&source.room)).await;
     let has_account = account.is_ok_and(|account| account.is_some());
@@ -109,7 +109,7 @@ async fn list(
     limit: Duration,
 ) -> Result<BackupList> {
     if let Some(policy) = policy {
-        let policy = objects::for_job(policy, job);
+        let policy = objects::scope_policy_to_job(policy, job);
         // Only warn on failure: most namespaces allow the pod's egress without this policy.
         if let Err(error) =
             cluster.request("create a NetworkPolicy", cluster.api().create(&post_params(), &policy)).await
@@ -117,12 +117,13 @@ async fn list(
             output::note(&format!("warning: {error}"));
         }
     }
-    let run = job::follow(cluster, job, limit).await.map_err(|error| match error.downcast_ref() {
-        Some(Failed { cause, .. }) if cause.contains("image is too old") => {
-            anyhow!("the image of the nodes is older than 0.4.0: name a newer one with --image")
-        }
-        _ => error,
-    })?;
+    let run =
+        job::wait_for_success(cluster, job, limit).await.map_err(|error| match error.downcast_ref() {
+            Some(JobError { cause, .. }) if cause.contains("image is too old") => {
+                anyhow!("the image of the nodes is older than 0.4.0: name a newer one with --image")
+            }
+            _ => error,
+        })?;
     let has_listed = |pod: &&_| pods::last_exit(pod).is_some_and(|ended| ended.exit_code == 0);
     let pod = run
         .as_ref()

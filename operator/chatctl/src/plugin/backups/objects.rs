@@ -12,7 +12,7 @@ use k8s_openapi::{
 };
 use kube::{Resource, ResourceExt};
 use operator::{
-    api::{BackupPlace, ChatRoom},
+    api::{BackupLocation, ChatRoom},
     build::backup::{self, pod},
     jobs, names,
     observe::Observed,
@@ -24,9 +24,9 @@ use super::source::Source;
 
 /// Seconds after which Kubernetes deletes the finished Job. This cleans up if the plugin was killed or lost
 /// its connection.
-const KEPT_SECONDS: i32 = 60;
+const JOB_TTL_SECONDS: i32 = 60;
 /// Time limit of the Job if the command itself has no timeout.
-const LONGEST: Duration = Duration::from_hours(1);
+const FALLBACK_JOB_TIMEOUT: Duration = Duration::from_hours(1);
 
 pub(super) struct Objects {
     pub(super) job: Job,
@@ -46,13 +46,13 @@ pub(super) fn build(
     has_account: bool,
     limit: Duration,
 ) -> Result<Objects> {
-    let room = room(source, namespace, defaults)?;
+    let room = minimal_room(source, namespace, defaults)?;
     let settings = &room.backup.as_ref().context("the room has no place for backups")?.spec;
-    let folder = pod::folder(&settings.to, &source.backed_up_namespace, &source.backed_up_room);
-    let task = pod::Task {
+    let folder = pod::backup_directory(&settings.to, &source.backed_up_namespace, &source.backed_up_room);
+    let task = pod::PodOptions {
         args: Vec::new(),
-        place: &settings.to,
-        only_reads: true,
+        location: &settings.to,
+        read_only: true,
         resources: settings.resources.as_ref(),
         env: Vec::new(),
         volumes: Vec::new(),
@@ -74,21 +74,23 @@ pub(super) fn build(
         spec: Some(JobSpec {
             backoff_limit: Some(0),
             // Add a margin, so that the command's own timeout expires first and gives a better message.
-            active_deadline_seconds: i64::try_from(if limit.is_zero() { LONGEST } else { limit }.as_secs())
-                .ok()
-                .map(|seconds| seconds.saturating_add(KEPT_SECONDS.into())),
-            ttl_seconds_after_finished: Some(KEPT_SECONDS),
+            active_deadline_seconds: i64::try_from(
+                if limit.is_zero() { FALLBACK_JOB_TIMEOUT } else { limit }.as_secs(),
+            )
+            .ok()
+            .map(|seconds| seconds.saturating_add(JOB_TTL_SECONDS.into())),
+            ttl_seconds_after_finished: Some(JOB_TTL_SECONDS),
             template,
             ..JobSpec::default()
         }),
         status: None,
     };
     Ok(match &settings.to {
-        BackupPlace::S3(_) => {
+        BackupLocation::S3(_) => {
             let policy = backup::objects(&room, false).network_policy.as_deref().cloned();
             Objects { job, policy, location: folder }
         }
-        BackupPlace::Volume(volume) => {
+        BackupLocation::Volume(volume) => {
             let Source { backed_up_namespace, backed_up_room, .. } = source;
             let location =
                 format!("{backed_up_namespace}/{backed_up_room} on the volume {}", volume.claim_name);
@@ -99,7 +101,7 @@ pub(super) fn build(
 
 /// Restricts a room's backup NetworkPolicy to the pod of `job`. The Job becomes the policy's owner, so both
 /// are deleted together.
-pub(super) fn for_job(mut policy: NetworkPolicy, job: &Job) -> NetworkPolicy {
+pub(super) fn scope_policy_to_job(mut policy: NetworkPolicy, job: &Job) -> NetworkPolicy {
     policy.metadata = ObjectMeta {
         name: job.metadata.name.clone(),
         labels: job.metadata.labels.clone(),
@@ -114,7 +116,7 @@ pub(super) fn for_job(mut policy: NetworkPolicy, job: &Job) -> NetworkPolicy {
 
 /// Builds a validated room with only the settings that the pod needs, so that an error elsewhere in the spec
 /// does not prevent listing backups.
-fn room(source: &Source, namespace: &str, defaults: &Defaults) -> Result<Room> {
+fn minimal_room(source: &Source, namespace: &str, defaults: &Defaults) -> Result<Room> {
     let given = &source.spec;
     // A ResourceQuota may require limits.
     let small =
@@ -130,7 +132,7 @@ fn room(source: &Source, namespace: &str, defaults: &Defaults) -> Result<Room> {
         "node": {"imagePullPolicy": given["node"]["imagePullPolicy"], "resources": given["node"]["resources"]},
         "podTemplate": given["podTemplate"],
         "networkPolicy": given["networkPolicy"],
-        "backup": {"to": source.place, "resources": resources},
+        "backup": {"to": source.location, "resources": resources},
     });
     remove_nulls(&mut spec);
     let spec = serde_path_to_error::deserialize(spec)

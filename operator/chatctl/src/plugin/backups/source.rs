@@ -19,7 +19,7 @@ use crate::plugin::{
 #[command(next_help_heading = "Place of the backups", group(ArgGroup::new("place").args(["bucket", "claim", "restore_source"])))]
 pub(super) struct SourceFlags {
     /// The room: NAME or chatroom/NAME. It need not exist if a file or flags say where its backups are.
-    #[arg(value_parser = room::name, required_unless_present = "filename", help_heading = None)]
+    #[arg(value_parser = room::parse_name, required_unless_present = "filename", help_heading = None)]
     room: Option<String>,
     /// Read the room from this manifest file instead of the cluster; - for standard input.
     #[arg(short, long, value_name = "FILE")]
@@ -28,7 +28,7 @@ pub(super) struct SourceFlags {
     #[arg(long)]
     restore_source: bool,
     /// Namespace of the room that was backed up, if it differs from the room's namespace.
-    #[arg(long, value_name = "NAMESPACE", value_parser = room::label)]
+    #[arg(long, value_name = "NAMESPACE", value_parser = room::parse_dns_label)]
     from_namespace: Option<String>,
     /// PersistentVolumeClaim that contains the backups.
     #[arg(long, value_name = "NAME", conflicts_with = "BucketFlags")]
@@ -72,7 +72,7 @@ pub(super) struct Source {
     /// The room's spec, or null if the room does not exist and no manifest was given.
     pub(super) spec: Value,
     /// Storage location of the backups, in the format of `spec.backup.to`.
-    pub(super) place: Value,
+    pub(super) location: Value,
     pub(super) backed_up_namespace: String,
     pub(super) backed_up_room: String,
 }
@@ -82,11 +82,12 @@ impl SourceFlags {
         let Some(file) = &self.filename else { return Ok(None) };
         let text =
             if file == Path::new("-") { io::read_to_string(io::stdin()) } else { fs::read_to_string(file) };
-        let found = text.map_err(Into::into).and_then(|text| room_in(&text, self.room.as_deref()));
+        let found =
+            text.map_err(Into::into).and_then(|text| find_room_in_manifest(&text, self.room.as_deref()));
         found.map(Some).with_context(|| format!("--filename {}", file.display()))
     }
 
-    pub(super) async fn choose(&self, cluster: &Cluster, manifest: Option<DynamicObject>) -> Result<Source> {
+    pub(super) async fn resolve(&self, cluster: &Cluster, manifest: Option<DynamicObject>) -> Result<Source> {
         let name =
             manifest.as_ref().map(ResourceExt::name_any).or_else(|| self.room.clone()).unwrap_or_default();
         let object = match manifest {
@@ -97,13 +98,13 @@ impl SourceFlags {
             object.as_ref().and_then(ResourceExt::namespace).unwrap_or_else(|| cluster.namespace.clone());
         let spec = object.map(|object| object.data["spec"].clone()).unwrap_or_default();
         let (to, restore) = (&spec["backup"]["to"], &spec["restore"]);
-        let (place, origin) = match self.place()? {
+        let (place, origin) = match self.location_from_flags()? {
             Some(place) => (place, &Value::Null),
             None if to.is_object() && !self.restore_source => (to.clone(), &Value::Null),
             None if restore["from"].is_object() => (restore["from"].clone(), restore),
             None if spec.is_null() => bail!(
                 "{}. For a room that is gone, give its manifest with --filename, or the place with --bucket or --claim",
-                room::absence(cluster, &name).await
+                room::not_found_message(cluster, &name).await
             ),
             None => bail!(
                 "ChatRoom {name} has no spec.{}: name the place with --bucket or --claim",
@@ -120,11 +121,11 @@ impl SourceFlags {
             backed_up_room: of_origin("room").unwrap_or_else(|| name.clone()),
             room: name,
             spec,
-            place,
+            location: place,
         })
     }
 
-    fn place(&self) -> Result<Option<Value>> {
+    fn location_from_flags(&self) -> Result<Option<Value>> {
         let Some(bucket) = &self.bucket else {
             return Ok(self.claim.as_ref().map(|claim| json!({"volume": {"claimName": claim}})));
         };
@@ -143,7 +144,7 @@ impl SourceFlags {
 
 /// Finds the ChatRoom in a YAML manifest, which may contain several documents and lists. Fails unless exactly
 /// one ChatRoom matches `name`.
-fn room_in(text: &str, name: Option<&str>) -> Result<DynamicObject> {
+fn find_room_in_manifest(text: &str, name: Option<&str>) -> Result<DynamicObject> {
     let documents: Vec<Value> =
         serde_yaml::from_multiple(text.trim_start_matches('\u{feff}')).map_err(|error| {
             // Keep only the first line of the error. The rest quotes the file, which may contain Secrets.
@@ -180,7 +181,7 @@ fn bucket(text: &str) -> Result<String, String> {
 
 fn ca_source(text: &str) -> Result<Value, String> {
     let (kind, rest) = text.trim().split_once('/').unwrap_or_default();
-    let (name, key) = rest.split_once(':').unwrap_or((rest, operator::names::AUTHORITIES_KEY));
+    let (name, key) = rest.split_once(':').unwrap_or((rest, operator::names::CA_CERTIFICATES_KEY));
     let field = match kind.to_ascii_lowercase().as_str() {
         "configmap" | "configmaps" | "cm" => "configMapKeyRef",
         "secret" | "secrets" => "secretKeyRef",

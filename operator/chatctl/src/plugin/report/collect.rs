@@ -32,7 +32,7 @@ const MAX_LOG_BYTES: i64 = 16 << 20;
 #[derive(Default)]
 pub(super) struct Collected {
     /// The Kubernetes version, or `None` if it could not be read.
-    pub(super) kubernetes: Option<String>,
+    pub(super) kubernetes_version: Option<String>,
     pub(super) lists: BTreeMap<String, Vec<Value>>,
     pub(super) logs: BTreeMap<String, String>,
     pub(super) missing: Vec<String>,
@@ -48,7 +48,7 @@ struct Collector<'a> {
 pub(super) async fn all(cluster: &Cluster, room: &Room, tail: u32) -> Collected {
     let mut collector = Collector { cluster, tail, found: Collected::default() };
     let version = cluster.request("read the version of Kubernetes", cluster.client.apiserver_version()).await;
-    collector.found.kubernetes = collector.noted(version).map(|version| version.git_version);
+    collector.found.kubernetes_version = collector.ok_or_record(version).map(|version| version.git_version);
     collector.objects(&room.name()).await;
     collector.events(&room.name()).await;
     let pods = collector.found.lists.get("pods").into_iter().flatten();
@@ -63,7 +63,7 @@ pub(super) async fn all(cluster: &Cluster, room: &Room, tail: u32) -> Collected 
 }
 
 impl Collector<'_> {
-    fn noted<T>(&mut self, result: Result<T, RequestError>) -> Option<T> {
+    fn ok_or_record<T>(&mut self, result: Result<T, RequestError>) -> Option<T> {
         result.inspect_err(|error| self.found.missing.push(error.to_string())).ok()
     }
 
@@ -76,7 +76,7 @@ impl Collector<'_> {
             &kind,
         );
         let listed = self.cluster.request(&format!("list {}", kind.plural), api.list(params)).await;
-        if let Some(listed) = self.noted(listed) {
+        if let Some(listed) = self.ok_or_record(listed) {
             let objects = listed.iter().map(|object| json!(object)).filter(belongs);
             self.found.lists.entry(kind.plural).or_default().extend(objects);
         }
@@ -157,7 +157,7 @@ impl Collector<'_> {
                 ..LogParams::default()
             };
             let log = self.cluster.log(pod, &which).await;
-            logs.extend(self.noted(log).map(|log| (format!("{}{suffix}", pod.name_any()), log)));
+            logs.extend(self.ok_or_record(log).map(|log| (format!("{}{suffix}", pod.name_any()), log)));
         }
         logs
     }
@@ -170,7 +170,7 @@ impl Collector<'_> {
         for host in hosts {
             let node = self.cluster.request(&format!("read Kubernetes node {host}"), api.get(host)).await;
             let is_forbidden = node.as_ref().is_err_and(|error| error.code == Some(403));
-            match self.noted(node).map(|node| json!(node)) {
+            match self.ok_or_record(node).map(|node| json!(node)) {
                 Some(node) => self.found.lists.entry("kubernetes-nodes".into()).or_default().push(json!({
                     "name": host,
                     "zone": node["metadata"]["labels"][names::ZONE_LABEL],
@@ -188,14 +188,14 @@ impl Collector<'_> {
     /// Adds the operator's Deployment and pods, and its log without the lines about other rooms.
     async fn operator(&mut self, room: &str) {
         let cluster = self.cluster;
-        let Some(found) = self.noted(installation::find(cluster).await) else { return };
+        let Some(found) = self.ok_or_record(installation::find(cluster).await) else { return };
         let Some(deployment) = found else {
             return self.found.missing.push("no Deployment of an operator watches this namespace".into());
         };
         let api = Api::<Pod>::namespaced(cluster.client.clone(), &deployment.namespace().unwrap_or_default());
         let pods =
             cluster.request("list the operator's pods", api.list(&labelled(&installation::selector()))).await;
-        let pods = self.noted(pods).map(|pods| pods.items).unwrap_or_default();
+        let pods = self.ok_or_record(pods).map(|pods| pods.items).unwrap_or_default();
         let objects = [json!(deployment)].into_iter().chain(pods.iter().map(|pod| json!(pod)));
         self.found.lists.insert("operator".into(), objects.collect());
         let own = [format!("{}/{room}", cluster.namespace), format!("{room}.{}", cluster.namespace)];

@@ -25,12 +25,12 @@ use serde_json::Value;
 
 use super::{
     cluster::Cluster,
-    output::{Printed, count},
+    output::{CommandOutput, count},
     room::{self, Room},
     status::Overview,
 };
 use collect::Collected;
-use text::Hidden;
+use text::Redactor;
 
 /// Placeholder that replaces redacted values.
 const REDACTED: &str = "[redacted]";
@@ -38,7 +38,7 @@ const REDACTED: &str = "[redacted]";
 #[derive(Args)]
 pub struct Options {
     /// The room: NAME or chatroom/NAME.
-    #[arg(value_parser = room::name)]
+    #[arg(value_parser = room::parse_name)]
     room: String,
     /// The file to create. Default: report-NAMESPACE-ROOM-TIME.tar.gz.
     #[arg(short, long)]
@@ -49,14 +49,14 @@ pub struct Options {
 }
 
 #[derive(Serialize)]
-pub(super) struct Written {
+pub(super) struct ReportSummary {
     file: String,
     parts: Vec<String>,
     /// One error message for each part that could not be collected.
     missing: Vec<String>,
 }
 
-impl Printed for Written {
+impl CommandOutput for ReportSummary {
     fn lines(&self) -> Vec<String> {
         let missing = self.missing.iter().map(|why| format!("Left out: {why}"));
         let (file, parts) = (&self.file, count(self.parts.len(), "part"));
@@ -64,16 +64,16 @@ impl Printed for Written {
     }
 }
 
-pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Written> {
+pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<ReportSummary> {
     let room = Room::get(cluster, &options.room).await?;
     let now = Timestamp::now();
     let folder = format!("report-{}-{}-{}", cluster.namespace, options.room, now.strftime("%Y%m%dT%H%M%SZ"));
     let path = options.file.clone().unwrap_or_else(|| format!("{folder}.tar.gz").into());
     let collected = collect::all(cluster, &room, options.tail).await;
-    let (parts, missing) = parts(&room, collected, now)?;
-    write(&path, &folder, &parts, now)
+    let (parts, missing) = build_parts(&room, collected, now)?;
+    write_archive(&path, &folder, &parts, now)
         .with_context(|| format!("cannot create {}; choose another with --file", path.display()))?;
-    Ok(Written {
+    Ok(ReportSummary {
         file: path.display().to_string(),
         parts: parts.into_iter().map(|(name, _)| name).collect(),
         missing,
@@ -85,18 +85,18 @@ type Parts = Vec<(String, String)>;
 
 /// Redacts the collected data. Returns the files of the archive, and an error message for each part that
 /// could not be collected.
-fn parts(room: &Room, collected: Collected, now: Timestamp) -> Result<(Parts, Vec<String>)> {
-    let Collected { kubernetes, mut lists, logs, missing } = collected;
+fn build_parts(room: &Room, collected: Collected, now: Timestamp) -> Result<(Parts, Vec<String>)> {
+    let Collected { kubernetes_version: kubernetes, mut lists, logs, missing } = collected;
     let mut chat_room = serde_json::to_value(&room.object)?;
-    let mut hidden = Hidden::except([room.name(), room.namespace()]);
+    let mut hidden = Redactor::with_public_values([room.name(), room.namespace()]);
     // A message may quote a value from any object, so collect all private values before cleaning messages.
     for object in lists.values_mut().flatten().chain([&mut chat_room]) {
         objects::redact(object, &mut hidden);
     }
     for object in lists.values_mut().flatten().chain([&mut chat_room]) {
-        objects::clean_texts(object, &hidden);
+        objects::redact_strings(object, &hidden);
     }
-    let missing: Vec<_> = missing.iter().map(|why| hidden.clean(why)).collect();
+    let missing: Vec<_> = missing.iter().map(|why| hidden.redact_line(why)).collect();
 
     let mut about = vec![
         format!("ChatRoom {} in namespace {}, at {now:.0}", room.name(), room.namespace()),
@@ -109,8 +109,11 @@ fn parts(room: &Room, collected: Collected, now: Timestamp) -> Result<(Parts, Ve
     ];
     about.extend(missing.iter().map(|why| format!("Left out: {why}")));
     let node_pods = lists.get("pods").map(|all| node_pods(all));
-    let overview =
-        Overview::of(&Room::of(serde_json::from_value(chat_room.clone())?)?, node_pods.as_deref(), now);
+    let overview = Overview::new(
+        &Room::from_object(serde_json::from_value(chat_room.clone())?)?,
+        node_pods.as_deref(),
+        now,
+    );
     let mut parts = vec![
         ("about.txt".to_owned(), about.join("\n") + "\n"),
         ("status.txt".to_owned(), overview.text()),
@@ -119,7 +122,7 @@ fn parts(room: &Room, collected: Collected, now: Timestamp) -> Result<(Parts, Ve
     for (name, list) in lists.iter().filter(|(_, list)| !list.is_empty()) {
         parts.push((format!("{name}.yaml"), serde_yaml::to_string(list)?));
     }
-    parts.extend(logs.iter().map(|(name, log)| (format!("logs/{name}.log"), hidden.clean_log(log))));
+    parts.extend(logs.iter().map(|(name, log)| (format!("logs/{name}.log"), hidden.redact_log(log))));
     Ok((parts, missing))
 }
 
@@ -129,7 +132,7 @@ fn node_pods(all: &[Value]) -> Vec<Pod> {
 }
 
 /// Writes the archive with mode 0600. Fails if the file already exists.
-fn write(path: &Path, folder: &str, parts: &Parts, now: Timestamp) -> io::Result<()> {
+fn write_archive(path: &Path, folder: &str, parts: &Parts, now: Timestamp) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, content) in parts {
         let mut header = tar::Header::new_gnu();

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     REDACTED,
-    text::{self, Hidden},
+    text::{self, Redactor},
 };
 use crate::plugin::installation;
 
@@ -21,7 +21,7 @@ pub(super) const OWN_CONTAINERS: [&str; 3] =
     [names::NODE_CONTAINER, names::STORE_CONTAINER, installation::CONTAINER];
 
 /// Key prefixes of machine-written annotations, which are not redacted.
-const PLAIN_ANNOTATIONS: [&str; 9] = [
+const SAFE_ANNOTATION_PREFIXES: [&str; 9] = [
     "chatroom.dev/",
     "controller.kubernetes.io/",
     "cronjob.kubernetes.io/",
@@ -34,7 +34,7 @@ const PLAIN_ANNOTATIONS: [&str; 9] = [
 ];
 
 /// Pod fields that are not redacted, including everything nested in them. They only name or select things.
-const PLAIN_FIELDS: [&str; 27] = [
+const SAFE_FIELDS: [&str; 27] = [
     "affinity",
     "claimName",
     "configMap",
@@ -81,7 +81,7 @@ static OWN_VARIABLES: LazyLock<Vec<String>> = LazyLock::new(|| {
 
 /// Redacts the private values of an object, and records them in `hidden` so that they can also be removed
 /// from logs.
-pub(super) fn redact(value: &mut Value, hidden: &mut Hidden) {
+pub(super) fn redact(value: &mut Value, hidden: &mut Redactor) {
     let fields = match value {
         Value::Object(fields) => fields,
         Value::Array(values) => return values.iter_mut().for_each(|value| redact(value, hidden)),
@@ -91,13 +91,13 @@ pub(super) fn redact(value: &mut Value, hidden: &mut Hidden) {
     for (field, value) in fields {
         match field.as_str() {
             "labels" | "matchLabels" => {}
-            "annotations" => annotations(value, hidden),
+            "annotations" => redact_annotations(value, hidden),
             "podTemplate" | "volumes" | "initContainers" | "ephemeralContainers" => {
-                keep_plain_fields(value, hidden);
+                redact_all_but_safe_fields(value, hidden);
             }
-            "containers" => elements(value).for_each(|container| self::container(container, hidden)),
+            "containers" => elements(value).for_each(|container| self::redact_container(container, hidden)),
             "containerStatuses" | "initContainerStatuses" | "ephemeralContainerStatuses" => {
-                elements(value).for_each(|status| container_status(status, hidden));
+                elements(value).for_each(|status| redact_container_status(status, hidden));
             }
             "channels" => {
                 for (field, value) in elements(value).flat_map(entries) {
@@ -112,7 +112,7 @@ pub(super) fn redact(value: &mut Value, hidden: &mut Hidden) {
                 hide(value, hidden);
                 *value = REDACTED.into();
             }
-            "data" => entries(value).for_each(|(name, file)| configuration(name, file, hidden)),
+            "data" => entries(value).for_each(|(name, file)| redact_config_file(name, file, hidden)),
             _ => redact(value, hidden),
         }
     }
@@ -120,17 +120,17 @@ pub(super) fn redact(value: &mut Value, hidden: &mut Hidden) {
 
 /// Redacts the strings in an object. Status messages may quote private values or logs, and any URL may
 /// contain a password.
-pub(super) fn clean_texts(value: &mut Value, hidden: &Hidden) {
+pub(super) fn redact_strings(value: &mut Value, hidden: &Redactor) {
     match value {
-        Value::Array(values) => values.iter_mut().for_each(|value| clean_texts(value, hidden)),
+        Value::Array(values) => values.iter_mut().for_each(|value| redact_strings(value, hidden)),
         Value::String(text) => *text = text::without_credentials(text),
         Value::Object(fields) => {
             for (field, value) in fields {
                 match value {
                     Value::String(text) if ["message", "reason", "notDeleted"].contains(&field.as_str()) => {
-                        *text = hidden.clean_log(text).trim_end().to_owned();
+                        *text = hidden.redact_log(text).trim_end().to_owned();
                     }
-                    value => clean_texts(value, hidden),
+                    value => redact_strings(value, hidden),
                 }
             }
         }
@@ -138,17 +138,17 @@ pub(super) fn clean_texts(value: &mut Value, hidden: &Hidden) {
     }
 }
 
-fn annotations(annotations: &mut Value, hidden: &mut Hidden) {
+fn redact_annotations(annotations: &mut Value, hidden: &mut Redactor) {
     for (key, value) in entries(annotations) {
-        if !PLAIN_ANNOTATIONS.iter().any(|prefix| key.starts_with(prefix)) {
+        if !SAFE_ANNOTATION_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
             hide(value, hidden);
         }
     }
 }
 
-fn container(container: &mut Value, hidden: &mut Hidden) {
+fn redact_container(container: &mut Value, hidden: &mut Redactor) {
     if !is_own(container) {
-        return keep_plain_fields(container, hidden);
+        return redact_all_but_safe_fields(container, hidden);
     }
     // Users can add variables and hooks to these containers, but no arguments, except for the operator's own
     // flags.
@@ -158,17 +158,17 @@ fn container(container: &mut Value, hidden: &mut Hidden) {
                 let is_foreign =
                     |variable: &&mut Value| OWN_VARIABLES.iter().all(|own| variable["name"] != *own);
                 for variable in elements(value).filter(is_foreign) {
-                    keep_plain_fields(variable, hidden);
+                    redact_all_but_safe_fields(variable, hidden);
                 }
             }
-            "lifecycle" => keep_plain_fields(value, hidden),
+            "lifecycle" => redact_all_but_safe_fields(value, hidden),
             _ => {}
         }
     }
 }
 
 /// Redacts the termination messages of a sidecar container, because they contain the end of its log.
-fn container_status(status: &mut Value, hidden: &mut Hidden) {
+fn redact_container_status(status: &mut Value, hidden: &mut Redactor) {
     if is_own(status) {
         return;
     }
@@ -185,7 +185,7 @@ fn is_own(container: &Value) -> bool {
 
 /// Replaces a file in a ConfigMap with its redacted content. Any file other than the chat node's
 /// configuration is redacted entirely.
-fn configuration(name: &str, file: &mut Value, hidden: &mut Hidden) {
+fn redact_config_file(name: &str, file: &mut Value, hidden: &mut Redactor) {
     let parsed = file.as_str().and_then(|text| serde_yaml::from_str::<Value>(text).ok());
     match parsed.filter(|parsed| name == names::CONFIG_FILE && parsed.is_object()) {
         Some(parsed) => {
@@ -196,21 +196,21 @@ fn configuration(name: &str, file: &mut Value, hidden: &mut Hidden) {
     }
 }
 
-fn keep_plain_fields(value: &mut Value, hidden: &mut Hidden) {
+fn redact_all_but_safe_fields(value: &mut Value, hidden: &mut Redactor) {
     match value {
         Value::String(_) => hide(value, hidden),
-        Value::Array(values) => values.iter_mut().for_each(|value| keep_plain_fields(value, hidden)),
+        Value::Array(values) => values.iter_mut().for_each(|value| redact_all_but_safe_fields(value, hidden)),
         Value::Object(fields) => {
             for (field, value) in fields {
                 match field.as_str() {
                     // Redact numbers here too, since a PIN may be written as a number.
                     "value" | "args" | "command" | "volumeAttributes" | "options" => hide(value, hidden),
-                    "annotations" => annotations(value, hidden),
+                    "annotations" => redact_annotations(value, hidden),
                     // As an object, this is a volume source that only selects keys. A user-defined
                     // `secret: text` is still redacted.
                     "secret" | "projected" if value.is_object() => {}
-                    field if PLAIN_FIELDS.contains(&field) => {}
-                    _ => keep_plain_fields(value, hidden),
+                    field if SAFE_FIELDS.contains(&field) => {}
+                    _ => redact_all_but_safe_fields(value, hidden),
                 }
             }
         }
@@ -218,7 +218,7 @@ fn keep_plain_fields(value: &mut Value, hidden: &mut Hidden) {
     }
 }
 
-fn hide(value: &mut Value, hidden: &mut Hidden) {
+fn hide(value: &mut Value, hidden: &mut Redactor) {
     match value {
         Value::Array(values) => return values.iter_mut().for_each(|value| hide(value, hidden)),
         Value::Object(fields) => return fields.values_mut().for_each(|value| hide(value, hidden)),

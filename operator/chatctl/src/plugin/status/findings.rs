@@ -6,7 +6,7 @@ use kube::ResourceExt;
 use operator::{
     api::MemberState,
     pods,
-    reason::kubectl,
+    reason::kubectl_command,
     report::condition_types::{
         BACKED_UP, BACKUP_SUSPENDED, BOOTSTRAPPING, CHANGING_MEMBERS, EXPIRED_BACKUPS_KEPT, GROWING,
         HIBERNATED, HIBERNATING, NO_BACKUP, NO_BACKUP_YET, PAUSED, READY, RECONCILING, RECONFIGURING,
@@ -21,10 +21,10 @@ use crate::plugin::{installation, room::Room};
 
 /// Condition types for which `True` is the healthy state. Any other condition is reported as a finding,
 /// including unknown types from a later operator version.
-const GOOD: [&str; 5] = [READY, ROLLED_OUT, STORE_REACHABLE, BACKED_UP, RESTORED];
+const POSITIVE_CONDITIONS: [&str; 5] = [READY, ROLLED_OUT, STORE_REACHABLE, BACKED_UP, RESTORED];
 /// Condition reasons for states that are intentional or harmless. They are reported as notes instead of
 /// problems.
-const HARMLESS: [&str; 8] = [
+const HARMLESS_REASONS: [&str; 8] = [
     HIBERNATED,
     HIBERNATING,
     PAUSED,
@@ -35,10 +35,10 @@ const HARMLESS: [&str; 8] = [
     ROOM_HAD_DATA,
 ];
 /// Condition reasons that indicate a routine change in progress.
-const CHANGES: [&str; 5] = [ROLLING, RECONFIGURING, CHANGING_MEMBERS, GROWING, BOOTSTRAPPING];
+const ROUTINE_CHANGE_REASONS: [&str; 5] = [ROLLING, RECONFIGURING, CHANGING_MEMBERS, GROWING, BOOTSTRAPPING];
 /// Minimum length of a message suffix that counts as a repetition of an earlier message. Shorter suffixes may
 /// match by coincidence.
-const REPEATED_BYTES: usize = 30;
+const MIN_REPEATED_SUFFIX_BYTES: usize = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -86,24 +86,25 @@ pub(super) fn staleness(room: &Room, pods: Option<&[Pod]>) -> Option<Finding> {
             room.object.metadata.generation.unwrap_or_default()
         )
     } else {
-        room.holds(READY)?;
+        room.true_condition(READY)?;
         let (pods, serving) = (pods?, || status.nodes.iter().filter(|row| row.state == MemberState::Serving));
         // During a change, the status lags slightly behind the pods.
-        let is_changing = room.holds(RECONCILING).is_some() && serving().any(|row| is_ready(pods, &row.pod));
+        let is_changing =
+            room.true_condition(RECONCILING).is_some() && serving().any(|row| is_ready(pods, &row.pod));
         let gone = serving().find(|row| !is_changing && !is_ready(pods, &row.pod))?;
         format!("the status says that node {} serves, but its pod is missing or not ready", gone.pod)
     };
     let message = format!(
         "{why}. If that lasts, see {}, and whether an operator runs and watches this namespace: `kubectl get pods \
          --all-namespaces --selector {}`",
-        kubectl(&room.namespace(), &format!("events --for chatroom/{}", room.name())),
+        kubectl_command(&room.namespace(), &format!("events --for chatroom/{}", room.name())),
         installation::selector()
     );
     Some(Finding::problem("StatusIsStale", message))
 }
 
 /// Returns the findings for a room's status, with problems before notes.
-pub(super) fn of(room: &Room) -> Vec<Finding> {
+pub(super) fn for_room(room: &Room) -> Vec<Finding> {
     let mut conditions: Vec<_> =
         room.status.conditions.iter().filter(|condition| !is_good(condition)).collect();
     // A finding gets the reason of its first condition.
@@ -117,9 +118,9 @@ pub(super) fn of(room: &Room) -> Vec<Finding> {
     if room.object.metadata.deletion_timestamp.is_some() {
         findings.push(Finding::problem("Deleting", "the ChatRoom is being deleted".into()));
     }
-    findings.extend(room.old_crd().map(|why| Finding::problem("CrdOutdated", why.into())));
+    findings.extend(room.outdated_crd_message().map(|why| Finding::problem("CrdOutdated", why.into())));
     for condition in conditions {
-        add(&mut findings, condition, severity(condition, room));
+        add_condition(&mut findings, condition, severity(condition, room));
     }
     findings.extend(lost_redundancy(room));
     findings.sort_by_key(|finding| finding.severity);
@@ -128,28 +129,30 @@ pub(super) fn of(room: &Room) -> Vec<Finding> {
 }
 
 fn is_good(condition: &Condition) -> bool {
-    GOOD.contains(&condition.type_.as_str())
+    POSITIVE_CONDITIONS.contains(&condition.type_.as_str())
         && condition.status == "True"
         && condition.reason != EXPIRED_BACKUPS_KEPT
 }
 
 fn severity(condition: &Condition, room: &Room) -> Severity {
     let reason = condition.reason.as_str();
-    let is_stopped = room.holds(HIBERNATED).is_some() || room.status.summary == SCALED_TO_ZERO;
+    let is_stopped = room.true_condition(HIBERNATED).is_some() || room.status.summary == SCALED_TO_ZERO;
     let is_harmless = match condition.type_.as_str() {
         // A stuck change has the reason of whatever blocks it, so it does not match these lists.
-        RECONCILING | ROLLED_OUT => CHANGES.contains(&reason) || TRANSIENT_REASONS.contains(&reason),
+        RECONCILING | ROLLED_OUT => {
+            ROUTINE_CHANGE_REASONS.contains(&reason) || TRANSIENT_REASONS.contains(&reason)
+        }
         // A room without nodes gets no new messages.
         BACKED_UP => reason == BACKUP_SUSPENDED && is_stopped,
         STORE_REACHABLE | RESTORED => condition.status == "Unknown" && is_stopped,
         type_ => type_ == SCALING_LIMITED,
     };
-    if is_harmless || HARMLESS.contains(&reason) { Severity::Note } else { Severity::Problem }
+    if is_harmless || HARMLESS_REASONS.contains(&reason) { Severity::Note } else { Severity::Problem }
 }
 
 /// Merges a condition into an existing finding if one message contains the other. Otherwise adds a new
 /// finding.
-fn add(findings: &mut Vec<Finding>, condition: &Condition, severity: Severity) {
+fn add_condition(findings: &mut Vec<Finding>, condition: &Condition, severity: Severity) {
     let Condition { type_, status, reason, message, last_transition_time, .. } = condition;
     let label = format!("{type_}={status}");
     let is_same = |finding: &&mut Finding| {
@@ -183,7 +186,8 @@ fn shorten_repetitions(findings: &mut [Finding]) {
         let (earlier, later) = findings.split_at_mut(at);
         let message = &mut later[0].message;
         let is_repeated = |end: &str| {
-            end.len() >= REPEATED_BYTES && earlier.iter().any(|finding| finding.message.contains(end))
+            end.len() >= MIN_REPEATED_SUFFIX_BYTES
+                && earlier.iter().any(|finding| finding.message.contains(end))
         };
         let cut = message
             .match_indices(": ")
@@ -198,7 +202,7 @@ fn shorten_repetitions(findings: &mut [Finding]) {
 /// Returns a finding if the room is ready but tolerates fewer failures than its spec declares. No condition
 /// reports this state.
 fn lost_redundancy(room: &Room) -> Option<Finding> {
-    room.holds(READY).filter(|_| room.holds(RECONCILING).is_none())?;
+    room.true_condition(READY).filter(|_| room.true_condition(RECONCILING).is_none())?;
     let guarantees = room.status.guarantees.as_ref()?;
     let since = guarantees.redundancy_lost_since.as_ref()?.0;
     let message = "the room survives fewer failures than it declares: a node is catching up, or several share a \

@@ -9,7 +9,7 @@ use clap::Args;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use operator::api::{ChatRoomStatus, NodeRow};
+use operator::api::{ChatRoomStatus, NodeSummary};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -23,7 +23,7 @@ use findings::{Finding, Severity};
 #[derive(Args)]
 pub struct Options {
     /// The room: NAME or chatroom/NAME.
-    #[arg(value_parser = room::name)]
+    #[arg(value_parser = room::parse_name)]
     room: String,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Overview {
 #[serde(rename_all = "camelCase")]
 struct Node {
     #[serde(flatten)]
-    row: NodeRow,
+    row: NodeSummary,
     kubernetes_node: Option<String>,
     restarts: Option<i32>,
     created_at: Option<Timestamp>,
@@ -60,17 +60,17 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Overview
     let room = Room::get(cluster, &options.room).await?;
     let pods = room::node_pods(cluster, &options.room).await;
     let pods = pods.inspect_err(|error| output::note(&format!("warning: {error}"))).ok();
-    Ok(Overview::of(&room, pods.as_deref(), Timestamp::now()))
+    Ok(Overview::new(&room, pods.as_deref(), Timestamp::now()))
 }
 
 impl Overview {
     /// Builds the overview of a room. `pods` contains the pods of its chat nodes, or is `None` if they could
     /// not be listed.
-    pub(super) fn of(room: &Room, pods: Option<&[Pod]>, now: Timestamp) -> Self {
+    pub(super) fn new(room: &Room, pods: Option<&[Pod]>, now: Timestamp) -> Self {
         let staleness = findings::staleness(room, pods);
         let stale = staleness.is_some();
-        let findings: Vec<_> = staleness.into_iter().chain(findings::of(room)).collect();
-        let node = |row: &NodeRow| {
+        let findings: Vec<_> = staleness.into_iter().chain(findings::for_room(room)).collect();
+        let node = |row: &NodeSummary| {
             let pod = pods.unwrap_or_default().iter().find(|pod| pod.name_any() == row.pod);
             let containers = pod.and_then(|pod| pod.status.as_ref()?.container_statuses.as_ref());
             Node {

@@ -8,9 +8,9 @@ use operator::{
 use serde_json::Value;
 
 use super::{Node, Overview, findings::Severity};
-use crate::plugin::output::{self, Printed, count};
+use crate::plugin::output::{self, CommandOutput, count};
 
-impl Printed for Overview {
+impl CommandOutput for Overview {
     fn lines(&self) -> Vec<String> {
         let mut lines = vec![self.headline(), String::new()];
         let facts = self.facts().into_iter().filter_map(|(name, fact)| Some(format!("{name:15}{}", fact?)));

@@ -3,16 +3,16 @@
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::server::{Server, end, exited};
+use super::server::{Server, exited_pod, wait_for_exit};
 
 const LOG: &str = r#"a warning
 {"backups":[{"name":"one.tar.gz","takenAt":"2026-01-01T00:00:00Z","bytes":2048,"isEncrypted":true}]}
 "#;
 
-async fn listing() -> Server {
+async fn server_with_backup_list() -> Server {
     let server = Server::start().await;
-    server.set_list("pods", &[exited(0, "")]);
-    server.answer("GET pods/job-pod/log", 200, LOG);
+    server.set_list("pods", &[exited_pod(0, "")]);
+    server.set_response("GET pods/job-pod/log", 200, LOG);
     server
 }
 
@@ -22,7 +22,7 @@ fn last_pod(server: &Server) -> Value {
 
 #[tokio::test]
 async fn place_comes_from_the_room_a_manifest_or_flags() {
-    let server = listing().await;
+    let server = server_with_backup_list().await;
     let manifest = "kind: Secret\r\n---\r\n---\r\napiVersion: chatroom.dev/v1alpha1\r\nkind: ChatRoom\r\nmetadata: {name: gone, namespace: old}\r\n\
         spec:\r\n  node: {image: 'chat-node:2'}\r\n  podTemplate:\r\n  backup: {to: {s3: {bucket: new, secretName: keys}}}\r\n  \
         restore: {room: first, from: {volume: {claimName: disk}}}\r\n";
@@ -58,7 +58,7 @@ async fn place_comes_from_the_room_a_manifest_or_flags() {
 
 #[tokio::test]
 async fn room_that_is_gone_gets_the_image_of_the_operator() {
-    let server = listing().await;
+    let server = server_with_backup_list().await;
     server.run("backups gone").await.expect(1, &["no ChatRoom gone", "--filename"]);
     server.run("backups gone --claim disk").await.expect(1, &["--image"]);
     server.run("backups gone --bucket b").await.expect(1, &["--secret"]);
@@ -80,7 +80,7 @@ async fn room_that_is_gone_gets_the_image_of_the_operator() {
 async fn job_is_deleted_after_a_failure_a_timeout_and_a_signal() {
     let server = Server::start().await;
     server.run("backups lounge --timeout 1s").await.expect(4, &[]);
-    server.set_list("pods", &[exited(2, "error: unrecognized subcommand 'backups'")]);
+    server.set_list("pods", &[exited_pod(2, "error: unrecognized subcommand 'backups'")]);
     let failed = json!({"conditions": [{"type": "Failed", "status": "True"}]});
     server.set("jobs/lounge-backups-abcde", &json!({"metadata": {"uid": "new-uid"}, "status": failed}));
     server.run("backups lounge").await.expect(1, &["--image"]);
@@ -91,7 +91,7 @@ async fn job_is_deleted_after_a_failure_a_timeout_and_a_signal() {
         let child = server.command("backups lounge").spawn().unwrap();
         server.wait_for("POST jobs").await;
         kill_process(Pid::from_raw(child.id().unwrap().try_into().unwrap()).unwrap(), signal).unwrap();
-        end(child).await.expect(1, &[]);
+        wait_for_exit(child).await.expect(1, &[]);
         assert_eq!(server.requests("DELETE jobs").len(), 1);
     }
 }

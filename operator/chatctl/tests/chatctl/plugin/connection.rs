@@ -6,7 +6,7 @@ use std::{io, os::unix::fs::symlink, process::Command};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use super::server::{ROOM, Server, end, room};
+use super::server::{ROOM, Server, room, wait_for_exit};
 
 #[tokio::test]
 async fn flags_choose_namespace_and_user() {
@@ -51,7 +51,9 @@ async fn flags_choose_the_cluster() {
             .enumerate()
     {
         let mut command = server.command(&format!("status lounge {flags}"));
-        end(command.env("KUBECONFIG", "missing:.kube/config:more").spawn().unwrap()).await.expect(0, &[]);
+        wait_for_exit(command.env("KUBECONFIG", "missing:.kube/config:more").spawn().unwrap())
+            .await
+            .expect(0, &[]);
         assert_eq!(other.requests(ROOM).len(), before + 1, "{flags}");
     }
     assert!(server.requests("").is_empty());
@@ -87,11 +89,11 @@ async fn missing_room_crd_permission_and_cluster_are_told_apart() {
     server.run("status other").await.expect(1, &["no ChatRoom other in namespace team", "--namespace"]);
     server.set_list("chatrooms", &[room()]);
     server.run("restart other").await.expect(1, &["which has lounge"]);
-    server.answer("GET chatrooms", 404, "404 page not found");
+    server.set_response("GET chatrooms", 404, "404 page not found");
     server.run("backup other").await.expect(1, &["does not have the CRD"]);
-    server.refuse(&format!("GET {ROOM}"), 403);
+    server.set_error(&format!("GET {ROOM}"), 403);
     server.run("report lounge").await.expect(1, &["no permission", "ann"]);
-    server.refuse(&format!("GET {ROOM}"), 401);
+    server.set_error(&format!("GET {ROOM}"), 401);
     server.run("status lounge").await.expect(1, &["log in again"]);
 
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -106,7 +108,7 @@ async fn proxy_is_used_as_kubectl_does() {
     let (server, proxy) = (Server::start().await, Server::start().await);
     let mut command = server.command("status lounge");
     command.env("HTTPS_PROXY", &proxy.url).env("HTTP_PROXY", &proxy.url);
-    end(command.spawn().unwrap()).await.expect(0, &[]);
+    wait_for_exit(command.spawn().unwrap()).await.expect(0, &[]);
     assert!(proxy.requests("").is_empty(), "the proxy of the environment was used for this host");
     let cluster = json!({"name": "behind", "cluster": {"server": server.url, "proxy-url": proxy.url}});
     server.write("behind", &json!({"clusters": [cluster]}).to_string());
@@ -121,7 +123,7 @@ async fn closed_pipe_is_no_failure() {
         let (_, writer) = io::pipe().unwrap();
         let mut command = server.command(line);
         command.stdout(writer.try_clone().unwrap()).stderr(writer);
-        end(command.spawn().unwrap()).await.expect(code, &[]);
+        wait_for_exit(command.spawn().unwrap()).await.expect(code, &[]);
     }
 }
 

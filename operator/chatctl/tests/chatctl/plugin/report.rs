@@ -80,8 +80,8 @@ async fn report_has_what_helps_and_nothing_private() {
         "events",
         &[event("lounge", "the hook has failed with PRIVATE-arg"), event("other", "PRIVATE of others")],
     );
-    server.answer("GET pods/lounge-0/log", 200, LOG);
-    server.refuse("GET cronjobs", 403);
+    server.set_response("GET pods/lounge-0/log", 200, LOG);
+    server.set_error("GET cronjobs", 403);
 
     let written = server.run("report lounge --file out.tar.gz -o json").await.expect(0, &[]).json();
     assert!(written["missing"].to_string().contains("cannot list cronjobs"), "{written}");
@@ -121,7 +121,7 @@ async fn log_of_the_operator_has_no_other_room() {
     server.set_list("/apis/apps/v1/deployments", &[deployment]);
     let log = "became the leader\nscaled room=\"team/lounge\"\nPRIVATE room=\"team/lounge-2\"\n\
                failed room=ChatRoom.v1alpha1.chatroom.dev/lounge.team\nPRIVATE room=ChatRoom.v1alpha1.chatroom.dev/my-lounge.team\n";
-    server.answer("GET pods/lounge-0/log", 200, log);
+    server.set_response("GET pods/lounge-0/log", 200, log);
     server.run("report lounge --file out.tar.gz").await.expect(0, &[]);
     // The mock server returns the same log for the chat node, so every count is one higher than for the
     // operator's log alone.

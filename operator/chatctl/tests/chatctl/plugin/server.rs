@@ -18,12 +18,12 @@ use tempfile::TempDir;
 use tokio::{net::TcpListener, process::Command, time::timeout};
 
 pub(crate) const ROOM: &str = "chatrooms/lounge";
-pub(crate) const WITHIN: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone)]
 pub(crate) struct Request {
     /// The HTTP method and the path relative to the namespace, such as `GET pods`.
-    pub(crate) what: String,
+    pub(crate) route: String,
     pub(crate) uri: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Value,
@@ -31,7 +31,7 @@ pub(crate) struct Request {
 
 #[derive(Default)]
 struct State {
-    answers: BTreeMap<String, (u16, String)>,
+    responses: BTreeMap<String, (u16, String)>,
     requests: Vec<Request>,
 }
 
@@ -41,13 +41,13 @@ pub(crate) struct Server {
     state: Arc<Mutex<State>>,
 }
 
-pub(crate) struct Ended {
+pub(crate) struct ProcessOutput {
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-impl Ended {
+impl ProcessOutput {
     #[track_caller]
     pub(crate) fn expect(self, code: i32, words: &[&str]) -> Self {
         let all = format!("{}{}", self.stdout, self.stderr);
@@ -69,7 +69,7 @@ impl Server {
         let server = Self { url, home: TempDir::new().unwrap(), state: Arc::default() };
         let state = Arc::clone(&server.state);
         let answer = move |method: Method, uri: Uri, headers: HeaderMap, body: String| {
-            let answer = state.lock().unwrap().answer(&method, &uri, headers, &body);
+            let answer = state.lock().unwrap().respond(&method, &uri, headers, &body);
             async { answer }
         };
         tokio::spawn(async { axum::serve(listener, Router::new().fallback(answer)).await });
@@ -90,20 +90,20 @@ impl Server {
         fs::write(self.home.path().join(file), text).unwrap();
     }
 
-    pub(crate) fn answer(&self, route: &str, code: u16, body: &str) {
-        self.state.lock().unwrap().answers.insert(route.into(), (code, body.into()));
+    pub(crate) fn set_response(&self, route: &str, code: u16, body: &str) {
+        self.state.lock().unwrap().responses.insert(route.into(), (code, body.into()));
     }
 
     pub(crate) fn set(&self, path: &str, object: &Value) {
-        self.answer(&format!("GET {path}"), 200, &object.to_string());
+        self.set_response(&format!("GET {path}"), 200, &object.to_string());
     }
 
     pub(crate) fn set_list(&self, path: &str, items: &[Value]) {
         self.set(path, &json!({"metadata": {}, "items": items}));
     }
 
-    pub(crate) fn refuse(&self, route: &str, code: u16) {
-        self.answer(route, code, &failure(code));
+    pub(crate) fn set_error(&self, route: &str, code: u16) {
+        self.set_response(route, code, &failure(code));
     }
 
     pub(crate) fn requests(&self, route: &str) -> Vec<Request> {
@@ -112,7 +112,7 @@ impl Server {
             .unwrap()
             .requests
             .iter()
-            .filter(|request| request.what.contains(route))
+            .filter(|request| request.route.contains(route))
             .cloned()
             .collect()
     }
@@ -126,7 +126,7 @@ impl Server {
                 }
             }
         };
-        timeout(WITHIN, arrived).await.unwrap()
+        timeout(TIMEOUT, arrived).await.unwrap()
     }
 
     pub(crate) fn command(&self, line: &str) -> Command {
@@ -136,27 +136,38 @@ impl Server {
         command
     }
 
-    pub(crate) async fn run(&self, line: &str) -> Ended {
-        end(self.command(line).spawn().unwrap()).await
+    pub(crate) async fn run(&self, line: &str) -> ProcessOutput {
+        wait_for_exit(self.command(line).spawn().unwrap()).await
     }
 }
 
-pub(crate) async fn end(child: tokio::process::Child) -> Ended {
-    let output = timeout(WITHIN, child.wait_with_output()).await.unwrap().unwrap();
+pub(crate) async fn wait_for_exit(child: tokio::process::Child) -> ProcessOutput {
+    let output = timeout(TIMEOUT, child.wait_with_output()).await.unwrap().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
-    Ended { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
+    ProcessOutput { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
 }
 
 impl State {
     /// Records a request and returns its canned response. Without a canned response, a list is empty, an
     /// object is not found, and a POST returns the created object.
-    fn answer(&mut self, method: &Method, uri: &Uri, headers: HeaderMap, body: &str) -> (StatusCode, String) {
+    fn respond(
+        &mut self,
+        method: &Method,
+        uri: &Uri,
+        headers: HeaderMap,
+        body: &str,
+    ) -> (StatusCode, String) {
         let in_namespace = uri.path().split_once("/namespaces/").and_then(|(_, rest)| rest.split_once('/'));
         let path = in_namespace.map_or(uri.path(), |(_, path)| path);
         let (what, mut body) =
             (format!("{method} {path}"), serde_json::from_str::<Value>(body).unwrap_or_default());
-        self.requests.push(Request { what: what.clone(), uri: uri.to_string(), headers, body: body.clone() });
-        let (code, text) = match self.answers.get(&what) {
+        self.requests.push(Request {
+            route: what.clone(),
+            uri: uri.to_string(),
+            headers,
+            body: body.clone(),
+        });
+        let (code, text) = match self.responses.get(&what) {
             Some(answer) => answer.clone(),
             None if method == Method::POST => {
                 if let Some(prefix) = body["metadata"]["generateName"].as_str() {
@@ -164,10 +175,10 @@ impl State {
                 }
                 body["metadata"]["uid"] = "new-uid".into();
                 let created = format!("GET {path}/{}", body["metadata"]["name"].as_str().unwrap());
-                self.answers.entry(created).or_insert((200, body.to_string()));
+                self.responses.entry(created).or_insert((200, body.to_string()));
                 (201, body.to_string())
             }
-            None if method == Method::PATCH => self.answers[&format!("GET {path}")].clone(),
+            None if method == Method::PATCH => self.responses[&format!("GET {path}")].clone(),
             None if !path.contains('/') => (200, json!({"metadata": {}, "items": []}).to_string()),
             None => (404, failure(404)),
         };
@@ -228,7 +239,7 @@ pub(crate) fn container(name: &str, state: &Value) -> Value {
 }
 
 /// Returns a pod whose container has terminated with the given exit code and termination message.
-pub(crate) fn exited(code: i32, message: &str) -> Value {
+pub(crate) fn exited_pod(code: i32, message: &str) -> Value {
     let mut pod = pod("job-pod");
     pod["status"]["containerStatuses"] =
         json!([container("chat-node", &json!({"terminated": {"exitCode": code, "message": message}}))]);

@@ -26,7 +26,7 @@ async fn healthy_room_is_on_one_screen() {
     server.run("status lounge").await.expect(0, &facts);
     let json = server.run("status lounge -o json").await.json();
     assert_eq!((&json["healthy"], &json["nodes"][0]["leads"]), (&json!(true), &json!(5)));
-    server.refuse("GET pods", 403);
+    server.set_error("GET pods", 403);
     server.run("status lounge").await.expect(0, &["lounge-0", "warning: cannot list pods"]);
 }
 
@@ -142,7 +142,7 @@ async fn text_from_the_cluster_does_not_control_the_terminal() {
     let server = Server::start().await;
     let text = "red \u{1b}[31m\u{9b}2J\u{7f}\u{202e}\r";
     set_conditions(&server, &[condition("Stalled", "True", "Crashed", text)]);
-    server.answer("GET chatrooms/other", 500, text);
+    server.set_response("GET chatrooms/other", 500, text);
     for line in ["status lounge", "status lounge -o json", "status other"] {
         let ended = server.run(line).await;
         let all = ended.stdout + &ended.stderr;

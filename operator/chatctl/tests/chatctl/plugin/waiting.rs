@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::server::{ROOM, Server, condition, end, exited, pod, room};
+use super::server::{ROOM, Server, condition, exited_pod, pod, room, wait_for_exit};
 
 const JOB: &str = "jobs/lounge-backup-now-abcde";
 
@@ -23,13 +23,13 @@ async fn backup_reports_the_result_of_its_own_job() {
     server.run("backup lounge --timeout 1s").await.expect(4, &["timed out after 1s", "goes on"]);
     let stored =
         json!({"stored": {"name": "new.tar.gz", "takenAt": "2026-01-02T00:00:00Z", "bytes": 3 << 20}});
-    server.set_list("pods", &[exited(0, &stored.to_string())]);
+    server.set_list("pods", &[exited_pod(0, &stored.to_string())]);
     server.run("backup lounge").await.expect(0, &["new.tar.gz", "3.0 MiB"]);
     assert!(server.requests("GET pods").pop().unwrap().uri.contains("new-uid"));
     assert_eq!(server.run("backup lounge -o json").await.json()["bytes"], 3 << 20);
     assert_eq!(server.run("backup lounge --wait=false -o json").await.json()["name"], Value::Null);
 
-    let mut crashing = exited(1, "chat-node: the bucket does not exist");
+    let mut crashing = exited_pod(1, "chat-node: the bucket does not exist");
     crashing["status"]["containerStatuses"][0]["restartCount"] = 1.into();
     server.set_list("pods", &[crashing]);
     server
@@ -39,7 +39,7 @@ async fn backup_reports_the_result_of_its_own_job() {
     let failed = json!({"conditions": [{"type": "Failed", "status": "True"}]});
     server.set(JOB, &json!({"metadata": {"uid": "new-uid"}, "status": failed}));
     server.run("backup lounge").await.expect(1, &["no backup was taken", "the bucket does not exist"]);
-    server.refuse(&format!("GET {JOB}"), 404);
+    server.set_error(&format!("GET {JOB}"), 404);
     assert!(!server.run("backup lounge").await.expect(1, &["was deleted"]).stdout.contains("old.tar.gz"));
 }
 
@@ -79,12 +79,12 @@ async fn restart_changes_only_an_annotation_and_waits_for_new_pods() {
     assert_eq!(patch.body, json!({"metadata": {"annotations": annotations}}));
     assert!(patch.uri.contains("fieldManager=chatctl"));
     // The API server is briefly unavailable.
-    server.refuse("GET statefulsets", 503);
+    server.set_error("GET statefulsets", 503);
     server.wait_for("GET statefulsets").await;
     let mut new = pod("lounge-new");
     new["metadata"]["annotations"] = annotations.clone();
     server.set_list("pods", &[new]);
     let spec = json!({"selector": {}, "template": {"metadata": {"annotations": annotations}}});
     server.set_list("statefulsets", &[json!({"metadata": {}, "spec": spec})]);
-    assert_eq!(end(restart).await.expect(0, &[]).json()["pods"], json!(["lounge-new"]));
+    assert_eq!(wait_for_exit(restart).await.expect(0, &[]).json()["pods"], json!(["lounge-new"]));
 }

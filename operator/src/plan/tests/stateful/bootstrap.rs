@@ -7,7 +7,7 @@ fn bootstrap_is_recorded_before_it_is_requested() {
     let mut model = Model::new(stateful_room(3, 1));
     model.reconcile();
     assert_eq!(model.room.spec.replicas, Some(3), "the default for its tolerance");
-    model.kubernetes();
+    model.step_kubernetes();
     let recorded = model.reconcile();
     assert_eq!((recorded.step, recorded.status), (None, true));
     let member = model.status().bootstrap.as_ref().unwrap().member.clone();
@@ -27,7 +27,7 @@ fn bootstrap_is_recorded_before_it_is_requested() {
         json!({"order": "TotalPerChannel", "durability": "QuorumFsync", "tolerates": {"declared": 1, "now": 1}})
     );
     assert_eq!(status.nodes.iter().map(|row| row.leads.unwrap()).sum::<u16>(), 5);
-    assert!(model.reconcile().none());
+    assert!(model.reconcile().is_empty());
 }
 
 #[test]
@@ -36,11 +36,11 @@ fn bootstrap_waits_for_unreachable_nodes() {
     model.hosts_down = ["host-2".to_owned()].into();
     for _ in 0..5 {
         model.reconcile();
-        model.kubernetes();
+        model.step_kubernetes();
     }
     assert!(model.status().bootstrap.is_none());
     assert_eq!(reason(&model, condition_types::READY), Some(condition_types::NODE_WAITING));
-    model.hosts_are_up();
+    model.restore_all_hosts();
     model.settle();
     assert_eq!(model.status().summary, "Serving");
 }
@@ -60,7 +60,7 @@ fn recreated_smaller_room_removes_surplus_members_in_order() {
     model.room.status = None;
     model.observed.objects.stateful_set = None;
     for pod in model.observed.pods.clone() {
-        model.end_pod(&pod);
+        model.remove_pod(&pod);
     }
     scale(&mut model, 3);
     model.settle();
@@ -97,7 +97,7 @@ fn node_without_open_log_does_not_count_as_empty() {
 fn lost_bootstrap_member_is_not_replaced() {
     let mut model = Model::new(stateful_room(3, 1));
     model.reconcile();
-    model.kubernetes();
+    model.step_kubernetes();
     model.reconcile();
     assert!(model.status().bootstrap.is_some());
     model.lose_disk(0);
@@ -109,12 +109,12 @@ fn lost_bootstrap_member_is_not_replaced() {
 fn lost_status_and_unreachable_nodes_keep_replicas() {
     let mut model = started(5);
     model.hosts_down = (0..4).map(|host| format!("host-{host}")).collect();
-    model.kubernetes();
+    model.step_kubernetes();
     model.room.status = None;
     scale(&mut model, 3);
     model.reconcile();
     assert_eq!(model.observed.objects.stateful_set.as_ref().unwrap().spec.replicas, Some(5));
-    model.hosts_are_up();
+    model.restore_all_hosts();
     model.settle();
     assert_eq!((pods(&model).len(), model.status().summary.as_str()), (3, "Serving"));
 }
@@ -147,7 +147,7 @@ fn bootstrap_recovers_from_a_bad_image() {
 fn rejected_request_is_reported() {
     let mut model = Model::new(stateful_room(3, 1));
     model.reconcile();
-    model.kubernetes();
+    model.step_kubernetes();
     model.reconcile();
     model.cluster.disks.get_mut("data-lounge-0").unwrap().member = "another".into();
     assert_eq!(model.reconcile().step, None);

@@ -87,7 +87,7 @@ fn apply_event(model: &mut Model, event: &Event, gibibytes: &mut u8) {
         }),
         Event::Grow(to) => {
             *gibibytes = to.max(*gibibytes);
-            size(model, &format!("{gibibytes}Gi"));
+            set_volume_size(model, &format!("{gibibytes}Gi"));
         }
         Event::Web(enabled) => model.edit(|spec| spec.listeners.web.enabled = enabled),
         Event::Paused(paused) => model.edit(|spec| spec.paused = paused),
@@ -109,7 +109,7 @@ fn apply_event(model: &mut Model, event: &Event, gibibytes: &mut u8) {
             model.hosts_down.insert(format!("host-{host}"));
         }
         Event::HostDeleted(host) => model.delete_host(&format!("host-{host}")),
-        Event::HostsUp => model.hosts_are_up(),
+        Event::HostsUp => model.restore_all_hosts(),
         Event::LoseStatus => model.room.status = None,
         Event::LoseConfig => model.observed.objects.config_map = None,
         Event::LoseStatefulSet => model.observed.objects.stateful_set = None,
@@ -119,7 +119,7 @@ fn apply_event(model: &mut Model, event: &Event, gibibytes: &mut u8) {
         }),
         Event::HandScale(replicas) => edit_set(model, |set| set.spec.replicas = Some(replicas)),
         Event::Kubernetes => {
-            model.kubernetes();
+            model.step_kubernetes();
         }
         Event::Reconcile => {
             model.reconcile();
@@ -127,7 +127,7 @@ fn apply_event(model: &mut Model, event: &Event, gibibytes: &mut u8) {
         Event::Rounds(rounds) => {
             for _ in 0..rounds {
                 model.reconcile();
-                model.kubernetes();
+                model.step_kubernetes();
             }
         }
         Event::Later => model.now += SignedDuration::from_secs(75),
@@ -149,7 +149,7 @@ fn run_and_settle(model: &mut Model, events: &[Event], spec_replicas: i32, failu
     for event in events {
         apply_event(model, event, &mut gibibytes);
     }
-    model.hosts_are_up();
+    model.restore_all_hosts();
     tolerance(model, failures);
     model.edit(|spec| {
         spec.paused = false;
@@ -212,7 +212,7 @@ proptest! {
         let mut model = Model::new(stateful_room(2 * i32::from(failures) + 1, failures));
         model.waits_for_bad_pods = waits_for_bad_pods;
         run_and_settle(&mut model, &events, spec_replicas, failures);
-        prop_assert!(model.reconcile().none());
+        prop_assert!(model.reconcile().is_empty());
         let status = model.status();
         let desired = spec_replicas.max(2 * i32::from(failures) + 1);
         prop_assert_eq!(status.summary.as_str(), "Serving", "{:#?}", status);
@@ -251,7 +251,7 @@ proptest! {
         let sleep = |model: &mut Model| {
             model.edit(|spec| (spec.paused, spec.hibernated) = (false, true));
             model.reconcile();
-            model.hosts_are_up();
+            model.restore_all_hosts();
             model.settle();
         };
         let (kept, founded) = (claims(&model), clusters(&model));
@@ -264,10 +264,10 @@ proptest! {
             }
         }
         sleep(&mut model);
-        prop_assert!(model.reconcile().none());
+        prop_assert!(model.reconcile().is_empty());
         prop_assert_eq!((model.observed.pods.len(), claims(&model), members(&model)), (0, kept, sleepers));
 
-        if let Some(ordinal) = lost.filter(|ordinal| model.can_lose_asleep(*ordinal)) {
+        if let Some(ordinal) = lost.filter(|ordinal| model.can_lose_while_hibernating(*ordinal)) {
             model.lose_disk(ordinal);
         }
         run_and_settle(&mut model, &[], spec_replicas, later_failures);
@@ -322,7 +322,7 @@ fn room_shrinks_although_a_kubernetes_node_has_just_failed() {
     model.edit(|spec| spec.replicas = Some(1));
     model.reconcile();
     model.settle();
-    model.hosts_are_up();
+    model.restore_all_hosts();
     model.settle();
     let status = model.status();
     assert_eq!((status.summary.as_str(), members(&model).len()), ("Serving", 1), "{status:#?}");

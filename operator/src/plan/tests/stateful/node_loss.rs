@@ -47,7 +47,7 @@ fn node_on_a_failed_kubernetes_node_is_replaced_and_returns() {
     let status = model.status();
     assert_eq!(status.guarantees.as_ref().unwrap().tolerates.now, Some(1), "full redundancy again");
     assert_eq!(reason(&model, condition_types::READY), Some(condition_types::SERVING));
-    model.hosts_are_up();
+    model.restore_all_hosts();
     model.settle();
     assert_eq!(members(&model), ["lounge-0", "lounge-1", "lounge-2"]);
     assert_eq!((pods(&model).len(), model.status().summary.as_str()), (3, "Serving"));
@@ -67,7 +67,7 @@ fn second_lost_node_is_replaced() {
     assert_eq!(lose("host-1"), ["lounge-0", "lounge-2", "lounge-3"]);
     // The node that replaced the first one.
     assert_eq!(lose("host-3"), ["lounge-0", "lounge-2", "lounge-4"]);
-    model.hosts_are_up();
+    model.restore_all_hosts();
     model.settle();
     assert_eq!(members(&model), ["lounge-0", "lounge-1", "lounge-2"]);
     assert_eq!((pods(&model).len(), model.status().summary.as_str()), (3, "Serving"));
@@ -116,7 +116,7 @@ fn claim_on_a_deleted_kubernetes_node_is_deleted_after_member_removal() {
 fn missing_permission_for_kubernetes_nodes_is_reported() {
     let mut model = started(3);
     stateful(&mut model, |stateful| stateful.storage.retain = Retain::Delete);
-    model.sees_hosts = false;
+    model.can_read_nodes = false;
     model.hosts_down = ["host-1".to_owned()].into();
     model.settle();
     model.delete_host("host-1");
@@ -137,7 +137,7 @@ fn no_member_removal_without_quorum() {
     model.lose_disk(1);
     model.settle();
     assert_eq!(members(&model).len(), 3, "the third is down, and one of three is no majority");
-    model.hosts_are_up();
+    model.restore_all_hosts();
     model.settle();
     assert_eq!((members(&model).len(), model.status().summary.as_str()), (3, "Serving"));
 }
@@ -163,7 +163,7 @@ fn room_with_a_replaced_lost_node_may_be_scaled_down_by_its_autoscaler() {
         model.settle();
         model.now += SignedDuration::from_mins(2);
     }
-    assert!(crate::autoscaling::is_well(&model.room), "{:#?}", model.status().conditions);
+    assert!(crate::autoscaling::is_stable(&model.room), "{:#?}", model.status().conditions);
     scale(&mut model, 3);
     model.settle();
     assert_eq!(members(&model).len(), 3, "{:#?}", model.status().conditions);
@@ -196,7 +196,7 @@ fn replaced_node_on_a_dead_kubernetes_node_blocks_no_rollout() {
         }
         let message = &model.status().message;
         assert!(message.contains("cannot be stopped") && message.contains("drains of"), "{message}");
-        model.hosts_are_up();
+        model.restore_all_hosts();
         model.settle();
         assert_eq!(members(&model), ["lounge-0", "lounge-1", "lounge-2"]);
         assert_eq!(reason(&model, condition_types::ROLLED_OUT), Some(condition_types::COMPLETE));
@@ -222,11 +222,11 @@ fn volumes_grow_beside_one_on_a_dead_kubernetes_node() {
     model.hosts_down = ["host-0".to_owned()].into();
     model.settle();
     model.now += SignedDuration::from_secs(70);
-    super::size(&mut model, "2Gi");
+    super::set_volume_size(&mut model, "2Gi");
     model.settle();
     let sizes = |model: &Model| {
         let requested =
-            model.observed.claims.iter().filter_map(|claim| crate::plan::storage::requested(claim));
+            model.observed.claims.iter().filter_map(|claim| crate::plan::storage::requested_size(claim));
         requested.map(|size| size.0.clone()).collect::<Vec<_>>()
     };
     assert_eq!(sizes(&model), ["1Gi", "2Gi", "2Gi", "2Gi"]);
@@ -236,7 +236,7 @@ fn volumes_grow_beside_one_on_a_dead_kubernetes_node() {
         "{}",
         model.status().message
     );
-    model.hosts_are_up();
+    model.restore_all_hosts();
     model.settle();
     assert_eq!(sizes(&model), ["2Gi"; 4]);
 }

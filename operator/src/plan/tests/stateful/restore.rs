@@ -11,7 +11,7 @@ fn delete_all_but(model: &mut Model, ordinals: &[i32]) {
     model.room.status = None;
     model.observed.objects = crate::build::Objects::default();
     for pod in model.observed.pods.clone() {
-        model.end_pod(&pod);
+        model.remove_pod(&pod);
     }
     for ordinal in 0..5 {
         if !ordinals.contains(&ordinal) {
@@ -109,7 +109,7 @@ fn bootstrap_waits_for_a_volume_that_is_being_restored() {
     model.hosts_down = ["host-2".to_owned()].into();
     for _ in 0..5 {
         model.reconcile();
-        model.kubernetes();
+        model.step_kubernetes();
     }
     assert_eq!(model.status().bootstrap, None, "another room is about to begin");
 }

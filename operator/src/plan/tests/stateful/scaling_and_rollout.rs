@@ -23,7 +23,7 @@ fn scale_down_removes_members_from_the_highest_ordinal() {
         if let Some(Step::RemoveMember { name, .. }) = model.reconcile().step {
             ordered.push(name);
         }
-        model.kubernetes();
+        model.step_kubernetes();
     }
     assert_eq!(ordered, ["lounge-4", "lounge-3"]);
     model.settle();
@@ -51,7 +51,7 @@ fn retain_policy_sets_claim_owner_references() {
     assert_eq!(policy.when_deleted.as_deref(), Some("Retain"));
     // This works even while another change of the spec is impossible.
     model.allows_volume_expansion = false;
-    size(&mut model, "2Gi");
+    set_volume_size(&mut model, "2Gi");
     model.edit(|spec| spec.paused = true);
     stateful(&mut model, |stateful| stateful.storage.retain = Retain::Retain);
     model.settle();
@@ -71,13 +71,13 @@ fn scale_down_deletes_claims_unless_retained() {
 fn scale_down_waits_for_full_redundancy() {
     let mut model = started(5);
     model.hosts_down = ["host-1".to_owned()].into();
-    model.kubernetes();
-    model.kubernetes();
+    model.step_kubernetes();
+    model.step_kubernetes();
     scale(&mut model, 3);
     assert_eq!(model.reconcile().step, None);
     let text = message(&model, condition_types::RECONCILING);
     assert!(text.contains("lounge-4 cannot be removed yet") && text.contains("lounge-1"), "{text}");
-    model.hosts_are_up();
+    model.restore_all_hosts();
     model.settle();
     assert_eq!(pods(&model).len(), 3);
 }
@@ -87,7 +87,7 @@ fn reverted_scale_down_restores_leaving_members() {
     let mut model = started(5);
     scale(&mut model, 3);
     model.reconcile();
-    model.kubernetes();
+    model.step_kubernetes();
     scale(&mut model, 5);
     model.settle();
     assert_eq!((members(&model).len(), model.status().ready_replicas), (5, 5));
@@ -113,8 +113,8 @@ fn manual_scale_down_of_the_stateful_set_is_reverted() {
     let mut set = model.observed.objects.stateful_set.as_deref().unwrap().clone();
     set.spec.replicas = Some(2);
     model.observed.objects.stateful_set = Some(set.into());
-    model.kubernetes();
-    model.kubernetes();
+    model.step_kubernetes();
+    model.step_kubernetes();
     model.settle();
     assert_eq!((pods(&model).len(), members(&model).len()), (5, 5));
 }

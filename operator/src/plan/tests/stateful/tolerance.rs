@@ -29,7 +29,7 @@ fn tolerance_rises_and_falls() {
 fn earlier_nodes_keep_their_tolerance() {
     let mut model = started_with(3, 0);
     model.feature_level = 2;
-    model.kubernetes();
+    model.step_kubernetes();
     model.room.status.as_mut().unwrap().feature_level = Some(2);
     tolerance(&mut model, 1);
     model.settle();

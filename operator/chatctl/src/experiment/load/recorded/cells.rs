@@ -3,15 +3,15 @@
 use super::{dates, numbers, sample, times};
 
 /// Separator value that stands for a table whose columns are aligned with whitespace.
-pub(super) const BLANKS: char = ' ';
+pub(super) const WHITESPACE: char = ' ';
 /// Candidate cell separators, in order of preference. The comma ranks below tab and semicolon because it also
 /// occurs inside numbers.
-const SEPARATORS: [char; 5] = ['\t', ';', ',', '|', BLANKS];
+const SEPARATORS: [char; 5] = ['\t', ';', ',', '|', WHITESPACE];
 /// Maximum number of lines that a quoted cell may span. A quote that is not closed by then is treated as
 /// literal text.
-const LINES_OF_A_CELL: usize = 10;
+const MAX_CELL_LINES: usize = 10;
 /// Maximum number of words in a date, as in `Sat Jan 31 2026 6:00 PM UTC`.
-const WORDS_OF_A_DATE: usize = 7;
+const MAX_DATE_WORDS: usize = 7;
 
 /// Splits `csv` into rows with their line numbers, skipping blank and decorative lines. A row spans several
 /// lines if a quoted cell contains line breaks.
@@ -25,13 +25,13 @@ pub(super) fn lines(csv: &str) -> Vec<(usize, &str)> {
         if !is_decoration(text) {
             lines.push((number, text));
         }
-        rest = after_break(&rest[end..]);
+        rest = skip_line_break(&rest[end..]);
         number += count;
     }
     lines
 }
 
-fn after_break(text: &str) -> &str {
+fn skip_line_break(text: &str) -> &str {
     text.strip_prefix("\r\n").or_else(|| text.get(1..)).unwrap_or_default()
 }
 
@@ -43,8 +43,8 @@ fn end_of_row(text: &str) -> (usize, usize) {
     let opens = |(at, _): (usize, _)| at == 0 || text[..at].ends_with([',', ';', '\t']);
     if is_odd(&text[..first]) && text[..first].match_indices('"').any(opens) {
         let mut rest = &text[first..];
-        for count in 2..=LINES_OF_A_CELL {
-            rest = after_break(rest);
+        for count in 2..=MAX_CELL_LINES {
+            rest = skip_line_break(rest);
             let (next, after) = rest.split_at(line(rest));
             if is_odd(next) {
                 let closes =
@@ -73,7 +73,7 @@ fn is_decoration(line: &str) -> bool {
 }
 
 /// Detects the cell separator by choosing the candidate that splits the most lines into a time and a number.
-pub(super) fn separator(lines: &[(usize, &str)]) -> char {
+pub(super) fn detect_separator(lines: &[(usize, &str)]) -> char {
     let score = |separator: &char| -> usize {
         let of_line = |(_, text): &(usize, &str)| {
             let cells = split(text, *separator);
@@ -99,8 +99,8 @@ pub(super) fn has_time_and_number(cells: &[&str]) -> bool {
 
 /// Splits a line into cells and removes their quotes.
 pub(super) fn split(line: &str, separator: char) -> Vec<&str> {
-    if separator == BLANKS {
-        return words(line);
+    if separator == WHITESPACE {
+        return split_at_whitespace(line);
     }
     let framed = || line.trim().strip_prefix('|')?.strip_suffix('|');
     let line = if separator == '|' { framed().unwrap_or(line) } else { line };
@@ -109,19 +109,19 @@ pub(super) fn split(line: &str, separator: char) -> Vec<&str> {
         is_quoted ^= char == '"';
         char == separator && !is_quoted
     };
-    line.split(ends_cell).map(unquoted).collect()
+    line.split(ends_cell).map(unquote).collect()
 }
 
 /// Strips whitespace and quotes from a cell, including the forms `="120"` and `'120` that spreadsheets use to
 /// prevent type conversion.
-fn unquoted(cell: &str) -> &str {
+fn unquote(cell: &str) -> &str {
     let cell = cell.trim();
     cell.strip_prefix("=\"").unwrap_or(cell).trim_matches(['"', '\'']).trim()
 }
 
 /// Splits a line into cells at whitespace. The words of a date form one cell, and a unit stays with the
 /// preceding word.
-fn words(line: &str) -> Vec<&str> {
+fn split_at_whitespace(line: &str) -> Vec<&str> {
     let mut words: Vec<(usize, usize)> = Vec::new();
     let (mut is_quoted, mut begin) = (false, 0);
     for (at, char) in line.char_indices() {
@@ -141,9 +141,9 @@ fn words(line: &str) -> Vec<&str> {
             let word = &line[*begin..*end];
             word.starts_with(['(', '[']) || word.eq_ignore_ascii_case("k")
         };
-        let count = (2..=rest.len().min(WORDS_OF_A_DATE)).rev().find(is_date);
+        let count = (2..=rest.len().min(MAX_DATE_WORDS)).rev().find(is_date);
         let count = count.unwrap_or(1 + usize::from(others.first().is_some_and(is_unit)));
-        cells.push(unquoted(text(count)));
+        cells.push(unquote(text(count)));
         rest = &rest[count..];
     }
     cells

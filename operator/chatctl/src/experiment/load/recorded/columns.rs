@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail, ensure};
 
 use super::{
-    dates,
+    dates, excerpt,
     headings::{self, HOUR},
-    numbers, sample, short,
+    numbers, sample,
     table::{Row, Table},
-    times::{self, FIRST_DATE},
+    times::{self, MIN_UNIX_SECONDS},
 };
 
 /// Maximum number of columns listed in a message.
-const LISTED: usize = 12;
+const MAX_LISTED_COLUMNS: usize = 12;
 
 pub(super) struct Columns {
     pub(super) time: usize,
@@ -26,7 +26,7 @@ pub(super) struct Columns {
 enum Kind {
     /// A date without a time of day, or at midnight.
     Day,
-    Moment,
+    DateTime,
     TimeOfDay,
     Duration,
     Number,
@@ -34,11 +34,11 @@ enum Kind {
 }
 
 impl Kind {
-    fn of(cell: &str) -> Self {
+    fn classify(cell: &str) -> Self {
         match dates::parse(cell) {
             Some(written) if written.date.is_none() => Self::TimeOfDay,
             Some(written) if written.clock == 0.0 => Self::Day,
-            Some(_) => Self::Moment,
+            Some(_) => Self::DateTime,
             None if numbers::is_number(cell) => Self::Number,
             None if times::is_time(cell) => Self::Duration,
             None => Self::Text,
@@ -48,7 +48,7 @@ impl Kind {
 
 /// Properties of a column, inferred from a sample of its rows.
 struct Column<'a> {
-    at: usize,
+    index: usize,
     heading: &'a str,
     kind: Kind,
     varies: bool,
@@ -59,29 +59,29 @@ struct Column<'a> {
 }
 
 impl<'a> Column<'a> {
-    fn of(table: &Table<'a>, at: usize) -> Self {
+    fn from_sample(table: &Table<'a>, at: usize) -> Self {
         let cells: Vec<_> = sample(&table.rows).map(|row| row.cell(at)).collect();
-        let kinds: Vec<_> = cells.iter().map(|cell| Kind::of(cell)).collect();
+        let kinds: Vec<_> = cells.iter().map(|cell| Kind::classify(cell)).collect();
         let count = |wanted: &[Kind]| kinds.iter().filter(|kind| wanted.contains(kind)).count();
         let is_usual = |wanted: &[Kind]| count(wanted) * 2 >= kinds.len();
-        let kind = if is_usual(&[Kind::Day, Kind::Moment]) {
-            if kinds.contains(&Kind::Moment) { Kind::Moment } else { Kind::Day }
+        let kind = if is_usual(&[Kind::Day, Kind::DateTime]) {
+            if kinds.contains(&Kind::DateTime) { Kind::DateTime } else { Kind::Day }
         } else {
             let others = [Kind::TimeOfDay, Kind::Duration, Kind::Number];
             others.into_iter().find(|kind| is_usual(&[*kind])).unwrap_or(Kind::Text)
         };
         let first = &cells[..cells.len().min(16)];
         Self {
-            at,
+            index: at,
             heading: table.heading(at),
             kind,
             varies: cells.windows(2).any(|pair| pair[0] != pair[1]),
             repeats: first.windows(2).any(|pair| pair[0] == pair[1]),
-            numbers: first.iter().filter_map(|cell| numbers::either(cell)).collect(),
+            numbers: first.iter().filter_map(|cell| numbers::parse_with_any_mark(cell)).collect(),
         }
     }
 
-    fn is_named(&self) -> bool {
+    fn has_time_heading(&self) -> bool {
         headings::is_time(self.heading)
     }
 
@@ -90,7 +90,7 @@ impl<'a> Column<'a> {
     }
 
     fn is_epoch(&self) -> bool {
-        self.kind == Kind::Number && self.numbers.iter().all(|number| *number >= FIRST_DATE)
+        self.kind == Kind::Number && self.numbers.iter().all(|number| *number >= MIN_UNIX_SECONDS)
     }
 
     fn counts_rows(&self) -> bool {
@@ -104,36 +104,36 @@ impl<'a> Column<'a> {
 }
 
 impl Columns {
-    pub(super) fn of(table: &Table<'_>, wanted: Option<&str>, notes: &mut Vec<String>) -> Result<Self> {
+    pub(super) fn detect(table: &Table<'_>, wanted: Option<&str>, notes: &mut Vec<String>) -> Result<Self> {
         let width =
             sample(&table.rows).map(|row| row.cells.len()).max().unwrap_or(0).max(table.headings.len());
-        let wanted = wanted.map(|wanted| find(table, wanted, width)).transpose()?;
+        let wanted = wanted.map(|wanted| find_column(table, wanted, width)).transpose()?;
         // Limit the columns, so that a single very long line cannot make detection slow.
-        let columns: Vec<_> = (0..width.min(1000)).map(|at| Column::of(table, at)).collect();
-        let (time, time_of_day) =
-            date_and_time(&columns).unwrap_or_else(|| (later_time(&columns, wanted).unwrap_or(0), None));
+        let columns: Vec<_> = (0..width.min(1000)).map(|at| Column::from_sample(table, at)).collect();
+        let (time, time_of_day) = find_date_and_time(&columns)
+            .unwrap_or_else(|| (find_later_time_column(&columns, wanted).unwrap_or(0), None));
         if time > 0 && !headings::is_time(table.heading(time)) {
-            notes.push(format!("Column {} was read as the time.", list(table, [time])));
+            notes.push(format!("Column {} was read as the time.", format_columns(table, [time])));
         }
         let is_time = |column: usize| column == time || Some(column) == time_of_day;
         let clients = match wanted {
             Some(wanted) => wanted,
-            None => clients(table, &columns, is_time, notes)?,
+            None => find_clients_column(table, &columns, is_time, notes)?,
         };
         ensure!(
             !is_time(clients),
             "`load.column` names the column of the times, counted from 1. The columns are {}",
-            list(table, 0..width)
+            format_columns(table, 0..width)
         );
         if wanted.is_some() || headings::is_clients(table.heading(clients)) {
-            ensure_whole(table, clients)?;
+            ensure_numbers_not_split(table, clients)?;
         }
         Ok(Self { time, time_of_day, clients })
     }
 }
 
 /// Fails if a number in `column` contains an unquoted comma and was therefore split into two cells.
-fn ensure_whole(table: &Table<'_>, column: usize) -> Result<()> {
+fn ensure_numbers_not_split(table: &Table<'_>, column: usize) -> Result<()> {
     // Without headings, the shortest row determines the expected number of cells.
     let shortest = || table.rows.iter().map(|row| row.cells.len()).min().unwrap_or(0);
     let named = table.headings.iter().rposition(|name| !name.is_empty());
@@ -155,7 +155,7 @@ fn ensure_whole(table: &Table<'_>, column: usize) -> Result<()> {
 }
 
 /// Returns the index of the column that `load.column` selects by heading or by 1-based number.
-fn find(table: &Table<'_>, wanted: &str, width: usize) -> Result<usize> {
+fn find_column(table: &Table<'_>, wanted: &str, width: usize) -> Result<usize> {
     let matching = |matches: &dyn Fn(&str) -> bool| -> Vec<usize> {
         (0..table.headings.len()).filter(|at| matches(table.heading(*at))).collect()
     };
@@ -171,23 +171,23 @@ fn find(table: &Table<'_>, wanted: &str, width: usize) -> Result<usize> {
         ([], Ok(number)) if (1..=width).contains(&number) => Ok(number - 1),
         ([], _) => bail!(
             "`load.column`: there is no column `{}`. The columns are {}",
-            short(wanted),
-            list(table, 0..width)
+            excerpt(wanted),
+            format_columns(table, 0..width)
         ),
         _ => bail!(
             "`load.column`: several columns have this heading: give the number of one of {}",
-            list(table, found)
+            format_columns(table, found)
         ),
     }
 }
 
-fn list(table: &Table<'_>, columns: impl IntoIterator<Item = usize>) -> String {
+fn format_columns(table: &Table<'_>, columns: impl IntoIterator<Item = usize>) -> String {
     let name = |at: usize| match table.heading(at) {
         "" => format!("{} (no heading)", at + 1),
-        heading => format!("{} `{}`", at + 1, short(heading)),
+        heading => format!("{} `{}`", at + 1, excerpt(heading)),
     };
     let mut columns = columns.into_iter();
-    let names: Vec<_> = columns.by_ref().take(LISTED).map(name).collect();
+    let names: Vec<_> = columns.by_ref().take(MAX_LISTED_COLUMNS).map(name).collect();
     match columns.count() {
         0 => names.join(", "),
         more => format!("{} and {more} more", names.join(", ")),
@@ -196,40 +196,43 @@ fn list(table: &Table<'_>, columns: impl IntoIterator<Item = usize>) -> String {
 
 /// Detects a table that has the date and the time of day in separate columns, and returns the indexes of
 /// both.
-fn date_and_time(columns: &[Column<'_>]) -> Option<(usize, Option<usize>)> {
+fn find_date_and_time(columns: &[Column<'_>]) -> Option<(usize, Option<usize>)> {
     let day = columns.iter().filter(|column| column.kind == Kind::Day).min_by_key(|day| !day.varies)?;
     let completes = |column: &&Column<'_>| match column.kind {
-        Kind::TimeOfDay => day.repeats || column.at.abs_diff(day.at) == 1,
-        Kind::Number => day.repeats && column.is_named() && headings::unit(column.heading) == Some(HOUR),
+        Kind::TimeOfDay => day.repeats || column.index.abs_diff(day.index) == 1,
+        Kind::Number => {
+            day.repeats && column.has_time_heading() && headings::unit(column.heading) == Some(HOUR)
+        }
         _ => false,
     };
     let clock = columns.iter().filter(completes).min_by_key(|column| !column.varies)?;
-    (columns.first()?.kind != Kind::Moment).then_some((day.at, Some(clock.at)))
+    (columns.first()?.kind != Kind::DateTime).then_some((day.index, Some(clock.index)))
 }
 
 /// Returns the index of the time column if it is not the first column. That requires that the first column is
 /// not clearly a time and another column is.
-fn later_time(columns: &[Column<'_>], clients: Option<usize>) -> Option<usize> {
+fn find_later_time_column(columns: &[Column<'_>], clients: Option<usize>) -> Option<usize> {
     let first = columns.first()?;
     let is_first_clear = match first.kind {
         Kind::Day => !first.repeats,
-        Kind::Number => first.is_named() && !first.repeats,
+        Kind::Number => first.has_time_heading() && !first.repeats,
         Kind::Text => false,
-        Kind::Moment | Kind::TimeOfDay | Kind::Duration => first.varies,
+        Kind::DateTime | Kind::TimeOfDay | Kind::Duration => first.varies,
     };
     if is_first_clear {
         return None;
     }
     let best = |fits: &dyn Fn(&Column<'_>) -> bool| {
         let fitting = columns[1..].iter().filter(|column| {
-            column.varies && (Some(column.at) != clients || column.kind != Kind::Number) && fits(column)
+            column.varies && (Some(column.index) != clients || column.kind != Kind::Number) && fits(column)
         });
-        fitting.min_by_key(|column| !column.is_named()).map(|column| column.at)
+        fitting.min_by_key(|column| !column.has_time_heading()).map(|column| column.index)
     };
-    let dated = best(&|column| column.kind == Kind::Moment || column.is_named() && column.is_epoch())
-        .or_else(|| best(&|column| column.kind == Kind::Day && !column.repeats));
+    let dated =
+        best(&|column| column.kind == Kind::DateTime || column.has_time_heading() && column.is_epoch())
+            .or_else(|| best(&|column| column.kind == Kind::Day && !column.repeats));
     // An hour column next to a day column, or a day next to a month, holds only part of the time.
-    if dated.is_some() || first.is_named() {
+    if dated.is_some() || first.has_time_heading() {
         return dated;
     }
 
@@ -255,17 +258,17 @@ fn later_time(columns: &[Column<'_>], clients: Option<usize>) -> Option<usize> {
         let has_heading = !column.heading.is_empty() && !headings::is_clients(column.heading);
         column.is_epoch() || column.is_sorted() && (!first.is_index() || is_even && has_heading)
     };
-    best(&|column| column.is_named() && named(column))
+    best(&|column| column.has_time_heading() && named(column))
         .or_else(|| best(&|column| is_doubtful && is_evident(column)))
         .or_else(|| {
             let next = columns[1..].iter().find(|column| column.kind != Kind::Text)?;
-            best(&|column| is_skipped && column.at == next.at && is_next(column))
+            best(&|column| is_skipped && column.index == next.index && is_next(column))
         })
 }
 
 /// Returns the index of the column with the client counts: the column with a heading such as `clients`, or
 /// else the only numeric column apart from the time.
-fn clients(
+fn find_clients_column(
     table: &Table<'_>,
     columns: &[Column<'_>],
     is_time: impl Fn(usize) -> bool,
@@ -275,18 +278,18 @@ fn clients(
     if let [column] = (0..table.headings.len()).filter(is_named).collect::<Vec<_>>()[..] {
         return Ok(column);
     }
-    let mut others: Vec<_> = columns.iter().filter(|column| !is_time(column.at)).collect();
+    let mut others: Vec<_> = columns.iter().filter(|column| !is_time(column.index)).collect();
     let has_choice = others.len() > 1;
     let is_no_load = |column: &mut &Column<'_>| {
         let is_index = match column.heading {
-            "" => column.at == 0 && (column.counts_rows() || !table.headings.is_empty()),
+            "" => column.index == 0 && (column.counts_rows() || !table.headings.is_empty()),
             heading => {
-                headings::is_index(heading) && (column.counts_rows() || !column.varies || column.at == 0)
+                headings::is_index(heading) && (column.counts_rows() || !column.varies || column.index == 0)
             }
         };
-        has_choice && (is_index || column.is_named() && headings::unit(column.heading).is_none())
+        has_choice && (is_index || column.has_time_heading() && headings::unit(column.heading).is_none())
     };
-    let excluded: BTreeSet<_> = others.extract_if(.., is_no_load).map(|column| column.at).collect();
+    let excluded: BTreeSet<_> = others.extract_if(.., is_no_load).map(|column| column.index).collect();
     let mut found = BTreeSet::new();
     for (at, cell) in table.rows.iter().flat_map(|row| row.cells.iter().enumerate()) {
         if !is_time(at) && !found.contains(&at) && !excluded.contains(&at) && numbers::could_be_clients(cell)
@@ -299,14 +302,14 @@ fn clients(
         "{} columns have numbers, and it is unclear which counts the clients: set `load.column` to one of {}; or \
          export their sum, or call one of them `clients` in the first line. A number with a comma needs quotes",
         found.len(),
-        list(table, found.iter().copied())
+        format_columns(table, found.iter().copied())
     );
     let Some(column) = found.first().copied() else {
         let unused = (0..).find(|at| !is_time(*at) && !excluded.contains(at));
         return Ok(unused.unwrap_or(1));
     };
     if others.iter().filter(|column| !column.heading.is_empty()).count() > 1 {
-        notes.push(format!("Column {} was read as the clients.", list(table, [column])));
+        notes.push(format!("Column {} was read as the clients.", format_columns(table, [column])));
     }
     Ok(column)
 }

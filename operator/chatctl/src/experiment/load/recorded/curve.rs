@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 use super::{
-    Recording, Selection, short,
+    Recording, Selection, excerpt,
     table::Table,
-    times::{Times, length},
+    times::{Times, format_duration},
 };
 
 /// An interval between rows counts as a gap if it is at least this multiple of the median interval.
-const LONG_STEP: f64 = 10.0;
+const MIN_GAP_FACTOR: f64 = 10.0;
 
 #[derive(Clone, Copy)]
 struct Point {
@@ -34,7 +34,7 @@ pub(super) struct Curve<'a> {
 }
 
 impl<'a> Curve<'a> {
-    pub(super) fn of(table: &Table<'_>, times: &'a Times, clients: &[Option<f64>]) -> Result<Self> {
+    pub(super) fn new(table: &Table<'_>, times: &'a Times, clients: &[Option<f64>]) -> Result<Self> {
         let seconds = &times.seconds;
         let mut rows: Vec<usize> = (0..seconds.len()).collect();
         if let Some(at) = seconds.windows(2).position(|pair| pair[1] < pair[0]) {
@@ -60,15 +60,15 @@ impl<'a> Curve<'a> {
         }
         if let Some(gap) = clients.iter().position(Option::is_none).filter(|_| points.len() < 2) {
             return Err(table.rows[gap]
-                .refusal("at least two lines need a number; `load.column` selects another column"));
+                .error("at least two lines need a number; `load.column` selects another column"));
         }
         Ok(Self { times, first: seconds[rows[0]], last: seconds[rows[rows.len() - 1]], points })
     }
 
-    pub(super) fn cut(&self, selection: &Selection<'_>, mut notes: Vec<String>) -> Result<Recording> {
-        let from = self.bound("load.from", selection.from, self.first)?;
+    pub(super) fn select(&self, selection: &Selection<'_>, mut notes: Vec<String>) -> Result<Recording> {
+        let from = self.parse_bound("load.from", selection.from, self.first)?;
         // `to: 18:00` after `from: 18:00` is on the next day.
-        let to = self.bound("load.to", selection.to, from.unwrap_or(self.first) + 0.5)?;
+        let to = self.parse_bound("load.to", selection.to, from.unwrap_or(self.first) + 0.5)?;
         let (begin, end) = (self.points[0], self.points[self.points.len() - 1]);
         if from.unwrap_or(self.first) < begin.time || to.unwrap_or(self.last) > end.time {
             notes.push("Lines without a number at the beginning or the end were left out.".to_owned());
@@ -78,7 +78,7 @@ impl<'a> Curve<'a> {
             from.or(to).is_none() || from.unwrap_or(begin.time) < to.unwrap_or(end.time),
             "nothing lies between `load.from` and `load.to`, where a date means the beginning of its day: the recording has \
              numbers {}",
-            self.range(begin.time, end.time)
+            self.format_range(begin.time, end.time)
         );
 
         // Find the points that enclose the selected range. A jump exactly at either bound is excluded.
@@ -86,13 +86,13 @@ impl<'a> Curve<'a> {
         let high =
             to.map_or(self.points.len() - 1, |to| self.points.partition_point(|point| point.time < to));
         let part = &self.points[low..=high];
-        notes.extend(self.gaps(part));
+        notes.extend(self.gap_note(part));
         let mut points = part.to_vec();
         if let Some(from) = from {
-            points[0] = between(part[0], part[1], from);
+            points[0] = interpolate(part[0], part[1], from);
         }
         if let Some(to) = to {
-            points[high - low] = between(self.points[high - 1], self.points[high], to);
+            points[high - low] = interpolate(self.points[high - 1], self.points[high], to);
         }
 
         let scaled = |point: &Point| {
@@ -111,43 +111,45 @@ impl<'a> Curve<'a> {
             ))
         };
         Ok(Recording {
-            first: self.times.date(points[0].time, self.first),
+            first: self.times.to_timestamp(points[0].time, self.first),
             start: scaled(&points[0])?,
             stages: points.windows(2).map(stage).collect::<Result<_>>()?,
             notes,
         })
     }
 
-    fn bound(&self, field: &str, text: Option<&str>, earliest: f64) -> Result<Option<f64>> {
+    fn parse_bound(&self, field: &str, text: Option<&str>, earliest: f64) -> Result<Option<f64>> {
         let Some(text) = text else { return Ok(None) };
-        let time = self.times.bound(text, self.first, earliest).with_context(|| format!("`{field}`"))?;
+        let time =
+            self.times.parse_bound(text, self.first, earliest).with_context(|| format!("`{field}`"))?;
         // Allow for floating-point rounding errors.
         if !(self.first - 1e-3..=self.last + 1e-3).contains(&time) {
-            let range = self.range(self.first, self.last);
-            bail!("`{field}`: `{}` is outside the recording, which goes {range}", short(text));
+            let range = self.format_range(self.first, self.last);
+            bail!("`{field}`: `{}` is outside the recording, which goes {range}", excerpt(text));
         }
         Ok(Some(time))
     }
 
-    fn range(&self, begin: f64, end: f64) -> String {
-        let shown = |time| self.times.shown(time, self.first);
-        format!("from {} to {} ({})", shown(begin), shown(end), length(end - begin))
+    fn format_range(&self, begin: f64, end: f64) -> String {
+        let shown = |time| self.times.format_time(time, self.first);
+        format!("from {} to {} ({})", shown(begin), shown(end), format_duration(end - begin))
     }
 
     /// Returns a note for the user about gaps (missing values or rows) that were interpolated, or `None` if
     /// there are no gaps.
-    fn gaps(&self, points: &[Point]) -> Option<String> {
+    fn gap_note(&self, points: &[Point]) -> Option<String> {
         let step = |pair: &[Point]| pair[1].time - pair[0].time;
         let mut steps: Vec<_> = points.windows(2).map(step).filter(|step| *step > 0.0).collect();
         let middle = steps.len() / 2;
         // Hand-written loads have irregular intervals, so a long interval is not a gap there.
         let is_regular = self.times.has_dates() && steps.len() >= 10;
         let usual = is_regular.then(|| *steps.select_nth_unstable_by(middle, f64::total_cmp).1);
-        let is_gap =
-            |pair: &&[Point]| pair[1].ends_gap || usual.is_some_and(|usual| step(pair) >= usual * LONG_STEP);
+        let is_gap = |pair: &&[Point]| {
+            pair[1].ends_gap || usual.is_some_and(|usual| step(pair) >= usual * MIN_GAP_FACTOR)
+        };
         let gaps = || points.windows(2).filter(is_gap);
         let longest = gaps().max_by(|one, other| step(one).total_cmp(&step(other)))?;
-        let place = format!("{} from line {}", length(step(longest)), longest[0].line);
+        let place = format!("{} from line {}", format_duration(step(longest)), longest[0].line);
         Some(match gaps().count() {
             1 => format!("1 gap was bridged by a straight line: {place}."),
             count => format!("{count} gaps were bridged by straight lines; the longest is {place}."),
@@ -156,7 +158,7 @@ impl<'a> Curve<'a> {
 }
 
 /// Interpolates linearly between two points at `time`. The two points must have different times.
-fn between(before: Point, after: Point, time: f64) -> Point {
+fn interpolate(before: Point, after: Point, time: f64) -> Point {
     let part = (time - before.time) / (after.time - before.time);
     Point { time, clients: before.clients * (1.0 - part) + after.clients * part, ..after }
 }

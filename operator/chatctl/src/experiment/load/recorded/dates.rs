@@ -46,14 +46,14 @@ pub(super) enum Order {
 pub(super) enum Date {
     Known(civil::Date),
     /// A date whose field order is ambiguous, such as `01/02/2026` or `01-02-03`.
-    Open {
+    Ambiguous {
         fields: [i16; 3],
         mark: char,
     },
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Written {
+pub(super) struct ParsedTime {
     pub(super) date: Option<Date>,
     /// Seconds since midnight. May exceed 24 hours if there is no date.
     pub(super) clock: f64,
@@ -61,14 +61,14 @@ pub(super) struct Written {
     pub(super) offset: Option<f64>,
 }
 
-impl Written {
+impl ParsedTime {
     /// Returns the seconds since the Unix epoch, or since midnight if there is no date. Returns `None` if the
     /// date is invalid in the given field order.
     pub(super) fn seconds(&self, order: Order) -> Option<f64> {
         let date = match self.date {
             None => return Some(self.clock - self.offset.unwrap_or(0.0)),
             Some(Date::Known(date)) => date,
-            Some(Date::Open { fields: [first, second, third], .. }) => match order {
+            Some(Date::Ambiguous { fields: [first, second, third], .. }) => match order {
                 Order::DayMonthYear => date(third, second, first)?,
                 Order::MonthDayYear => date(third, first, second)?,
                 Order::YearMonthDay => date(first, second, third)?,
@@ -90,24 +90,24 @@ fn date(year: i16, month: i16, day: i16) -> Option<civil::Date> {
 }
 
 /// Parses a date, a time of day, or both. Returns `None` for anything else, including plain numbers.
-pub(super) fn parse(text: &str) -> Option<Written> {
+pub(super) fn parse(text: &str) -> Option<ParsedTime> {
     if !(4..100).contains(&text.len()) || text.parse::<f64>().is_ok() {
         return None;
     }
-    local(text).or_else(|| standard(text))
+    parse_regional(text).or_else(|| parse_iso8601(text))
 }
 
 /// Parses the less common ISO 8601 forms, such as `20260131T180000Z`.
-fn standard(text: &str) -> Option<Written> {
+fn parse_iso8601(text: &str) -> Option<ParsedTime> {
     let text = if text.get(4..5) == Some("/") { text.replacen('/', "-", 2) } else { text.to_owned() };
     let exact = text.parse::<Timestamp>().ok().map(|exact| TimeZone::UTC.to_datetime(exact));
     let moment = exact.or_else(|| text.parse().ok())?;
     let clock = moment.time().duration_since(civil::Time::midnight()).as_secs_f64();
-    Some(Written { date: Some(Date::Known(moment.date())), clock, offset: exact.map(|_| 0.0) })
+    Some(ParsedTime { date: Some(Date::Known(moment.date())), clock, offset: exact.map(|_| 0.0) })
 }
 
 /// Parses a digits-only date such as `20260131`, optionally followed by hours, minutes and seconds.
-pub(super) fn compact(text: &str) -> Option<Written> {
+pub(super) fn parse_compact(text: &str) -> Option<ParsedTime> {
     if ![8, 10, 12, 14].contains(&text.len()) || !("1990".."2100").contains(&text) {
         return None;
     }
@@ -115,20 +115,20 @@ pub(super) fn compact(text: &str) -> Option<Written> {
     let date = civil::Date::new(text.get(..4)?.parse().ok()?, field(4)?, field(6)?).ok()?;
     let time = civil::Time::new(field(8)?, field(10)?, field(12)?, 0).ok()?;
     let clock = time.duration_since(civil::Time::midnight()).as_secs_f64();
-    Some(Written { date: Some(Date::Known(date)), clock, offset: None })
+    Some(ParsedTime { date: Some(Date::Known(date)), clock, offset: None })
 }
 
-fn local(text: &str) -> Option<Written> {
+fn parse_regional(text: &str) -> Option<ParsedTime> {
     let Some(colon) = text.find(':') else {
-        return Some(Written { date: Some(calendar(text, "")?), clock: 0.0, offset: None });
+        return Some(ParsedTime { date: Some(parse_date(text, "")?), clock: 0.0, offset: None });
     };
     let hour = text[..colon].trim_end_matches(|char: char| char.is_ascii_digit()).len();
     // Web servers write `31/Jan/2026:18:00:00`.
     let (before, rest) = text.split_at(if colon - hour == 4 { colon + 1 } else { hour });
-    let (hours, rest) = digits(rest);
-    let (minutes, rest) = digits(rest.strip_prefix(':')?);
+    let (hours, rest) = split_digits(rest);
+    let (minutes, rest) = split_digits(rest.strip_prefix(':')?);
     let (seconds, rest) = match rest.strip_prefix(':') {
-        Some(rest) => seconds(rest)?,
+        Some(rest) => parse_seconds(rest)?,
         None => (0.0, rest),
     };
     let mut hours = f64::from(hours.parse::<u16>().ok()?);
@@ -142,11 +142,11 @@ fn local(text: &str) -> Option<Written> {
         let is_pm = is_among(word, "pm p.m.");
         if is_pm || is_among(word, "am a.m.") {
             hours = (hours <= 12.0).then_some(hours % 12.0 + if is_pm { 12.0 } else { 0.0 })?;
-        } else if let Some(ahead) = ahead(word) {
+        } else if let Some(ahead) = parse_utc_offset(word) {
             offset = Some(ahead);
         } else if let Some((_, ahead)) = ZONES.iter().find(|(names, _)| is_among(word, names)) {
             offset = offset.or(Some(ahead * HOUR));
-        } else if word.len() == 4 && digits(word).1.is_empty() && year.is_empty() {
+        } else if word.len() == 4 && split_digits(word).1.is_empty() && year.is_empty() {
             year = word;
         } else if !(word == "Uhr" || offset.is_some() && word.bytes().all(|byte| byte.is_ascii_uppercase())) {
             return None;
@@ -157,26 +157,26 @@ fn local(text: &str) -> Option<Written> {
     if before.ends_with(['+', '-', '.']) {
         return None;
     }
-    let date = if before.is_empty() && year.is_empty() { None } else { Some(calendar(before, year)?) };
-    (date.is_none() || clock <= DAY).then_some(Written { date, clock, offset })
+    let date = if before.is_empty() && year.is_empty() { None } else { Some(parse_date(before, year)?) };
+    (date.is_none() || clock <= DAY).then_some(ParsedTime { date, clock, offset })
 }
 
-fn digits(text: &str) -> (&str, &str) {
+fn split_digits(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
 
 /// Parses two-digit seconds with an optional fraction. Returns the value and the remaining text.
-fn seconds(text: &str) -> Option<(f64, &str)> {
-    let (whole, rest) = digits(text);
+fn parse_seconds(text: &str) -> Option<(f64, &str)> {
+    let (whole, rest) = split_digits(text);
     let whole = f64::from(whole.parse::<u8>().ok().filter(|number| *number < 60 && whole.len() == 2)?);
-    let Some((fraction, rest)) = rest.strip_prefix(['.', ',']).map(digits) else {
+    let Some((fraction, rest)) = rest.strip_prefix(['.', ',']).map(split_digits) else {
         return Some((whole, rest));
     };
     Some((whole + fraction.parse::<f64>().ok()? / 10_f64.powi(fraction.len().try_into().ok()?), rest))
 }
 
 /// Parses a UTC offset such as `+01:00`, `-0500` or `GMT+1`, and returns it in seconds.
-fn ahead(word: &str) -> Option<f64> {
+fn parse_utc_offset(word: &str) -> Option<f64> {
     let word = word.strip_prefix("GMT").or_else(|| word.strip_prefix("UTC")).unwrap_or(word);
     let sign = if word.starts_with('-') { -1.0 } else { 1.0 };
     let word = word.strip_prefix(['+', '-'])?;
@@ -188,11 +188,11 @@ fn ahead(word: &str) -> Option<f64> {
 
 /// Parses the date part of a timestamp. `year` is the year if it followed the time of day, as in
 /// `Feb 1 06:00:00 2026`, and is empty otherwise.
-fn calendar(text: &str, year: &str) -> Option<Date> {
+fn parse_date(text: &str, year: &str) -> Option<Date> {
     let (mut numbers, mut month) = (Vec::new(), None);
     let pieces = text.split(|char: char| char.is_whitespace() || "-/.,@:_".contains(char));
     for piece in pieces.chain([year]).filter(|piece| !piece.is_empty()) {
-        let (number, word) = digits(piece);
+        let (number, word) = split_digits(piece);
         if !number.is_empty() {
             numbers.push((number.parse::<i16>().ok()?, number.len()));
         }
@@ -209,7 +209,7 @@ fn calendar(text: &str, year: &str) -> Option<Date> {
         (None, &[(first, 1..=2), (second, 1..=2), (third, 2 | 4)]) => {
             let mark = text.chars().find(|char| "-/.".contains(*char))?;
             let is_whole = text.matches(mark).count() >= 2;
-            return is_whole.then_some(Date::Open { fields: [first, second, third], mark });
+            return is_whole.then_some(Date::Ambiguous { fields: [first, second, third], mark });
         }
         _ => None,
     };

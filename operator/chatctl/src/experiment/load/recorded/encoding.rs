@@ -5,7 +5,7 @@ use anyhow::{Result, bail, ensure};
 const SAVE: &str = "save the sheet as CSV, with a time and a number of clients in each line";
 const UNPACK: &str = "unpack it, and name the file with the lines of the load";
 /// Binary formats that users may mistake for CSV, as `(magic bytes, description, remedy)`.
-const BINARY: [(&[u8], &str, &str); 8] = [
+const BINARY_FORMATS: [(&[u8], &str, &str); 8] = [
     (b"PK\x03\x04", "a workbook (xlsx, ods) or a zip archive", "unpack it, or save the sheet as CSV"),
     (b"\xD0\xCF\x11\xE0", "a workbook (xls)", SAVE),
     (b"\x1F\x8B", "compressed with gzip", UNPACK),
@@ -16,10 +16,10 @@ const BINARY: [(&[u8], &str, &str); 8] = [
     (b"%PDF", "a PDF", "export the data as CSV"),
 ];
 /// The characters for bytes 0x80 to 0x9F in Windows-1252. All other bytes equal their Unicode code points.
-const WINDOWS: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+const WINDOWS_1252_CHARS: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
 pub(super) fn text(bytes: &[u8]) -> Result<String> {
-    if let Some((_, kind, remedy)) = BINARY.iter().find(|(magic, ..)| bytes.starts_with(magic)) {
+    if let Some((_, kind, remedy)) = BINARY_FORMATS.iter().find(|(magic, ..)| bytes.starts_with(magic)) {
         bail!("the file is {kind}, not lines of text: {remedy}");
     }
     // In UTF-16, one byte of each digit or separator is zero. Its position reveals the byte order.
@@ -30,7 +30,7 @@ pub(super) fn text(bytes: &[u8]) -> Result<String> {
         _ if is_zero(1) => contract::text::decode(&[&[0xFF, 0xFE], bytes].concat()),
         _ if is_zero(0) => contract::text::decode(&[&[0xFE, 0xFF], bytes].concat()),
         _ => contract::text::decode(bytes)
-            .or_else(|| Some(windows(bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes)))),
+            .or_else(|| Some(decode_windows_1252(bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes)))),
     };
     let Some(text) = text else { bail!("the file is damaged UTF-16, or not lines of text: {SAVE}") };
     let is_binary = |byte: u8| byte < b' ' && !b"\t\n\x0C\r\x1A\x1B".contains(&byte);
@@ -38,8 +38,8 @@ pub(super) fn text(bytes: &[u8]) -> Result<String> {
     Ok(text)
 }
 
-fn windows(bytes: &[u8]) -> String {
-    let special: Vec<char> = WINDOWS.chars().collect();
+fn decode_windows_1252(bytes: &[u8]) -> String {
+    let special: Vec<char> = WINDOWS_1252_CHARS.chars().collect();
     let char =
         |byte: &u8| special.get(usize::from(byte.wrapping_sub(0x80))).copied().unwrap_or(char::from(*byte));
     bytes.iter().map(char).collect()

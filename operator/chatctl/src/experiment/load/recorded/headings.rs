@@ -30,13 +30,13 @@ pub(super) fn is_among(word: &str, list: &str) -> bool {
     list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
 }
 
-fn plain(heading: &str) -> String {
+fn normalize(heading: &str) -> String {
     heading.chars().filter(|char| char.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
 /// Splits a heading into words at punctuation and camelCase boundaries, so that `elapsed_ms`, `Elapsed (ms)`
 /// and `elapsedMs` are treated alike.
-fn words(heading: &str) -> Vec<String> {
+fn split_words(heading: &str) -> Vec<String> {
     let mut spaced = String::new();
     let mut last = ' ';
     for char in heading.chars().take(100) {
@@ -49,48 +49,48 @@ fn words(heading: &str) -> Vec<String> {
     spaced.split_whitespace().map(str::to_owned).collect()
 }
 
-fn seconds_of(word: &str) -> Option<f64> {
+fn unit_in_seconds(word: &str) -> Option<f64> {
     UNITS.iter().find(|(names, _)| is_among(word, names)).map(|(_, seconds)| *seconds)
 }
 
 pub(super) fn is_clients(heading: &str) -> bool {
-    CLIENTS.contains(&&*plain(heading))
+    CLIENTS.contains(&&*normalize(heading))
 }
 
 pub(super) fn is_index(heading: &str) -> bool {
-    INDEXES.contains(&&*plain(heading))
+    INDEXES.contains(&&*normalize(heading))
 }
 
 pub(super) fn is_date(heading: &str) -> bool {
-    words(heading).iter().any(|word| is_among(word, DATES))
+    split_words(heading).iter().any(|word| is_among(word, DATES))
 }
 
 pub(super) fn is_time(heading: &str) -> bool {
-    let words = words(heading);
+    let words = split_words(heading);
     let is_time =
-        |word: &String| is_among(word, TIMES) || is_among(word, DATES) || seconds_of(word).is_some();
+        |word: &String| is_among(word, TIMES) || is_among(word, DATES) || unit_in_seconds(word).is_some();
     words.iter().any(is_time) && words.iter().all(|word| is_time(word) || is_among(word, FILLERS))
 }
 
 /// Returns whether the heading is "month" or "year", which are units without a fixed length.
-pub(super) fn is_calendar(heading: &str) -> bool {
-    is_among(&plain(heading), "month months year years monat jahr")
+pub(super) fn is_month_or_year(heading: &str) -> bool {
+    is_among(&normalize(heading), "month months year years monat jahr")
 }
 
 /// Returns the length in seconds of the time unit that the heading specifies. Returns `None` for headings
 /// such as `time of day`, `time per 5 min` or `Load over one day`, where the word is not the column's unit.
 pub(super) fn unit(heading: &str) -> Option<f64> {
-    let words = words(heading);
+    let words = split_words(heading);
     let ends =
         |word: &String| is_among(word, "of per since from") || word.bytes().all(|byte| byte.is_ascii_digit());
     let is_clear = words.len() <= 2 || is_time(heading) || heading.ends_with([')', ']']);
     let stands_out = |at: usize| is_clear || at == 0 || is_among(&words[at - 1], "in");
     let before_end = words.iter().take_while(|word| !ends(word));
-    before_end.enumerate().find_map(|(at, word)| seconds_of(word).filter(|_| stands_out(at)))
+    before_end.enumerate().find_map(|(at, word)| unit_in_seconds(word).filter(|_| stands_out(at)))
 }
 
 /// Returns whether the heading consists only of a unit, such as `min` or `ms`. Such a column may hold
 /// measurements instead of times.
 pub(super) fn is_only_unit(heading: &str) -> bool {
-    seconds_of(&plain(heading)).is_some()
+    unit_in_seconds(&normalize(heading)).is_some()
 }

@@ -66,20 +66,20 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String> {
 pub(super) fn recorded(csv: &str, selection: &Selection<'_>) -> Result<Recording> {
     ensure!(selection.scale.is_finite() && selection.scale > 0.0, "`load.scale` must be a number above 0");
     let mut notes = Vec::new();
-    let table = Table::of(csv, &mut notes)?;
-    let columns = Columns::of(&table, selection.column, &mut notes)?;
-    let times = Times::of(&table, &columns, &mut notes)?;
-    let clients = numbers::clients(&table, columns.clients)?;
-    series::ensure_one(&table, &columns, &times.seconds, &clients, &mut notes)?;
-    let curve = Curve::of(&table, &times, &clients)?;
-    curve.cut(selection, notes)
+    let table = Table::parse(csv, &mut notes)?;
+    let columns = Columns::detect(&table, selection.column, &mut notes)?;
+    let times = Times::parse(&table, &columns, &mut notes)?;
+    let clients = numbers::parse_client_counts(&table, columns.clients)?;
+    series::ensure_single_series(&table, &columns, &times.seconds, &clients, &mut notes)?;
+    let curve = Curve::new(&table, &times, &clients)?;
+    curve.select(selection, notes)
 }
 
 /// Truncates `text` and replaces its control characters, so that it can be quoted in a message.
-fn short(text: &str) -> String {
-    const MOST: usize = 60;
+fn excerpt(text: &str) -> String {
+    const MAX_CHARS: usize = 60;
     let mut chars = text.trim().chars().map(|char| if char.is_control() { ' ' } else { char });
-    let shown: String = chars.by_ref().take(MOST).collect();
+    let shown: String = chars.by_ref().take(MAX_CHARS).collect();
     if chars.next().is_some() { shown + "…" } else { shown }
 }
 

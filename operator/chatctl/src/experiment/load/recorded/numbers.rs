@@ -3,35 +3,35 @@
 use anyhow::{Error, Result, anyhow, ensure};
 
 use super::{
+    excerpt,
     headings::is_among,
-    short,
     table::{Row, Table},
 };
 
 /// Space-separated placeholders that tools write for a missing value.
-const GAPS: &str =
+const MISSING_VALUE_MARKERS: &str =
     r"nan -nan na n/a n.a. <na> #n/a #nv null (null) <null> nil <nil> none undefined \n - -- – —";
 
 pub(super) fn is_gap(cell: &str) -> bool {
-    cell.is_empty() || is_among(cell, GAPS) || cell.eq_ignore_ascii_case("no data")
+    cell.is_empty() || is_among(cell, MISSING_VALUE_MARKERS) || cell.eq_ignore_ascii_case("no data")
 }
 
 /// Parses a number with a decimal point or, failing that, with a decimal comma.
-pub(super) fn either(cell: &str) -> Option<f64> {
-    number(cell, '.').or_else(|| number(cell, ','))
+pub(super) fn parse_with_any_mark(cell: &str) -> Option<f64> {
+    parse_number(cell, '.').or_else(|| parse_number(cell, ','))
 }
 
 pub(super) fn is_number(cell: &str) -> bool {
-    either(cell).is_some()
+    parse_with_any_mark(cell).is_some()
 }
 
 pub(super) fn could_be_clients(cell: &str) -> bool {
-    either(cell).is_some_and(|number| number.round() <= f64::from(u32::MAX))
+    parse_with_any_mark(cell).is_some_and(|number| number.round() <= f64::from(u32::MAX))
 }
 
 /// Parses the client count of each row, with `None` for a missing value. Counts may be fractional, because
 /// they can be averages.
-pub(super) fn clients(table: &Table<'_>, column: usize) -> Result<Vec<Option<f64>>> {
+pub(super) fn parse_client_counts(table: &Table<'_>, column: usize) -> Result<Vec<Option<f64>>> {
     let mark = decimal_mark(table, column)?;
     let of_row = |row: &Row<'_>| {
         let cell = row.cell(column);
@@ -39,7 +39,7 @@ pub(super) fn clients(table: &Table<'_>, column: usize) -> Result<Vec<Option<f64
         // other separator is malformed.
         ensure!(
             row.cells.len() > 1 || table.separator.is_whitespace(),
-            row.refusal("separate the cells as in the other lines")
+            row.error("separate the cells as in the other lines")
         );
         if is_gap(cell) {
             return Ok(None);
@@ -49,17 +49,17 @@ pub(super) fn clients(table: &Table<'_>, column: usize) -> Result<Vec<Option<f64
         } else {
             "write a number that is not negative and has no unit, or leave the cell empty"
         };
-        number(cell, mark).map(Some).ok_or_else(|| row.refusal(remedy))
+        parse_number(cell, mark).map(Some).ok_or_else(|| row.error(remedy))
     };
     table.rows.iter().map(of_row).collect()
 }
 
 /// Returns the column's decimal mark (`.` or `,`), taken from the first number that is valid with only one of
 /// the two. Returns `None` if no number settles the question.
-pub(super) fn evident_mark(table: &Table<'_>, column: usize) -> Option<char> {
+pub(super) fn unambiguous_decimal_mark(table: &Table<'_>, column: usize) -> Option<char> {
     let cells = table.rows.iter().map(|row| row.cell(column));
     cells.filter(|cell| cell.contains(['.', ','])).find_map(|cell| {
-        match (number(cell, '.'), number(cell, ',')) {
+        match (parse_number(cell, '.'), parse_number(cell, ',')) {
             (Some(_), None) => Some('.'),
             (None, Some(_)) => Some(','),
             _ => None,
@@ -68,47 +68,47 @@ pub(super) fn evident_mark(table: &Table<'_>, column: usize) -> Option<char> {
 }
 
 fn decimal_mark(table: &Table<'_>, column: usize) -> Result<char> {
-    if let Some(mark) = evident_mark(table, column) {
+    if let Some(mark) = unambiguous_decimal_mark(table, column) {
         return Ok(mark);
     }
     // In a column that also contains `120`, `1.250` is unlikely to mean 1.25.
-    let has_whole = has_whole(table, column);
-    unless_unclear(table, column, |cell| match table.separator {
+    let has_whole = has_integers(table, column);
+    assume_decimal_point(table, column, |cell| match table.separator {
         ';' => false,
         ',' => !(cell.contains('.') && has_whole && cell.ends_with('0')),
         _ => !cell.contains('.'),
     })
 }
 
-pub(super) fn has_whole(table: &Table<'_>, column: usize) -> bool {
+pub(super) fn has_integers(table: &Table<'_>, column: usize) -> bool {
     table.rows.iter().map(|row| row.cell(column)).any(|cell| !cell.contains('.') && !is_gap(cell))
 }
 
 /// Returns `.` as the decimal mark. Fails if a cell's value depends on the mark and `is_english` does not
 /// confirm that the cell uses English notation.
-pub(super) fn unless_unclear(
+pub(super) fn assume_decimal_point(
     table: &Table<'_>,
     column: usize,
     is_english: impl Fn(&str) -> bool,
 ) -> Result<char> {
     let is_unclear = |row: &&Row<'_>| {
         let cell = row.cell(column);
-        cell.contains(['.', ',']) && !is_english(cell) && number(cell, '.') != number(cell, ',')
+        cell.contains(['.', ',']) && !is_english(cell) && parse_number(cell, '.') != parse_number(cell, ',')
     };
-    table.rows.iter().find(is_unclear).map_or(Ok('.'), |row| Err(unclear(row, column)))
+    table.rows.iter().find(is_unclear).map_or(Ok('.'), |row| Err(ambiguous_mark_error(row, column)))
 }
 
-fn unclear(row: &Row<'_>, column: usize) -> Error {
+fn ambiguous_mark_error(row: &Row<'_>, column: usize) -> Error {
     anyhow!(
         "line {}: the mark in `{}` may separate thousands or decimals: export whole numbers without separators",
         row.number,
-        short(row.cell(column))
+        excerpt(row.cell(column))
     )
 }
 
 /// Parses a finite, non-negative number that uses `mark` as its decimal mark. Accepts thousands separators
 /// and a `K` suffix.
-pub(super) fn number(text: &str, mark: char) -> Option<f64> {
+pub(super) fn parse_number(text: &str, mark: char) -> Option<f64> {
     if let Ok(whole) = text.parse::<u32>() {
         return Some(whole.into());
     }

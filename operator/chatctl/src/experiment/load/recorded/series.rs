@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use anyhow::{Result, bail};
 
-use super::{columns::Columns, short, table::Table};
+use super::{columns::Columns, excerpt, table::Table};
 
-pub(super) fn ensure_one(
+pub(super) fn ensure_single_series(
     table: &Table<'_>,
     columns: &Columns,
     seconds: &[f64],
@@ -33,8 +33,8 @@ pub(super) fn ensure_one(
                     "line {}: the table has several series with the same times, such as `{}` and `{}`: export their \
                      sum, or one of them",
                     other.number,
-                    short(first),
-                    short(second)
+                    excerpt(first),
+                    excerpt(second)
                 );
             }
         }

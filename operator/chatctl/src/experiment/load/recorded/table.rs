@@ -3,8 +3,8 @@
 use anyhow::{Error, Result, anyhow, bail, ensure};
 
 use super::{
-    cells::{self, BLANKS},
-    dates, headings, numbers, short, times,
+    cells::{self, WHITESPACE},
+    dates, excerpt, headings, numbers, times,
 };
 
 pub(super) struct Table<'a> {
@@ -26,16 +26,16 @@ impl<'a> Row<'a> {
         self.cells.get(column).unwrap_or(&"")
     }
 
-    pub(super) fn refusal(&self, remedy: &str) -> Error {
+    pub(super) fn error(&self, remedy: &str) -> Error {
         anyhow!(
             "line {}: `{}` is not a time and a number of clients, such as `10,250` or \
              `2026-01-31T18:00:00Z,250`: {remedy}",
             self.number,
-            short(self.text)
+            excerpt(self.text)
         )
     }
 
-    fn filled(&self) -> usize {
+    fn non_empty_cell_count(&self) -> usize {
         self.cells.iter().filter(|cell| !cell.is_empty()).count()
     }
 
@@ -54,42 +54,43 @@ impl<'a> Row<'a> {
     fn could_be_headings(&self) -> bool {
         let is_value = |cell: &&str| numbers::is_number(cell) || times::is_time(cell);
         self.cells.len() > 1
-            && (self.filled() > 1 || self.cell(0).is_empty())
+            && (self.non_empty_cell_count() > 1 || self.cell(0).is_empty())
             && (headings::is_time(self.cell(0)) || !self.cells.iter().any(is_value))
     }
 }
 
 impl<'a> Table<'a> {
-    pub(super) fn of(csv: &'a str, notes: &mut Vec<String>) -> Result<Self> {
+    pub(super) fn parse(csv: &'a str, notes: &mut Vec<String>) -> Result<Self> {
         let (comments, lines): (Vec<_>, Vec<_>) =
             cells::lines(csv).into_iter().partition(|(_, text)| is_comment(text));
         ensure!(
-            !lines.first().is_some_and(|(_, text)| is_document(text)),
+            !lines.first().is_some_and(|(_, text)| is_json_or_markup(text)),
             "this is JSON or markup, not lines with a time and a number of clients: export the data as CSV"
         );
-        let separator = cells::separator(&lines);
+        let separator = cells::detect_separator(&lines);
         let row = |(number, text)| Row { number, text, cells: cells::split(text, separator) };
         let mut rows: Vec<_> = lines.into_iter().map(row).collect();
 
         // A date alone above the headings is a title.
-        let is_title =
-            |at: usize| rows[at].filled() == 1 && rows.get(at + 1).is_some_and(|next| !next.is_data());
+        let is_title = |at: usize| {
+            rows[at].non_empty_cell_count() == 1 && rows.get(at + 1).is_some_and(|next| !next.is_data())
+        };
         let data =
             (0..rows.len()).find(|at| rows[*at].is_data() && !is_title(*at)).unwrap_or(rows.len().min(1));
         // Rows between the headings and the first valid row belong to the table, so they are rejected later
         // instead of being skipped.
         let above = rows[..data].iter().rposition(Row::could_be_headings).map_or(data, |at| at + 1);
         let mut titles: Vec<_> = rows.drain(..above).collect();
-        let [first, _, ..] = &rows[..] else { return Err(too_short()) };
+        let [first, _, ..] = &rows[..] else { return Err(too_few_rows_error()) };
         let width = first.cells.len();
         let heading =
-            titles.pop_if(|row| row.cells.len() > 1 || separator == BLANKS && width == 2).or_else(|| {
+            titles.pop_if(|row| row.cells.len() > 1 || separator == WHITESPACE && width == 2).or_else(|| {
                 // NumPy and gnuplot have the headings in a comment.
                 let (number, text) = comments.iter().rfind(|(number, _)| *number < first.number)?;
                 let row = row((*number, text.trim_start().trim_start_matches('#')));
                 let is_named =
                     row.cells.iter().any(|cell| headings::is_time(cell) || headings::is_clients(cell));
-                (row.cells.len() == width && (is_named || separator != BLANKS)).then_some(row)
+                (row.cells.len() == width && (is_named || separator != WHITESPACE)).then_some(row)
             });
         if let Some(last) = titles.last() {
             notes.push(format!("The text above the table, up to line {}, was skipped.", last.number));
@@ -98,14 +99,14 @@ impl<'a> Table<'a> {
         // Concatenated exports repeat their header row.
         rows.retain(|row| row.cells != headings);
         if rows.len() < 2 {
-            return Err(too_short());
+            return Err(too_few_rows_error());
         }
         let mut table = Self { separator, headings, rows };
         if table.has_row_names() {
             table.headings.insert(0, "");
         }
-        if separator == BLANKS {
-            table.align()?;
+        if separator == WHITESPACE {
+            table.align_columns()?;
         }
         Ok(table)
     }
@@ -130,11 +131,11 @@ impl<'a> Table<'a> {
 
     /// Matches the headings of a whitespace-separated table to its columns. Fails if rows differ in length,
     /// because an empty cell is invisible and would shift the following cells.
-    fn align(&mut self) -> Result<()> {
+    fn align_columns(&mut self) -> Result<()> {
         let width = self.rows.iter().find(|row| row.cells.len() > 1).map_or(0, |row| row.cells.len());
         let is_uneven = |row: &&Row<'_>| row.cells.len() != width && (width, row.cells.len()) != (2, 1);
         if let Some(row) = self.rows.iter().find(is_uneven) {
-            return Err(row.refusal("give all lines the same number of cells, or separate them with commas"));
+            return Err(row.error("give all lines the same number of cells, or separate them with commas"));
         }
         let is_split = |pair: &[&str]| pair.iter().all(|heading| headings::is_time(heading));
         if self.headings.len() > width
@@ -156,7 +157,7 @@ impl<'a> Table<'a> {
     }
 }
 
-fn too_short() -> Error {
+fn too_few_rows_error() -> Error {
     anyhow!(
         "at least two lines with a time and a number of clients are needed: the table itself, \
          not the name of a file"
@@ -175,7 +176,7 @@ fn is_comment(line: &str) -> bool {
     })
 }
 
-fn is_document(line: &str) -> bool {
+fn is_json_or_markup(line: &str) -> bool {
     let line = line.trim();
     ["{", "["].contains(&line)
         || ["{\"", "[{", "[[", "<?xml", "<!", "<html"].iter().any(|begin| line.starts_with(begin))

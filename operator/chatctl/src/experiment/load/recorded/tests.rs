@@ -15,7 +15,7 @@ fn points(recording: &Recording) -> Vec<(u64, u32)> {
     [(0, recording.start)].into_iter().chain(stages).collect()
 }
 
-fn assert_refused(csv: &str, selection: &Selection<'_>, cause: &str) {
+fn assert_rejected(csv: &str, selection: &Selection<'_>, cause: &str) {
     let result = recorded(csv, selection).map_err(|error| format!("{error:#}"));
     assert!(result.as_ref().is_err_and(|error| error.contains(cause)), "{csv}: {result:?}");
 }
@@ -163,7 +163,7 @@ fn two_lines_with_one_time_are_a_jump() {
 }
 
 #[test]
-fn what_is_assumed_is_told() {
+fn assumptions_are_reported_as_notes() {
     for (csv, note) in [
         ("46085,1\n46085.25,2", "a spreadsheet's days"),
         ("0,1\n1,2\n2,3", "read as seconds"),
@@ -178,7 +178,7 @@ fn what_is_assumed_is_told() {
 }
 
 #[test]
-fn what_could_be_misread_is_refused_with_line_and_cause() {
+fn ambiguous_input_is_rejected_with_line_and_cause() {
     for (csv, cause) in [
         ("Time,node-a,node-b\n0,100,100\n10,100,100", "export their sum"),
         ("Time,a,b\n0,100,100\n10,100,100", "`load.column` to one of 2 `a`, 3 `b`"),
@@ -226,7 +226,7 @@ fn what_could_be_misread_is_refused_with_line_and_cause() {
         ("t a clients b\n0 1 2 3\n10 2 3\n20 1 2 3", "line 3: `10 2 3` is not"),
         ("{\"status\":\"success\",\n\"data\":[]}", "JSON"),
     ] {
-        assert_refused(csv, &ALL, cause);
+        assert_rejected(csv, &ALL, cause);
     }
     let long = recorded(&format!("0,1\n10,{}", "x".repeat(10_000)), &ALL).unwrap_err();
     assert!(long.to_string().len() < 300);
@@ -250,7 +250,7 @@ fn a_column_is_selected_and_scaled() {
         ("a", f64::NAN, "above 0"),
         ("a", 1e10, "line 2: too many clients"),
     ] {
-        assert_refused(csv, &Selection { column: Some(column), scale, ..ALL }, cause);
+        assert_rejected(csv, &Selection { column: Some(column), scale, ..ALL }, cause);
     }
 }
 
@@ -295,7 +295,7 @@ fn the_load_is_cut_exactly() {
         (&dates, Some("6"), None, "`load.from`: `6` is not a time"),
         (&hours, None, Some("2026-01-31"), "`load.to`: `2026-01-31` is not a time"),
     ] {
-        assert_refused(csv, &Selection { from, to, ..ALL }, cause);
+        assert_rejected(csv, &Selection { from, to, ..ALL }, cause);
     }
 }
 

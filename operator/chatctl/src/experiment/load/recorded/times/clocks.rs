@@ -3,22 +3,22 @@
 use anyhow::{Result, bail};
 
 use super::super::{
-    dates::{self, Written},
+    dates::{self, ParsedTime},
+    excerpt,
     headings::{self, DAY, HOUR},
-    short,
     table::Table,
 };
 
 /// Parses a cell that supplements a separate date column: a time of day, or a whole hour.
-pub(super) fn beside_date(cell: &str) -> Option<Written> {
+pub(super) fn parse_time_of_day(cell: &str) -> Option<ParsedTime> {
     let hour =
-        || Some(Written { date: None, clock: f64::from(cell.parse::<u8>().ok()?) * HOUR, offset: None });
+        || Some(ParsedTime { date: None, clock: f64::from(cell.parse::<u8>().ok()?) * HOUR, offset: None });
     dates::parse(cell).or_else(hour).filter(|written| written.date.is_none() && written.clock <= DAY)
 }
 
 /// Adjusts times of day in place so that they continue across midnight. Returns `true` if the column turns
 /// out to contain elapsed times (`mm:ss`) instead, which are then converted.
-pub(super) fn settle(
+pub(super) fn normalize_times(
     table: &Table<'_>,
     column: usize,
     seconds: &mut [f64],
@@ -40,7 +40,7 @@ pub(super) fn settle(
                 bail!(
                     "line {}: `{}` may be hours or minutes: call the column `time (hh:mm)` or `time (mm:ss)`",
                     row.number,
-                    short(row.cell(column))
+                    excerpt(row.cell(column))
                 );
             }
             notes.push("The times were read as hours and minutes.".to_owned());

@@ -4,13 +4,14 @@ use anyhow::{Context, Error, Result, bail};
 use contract::duration::Span;
 use jiff::{SignedDuration, Timestamp};
 
-use self::counted::Counting;
+use self::counted::NumericFormat;
 use super::{
     MONDAY,
     columns::Columns,
-    dates::{self, Order, Written},
+    dates::{self, Order, ParsedTime},
+    excerpt,
     headings::{DAY, HOUR},
-    numbers, short,
+    numbers,
     table::{Row, Table},
 };
 
@@ -20,10 +21,10 @@ mod order;
 
 /// Smallest number of seconds that is interpreted as a Unix timestamp. Smaller numbers are relative to the
 /// start of the load.
-pub(super) const FIRST_DATE: f64 = 1e9;
+pub(super) const MIN_UNIX_SECONDS: f64 = 1e9;
 /// Upper bound for a Unix timestamp in seconds. Larger numbers are interpreted as milli-, micro- or
 /// nanoseconds.
-const LAST_DATE: f64 = 1e11;
+const MAX_UNIX_SECONDS: f64 = 1e11;
 const YEAR: f64 = 365.0 * DAY;
 
 /// The reference point from which the times in a column are measured.
@@ -31,14 +32,14 @@ const YEAR: f64 = 365.0 * DAY;
 enum Origin {
     Epoch,
     Midnight,
-    Any,
+    Relative,
 }
 
 pub(super) struct Times {
     /// The time of each row, in seconds since `origin`.
     pub(super) seconds: Vec<f64>,
     origin: Origin,
-    counting: Counting,
+    numeric_format: NumericFormat,
     order: Option<Order>,
     /// Changes of the UTC offset, as `(time of the change, new offset)` in seconds.
     offsets: Vec<(f64, f64)>,
@@ -46,12 +47,12 @@ pub(super) struct Times {
 
 pub(super) fn is_time(cell: &str) -> bool {
     let is_number = cell.ends_with(|last: char| last.is_ascii_digit()) && numbers::is_number(cell);
-    is_number || duration(cell).is_some() || dates::parse(cell).is_some()
+    is_number || parse_duration(cell).is_some() || dates::parse(cell).is_some()
 }
 
 /// Parses a duration such as `90m`, `1.5 hours`, `PT10M` or pandas' `1 days 02:00:00`, and returns it in
 /// seconds.
-fn duration(text: &str) -> Option<f64> {
+fn parse_duration(text: &str) -> Option<f64> {
     if let Some((days, clock)) = text.split_once(" days ").or_else(|| text.split_once(" day ")) {
         let clock = dates::parse(clock).filter(|clock| clock.date.is_none())?.clock;
         return Some(f64::from(days.parse::<u16>().ok()?) * DAY + clock);
@@ -61,11 +62,11 @@ fn duration(text: &str) -> Option<f64> {
     }
     let span = text.parse::<Span>().ok().map(|span| span.as_duration().as_secs_f64());
     let seconds = span.or_else(|| Some(text.parse::<SignedDuration>().ok()?.as_secs_f64()))?;
-    (0.0..FIRST_DATE).contains(&seconds).then_some(seconds)
+    (0.0..MIN_UNIX_SECONDS).contains(&seconds).then_some(seconds)
 }
 
-fn refusal(row: &Row<'_>, cell: &str) -> Error {
-    row.refusal(if cell.contains(|char: char| char.is_ascii_digit()) {
+fn invalid_time_error(row: &Row<'_>, cell: &str) -> Error {
+    row.error(if cell.contains(|char: char| char.is_ascii_digit()) {
         "write dates as 2026-01-31 18:00:00, with the year and in UTC or with their offset"
     } else if cell.starts_with("##") {
         "widen the column in the spreadsheet, and save it again"
@@ -75,30 +76,36 @@ fn refusal(row: &Row<'_>, cell: &str) -> Error {
 }
 
 impl Times {
-    pub(super) fn of(table: &Table<'_>, columns: &Columns, notes: &mut Vec<String>) -> Result<Self> {
-        let counting = Counting::of(table, columns.time, notes)?;
+    pub(super) fn parse(table: &Table<'_>, columns: &Columns, notes: &mut Vec<String>) -> Result<Self> {
+        let counting = NumericFormat::detect(table, columns.time, notes)?;
         let written = |row: &Row<'_>| {
-            let date = counting.date(row.cell(columns.time));
+            let date = counting.parse_date(row.cell(columns.time));
             let Some(cell) = columns.time_of_day.map(|column| row.cell(column)) else { return Ok(date) };
             let both = date
-                .zip(clocks::beside_date(cell))
+                .zip(clocks::parse_time_of_day(cell))
                 .filter(|(date, _)| date.date.is_some() && date.clock == 0.0);
-            let (date, clock) = both.ok_or_else(|| refusal(row, row.cell(columns.time)))?;
-            Ok(Some(Written { date: date.date, ..clock }))
+            let (date, clock) = both.ok_or_else(|| invalid_time_error(row, row.cell(columns.time)))?;
+            Ok(Some(ParsedTime { date: date.date, ..clock }))
         };
         let written = table.rows.iter().map(written).collect::<Result<Vec<_>>>()?;
-        let order = order::decide(table, columns.time, &written, notes)?;
+        let order = order::infer_order(table, columns.time, &written, notes)?;
 
-        let mut times =
-            Self { seconds: Vec::new(), origin: Origin::Any, counting, order, offsets: Vec::new() };
+        let mut times = Self {
+            seconds: Vec::new(),
+            origin: Origin::Relative,
+            numeric_format: counting,
+            order,
+            offsets: Vec::new(),
+        };
         for (row, written) in table.rows.iter().zip(&written) {
             let cell = row.cell(columns.time);
-            let (seconds, origin) = times.read(cell, *written).ok_or_else(|| refusal(row, cell))?;
+            let (seconds, origin) =
+                times.read(cell, *written).ok_or_else(|| invalid_time_error(row, cell))?;
             match times.seconds.last() {
                 None => times.origin = origin,
                 // A recording with Unix timestamps may cross `MIN_UNIX_SECONDS`.
-                Some(last) if origin == times.origin || seconds.min(*last) > FIRST_DATE - YEAR => {}
-                Some(_) => return Err(row.refusal("write its time in the same form as in the lines above")),
+                Some(last) if origin == times.origin || seconds.min(*last) > MIN_UNIX_SECONDS - YEAR => {}
+                Some(_) => return Err(row.error("write its time in the same form as in the lines above")),
             }
             if let Some(offset) = written.and_then(|written| written.offset)
                 && times.offsets.last().is_none_or(|(_, last)| *last != offset)
@@ -107,27 +114,28 @@ impl Times {
             }
             times.seconds.push(seconds);
         }
-        if times.origin == Origin::Midnight && clocks::settle(table, columns.time, &mut times.seconds, notes)?
+        if times.origin == Origin::Midnight
+            && clocks::normalize_times(table, columns.time, &mut times.seconds, notes)?
         {
-            times.origin = Origin::Any;
+            times.origin = Origin::Relative;
         }
         Ok(times)
     }
 
-    fn read(&self, cell: &str, written: Option<Written>) -> Option<(f64, Origin)> {
+    fn read(&self, cell: &str, written: Option<ParsedTime>) -> Option<(f64, Origin)> {
         if let Some(written) = written {
             let origin = if written.date.is_some() { Origin::Epoch } else { Origin::Midnight };
             return Some((written.seconds(self.order.unwrap_or(Order::DayMonthYear))?, origin));
         }
-        let seconds = self.counting.seconds(cell).or_else(|| duration(cell))?;
-        Some((seconds, if self.counting.is_date(seconds) { Origin::Epoch } else { Origin::Any }))
+        let seconds = self.numeric_format.seconds(cell).or_else(|| parse_duration(cell))?;
+        Some((seconds, if self.numeric_format.is_date(seconds) { Origin::Epoch } else { Origin::Relative }))
     }
 
     /// Parses the value of `load.from` or `load.to` into seconds on this column's time scale. A duration is
     /// relative to `first`. A time of day means its next occurrence at or after `earliest`.
-    pub(super) fn bound(&self, text: &str, first: f64, earliest: f64) -> Result<f64> {
+    pub(super) fn parse_bound(&self, text: &str, first: f64, earliest: f64) -> Result<f64> {
         let text = text.trim();
-        if let Some(duration) = duration(text) {
+        if let Some(duration) = parse_duration(text) {
             return Ok(first + duration);
         }
         let wrong = || {
@@ -139,10 +147,10 @@ impl Times {
             format!(
                 "`{}` is not a time of this recording: write {dates}, \
                  or a duration since the first line such as 6h",
-                short(text)
+                excerpt(text)
             )
         };
-        let Some(written) = self.counting.date(text) else {
+        let Some(written) = self.numeric_format.parse_date(text) else {
             let read = self.read(text, None).filter(|(_, origin)| *origin == self.origin);
             return read.map(|(seconds, _)| seconds).with_context(wrong);
         };
@@ -168,23 +176,23 @@ impl Times {
 
     /// Converts a time of this column to a timestamp. `first` is the time of the earliest row. A recording
     /// without dates starts on a Monday.
-    pub(super) fn date(&self, seconds: f64, first: f64) -> Timestamp {
+    pub(super) fn to_timestamp(&self, seconds: f64, first: f64) -> Timestamp {
         let monday = MONDAY.as_duration().as_secs_f64();
         let seconds = match self.origin {
             // Some tools format durations as dates in 1970 or 1900.
             Origin::Epoch if first >= YEAR => seconds,
             Origin::Midnight => monday + seconds,
-            Origin::Epoch | Origin::Any => monday + seconds - first,
+            Origin::Epoch | Origin::Relative => monday + seconds - first,
         };
         Timestamp::from_second(seconds as i64).unwrap_or(Timestamp::MAX)
     }
 
     /// Formats a time of this column for a message. `first` is the time of the earliest row.
-    pub(super) fn shown(&self, seconds: f64, first: f64) -> String {
+    pub(super) fn format_time(&self, seconds: f64, first: f64) -> String {
         match self.origin {
-            Origin::Epoch => self.date(seconds, first).to_string(),
-            Origin::Midnight => self.date(seconds, first).strftime("%H:%M:%S").to_string(),
-            Origin::Any => length(seconds - first),
+            Origin::Epoch => self.to_timestamp(seconds, first).to_string(),
+            Origin::Midnight => self.to_timestamp(seconds, first).strftime("%H:%M:%S").to_string(),
+            Origin::Relative => format_duration(seconds - first),
         }
     }
 
@@ -194,7 +202,7 @@ impl Times {
 }
 
 /// Formats a duration in the syntax that `load.from` accepts, such as `1d2h30m`.
-pub(super) fn length(seconds: f64) -> String {
+pub(super) fn format_duration(seconds: f64) -> String {
     let mut rest = seconds.round();
     let mut text = String::new();
     for (unit, name) in [(DAY, 'd'), (HOUR, 'h'), (60.0, 'm'), (1.0, 's')] {

@@ -3,9 +3,9 @@
 use anyhow::{Result, bail};
 
 use super::super::{
-    dates::{Date, Order, Written},
+    dates::{Date, Order, ParsedTime},
+    excerpt,
     headings::DAY,
-    short,
     table::Table,
 };
 
@@ -14,22 +14,22 @@ struct Reading {
     order: Order,
     seconds: Vec<f64>,
     /// Sum of the absolute differences between consecutive times, in seconds.
-    length: f64,
+    total_distance: f64,
 }
 
 /// Infers the order of day, month and year for a column. Returns `None` if the column has no ambiguous dates.
-pub(super) fn decide(
+pub(super) fn infer_order(
     table: &Table<'_>,
     column: usize,
-    written: &[Option<Written>],
+    written: &[Option<ParsedTime>],
     notes: &mut Vec<String>,
 ) -> Result<Option<Order>> {
     let open = table.rows.iter().zip(written).find_map(|(row, written)| match (*written)?.date? {
-        Date::Open { mark, .. } => Some((row, mark)),
+        Date::Ambiguous { mark, .. } => Some((row, mark)),
         Date::Known(_) => None,
     });
     let Some((row, mark)) = open else { return Ok(None) };
-    if let Some(order) = told(table.heading(column)) {
+    if let Some(order) = order_from_heading(table.heading(column)) {
         return Ok(Some(order));
     }
     let orders = [Order::YearMonthDay, Order::MonthDayYear, Order::DayMonthYear];
@@ -38,10 +38,10 @@ pub(super) fn decide(
     let reading = |order| {
         let seconds: Vec<_> = seconds(order).collect();
         let length = seconds.windows(2).map(|pair| (pair[1] - pair[0]).abs()).sum();
-        (seconds.len() == count).then_some(Reading { order, seconds, length })
+        (seconds.len() == count).then_some(Reading { order, seconds, total_distance: length })
     };
     let mut readings: Vec<_> = orders.into_iter().filter_map(reading).collect();
-    readings.sort_by(|one, other| one.length.total_cmp(&other.length));
+    readings.sort_by(|one, other| one.total_distance.total_cmp(&other.total_distance));
     // By convention, dotted dates start with the day and a two-digit year comes last. Other orders are
     // considered only if the conventional one spreads the dates further apart, or, with dashes, about as far.
     let is_usual = |reading: &Reading| match reading.order {
@@ -49,21 +49,27 @@ pub(super) fn decide(
         Order::MonthDayYear => mark != '.',
         Order::YearMonthDay => false,
     };
-    if let Some(usual) = readings.iter().find(|reading| is_usual(reading)).map(|reading| reading.length) {
-        let is_rival =
-            |reading: &Reading| mark == '-' && reading.length <= usual + DAY || reading.length + DAY < usual;
+    if let Some(usual) =
+        readings.iter().find(|reading| is_usual(reading)).map(|reading| reading.total_distance)
+    {
+        let is_rival = |reading: &Reading| {
+            mark == '-' && reading.total_distance <= usual + DAY || reading.total_distance + DAY < usual
+        };
         readings.retain(|reading| is_usual(reading) || is_rival(reading));
     }
     readings.dedup_by(|one, other| one.seconds == other.seconds);
 
-    let example = short(row.cell(column));
+    let example = excerpt(row.cell(column));
     match &readings[..] {
         // No order fits all rows. Use the order that fits longest, so that the error points to the invalid
         // row.
         [] => Ok(orders.into_iter().max_by_key(|order| seconds(*order).count())),
         [only] => Ok(Some(only.order)),
         // A recording with several lines a day does not skip a month at midnight.
-        [best, next, ..] if best.length + DAY < next.length && best.length < DAY * (count - 1) as f64 => {
+        [best, next, ..]
+            if best.total_distance + DAY < next.total_distance
+                && best.total_distance < DAY * (count - 1) as f64 =>
+        {
             let first = match best.order {
                 Order::DayMonthYear => "day",
                 Order::MonthDayYear => "month",
@@ -82,7 +88,7 @@ pub(super) fn decide(
 
 /// Returns the date order that the heading specifies, as in `dd/mm/yyyy`. Windows Performance Monitor
 /// (`PDH-CSV`) writes the month first in every locale.
-fn told(heading: &str) -> Option<Order> {
+fn order_from_heading(heading: &str) -> Option<Order> {
     let letters: String = heading.to_lowercase().chars().filter(|char| char.is_alphabetic()).collect();
     let signs = [
         ("yymmdd", Order::YearMonthDay),

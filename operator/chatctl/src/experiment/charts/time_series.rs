@@ -7,7 +7,7 @@ use elasticity::sample::Totals;
 
 use super::{
     super::results::{Results, Run},
-    COLOURS, FITS, WIDTH, short, svg,
+    COLOURS, INFALLIBLE_WRITE, WIDTH, format_axis_label, svg,
 };
 
 const HEIGHT: f64 = 150.0;
@@ -17,7 +17,7 @@ const LEFT: f64 = 44.0;
 const BOTTOM: f64 = 20.0;
 /// Candidate intervals between labels on the time axis, in seconds. The smallest interval that yields at most
 /// six labels is used.
-const TICKS: [u32; 15] =
+const TICK_INTERVALS_SECONDS: [u32; 15] =
     [5, 10, 15, 20, 30, 60, 120, 300, 600, 1_800, 3_600, 14_400, 86_400, 604_800, 5_184_000];
 /// Axis ranges of the charts. All arms of an experiment use the same ranges, so that their charts can be
 /// compared.
@@ -29,18 +29,18 @@ pub(super) struct Scale {
     /// Latency limit of the SLO in milliseconds, if the experiment sets one.
     slo_ms: Option<f64>,
     /// SVG markup that draws a vertical line at the time of each injected fault.
-    faults: String,
+    fault_markers: String,
 }
 
 impl Scale {
-    pub(super) fn of(results: &Results, runs: &[&Run]) -> Self {
+    pub(super) fn for_runs(results: &Results, runs: &[&Run]) -> Self {
         let samples = || runs.iter().flat_map(|run| &run.samples);
         let most = |value: &dyn Fn(&Totals) -> f64| {
             samples().map(|sample| value(&sample.totals)).fold(1.0, f64::max)
         };
         let nodes = runs
             .iter()
-            .flat_map(|run| run.totals().map(|totals| totals.serving.max(totals.needed(run.capacity))));
+            .flat_map(|run| run.totals().map(|totals| totals.serving.max(totals.needed_nodes(run.capacity))));
         let clients = samples().map(|sample| sample.totals.clients.max(sample.nodes.values().sum()));
         let slo_ms = results
             .experiment
@@ -54,7 +54,7 @@ impl Scale {
             clients: clients.fold(1, u32::max).into(),
             delay_ms: most(&|totals| totals.p99_ms).max(slo_ms.unwrap_or_default()),
             slo_ms,
-            faults: String::new(),
+            fault_markers: String::new(),
         };
         let times = results.experiment.faults.iter().filter_map(|fault| fault.at.0.parse::<Span>().ok());
         let line = |at: Span| {
@@ -64,7 +64,7 @@ impl Scale {
                 HEIGHT - BOTTOM
             )
         };
-        scale.faults = times.map(line).collect();
+        scale.fault_markers = times.map(line).collect();
         scale
     }
 
@@ -84,20 +84,24 @@ fn chart(title: &str, most: f64, scale: &Scale, content: &str) -> String {
          <text x=\"{LEFT}\" y=\"{}\">{title}</text>\
          <text x=\"{2}\" y=\"{3}\" text-anchor=\"end\">{4}</text>\
          <text x=\"{2}\" y=\"{bottom}\" text-anchor=\"end\">0</text>",
-        scale.faults,
+        scale.fault_markers,
         TOP - 7.0,
         LEFT - 4.0,
         top + 8.0,
-        short(most)
+        format_axis_label(most)
     );
-    let step = TICKS.iter().copied().find(|step| scale.seconds / f64::from(*step) <= 6.0).unwrap_or(u32::MAX);
+    let step = TICK_INTERVALS_SECONDS
+        .iter()
+        .copied()
+        .find(|step| scale.seconds / f64::from(*step) <= 6.0)
+        .unwrap_or(u32::MAX);
     for seconds in
         (step..=u32::MAX).step_by(step as usize).take_while(|seconds| f64::from(*seconds) <= scale.seconds)
     {
         let x = scale.x(f64::from(seconds));
         let label = Span::from_secs(seconds.into());
         write!(text, "<text x=\"{x:.1}\" y=\"{}\" text-anchor=\"end\">{label}</text>", HEIGHT - 4.0)
-            .expect(FITS);
+            .expect(INFALLIBLE_WRITE);
     }
     svg(title, HEIGHT, &text)
 }
@@ -107,13 +111,13 @@ type Steps = Vec<(f64, f64, f64)>;
 
 /// Returns the start and end x coordinate of each sample. A sample covers the interval that ends at its
 /// timestamp.
-fn stretches(run: &Run, scale: &Scale) -> Vec<(f64, f64)> {
+fn sample_intervals(run: &Run, scale: &Scale) -> Vec<(f64, f64)> {
     let ends = || run.totals().map(|totals| scale.x(totals.seconds));
     [LEFT].into_iter().chain(ends()).zip(ends()).collect()
 }
 
 fn steps(run: &Run, scale: &Scale, most: f64, value: impl Fn(&Totals) -> f64) -> Steps {
-    stretches(run, scale)
+    sample_intervals(run, scale)
         .into_iter()
         .zip(run.totals())
         .map(|((from, to), totals)| (from, to, y(value(totals), most)))
@@ -122,14 +126,14 @@ fn steps(run: &Run, scale: &Scale, most: f64, value: impl Fn(&Totals) -> f64) ->
 
 /// Returns the SVG path data for `steps`, starting with the path command `first`. Consecutive steps of equal
 /// height are merged, which keeps the chart of a day-long run small.
-fn along(steps: impl Iterator<Item = (f64, f64, f64)>, first: char) -> String {
+fn path_data(steps: impl Iterator<Item = (f64, f64, f64)>, first: char) -> String {
     let (mut path, mut end, mut height) = (String::new(), 0.0, f64::NAN);
     for (from, to, y) in steps {
         let y = (y * 2.0).round() / 2.0;
         if path.is_empty() {
-            write!(path, "{first}{from:.1} {y}").expect(FITS);
+            write!(path, "{first}{from:.1} {y}").expect(INFALLIBLE_WRITE);
         } else if y != height {
-            write!(path, "H{from:.1}V{y}").expect(FITS);
+            write!(path, "H{from:.1}V{y}").expect(INFALLIBLE_WRITE);
         }
         end = to;
         height = y;
@@ -138,7 +142,7 @@ fn along(steps: impl Iterator<Item = (f64, f64, f64)>, first: char) -> String {
 }
 
 fn line(steps: Steps, style: &str) -> String {
-    format!("<path d=\"{}\" fill=\"none\" {style}/>", along(steps.into_iter(), 'M'))
+    format!("<path d=\"{}\" fill=\"none\" {style}/>", path_data(steps.into_iter(), 'M'))
 }
 
 fn area(upper: &Steps, lower: &Steps, colour: &str) -> String {
@@ -146,7 +150,11 @@ fn area(upper: &Steps, lower: &Steps, colour: &str) -> String {
         return String::new();
     }
     let back = lower.iter().rev().map(|(from, to, y)| (*to, *from, *y));
-    format!("<path d=\"{}{}Z\" fill=\"{colour}\"/>", along(upper.iter().copied(), 'M'), along(back, 'L'))
+    format!(
+        "<path d=\"{}{}Z\" fill=\"{colour}\"/>",
+        path_data(upper.iter().copied(), 'M'),
+        path_data(back, 'L')
+    )
 }
 
 const DASHED: &str = "stroke=\"#222\" stroke-dasharray=\"4 3\"";
@@ -154,7 +162,9 @@ const DASHED: &str = "stroke=\"#222\" stroke-dasharray=\"4 3\"";
 /// Renders the chart of required and serving nodes, with under- and over-provisioning shaded.
 pub(super) fn nodes(run: &Run, scale: &Scale) -> String {
     let of = |value: fn(u32, u32) -> u32| {
-        steps(run, scale, scale.nodes, |totals| value(totals.needed(run.capacity), totals.serving).into())
+        steps(run, scale, scale.nodes, |totals| {
+            value(totals.needed_nodes(run.capacity), totals.serving).into()
+        })
     };
     let (needed, serving, fewer) = (of(|needed, _| needed), of(|_, serving| serving), of(u32::min));
     let content = [
@@ -174,11 +184,11 @@ pub(super) fn nodes(run: &Run, scale: &Scale) -> String {
 /// Renders the chart of the total number of clients, with each node's connections as a stacked area.
 pub(super) fn clients(run: &Run, scale: &Scale) -> String {
     /// Maximum number of data points in a stacked chart. Any more would be too dense to read.
-    const MAX_STACKED: usize = 5_000;
+    const MAX_STACKED_POINTS: usize = 5_000;
     let most = scale.clients;
     let all = steps(run, scale, most, |totals| totals.clients.into());
     let stacked: usize = run.samples.iter().map(|sample| sample.nodes.len()).sum();
-    if stacked > MAX_STACKED
+    if stacked > MAX_STACKED_POINTS
         || run.samples.iter().any(|sample| sample.nodes.is_empty() && sample.totals.running > 0)
     {
         let connected = steps(run, scale, most, |totals| totals.connected.into());
@@ -192,7 +202,7 @@ pub(super) fn clients(run: &Run, scale: &Scale) -> String {
     // The upper and lower edge of each node's band, in the order in which the nodes first appear.
     let mut bands: Vec<(Steps, Steps)> = Vec::new();
     let mut current: BTreeMap<&str, usize> = BTreeMap::new();
-    for ((from, to), sample) in stretches(run, scale).into_iter().zip(&run.samples) {
+    for ((from, to), sample) in sample_intervals(run, scale).into_iter().zip(&run.samples) {
         current.retain(|name, _| sample.nodes.contains_key(*name));
         let mut below = 0.0;
         for (name, connections) in &sample.nodes {

@@ -5,7 +5,7 @@ use std::{sync::atomic::AtomicBool, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use elasticity::{
-    recorder::{Intervals, Starts},
+    recorder::{Intervals, StartTimeTracker},
     start_time::StartTime,
     statistics::median,
 };
@@ -18,7 +18,7 @@ use super::{
     limits,
     results::{Results, Run},
     scaling::Trial,
-    simulation::{Stopped, simulate_run},
+    simulation::{SimulationError, simulate_run},
 };
 
 /// Maximum error of the simulated node count, in percent, at which the simulation is still trusted.
@@ -26,7 +26,7 @@ pub(crate) const MAX_ERROR_PERCENT: f64 = 15.0;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Check {
+pub(crate) struct SimulationCheck {
     /// Name of the experiment whose real runs were compared with the simulation.
     pub(crate) experiment: String,
     /// Median node startup time in the real runs, in seconds.
@@ -43,11 +43,11 @@ pub(crate) struct CheckedArm {
     pub(crate) arm: String,
     /// Mean absolute percentage error of the simulated number of serving nodes, sampled every second.
     pub(crate) nodes_error_percent: f64,
-    pub(crate) figures: Vec<Figure>,
+    pub(crate) figures: Vec<MetricComparison>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Figure {
+pub(crate) struct MetricComparison {
     pub(crate) key: String,
     pub(crate) real: f64,
     pub(crate) simulated: f64,
@@ -60,16 +60,16 @@ fn has_scaled(run: &Run) -> bool {
         .map_or_else(|| run.totals().any(|totals| Some(totals.running) != first), |count| count > 0)
 }
 
-fn starts(run: &Run) -> Vec<f64> {
+fn startup_times(run: &Run) -> Vec<f64> {
     run.start_seconds.clone().unwrap_or_else(|| {
-        let mut starts = Starts::default();
-        run.totals().for_each(|totals| starts.take(totals));
+        let mut starts = StartTimeTracker::default();
+        run.totals().for_each(|totals| starts.record(totals));
         starts.measured
     })
 }
 
 fn median_start<'a>(runs: impl Iterator<Item = &'a Run>) -> Option<f64> {
-    let mut all: Vec<f64> = runs.flat_map(starts).collect();
+    let mut all: Vec<f64> = runs.flat_map(startup_times).collect();
     all.sort_by(f64::total_cmp);
     median(&all).filter(|seconds| (0.0..1e6).contains(seconds))
 }
@@ -87,10 +87,10 @@ fn nodes_error(real: &Run, simulated: &Run) -> f64 {
     mean(errors).unwrap_or(100.0)
 }
 
-impl Check {
-    pub(crate) fn of(measured: &Results) -> Result<Self> {
+impl SimulationCheck {
+    pub(crate) fn from_results(measured: &Results) -> Result<Self> {
         ensure!(!measured.is_simulated() && !measured.runs.is_empty(), "it has no runs with real nodes");
-        let mut experiment = Experiment::of(measured.name.clone(), measured.experiment.clone())?;
+        let mut experiment = Experiment::from_spec(measured.name.clone(), measured.experiment.clone())?;
         experiment.spec.begin = Some(measured.begin);
         let start_seconds = median_start(measured.runs.iter().filter(|run| has_scaled(run))).context(
             "no room grew in it, so it says nothing about the simulation: run an experiment with an autoscaler and a load \
@@ -100,10 +100,11 @@ impl Check {
         for arm in &experiment.arms {
             // Skip external policies: the results do not include the executable, and a results file must
             // never make this process run a command.
-            let is_real_hpa = matches!(&arm.scaler, Scaler::Hpa(hpa) if hpa.settings(1, 1).is_none());
+            let is_real_hpa =
+                matches!(&arm.scaler, Scaler::Hpa(hpa) if hpa.emulator_settings(1, 1).is_none());
             if is_real_hpa
                 || matches!(arm.scaler, Scaler::Program(_))
-                || limits::can_be_simulated(arm).is_err()
+                || limits::ensure_can_be_simulated(arm).is_err()
             {
                 left_out.push(arm.name.clone());
                 continue;
@@ -111,7 +112,7 @@ impl Check {
             let mut pairs = Vec::new();
             for real in measured.runs.iter().filter(|run| run.arm == arm.name) {
                 let others = measured.runs.iter().filter(|run| !std::ptr::eq(*run, real));
-                let fitted = || Some(StartTime::always(Duration::from_secs_f64(median_start(others)?)));
+                let fitted = || Some(StartTime::constant(Duration::from_secs_f64(median_start(others)?)));
                 let Some(start_time) = arm.start_time.or_else(fitted) else { continue };
                 let demand = experiment.load.demand(experiment.seed(real.repeat));
                 let trial =
@@ -122,12 +123,12 @@ impl Check {
                     &AtomicBool::new(false),
                 ) {
                     Ok(simulated) => pairs.push((real, simulated)),
-                    Err(Stopped::Failed(cause)) => bail!("arm {:?}: {cause}", arm.name),
-                    Err(Stopped::Interrupted) => {}
+                    Err(SimulationError::Failed(cause)) => bail!("arm {:?}: {cause}", arm.name),
+                    Err(SimulationError::Interrupted) => {}
                 }
                 has_checked_scaling |= has_scaled(real) && !matches!(arm.scaler, Scaler::Hindsight { .. });
             }
-            match CheckedArm::of(&arm.name, measured, &pairs) {
+            match CheckedArm::from_pairs(&arm.name, measured, &pairs) {
                 Some(checked) => arms.push(checked),
                 None => left_out.push(arm.name.clone()),
             }
@@ -175,13 +176,13 @@ impl Check {
         ];
         for column in COLUMNS {
             let cell = |arm: &CheckedArm| {
-                let Figure { real, simulated, .. } =
+                let MetricComparison { real, simulated, .. } =
                     arm.figures.iter().find(|figure| figure.key == column.key)?;
                 Some(format!(
                     "{} → {} ({})",
-                    column.text(*real),
-                    column.text(*simulated),
-                    column.signed(simulated - real)
+                    column.format_value(*real),
+                    column.format_value(*simulated),
+                    column.format_signed(simulated - real)
                 ))
             };
             if self.arms.iter().any(|arm| cell(arm).is_some()) {
@@ -193,11 +194,11 @@ impl Check {
 }
 
 impl CheckedArm {
-    fn of(arm: &str, measured: &Results, pairs: &[(&Run, Run)]) -> Option<Self> {
+    fn from_pairs(arm: &str, measured: &Results, pairs: &[(&Run, Run)]) -> Option<Self> {
         let figures = COLUMNS.into_iter().filter(|column| column.is_simulated()).filter_map(|column| {
-            Some(Figure {
+            Some(MetricComparison {
                 key: column.key.to_owned(),
-                real: mean(pairs.iter().filter_map(|(real, _)| column.of(measured, real)))?,
+                real: mean(pairs.iter().filter_map(|(real, _)| column.value_for(measured, real)))?,
                 simulated: mean(
                     pairs.iter().filter_map(|(_, simulated)| (column.value)(&simulated.summary)),
                 )?,

@@ -30,7 +30,7 @@ pub struct Load {
 }
 
 /// The replica count that a load requires, before stabilization windows and rate limits are applied.
-pub(crate) struct Need {
+pub(crate) struct Recommendation {
     /// Required replica count, rounded up and clamped to the policy's minimum and maximum.
     pub(crate) replicas: u32,
     /// Required replica count before rounding and clamping.
@@ -51,7 +51,7 @@ struct MetricRequirement {
 /// `ceil(total * (1 + headroom) / target)` over all metrics that have a target.
 ///
 /// The distribution of load across nodes is ignored, because the room rebalances its clients.
-pub(crate) fn need(policy: &Policy, nodes: &[Option<Load>]) -> Need {
+pub(crate) fn recommend(policy: &Policy, nodes: &[Option<Load>]) -> Recommendation {
     let total = |signal: fn(&Load) -> u32| nodes.iter().flatten().map(signal).map(u64::from).sum::<u64>();
     let signals = [
         (policy.targets.connections.map(|target| (target, total(|load| load.connections))), "connections"),
@@ -77,7 +77,7 @@ pub(crate) fn need(policy: &Policy, nodes: &[Option<Load>]) -> Need {
     // On a tie, the reason mentions the first metric.
     let most = needs.reduce(|most, next| if next.needed > most.needed { next } else { most });
     let Some(MetricRequirement { needed, exact, total, target, name }) = most else {
-        return Need { replicas: policy.min, exact: 0.0, reason: "no target is set".to_owned() };
+        return Recommendation { replicas: policy.min, exact: 0.0, reason: "no target is set".to_owned() };
     };
     let replicas = needed.clamp(policy.min, policy.max);
     let headroom = match policy.headroom_percent {
@@ -90,7 +90,7 @@ pub(crate) fn need(policy: &Policy, nodes: &[Option<Load>]) -> Need {
         _ => format!(", but the maximum is {replicas}"),
     };
     let nodes = if needed == 1 { "node" } else { "nodes" };
-    Need {
+    Recommendation {
         replicas,
         exact,
         reason: format!("{total} {name} need {needed} {nodes} at {target} each{headroom}{bound}"),

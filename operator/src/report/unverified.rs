@@ -14,7 +14,7 @@ use crate::{
 
 /// Condition types that vouch for the room's state, and must not stay `True` when that state cannot be
 /// verified.
-const PROMISES: [&str; 5] = [
+const HEALTH_CONDITION_TYPES: [&str; 5] = [
     condition_types::READY,
     condition_types::ROLLED_OUT,
     condition_types::STORE_REACHABLE,
@@ -24,7 +24,7 @@ const PROMISES: [&str; 5] = [
 
 pub fn unreadable(room: &ChatRoom, error: &Error, now: Timestamp) -> ChatRoomStatus {
     let message = format!("the operator cannot read the state of the room, and tries again: {error}");
-    withdraw_from(room, &ReasonAndMessage::new(condition_types::RECONCILE_FAILED, message), now)
+    unknown_status(room, &ReasonAndMessage::new(condition_types::RECONCILE_FAILED, message), now)
 }
 
 pub fn deleting(room: &ChatRoom, now: Timestamp) -> ChatRoomStatus {
@@ -32,7 +32,7 @@ pub fn deleting(room: &ChatRoom, now: Timestamp) -> ChatRoomStatus {
         "the ChatRoom is being deleted, and waits for its finalizers: {}",
         room.finalizers().join(", ")
     );
-    withdraw_from(room, &ReasonAndMessage::new(condition_types::DELETING, message), now)
+    unknown_status(room, &ReasonAndMessage::new(condition_types::DELETING, message), now)
 }
 
 /// Returns the status for a ChatRoom that this operator cannot deserialize. Unrelated fields of `old` are
@@ -50,24 +50,24 @@ pub fn malformed(old: ChatRoomStatus, invalid: &InvalidObject, now: Timestamp) -
         (condition_types::ROLLED_OUT, ConditionStatus::False),
     ];
     let known = known.map(|(type_, status)| RoomCondition { type_, status, detail: why.clone() });
-    let known = condition_types::with_times(known.into(), &old.conditions, generation, &Time(now));
-    let mut status = withdraw(old, generation, &why, now);
+    let known = condition_types::with_transition_times(known.into(), &old.conditions, generation, &Time(now));
+    let mut status = mark_unknown(old, generation, &why, now);
     status.conditions.retain(|old| old.type_ != condition_types::RECONCILING);
-    put_first(&mut status.conditions, known);
+    prepend_conditions(&mut status.conditions, known);
     ChatRoomStatus { observed_generation: generation, summary: "Invalid".into(), ..status }
 }
 
-fn withdraw_from(room: &ChatRoom, why: &ReasonAndMessage, now: Timestamp) -> ChatRoomStatus {
+fn unknown_status(room: &ChatRoom, why: &ReasonAndMessage, now: Timestamp) -> ChatRoomStatus {
     let status = room.status.clone().unwrap_or_default();
     // Keep the previous status: the error text may differ on each attempt, and every status change triggers
     // another reconcile.
     if status.summary == why.reason {
         return status;
     }
-    withdraw(status, room.metadata.generation.unwrap_or_default(), why, now)
+    mark_unknown(status, room.metadata.generation.unwrap_or_default(), why, now)
 }
 
-fn withdraw(
+fn mark_unknown(
     mut status: ChatRoomStatus,
     generation: i64,
     why: &ReasonAndMessage,
@@ -78,9 +78,10 @@ fn withdraw(
             || condition_types::find(&status.conditions, type_).is_some_and(|old| old.status == "True")
     };
     let unknown = |type_| RoomCondition { type_, status: ConditionStatus::Unknown, detail: why.clone() };
-    let withdrawn = PROMISES.into_iter().filter(is_withdrawn).map(unknown).collect();
-    let withdrawn = condition_types::with_times(withdrawn, &status.conditions, generation, &Time(now));
-    put_first(&mut status.conditions, withdrawn);
+    let withdrawn = HEALTH_CONDITION_TYPES.into_iter().filter(is_withdrawn).map(unknown).collect();
+    let withdrawn =
+        condition_types::with_transition_times(withdrawn, &status.conditions, generation, &Time(now));
+    prepend_conditions(&mut status.conditions, withdrawn);
     status.summary.clone_from(&why.reason);
     status.message.clone_from(&why.message);
     status.ready_replicas = 0;
@@ -91,7 +92,7 @@ fn withdraw(
     status
 }
 
-fn put_first(conditions: &mut Vec<Condition>, new: Vec<Condition>) {
+fn prepend_conditions(conditions: &mut Vec<Condition>, new: Vec<Condition>) {
     conditions.retain(|old| condition_types::find(&new, &old.type_).is_none());
     conditions.splice(..0, new);
 }

@@ -22,10 +22,10 @@ use serde_json::{Value, json};
 use super::scaling::Trial;
 
 /// Timeout for the policy's first reply, which allows for loading libraries and models.
-const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(30);
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const FIRST_REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that the policy process gets to save its state and exit after its stdin is closed.
-const END_WITHIN: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_LINE_BYTES: usize = 4_096;
 const MAX_QUOTED_CHARS: usize = 200;
 
@@ -34,27 +34,27 @@ const MAX_QUOTED_CHARS: usize = 200;
 #[error("{0}")]
 pub(crate) struct PolicyFailed(pub(crate) String);
 
-pub(crate) struct Program {
+pub(crate) struct PolicyProcess {
     child: Child,
     input: Option<ChildStdin>,
     output: ChildStdout,
     /// Thread that forwards the child's stderr and returns the last non-empty line.
-    errors: Option<JoinHandle<String>>,
+    stderr_thread: Option<JoinHandle<String>>,
     /// JSON prefix with the fields that are the same in every observation. The closing brace is omitted so
     /// that more fields can be appended.
-    constants: String,
+    json_prefix: String,
     bounds: (u32, u32),
-    within: Duration,
+    reply_timeout: Duration,
 }
 
 enum Failure {
-    Silent,
-    Ended,
-    Rubbish(String),
+    Timeout,
+    Exited,
+    InvalidReply(String),
 }
 
-impl Program {
-    pub(crate) fn start(written: &api::Program, trial: &Trial<'_>) -> Result<Self, PolicyFailed> {
+impl PolicyProcess {
+    pub(crate) fn start(written: &api::ExternalPolicy, trial: &Trial<'_>) -> Result<Self, PolicyFailed> {
         let (arm, directory) = (trial.arm, &trial.experiment.directory);
         let name = &written.command[0];
         let failed = |error: io::Error| {
@@ -81,7 +81,7 @@ impl Program {
             .spawn()
             .map_err(failed)?;
         let (input, output) = (child.stdin.take(), child.stdout.take().expect("it is piped"));
-        let errors = child.stderr.take().map(|errors| thread::spawn(|| pass_on(errors)));
+        let errors = child.stderr.take().map(|errors| thread::spawn(|| forward_stderr(errors)));
         let mut constants = json!({
             "maxConnections": arm.capacity,
             "minReplicas": arm.min,
@@ -95,10 +95,10 @@ impl Program {
             child,
             input,
             output,
-            errors,
-            constants,
+            stderr_thread: errors,
+            json_prefix: constants,
             bounds: (arm.min, arm.max),
-            within: FIRST_ANSWER_WITHIN,
+            reply_timeout: FIRST_REPLY_TIMEOUT,
         };
         // Use non-blocking writes, so that a policy that does not read cannot block the experiment.
         program
@@ -110,46 +110,48 @@ impl Program {
     }
 
     pub(crate) fn decide(&mut self, observation: &Observation, now: Duration) -> Result<u32, PolicyFailed> {
-        let (serving, connections) = observation.serving();
+        let (serving, connections) = observation.serving_totals();
         let line = format!(
             "{},\"seconds\":{},\"replicas\":{},\"serving\":{serving},\"connections\":{connections},\"refusing\":{},\"nodes\":{:?}}}\n",
-            self.constants,
+            self.json_prefix,
             now.as_secs(),
             observation.replicas,
-            observation.open().filter(|load| load.is_overrun).count(),
-            observation.open().map(|load| load.connections).collect::<Vec<_>>(),
+            observation.accepting_nodes().filter(|load| load.is_overrun).count(),
+            observation.accepting_nodes().map(|load| load.connections).collect::<Vec<_>>(),
         );
-        let within = std::mem::replace(&mut self.within, ANSWER_WITHIN);
+        let within = std::mem::replace(&mut self.reply_timeout, REPLY_TIMEOUT);
         let deadline = Instant::now() + within;
         // Read even if the process has exited, since its last output may explain the failure.
         let answer = match self.write(line.as_bytes(), deadline) {
-            Err(Failure::Silent) => Err(Failure::Silent),
+            Err(Failure::Timeout) => Err(Failure::Timeout),
             _ => self.read(deadline),
         };
-        let cause = match answer.and_then(|answer| replicas(&answer).ok_or(Failure::Rubbish(answer))) {
+        let cause = match answer
+            .and_then(|answer| parse_replicas(&answer).ok_or(Failure::InvalidReply(answer)))
+        {
             Ok(replicas) => return Ok(replicas.clamp(self.bounds.0, self.bounds.1)),
-            Err(Failure::Silent) => format!(
+            Err(Failure::Timeout) => format!(
                 "gave no answer within {} s: it has to read each line, answer with a line, and flush its output",
                 within.as_secs()
             ),
-            Err(Failure::Rubbish(answer)) => format!(
+            Err(Failure::InvalidReply(answer)) => format!(
                 "answered {:?}, which is not one line with a whole number of nodes: write anything else to standard error",
                 shortened(&answer)
             ),
-            Err(Failure::Ended) => self.describe_end(),
+            Err(Failure::Exited) => self.describe_exit(),
         };
         Err(PolicyFailed(format!("at {} s, its program {cause}", now.as_secs())))
     }
 
     fn write(&mut self, mut line: &[u8], deadline: Instant) -> Result<(), Failure> {
-        let input = self.input.as_mut().ok_or(Failure::Ended)?;
+        let input = self.input.as_mut().ok_or(Failure::Exited)?;
         while !line.is_empty() {
             match input.write(line) {
                 Ok(written) => line = &line[written..],
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     wait(&*input, PollFlags::OUT, deadline)?;
                 }
-                Err(_) => return Err(Failure::Ended),
+                Err(_) => return Err(Failure::Exited),
             }
         }
         Ok(())
@@ -161,27 +163,33 @@ impl Program {
         let (mut bytes, mut length) = ([0; MAX_LINE_BYTES], 0);
         while length < MAX_LINE_BYTES && !bytes[..length].contains(&b'\n') {
             wait(&self.output, PollFlags::IN, deadline)?;
-            length +=
-                self.output.read(&mut bytes[length..]).ok().filter(|read| *read > 0).ok_or(Failure::Ended)?;
+            length += self
+                .output
+                .read(&mut bytes[length..])
+                .ok()
+                .filter(|read| *read > 0)
+                .ok_or(Failure::Exited)?;
         }
         Ok(String::from_utf8_lossy(&bytes[..length]).trim().to_owned())
     }
 
-    fn describe_end(&mut self) -> String {
+    fn describe_exit(&mut self) -> String {
         let how =
-            self.end().map_or_else(|| "closed its output".to_owned(), |status| format!("ended ({status})"));
+            self.stop().map_or_else(|| "closed its output".to_owned(), |status| format!("ended ({status})"));
         // A process that left the process group may keep the pipe open forever.
-        let errors =
-            self.errors.take().filter(|errors| becomes(|| errors.is_finished().then_some(())).is_some());
+        let errors = self
+            .stderr_thread
+            .take()
+            .filter(|errors| poll_until_some(|| errors.is_finished().then_some(())).is_some());
         let last = errors.and_then(|errors| errors.join().ok()).filter(|last| !last.is_empty());
         last.map_or(how.clone(), |last| format!("{how}: {}", shortened(&last)))
     }
 
     /// Closes stdin, waits for the process to exit, and kills its process group. Returns the exit status, or
     /// `None` if the process had to be killed or was already stopped.
-    fn end(&mut self) -> Option<std::process::ExitStatus> {
+    fn stop(&mut self) -> Option<std::process::ExitStatus> {
         self.input.take()?;
-        let status = becomes(|| self.child.try_wait().ok().flatten());
+        let status = poll_until_some(|| self.child.try_wait().ok().flatten());
         // The group may be empty by now.
         let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
         let _ = self.child.wait();
@@ -189,14 +197,14 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for PolicyProcess {
     fn drop(&mut self) {
-        self.end();
+        self.stop();
     }
 }
 
-fn becomes<T>(mut result: impl FnMut() -> Option<T>) -> Option<T> {
-    let deadline = Instant::now() + END_WITHIN;
+fn poll_until_some<T>(mut result: impl FnMut() -> Option<T>) -> Option<T> {
+    let deadline = Instant::now() + EXIT_TIMEOUT;
     loop {
         let result = result();
         if result.is_some() || Instant::now() >= deadline {
@@ -210,15 +218,15 @@ fn wait(pipe: impl AsFd, flags: PollFlags, deadline: Instant) -> Result<(), Fail
     loop {
         let left = Timespec::try_from(deadline.saturating_duration_since(Instant::now())).ok();
         match poll(&mut [PollFd::new(&pipe, flags)], left.as_ref()) {
-            Ok(0) => return Err(Failure::Silent),
+            Ok(0) => return Err(Failure::Timeout),
             Ok(_) => return Ok(()),
             Err(rustix::io::Errno::INTR) => {}
-            Err(_) => return Err(Failure::Ended),
+            Err(_) => return Err(Failure::Exited),
         }
     }
 }
 
-fn pass_on(errors: ChildStderr) -> String {
+fn forward_stderr(errors: ChildStderr) -> String {
     let (mut errors, mut line, mut last) = (BufReader::new(errors), Vec::new(), String::new());
     while (&mut errors).take(MAX_LINE_BYTES as u64).read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
         let text = String::from_utf8_lossy(&line);
@@ -232,7 +240,7 @@ fn pass_on(errors: ChildStderr) -> String {
 }
 
 /// Parses a reply of the form `3`, `3.0` or `{"replicas": 3}` into a node count.
-fn replicas(answer: &str) -> Option<u32> {
+fn parse_replicas(answer: &str) -> Option<u32> {
     let answer: Value = serde_json::from_str(answer).ok()?;
     let number = answer.get("replicas").unwrap_or(&answer).as_f64()?;
     (number >= 0.0 && number.fract() == 0.0).then_some(number as u32)

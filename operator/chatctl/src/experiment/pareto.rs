@@ -6,16 +6,16 @@ use serde_json::json;
 use super::{
     arm::{Arm, Scaler},
     columns::{COST, WAITING},
-    results::{Results, Runs},
+    results::{ArmRuns, Results},
     sweep,
 };
 
 const DEFAULT_WAITING_PERCENT: f64 = 0.1;
 /// Maximum number of arms shown in the terminal summary and in time-series charts.
-const FEW: usize = 12;
+const MAX_HIGHLIGHTED_ARMS: usize = 12;
 
 pub(crate) struct Point<'a> {
-    pub(crate) runs: Runs<'a>,
+    pub(crate) runs: ArmRuns<'a>,
     pub(crate) cost: f64,
     pub(crate) waiting: f64,
     /// Group of related arms: the name of the arm's parameter sweep, or otherwise its autoscaler type.
@@ -27,14 +27,14 @@ pub(crate) struct Point<'a> {
     arm: Option<Arm>,
 }
 
-pub(crate) struct Front<'a> {
+pub(crate) struct ParetoFront<'a> {
     /// One point per arm, in manifest order.
     pub(crate) points: Vec<Point<'a>>,
     /// Maximum percentage of time that clients may spend waiting for a connection.
-    pub(crate) objective: f64,
+    pub(crate) max_waiting_percent: f64,
 }
 
-fn kind(arm: Option<&Arm>) -> &'static str {
+fn scaler_label(arm: Option<&Arm>) -> &'static str {
     match arm.map(|arm| &arm.scaler) {
         Some(Scaler::Fixed) => "fixed size",
         Some(Scaler::BuiltIn { policy, .. }) if policy.objective.is_some() => "built-in, by objective",
@@ -49,33 +49,33 @@ fn kind(arm: Option<&Arm>) -> &'static str {
 impl Point<'_> {
     /// Returns whether the arm could be used in production. Failed arms and hindsight arms, which know the
     /// future load, cannot.
-    fn is_possible(&self) -> bool {
+    fn is_deployable(&self) -> bool {
         self.runs.arm.hindsight.is_none() && !self.has_failed
     }
 
     /// Returns a description of where to apply the arm's configuration, and that configuration as YAML.
-    pub(crate) fn setting(&self) -> Option<(&'static str, String)> {
+    pub(crate) fn config_snippet(&self) -> Option<(&'static str, String)> {
         let arm = self.arm.as_ref()?;
         let (place, value) = match &arm.scaler {
             Scaler::Hpa(hpa) => ("the HorizontalPodAutoscaler of a room NAME", hpa.spec(arm.min, arm.max)),
             Scaler::Program(program) => ("an arm", json!({"policy": program})),
-            _ => ("the spec of a ChatRoom", json!(arm.written)),
+            _ => ("the spec of a ChatRoom", json!(arm.raw_room)),
         };
         Some((place, serde_yaml::to_string(&value).ok()?))
     }
 }
 
-impl<'a> Front<'a> {
-    pub(crate) fn of(results: &'a Results) -> Self {
-        let point = |runs: Runs<'a>| {
+impl<'a> ParetoFront<'a> {
+    pub(crate) fn from_results(results: &'a Results) -> Self {
+        let point = |runs: ArmRuns<'a>| {
             let (cost, waiting) = (COST.median(results, &runs)?, WAITING.median(results, &runs)?);
-            let arm = Arm::of(&results.experiment, runs.arm).ok();
-            let family = sweep::family(&runs.arm.name).unwrap_or_else(|| kind(arm.as_ref()));
+            let arm = Arm::from_spec(&results.experiment, runs.arm).ok();
+            let family = sweep::sweep_name(&runs.arm.name).unwrap_or_else(|| scaler_label(arm.as_ref()));
             let has_failed = results.failed.iter().any(|failed| failed.arm == runs.arm.name);
             Some(Point { runs, cost, waiting, family, is_on_front: false, has_failed, arm })
         };
         let mut points: Vec<_> = results.by_arm().into_iter().filter_map(point).collect();
-        let mut by_cost: Vec<_> = points.iter_mut().filter(|point| point.is_possible()).collect();
+        let mut by_cost: Vec<_> = points.iter_mut().filter(|point| point.is_deployable()).collect();
         by_cost.sort_by(|a, b| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting)));
         let mut least = f64::INFINITY;
         for point in by_cost {
@@ -83,7 +83,7 @@ impl<'a> Front<'a> {
             least = least.min(point.waiting);
         }
         let objective = results.experiment.slo.as_ref().and_then(|slo| slo.waiting_percent);
-        Self { points, objective: objective.unwrap_or(DEFAULT_WAITING_PERCENT) }
+        Self { points, max_waiting_percent: objective.unwrap_or(DEFAULT_WAITING_PERCENT) }
     }
 
     pub(crate) fn families(&self) -> Vec<&'a str> {
@@ -101,8 +101,11 @@ impl<'a> Front<'a> {
     pub(crate) fn cheapest(&self) -> Vec<&Point<'a>> {
         let order =
             |a: &&Point<'_>, b: &&Point<'_>| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting));
-        let keeping =
-            || self.points.iter().filter(|point| point.is_possible() && point.waiting <= self.objective);
+        let keeping = || {
+            self.points
+                .iter()
+                .filter(|point| point.is_deployable() && point.waiting <= self.max_waiting_percent)
+        };
         let of = |family| keeping().filter(|point| point.family == family).min_by(order);
         let mut cheapest: Vec<_> = self.families().into_iter().filter_map(of).collect();
         cheapest.sort_by(order);
@@ -113,34 +116,35 @@ impl<'a> Front<'a> {
     ///
     /// Each family's cheapest arm has priority, then arms that are alone in their family, then arms on the
     /// Pareto front. Ties go to the arm closest to the waiting objective.
-    pub(crate) fn most_interesting(&self) -> Vec<&Point<'a>> {
+    pub(crate) fn highlighted(&self) -> Vec<&Point<'a>> {
         let cheapest = self.cheapest();
         let rank = |point: &Point<'_>| {
             let is_alone = self.points.iter().filter(|other| other.family == point.family).count() == 1;
             let is_cheapest = cheapest.iter().any(|other| std::ptr::eq(*other, point));
-            let distance = ((point.waiting + 1e-3) / (self.objective + 1e-3)).ln().abs();
+            let distance = ((point.waiting + 1e-3) / (self.max_waiting_percent + 1e-3)).ln().abs();
             ((!is_cheapest, !is_alone, !point.is_on_front), distance)
         };
         let mut ranked: Vec<_> =
             self.points.iter().enumerate().map(|(at, point)| (rank(point), at)).collect();
         ranked.sort_by(|(a, _), (b, _)| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
-        ranked.truncate(FEW);
+        ranked.truncate(MAX_HIGHLIGHTED_ARMS);
         ranked.sort_by_key(|(_, at)| *at);
         ranked.into_iter().map(|(_, at)| &self.points[at]).collect()
     }
 
     /// Returns sentences that recommend the cheapest arms. A sentence comes with the arm's YAML configuration
     /// if the arm was chosen from several candidates.
-    pub(crate) fn verdicts(&self) -> Vec<(String, Option<String>)> {
-        let possible = || self.points.iter().filter(|point| point.is_possible());
+    pub(crate) fn recommendations(&self) -> Vec<(String, Option<String>)> {
+        let possible = || self.points.iter().filter(|point| point.is_deployable());
         if possible().count() < 2 {
             return Vec::new();
         }
-        let (cheapest, objective) = (self.cheapest(), self.objective);
+        let (cheapest, objective) = (self.cheapest(), self.max_waiting_percent);
         if cheapest.is_empty() {
             let best = possible().min_by(|a, b| a.waiting.total_cmp(&b.waiting));
-            let best = best
-                .map(|best| format!("{} has the least, {}", best.runs.arm.name, WAITING.text(best.waiting)));
+            let best = best.map(|best| {
+                format!("{} has the least, {}", best.runs.arm.name, WAITING.format_value(best.waiting))
+            });
             return vec![(
                 format!("No arm keeps waiting at or below {objective}%: {}.", best.unwrap_or_default()),
                 None,
@@ -157,10 +161,13 @@ impl<'a> Front<'a> {
                     format!("Among those of {}, it is {name}, for {more:.1}% more.", point.family)
                 }
             };
-            Some(match point.setting().filter(|_| is_choice || self.points.len() > FEW) {
-                Some((place, yaml)) => (format!("{sentence} For {place}:"), Some(yaml)),
-                None => (sentence, None),
-            })
+            Some(
+                match point.config_snippet().filter(|_| is_choice || self.points.len() > MAX_HIGHLIGHTED_ARMS)
+                {
+                    Some((place, yaml)) => (format!("{sentence} For {place}:"), Some(yaml)),
+                    None => (sentence, None),
+                },
+            )
         };
         cheapest.iter().copied().enumerate().filter_map(verdict).collect()
     }

@@ -11,27 +11,32 @@ use super::condition_types::{self, ConditionStatus, RoomCondition};
 use crate::reason::ReasonAndMessage;
 
 /// Describes a room that is pinned to a lower feature level than some of its settings require.
-pub(super) struct HeldLevel {
+pub(super) struct PinnedFeatureLevel {
     level: u16,
     /// Paths of the spec fields that have no effect at the pinned level.
-    fields: Vec<&'static str>,
+    ignored_fields: Vec<&'static str>,
     /// Lowest feature level at which all ignored fields take effect.
-    needed: u16,
+    required_level: u16,
     accounts_required: bool,
 }
 
-impl HeldLevel {
+impl PinnedFeatureLevel {
     /// Returns the settings that are ignored at the pinned level, or `None` if there are none or the level is
     /// not pinned. `reached` is the current feature level of the room's log, which never decreases.
-    pub(super) fn of(config: &NodeConfig, reached: Option<u16>) -> Option<Self> {
+    pub(super) fn detect(config: &NodeConfig, reached: Option<u16>) -> Option<Self> {
         let level = config.feature_level?.max(reached.unwrap_or_default());
-        let mut fields = if level < ACCOUNTS { fields_with_accounts(config) } else { Vec::new() };
+        let mut fields = if level < ACCOUNTS { fields_requiring_accounts(config) } else { Vec::new() };
         let ignores_period =
             level < GRACE_PERIOD && config.chat.deletion_grace_period != DEFAULT_GRACE_PERIOD;
         fields.extend(ignores_period.then_some("spec.chat.deletionGracePeriod"));
         let needed = if ignores_period { GRACE_PERIOD } else { ACCOUNTS };
         let accounts_required = level < ACCOUNTS && config.accounts.required;
-        (!fields.is_empty()).then_some(Self { level, fields, needed, accounts_required })
+        (!fields.is_empty()).then_some(Self {
+            level,
+            ignored_fields: fields,
+            required_level: needed,
+            accounts_required,
+        })
     }
 
     /// Returns a `NobodyCanConnect` reason if the room requires accounts but its feature level does not
@@ -49,7 +54,7 @@ impl HeldLevel {
     }
 
     pub(super) fn condition(&self) -> RoomCondition {
-        let Self { level, fields, needed, .. } = self;
+        let Self { level, ignored_fields: fields, required_level: needed, .. } = self;
         let message = format!(
             "the room is held at feature level {level}, at which these settings have no effect: {}. They need level \
              {needed}. {}",
@@ -74,7 +79,7 @@ fn remedy(level: u16) -> String {
 
 /// Returns the paths of the spec fields that are set and only take effect at a feature level that supports
 /// accounts.
-fn fields_with_accounts(config: &NodeConfig) -> Vec<&'static str> {
+fn fields_requiring_accounts(config: &NodeConfig) -> Vec<&'static str> {
     let accounts = &config.accounts;
     let channels = &config.chat.channels;
     [

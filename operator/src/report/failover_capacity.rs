@@ -5,13 +5,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::{
     condition_types::{self, ConditionStatus, RoomCondition, find},
-    nodes::Nodes,
+    nodes::NodeOverview,
 };
 use crate::{reason::ReasonAndMessage, validate::Room};
 
 /// Hysteresis of the `FailoverLimited` condition: it clears only once `capacity / HYSTERESIS_DIVISOR`
 /// connection slots are free. This keeps the condition from flapping.
-const FREE_PART: u64 = 20;
+const HYSTERESIS_DIVISOR: u64 = 20;
 
 /// Returns the `FailoverLimited` condition if more clients are connected than the remaining nodes could
 /// accept after one node fails. Single-node rooms are exempt, because all their clients disconnect with the
@@ -20,7 +20,7 @@ pub(super) fn failover_limited(
     room: &Room,
     is_autoscaled: bool,
     desired: i32,
-    nodes: &Nodes,
+    nodes: &NodeOverview,
     old: &[Condition],
 ) -> Option<RoomCondition> {
     let others = u64::try_from(desired).ok()?.checked_sub(1).filter(|others| *others > 0)?;
@@ -30,7 +30,7 @@ pub(super) fn failover_limited(
         "let spec.autoscaling keep more nodes".to_owned()
     } else {
         let scale = format!("scale chatroom {} --replicas={}", room.name, desired + 1);
-        format!("add a node ({})", crate::reason::kubectl(&room.namespace, &scale))
+        format!("add a node ({})", crate::reason::kubectl_command(&room.namespace, &scale))
     };
     // The message omits the current number of clients, which changes constantly.
     let message = format!(
@@ -43,7 +43,7 @@ pub(super) fn failover_limited(
     let is_limited = match was_limited {
         false => connected > places,
         // While a node is down, its clients are not counted, so the condition is kept.
-        true => connected > places - places / FREE_PART || nodes.serving < desired,
+        true => connected > places - places / HYSTERESIS_DIVISOR || nodes.serving < desired,
     };
     is_limited.then(|| RoomCondition {
         type_: condition_types::FAILOVER_LIMITED,

@@ -9,14 +9,14 @@ use elasticity::sample::Node;
 use super::{results::Results, scaling::Trial};
 
 /// An environment that starts rooms for an experiment and stores its results: the local host or a cluster.
-pub(crate) trait Place {
+pub(crate) trait Environment {
     type Room: Room;
 
     /// Starts the room for a trial and waits until it accepts clients.
     async fn start_room(&self, trial: &Trial<'_>) -> Result<Self::Room>;
 
     /// Reports a progress message to the user.
-    async fn progress(&self, text: &str);
+    async fn report_progress(&self, text: &str);
 
     /// Saves the results collected so far.
     async fn save(&self, results: &Results) -> Result<()>;
@@ -28,7 +28,7 @@ pub(crate) trait Room {
     fn endpoints(&self) -> Endpoints;
 
     /// Enables the room's in-cluster autoscaler, if any, and reports to `progress` while waiting for it.
-    async fn begin(&mut self, progress: impl AsyncFn(&str)) -> Result<()>;
+    async fn start_autoscaler(&mut self, progress: impl AsyncFn(&str)) -> Result<()>;
 
     /// Refreshes the state of all chat nodes, which `nodes` then returns.
     async fn observe(&mut self) -> Result<()>;
@@ -43,12 +43,12 @@ pub(crate) trait Room {
     async fn scale(&mut self, now: Duration) -> Result<()>;
 
     /// Returns the names and versions of the software that runs the room.
-    async fn programs(&self) -> Vec<String>;
+    async fn software_versions(&self) -> Vec<String>;
 
     /// Kills the given number of chat nodes, which are then replaced. Returns `false` if any node had to be
     /// shut down gracefully instead.
     async fn kill(&mut self, nodes: u32) -> Result<bool>;
 
     /// Shuts down the room and waits until its nodes have terminated.
-    async fn end(self) -> Result<()>;
+    async fn shut_down(self) -> Result<()>;
 }

@@ -8,7 +8,7 @@ use crate::sample::{Node, Totals};
 const MIN_FAIRNESS: f64 = 0.95;
 /// Time in seconds that clients need to connect to a new node and send the messages that they queued while
 /// waiting.
-const ENTERED_WITHIN: f64 = 2.5;
+const NEW_NODE_SETTLING_SECS: f64 = 2.5;
 
 /// Metrics on how well an experiment arm met the service level objective (SLO).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ pub struct Summary {
 
 /// The reference values against which a run's metrics are computed: node capacity, SLO and ideal cost.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Yardstick {
+pub struct MetricsConfig {
     /// Maximum number of clients per chat node.
     pub capacity: u32,
     pub has_slo: bool,
@@ -82,38 +82,38 @@ pub struct Yardstick {
 /// Running totals from which a run's [`Summary`] is computed. Each sample is weighted by the number of
 /// seconds that it covers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Sums {
+pub(crate) struct MetricsAccumulator {
     time: f64,
-    wanted: f64,
-    waited: f64,
-    under: Spells,
-    uneven: Spells,
-    over: f64,
+    client_seconds: f64,
+    waiting_client_seconds: f64,
+    under_provisioned: ConditionTimer,
+    imbalanced: ConditionTimer,
+    over_provisioned_seconds: f64,
     missing: f64,
     spare: f64,
     excess: f64,
-    running: f64,
+    node_seconds: f64,
     replicas: Option<u32>,
     actions: u32,
     p99: Vec<f64>,
-    missed: f64,
-    kept_with: u32,
+    slo_missed_seconds: f64,
+    max_connections_within_slo: u32,
     serving: Option<u32>,
     settled_at: f64,
-    with_enough: f64,
-    slow_with_enough: f64,
+    provisioned_seconds: f64,
+    slow_provisioned_seconds: f64,
 }
 
 /// Tracks how long a condition was true, in seconds: in total, in the current streak, and in the longest
 /// streak.
 #[derive(Clone, Copy, Debug, Default)]
-struct Spells {
+struct ConditionTimer {
     total: f64,
     current: f64,
     longest: f64,
 }
 
-impl Spells {
+impl ConditionTimer {
     fn add(&mut self, is_active: bool, step: f64) {
         self.current = if is_active { self.current + step } else { 0.0 };
         self.total += if is_active { step } else { 0.0 };
@@ -133,63 +133,67 @@ fn fairness(nodes: &[Node]) -> f64 {
     if squares > 0 { (sum as f64).powi(2) / (f64::from(count) * squares as f64) } else { 1.0 }
 }
 
-impl Sums {
-    pub(crate) fn add(&mut self, config: &Yardstick, totals: &Totals, nodes: &[Node], replicas: u32) {
+impl MetricsAccumulator {
+    pub(crate) fn add(&mut self, config: &MetricsConfig, totals: &Totals, nodes: &[Node], replicas: u32) {
         let step = totals.seconds - self.time;
         self.time = totals.seconds;
-        let (needed, serving) = (totals.needed(config.capacity), totals.serving);
+        let (needed, serving) = (totals.needed_nodes(config.capacity), totals.serving);
         let part = |nodes: u32, of: u32| f64::from(nodes) / f64::from(of.max(1)) * step;
-        self.wanted += f64::from(totals.clients) * step;
-        self.waited += f64::from(totals.waiting()) * step;
-        self.under.add(serving < needed, step);
-        self.uneven.add(fairness(nodes) < MIN_FAIRNESS, step);
-        self.over += if serving > needed { step } else { 0.0 };
+        self.client_seconds += f64::from(totals.clients) * step;
+        self.waiting_client_seconds += f64::from(totals.waiting()) * step;
+        self.under_provisioned.add(serving < needed, step);
+        self.imbalanced.add(fairness(nodes) < MIN_FAIRNESS, step);
+        self.over_provisioned_seconds += if serving > needed { step } else { 0.0 };
         self.missing += part(needed.saturating_sub(serving), needed);
         self.spare += part(serving.saturating_sub(needed), serving);
         self.excess += part(serving.saturating_sub(needed), needed);
-        self.running += f64::from(totals.running) * step;
+        self.node_seconds += f64::from(totals.running) * step;
         self.actions += u32::from(self.replicas.replace(replicas).is_some_and(|before| before != replicas));
         self.p99.extend(Some(totals.p99_ms).filter(|delay| *delay > 0.0));
         if !config.has_slo {
             return;
         }
         if self.serving.replace(serving).is_some_and(|before| serving > before) {
-            self.settled_at = totals.seconds + ENTERED_WITHIN;
+            self.settled_at = totals.seconds + NEW_NODE_SETTLING_SECS;
         }
         if serving >= needed && totals.seconds >= self.settled_at {
-            self.with_enough += step;
-            self.slow_with_enough +=
+            self.provisioned_seconds += step;
+            self.slow_provisioned_seconds +=
                 if totals.is_slower_than(config.acknowledged_within_ms) { step } else { 0.0 };
         }
-        if totals.keeps(config.acknowledged_within_ms) {
-            self.kept_with = nodes.iter().map(|node| node.connections).fold(self.kept_with, u32::max);
+        if totals.meets_slo(config.acknowledged_within_ms) {
+            self.max_connections_within_slo =
+                nodes.iter().map(|node| node.connections).fold(self.max_connections_within_slo, u32::max);
         } else {
-            self.missed += step;
+            self.slo_missed_seconds += step;
         }
     }
 
-    pub(crate) fn summary(mut self, config: &Yardstick, reconnects: u64) -> Summary {
+    pub(crate) fn summary(mut self, config: &MetricsConfig, reconnects: u64) -> Summary {
         let ratio = |part: f64, whole: f64| if whole > 0.0 { part / whole } else { 0.0 };
         let of_time = |part: f64| ratio(100.0 * part, self.time);
         self.p99.sort_by(f64::total_cmp);
         Summary {
-            waiting_percent: ratio(100.0 * self.waited, self.wanted),
-            under_percent: of_time(self.under.total),
-            over_percent: of_time(self.over),
-            longest_under_seconds: self.under.longest,
+            waiting_percent: ratio(100.0 * self.waiting_client_seconds, self.client_seconds),
+            under_percent: of_time(self.under_provisioned.total),
+            over_percent: of_time(self.over_provisioned_seconds),
+            longest_under_seconds: self.under_provisioned.longest,
             missing_percent: of_time(self.missing),
             spare_percent: of_time(self.spare),
             excess_percent: Some(of_time(self.excess)),
             scaling_actions: Some(self.actions),
-            cost_multiple: config.hindsight_nodes.map(|nodes| ratio(self.running, nodes * self.time)),
-            node_minutes: self.running / 60.0,
-            reconnects_per_client_hour: ratio(reconnects as f64 * 3600.0, self.wanted),
+            cost_multiple: config.hindsight_nodes.map(|nodes| ratio(self.node_seconds, nodes * self.time)),
+            node_minutes: self.node_seconds / 60.0,
+            reconnects_per_client_hour: ratio(reconnects as f64 * 3600.0, self.client_seconds),
             p99_ms: self.p99.get(self.p99.len() / 2).copied().unwrap_or_default(),
-            longest_uneven_seconds: self.uneven.longest,
+            longest_uneven_seconds: self.imbalanced.longest,
             slo: config.has_slo.then(|| SloSummary {
-                missed_percent: of_time(self.missed),
-                kept_with: self.kept_with,
-                missed_with_enough_nodes_percent: ratio(100.0 * self.slow_with_enough, self.with_enough),
+                missed_percent: of_time(self.slo_missed_seconds),
+                kept_with: self.max_connections_within_slo,
+                missed_with_enough_nodes_percent: ratio(
+                    100.0 * self.slow_provisioned_seconds,
+                    self.provisioned_seconds,
+                ),
             }),
         }
     }
@@ -207,8 +211,8 @@ pub(crate) mod tests {
         Node { name: "node".into(), connections, serves }
     }
 
-    fn summary(config: Yardstick, samples: &[Totals]) -> Summary {
-        let mut sums = Sums::default();
+    fn summary(config: MetricsConfig, samples: &[Totals]) -> Summary {
+        let mut sums = MetricsAccumulator::default();
         for totals in samples {
             let nodes = vec![node(totals.connected / totals.serving, true); totals.serving as usize];
             sums.add(&config, totals, &nodes, totals.running);
@@ -216,12 +220,16 @@ pub(crate) mod tests {
         sums.summary(&config, 7)
     }
 
-    fn of_nodes(capacity: u32) -> Yardstick {
-        Yardstick { capacity, ..Yardstick::default() }
+    fn config_with_capacity(capacity: u32) -> MetricsConfig {
+        MetricsConfig { capacity, ..MetricsConfig::default() }
     }
 
     fn slo(capacity: u32, samples: &[Totals]) -> SloSummary {
-        let config = Yardstick { has_slo: true, acknowledged_within_ms: Some(100), ..of_nodes(capacity) };
+        let config = MetricsConfig {
+            has_slo: true,
+            acknowledged_within_ms: Some(100),
+            ..config_with_capacity(capacity)
+        };
         summary(config, samples).slo.unwrap()
     }
 
@@ -247,20 +255,23 @@ pub(crate) mod tests {
             longest_uneven_seconds: 0.0,
             slo: None,
         };
-        assert_eq!(summary(Yardstick { hindsight_nodes: Some(2.0), ..of_nodes(10) }, &samples), expected);
+        assert_eq!(
+            summary(MetricsConfig { hindsight_nodes: Some(2.0), ..config_with_capacity(10) }, &samples),
+            expected
+        );
     }
 
     #[test]
     fn excess_is_measured_against_the_need() {
         for (nodes, spare, excess) in [(10, 90.0, 900.0), (20, 95.0, 1_900.0)] {
-            let summary = summary(of_nodes(100), &[totals(1.0, 100, 100, nodes)]);
+            let summary = summary(config_with_capacity(100), &[totals(1.0, 100, 100, nodes)]);
             assert_eq!((summary.spare_percent, summary.excess_percent), (spare, Some(excess)));
         }
     }
 
     #[test]
     fn nodes_are_uneven_until_a_new_one_has_its_share() {
-        let mut sums = Sums::default();
+        let mut sums = MetricsAccumulator::default();
         for (seconds, [first, second, third], serves) in [
             (1.0, [30, 30, 0], false),
             (2.0, [30, 30, 0], true),
@@ -269,13 +280,13 @@ pub(crate) mod tests {
             (6.0, [60, 0, 0], true),
         ] {
             let nodes = [node(first, true), node(second, true), node(third, serves)];
-            sums.add(&of_nodes(30), &totals(seconds, 60, 60, 3), &nodes, 3);
+            sums.add(&config_with_capacity(30), &totals(seconds, 60, 60, 3), &nodes, 3);
         }
-        assert_eq!(sums.summary(&of_nodes(30), 0).longest_uneven_seconds, 3.0);
+        assert_eq!(sums.summary(&config_with_capacity(30), 0).longest_uneven_seconds, 3.0);
     }
 
     #[test]
-    fn objective_is_missed_by_slow_messages_and_by_closed_doors() {
+    fn objective_is_missed_by_slow_messages_and_by_waiting_clients() {
         let slow = Totals { p99_ms: 150.0, ..totals(4.0, 30, 30, 3) };
         let expected = SloSummary {
             missed_percent: 100.0 * 3.0 / 8.0,

@@ -17,9 +17,13 @@ const BUILD_WITHIN: Duration = Duration::from_secs(1200);
 
 /// Returns the first YAML example of the page that contains some text.
 pub(super) fn example(page: &str, text: &str) -> Result<String> {
-    let blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let found = blocks.into_iter().find(|block| block.contains(text));
+    let found = code_blocks(page, "yaml").into_iter().find(|block| block.contains(text));
     found.map(str::to_owned).with_context(|| format!("the page has no example with {text}"))
+}
+
+/// Returns the contents of a Markdown page's code blocks in the given language.
+pub(super) fn code_blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    page.split(&format!("```{language}\n")).skip(1).filter_map(|rest| rest.split("```").next()).collect()
 }
 
 /// A pod that runs Prometheus in the namespace `monitoring`, and may list pods.

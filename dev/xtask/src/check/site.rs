@@ -4,8 +4,8 @@
 //! only one directory, so all of these files are first copied into one, with the layout of the repository.
 
 use std::{
-    env, fs,
-    path::{Path, PathBuf},
+    fs,
+    path::{self, Path, PathBuf},
 };
 
 use anyhow::{Context, Result, ensure};
@@ -31,7 +31,7 @@ pub(super) fn build(parts: &Parts) -> Result<Option<PathBuf>> {
         let Some(mermaid) = MDBOOK_MERMAID.get_for(parts, TITLE)? else { return Ok(None) };
         let Some(lychee) = LYCHEE.get_for(parts, TITLE)? else { return Ok(None) };
 
-        let book = env::current_dir()?.join(target_dir()).join("site");
+        let book = path::absolute(target_dir().join("site"))?;
         copy_sources(&book)?;
         // Adds the Mermaid scripts to the book, so that the site loads nothing from other hosts.
         Step::new(&mermaid).args(["install"]).args([&book]).run()?;
@@ -59,9 +59,8 @@ fn copy_sources(book: &Path) -> Result<()> {
         fs::remove_dir_all(book).with_context(|| format!("cannot remove {}", book.display()))?;
     }
     let sources = book.join("src");
-    for directory in LINKED_DIRECTORIES {
-        copy(directory.as_ref(), &sources)?;
-    }
+    fs::create_dir_all(&sources)?;
+    copy(&LINKED_DIRECTORIES, &sources)?;
     fs::rename(sources.join(SETTINGS), book.join("book.toml"))?;
 
     // mdBook expects the table of contents at the top, so its links must start at the repository's root:
@@ -76,16 +75,11 @@ fn copy_sources(book: &Path) -> Result<()> {
         let is_unlisted_page = path.ends_with(".md") && !pages.contains(&path.as_str());
         ensure!(!is_unlisted_page, "{path} would be missing from the site. Add it to {TABLE_OF_CONTENTS}");
     }
-    pages.into_iter().try_for_each(|page| copy(page.as_ref(), &sources))
+    copy(&pages, &sources)
+        .with_context(|| format!("cannot copy the pages. Check their paths in {TABLE_OF_CONTENTS}"))
 }
 
-/// Copies a file or directory of the repository to the same relative path under `destination`.
-fn copy(path: &Path, destination: &Path) -> Result<()> {
-    if path.is_dir() {
-        return fs::read_dir(path)?.try_for_each(|entry| copy(&entry?.path(), destination));
-    }
-    let target = destination.join(path);
-    fs::create_dir_all(target.parent().unwrap_or(destination))?;
-    fs::copy(path, target).with_context(|| format!("cannot copy {} into the site", path.display()))?;
-    Ok(())
+/// Copies files and directories of the repository to the same relative paths under `destination`.
+fn copy(paths: &[&str], destination: &Path) -> Result<()> {
+    Step::new("cp").args(["--recursive", "--dereference", "--parents"]).args(paths).args([destination]).run()
 }

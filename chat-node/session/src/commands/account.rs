@@ -1,4 +1,4 @@
-//! REGISTER, and the messages to `NickServ` that people and bots know from other networks.
+//! The REGISTER command, and the `NickServ` commands that users and bots know from other IRC networks.
 
 use chat_protocol::{Line, casemap, numeric};
 use chat_state::{
@@ -41,7 +41,7 @@ impl Request<'_> {
         self.register_account(&self.worker.replicas.nick_or(self.identity.user, ""), line);
     }
 
-    /// A message to the service, or the parameters of `NICKSERV`.
+    /// Handles a NickServ command, sent either as a message to NickServ or as the parameters of `NICKSERV`.
     pub(crate) fn nick_serv(&mut self, text: &str) {
         let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
         let (command, words) = words.split_first().map_or(("HELP", &[][..]), |(first, rest)| (*first, rest));
@@ -50,7 +50,7 @@ impl Request<'_> {
             return self.notice_from_service(text);
         }
         match (&*command.to_ascii_uppercase(), words) {
-            // Other networks want an email address after the password.
+            // Other networks expect an email address after the password, so one is tolerated.
             ("REGISTER", [_, rest @ ..])
                 if !matches!(rest, [] | ["*"]) && !matches!(rest, [email] if email.contains('@')) =>
             {
@@ -116,13 +116,16 @@ impl Request<'_> {
         }
     }
 
-    /// A client whose nick was refused takes another one, and still sends the password of the first.
+    /// Handles `IDENTIFY <password>`, where the account name is implied by the nick.
+    ///
+    /// A client whose first nick was rejected falls back to another nick, but still sends the password for
+    /// the first. So the rejected nick is used if the current nick has no account.
     fn identify_by_nick(&mut self, password: &str) {
         let nick = self.worker.replicas.nick_or(self.identity.user, "");
         let refused = self.connection().refused_nick.clone();
         match refused.filter(|_| self.worker.replicas.directory().account(&nick).is_none()) {
             Some(wanted) => {
-                // Another client of the account keeps the nick.
+                // If another client of the account holds the nick, do not take it away.
                 let then_nick =
                     self.worker.replicas.user_named(&wanted).is_none().then(|| wanted.to_string());
                 self.identify(&wanted, password, then_nick);
@@ -152,7 +155,7 @@ impl Request<'_> {
         }
     }
 
-    /// A server operator helps somebody who has forgotten the password.
+    /// Sets a new password for an account whose owner has forgotten it. Requires server operator privileges.
     fn reset_password(&mut self, account: &str, password: &str) {
         if !self.worker.is_server_operator(self.identity.user) {
             self.numeric(numeric::ERR_NOPRIVILEGES, &[]);
@@ -169,7 +172,10 @@ impl Request<'_> {
         }
     }
 
-    /// Only for the certificate of this connection: nobody can add one whose key somebody else has.
+    /// Enables or disables sign-in with this connection's TLS client certificate.
+    ///
+    /// Only the connection's own certificate is accepted, so a user cannot add a certificate without holding
+    /// its private key.
     fn certify(&mut self, signs_in: bool) {
         let Some(certificate) = self.connection().client_info.certificate else {
             let text = "Your client has shown no certificate: set one up, and connect with TLS.";
@@ -192,8 +198,9 @@ impl Request<'_> {
         self.notice_from_service(&text);
     }
 
-    /// Deletes the user's own account, or any account for a server operator. The name has to be
-    /// repeated, since nothing brings the account back.
+    /// Deletes the user's own account. A server operator may delete any account.
+    ///
+    /// The user must give the account name explicitly, because the deletion cannot be undone.
     fn drop_account(&mut self, name: &str, with_messages: bool) {
         let account = self.worker.replicas.directory().account_of(self.identity.user);
         let is_own = account.is_some_and(|account| casemap::same(&account.name, name));
@@ -217,7 +224,7 @@ impl Request<'_> {
 }
 
 impl<Who> Request<'_, Who> {
-    /// REGISTER of `draft/account-registration`.
+    /// Handles the REGISTER command (IRCv3 `draft/account-registration`).
     pub(crate) fn register_account(&mut self, nick: &str, line: &Line<'_>) {
         let (Some(account), Some(password)) = (line.params.filled(0), line.params.filled(2)) else {
             return self.need_more_params("REGISTER");
@@ -243,7 +250,7 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Why the user may not register its nick with this password.
+    /// Returns the error code and message if `nick` cannot be registered as an account with `password`.
     fn refuse_account(&self, nick: &str, password: &str) -> Option<(&'static str, String)> {
         let is_open = self.config.account_registration && !self.is_closed_by_rules();
         if !self.offers_accounts() || !is_open || self.is_reserved(nick) {
@@ -257,12 +264,12 @@ impl Worker {
     }
 }
 
-/// The text after its first word.
+/// Returns `text` without its first word.
 fn after_word(text: &str) -> &str {
     text.trim_matches(' ').split_once(' ').map_or("", |(_, rest)| rest.trim_start_matches(' '))
 }
 
-/// Why a new password is not accepted.
+/// Returns an error message if a new password is too short or too long.
 fn unacceptable(password: &str) -> Option<String> {
     let (shortest, longest) = (PASSWORD_LENGTH.start(), PASSWORD_LENGTH.end());
     (!PASSWORD_LENGTH.contains(&password.len()))

@@ -1,4 +1,4 @@
-//! JOIN, PART, TOPIC, NAMES.
+//! The channel commands JOIN, PART, TOPIC and NAMES.
 
 use std::sync::Arc;
 
@@ -19,7 +19,9 @@ use crate::{
     worker::Worker,
 };
 
-/// The names of a list, each once: a line counts as one command, however much work it asks for.
+/// Splits a comma-separated list of names and removes case-insensitive duplicates.
+///
+/// A line counts as one command for rate limiting, so repeating a name must not cause extra work.
 pub(super) fn distinct(list: &str) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
     for name in list.split(',') {
@@ -66,8 +68,11 @@ impl Request<'_> {
         Flow::Done
     }
 
-    /// Joins the first of these channels, and the others once that is answered: clients open their
-    /// windows in the order of the answers. Returns the number of those that were answered at once.
+    /// Proposes joining the first channel in `targets`. The next channel is joined when that proposal
+    /// completes.
+    ///
+    /// Channels are joined one at a time because clients open their windows in the order of the replies.
+    /// Returns the number of targets that were rejected immediately, without a proposal.
     pub(crate) fn join_next(&mut self, mut targets: JoinTargets) -> usize {
         let Some(user) = self.worker.replicas.directory().user(self.identity.user) else {
             return targets.len();
@@ -88,8 +93,8 @@ impl Request<'_> {
             let address = directory.hidden_address(self.identity.user);
             let address = address.map(|_| self.connection().client_info.host.as_str().into());
             let account = directory.account_of(self.identity.user).map(|account| Arc::clone(&account.name));
-            let is_known = address.is_some() || account.is_some();
-            let command = if is_known && self.worker.replicas.shard(shard).level() >= HiddenHosts::SINCE {
+            let has_identity = address.is_some() || account.is_some();
+            let command = if has_identity && self.worker.replicas.shard(shard).level() >= HiddenHosts::SINCE {
                 let identity = chat_state::command::Identity { address, account };
                 ChannelCommand::JoinAs { identity, join: Box::new(join) }
             } else {
@@ -120,14 +125,14 @@ impl Request<'_> {
         }
     }
 
-    /// `JOIN 0`: leaves every channel (RFC 2812 section 3.2.1).
+    /// Handles `JOIN 0`, which leaves every channel (RFC 2812 section 3.2.1).
     fn part_all(&mut self) {
         for channel in self.worker.replicas.joined_channels(self.identity.user) {
             self.leave(&channel, None);
         }
     }
 
-    /// Whether the user is a member of the channel. If not, sends 442.
+    /// Returns whether the user is a member of the channel. If not, sends `ERR_NOTONCHANNEL`.
     pub(super) fn is_member(&mut self, channel_ref: &ChannelRef) -> bool {
         let channel = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
         let member = channel.is_some_and(|channel| channel.member(self.identity.user).is_some());
@@ -190,7 +195,7 @@ impl Request<'_> {
         }
     }
 
-    /// The channel, unless it is hidden from the user. If there is none, sends 403.
+    /// Looks up a channel by name. Sends `ERR_NOSUCHCHANNEL` if it does not exist or is hidden from the user.
     pub(crate) fn channel_or_403(&mut self, name: &str) -> Option<ChannelRef> {
         let channel = self.worker.replicas.channel(name).filter(|known| {
             let channel = self.worker.replicas.shard(known.id.shard).channel(known.id);
@@ -205,7 +210,7 @@ impl Request<'_> {
 }
 
 impl<Who> Request<'_, Who> {
-    /// Sends 332 and 333 if the channel has a topic.
+    /// Sends `RPL_TOPIC` and `RPL_TOPICWHOTIME` if the channel has a topic.
     fn topic_numerics(&mut self, channel_ref: &ChannelRef) {
         let Some(topic) = self
             .worker
@@ -218,13 +223,13 @@ impl<Who> Request<'_, Who> {
         };
         self.numeric_text(numeric::RPL_TOPIC, &[&channel_ref.name], &topic.text);
         let seconds = (topic.at_ms / 1000).to_string();
-        // The topic has no author: it is declared in the settings.
+        // A topic without an author comes from the room's settings, and is attributed to the server.
         let by =
             if topic.by.is_empty() { self.worker.config.server_name.as_str() } else { &topic.by }.to_owned();
         self.numeric_words(numeric::RPL_TOPICWHOTIME, &[&channel_ref.name, &by, &seconds]);
     }
 
-    /// Sends topic and names, as after the client's own JOIN.
+    /// Sends the channel's topic, read marker and member list, which a client expects after joining.
     pub(crate) fn send_topic_and_names(&mut self, channel_ref: &ChannelRef) {
         self.topic_numerics(channel_ref);
         if let Some(Identity { user, .. }) = self.connection().identity()
@@ -238,8 +243,9 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Sends 353 and 366, or only 366 if the channel is hidden from the requester.
-    fn names_of(&mut self, channel_ref: Option<&ChannelRef>, asked: &str) {
+    /// Sends the NAMES reply for a channel. The member list is omitted if the channel is hidden from the
+    /// user.
+    fn names_of(&mut self, channel_ref: Option<&ChannelRef>, requested_name: &str) {
         let client = self.client_name();
         let connection = self.connection();
         let requester = connection.attached().map(|identity| identity.user);
@@ -249,7 +255,7 @@ impl<Who> Request<'_, Who> {
         };
         let channel = channel_ref
             .and_then(|channel_ref| self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id));
-        let mut answer = self.names_reply();
+        let mut reply = self.names_reply();
         if let Some(channel) = channel.filter(|channel| visible(channel, requester)) {
             let symbol = if channel.has(ChannelFlag::Secret) { "@" } else { "=" };
             let mut has_space = true;
@@ -260,7 +266,7 @@ impl<Who> Request<'_, Who> {
                     .param(&channel.name)
                     .trailing(text);
             };
-            let mut add = |text: &str| answer.add(|out| line(out, text));
+            let mut add = |text: &str| reply.add(|out| line(out, text));
             let capacity = 510usize.saturating_sub(
                 self.worker.config.server_name.len() + client.len() + channel.name.len() + 12,
             );
@@ -287,49 +293,53 @@ impl<Who> Request<'_, Who> {
             let own = requester
                 .and_then(|own| Some((self.worker.replicas.directory().user(own)?, channel.member(own)?)));
             if let Some((user, member)) = own.filter(|_| !has_space) {
-                // Without its own name, a client would believe that it has been removed.
+                // The list was truncated. Add the client's own nick, or it would assume that it was removed.
                 text.clear();
                 append(&mut text, user, member);
-                answer.add_always(|out| line(out, &text));
+                reply.add_always(|out| line(out, &text));
             }
         }
-        self.reply_long("NAMES", answer);
-        let shown = channel_ref.map_or(asked, |channel_ref| &channel_ref.name);
+        self.reply_long("NAMES", reply);
+        let shown = channel_ref.map_or(requested_name, |channel_ref| &channel_ref.name);
         self.numeric(numeric::RPL_ENDOFNAMES, &[shown]);
     }
 }
 
 impl Worker {
-    /// Gives a user who has joined the rank that the user has a right to.
-    pub(crate) fn claim_rank(&mut self, user: UserId, known: &ChannelRef) {
-        let Some(rank) = self.rank_due(user, known) else { return };
-        let found = self.replicas.shard(known.id.shard).channel(known.id);
+    /// Grants a channel member the rank (such as operator or voice) that they are entitled to, if they lack
+    /// it.
+    pub(crate) fn claim_rank(&mut self, user: UserId, channel_ref: &ChannelRef) {
+        let Some(rank) = self.rank_due(user, channel_ref) else { return };
+        let found = self.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
         if found
             .and_then(|channel| channel.member(user))
             .is_some_and(|member| !member.is_at_least(Some(rank)))
         {
-            self.grant(user, known, rank);
+            self.grant(user, channel_ref, rank);
         }
     }
 
-    /// The rank that the user had before its connection was lost, or that its account gives it.
-    fn rank_due(&self, user: UserId, known: &ChannelRef) -> Option<MemberPrefix> {
-        self.rank_of_account(user, known)
-            .or_else(|| self.replicas.shard(known.id.shard).rank_due(known.id, user))
+    /// Returns the channel rank (such as operator or voice) that the user is entitled to.
+    ///
+    /// The rank of the user's account takes precedence. Otherwise, it is the rank that the user held before
+    /// losing the connection.
+    fn rank_due(&self, user: UserId, channel_ref: &ChannelRef) -> Option<MemberPrefix> {
+        self.rank_of_account(user, channel_ref)
+            .or_else(|| self.replicas.shard(channel_ref.id.shard).rank_due(channel_ref.id, user))
     }
 
-    /// The rank that the configuration or the channel's registration gives the user's account.
-    pub(crate) fn rank_of_account(&self, user: UserId, known: &ChannelRef) -> Option<MemberPrefix> {
+    /// Returns the channel rank that the user's account has through ChanServ or the room's configuration.
+    pub(crate) fn rank_of_account(&self, user: UserId, channel_ref: &ChannelRef) -> Option<MemberPrefix> {
         let account = self.replicas.directory().account_of(user)?;
-        if let Some(registration) = self.replicas.shard(known.id.shard).registration(known.id) {
+        if let Some(registration) = self.replicas.shard(channel_ref.id.shard).registration(channel_ref.id) {
             return registration.rank_of(&account.id());
         }
-        self.is_declared_operator(account, &known.name).then_some(MemberPrefix::Operator)
+        self.is_declared_operator(account, &channel_ref.name).then_some(MemberPrefix::Operator)
     }
 }
 
 impl Replicas {
-    /// The members that NAMES shows to a user.
+    /// Returns the channel members that `requester` may see. Invisible users are only shown to other members.
     fn shown_members<'a>(
         &'a self,
         channel: &'a Channel,
@@ -343,18 +353,20 @@ impl Replicas {
     }
 }
 
-/// `@+`: all prefixes of a member, or only the highest.
-pub(crate) fn rank_symbols(member: &Member, all: bool) -> impl Iterator<Item = char> {
+/// Returns a member's prefix symbols, such as `@+`. Only the highest is returned unless `multi_prefix` is
+/// set.
+pub(crate) fn rank_symbols(member: &Member, multi_prefix: bool) -> impl Iterator<Item = char> {
     let symbols = member.prefixes().map(|rank| shown_rank(rank).prefix());
-    symbols.take(if all { usize::MAX } else { 1 })
+    symbols.take(if multi_prefix { usize::MAX } else { 1 })
 }
 
-/// Whether the channel is visible to the requester: it is not secret, or the requester is a member.
+/// Returns whether `requester` can see the channel. Secret channels are only visible to their members.
 pub(crate) fn visible(channel: &Channel, requester: Option<UserId>) -> bool {
     !channel.has(ChannelFlag::Secret)
         || requester.is_some_and(|requester| channel.members.contains_key(&requester))
 }
 
+/// Formatting options for a NAMES reply, which depend on the client's capabilities.
 #[derive(Clone, Copy)]
 struct NameStyle {
     all_prefixes: bool,

@@ -1,4 +1,4 @@
-//! Messages to `ChanServ`: registered channels, and the accounts that have a rank in them.
+//! `ChanServ` commands, which register channels and manage their access lists.
 
 use std::sync::Arc;
 
@@ -29,15 +29,15 @@ const HELP: &[&str] = &[
 /// Maximum number of channels that an account can register.
 const CHANNELS_PER_ACCOUNT: usize = 50;
 
-/// The channel that a message to the service is about.
+/// The target channel of a ChanServ command, and the account of the user who sent it.
 struct Subject<'a> {
     channel: &'a ChannelRef,
-    /// The account in which the user is signed in.
+    /// The account that the user is signed in to, or `None` for a guest.
     account: Option<AccountId>,
 }
 
 impl Request<'_> {
-    /// A message to the service, or the parameters of `CHANSERV`.
+    /// Handles a ChanServ command, sent either as a message to ChanServ or as the parameters of `CHANSERV`.
     pub(crate) fn chan_serv(&mut self, text: &str) -> Flow {
         let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
         let [command, name, words @ ..] = &words[..] else {
@@ -56,42 +56,42 @@ impl Request<'_> {
             return Flow::Wait;
         }
         let account = self.worker.replicas.directory().account_of(self.identity.user).map(Account::id);
-        let subject = Subject { channel: &channel, account };
-        let answer = match (&*command.to_ascii_uppercase(), words) {
-            ("REGISTER", _) => self.register_channel(&subject),
+        let context = Subject { channel: &channel, account };
+        let result = match (&*command.to_ascii_uppercase(), words) {
+            ("REGISTER", _) => self.register_channel(&context),
             ("OP" | "HALFOP" | "VOICE", words) => {
                 let rank = rank_named(command).unwrap_or(MemberPrefix::Voice);
-                self.raise(&subject, words.first().copied(), rank)
+                self.raise(&context, words.first().copied(), rank)
             }
-            ("ACCESS", [] | ["LIST" | "list"]) => self.list_access(&subject),
-            ("ACCESS", [change, account, rank @ ..]) => self.change_access(&subject, change, account, rank),
+            ("ACCESS", [] | ["LIST" | "list"]) => self.list_access(&context),
+            ("ACCESS", [change, account, rank @ ..]) => self.change_access(&context, change, account, rank),
             ("INFO", _) => Err(self.worker.describe_registration(&channel)),
-            ("DROP" | "UNREGISTER", _) => self.unregister_channel(&subject),
+            ("DROP" | "UNREGISTER", _) => self.unregister_channel(&context),
             _ => Err("Write /msg ChanServ HELP for what you can ask.".to_owned()),
         };
-        if let Err(text) = answer {
+        if let Err(text) = result {
             self.notice_from(Service::ChanServ, &text);
         }
         Flow::Done
     }
 
-    /// Proposes a change; `done` is the answer when it has taken effect.
-    fn change_registration(&mut self, subject: &Subject<'_>, command: ChannelCommand, done: String) {
+    /// Proposes a change to a channel's registration. The user is sent `success_notice` once it is applied.
+    fn change_registration(&mut self, context: &Subject<'_>, command: ChannelCommand, done: String) {
         if self.may_write(Service::ChanServ.name()) {
             let command = self.worker.with_authority(self.identity, command);
-            let kind = PendingKind::Registration { name: subject.channel.name.to_string(), done };
-            let shard = subject.channel.id.shard;
+            let kind = PendingKind::Registration { name: context.channel.name.to_string(), done };
+            let shard = context.channel.id.shard;
             self.propose(shard, Command::Channel(command), kind);
         }
     }
 
-    fn register_channel(&mut self, subject: &Subject<'_>) -> Result<(), String> {
-        let name = &subject.channel.name;
-        let founder = subject.signed_in()?;
-        if self.worker.registration(subject.channel).is_ok() {
+    fn register_channel(&mut self, context: &Subject<'_>) -> Result<(), String> {
+        let name = &context.channel.name;
+        let founder = context.signed_in()?;
+        if self.worker.registration(context.channel).is_ok() {
             return Err(format!("{name} is registered already."));
         }
-        let found = self.worker.replicas.shard(subject.channel.id.shard).channel(subject.channel.id);
+        let found = self.worker.replicas.shard(context.channel.id.shard).channel(context.channel.id);
         if found.is_some_and(|channel| channel.declared.is_some()) {
             return Err(format!("The administrators of this network manage {name}."));
         }
@@ -103,14 +103,17 @@ impl Request<'_> {
             return Err(format!("An account can register {CHANNELS_PER_ACCOUNT} channels. Drop one first."));
         }
         let done = format!("{name} is registered, and you are its founder.");
-        let command = ChannelCommand::Register { channel: subject.channel.id, founder };
-        self.change_registration(subject, command, done);
+        let command = ChannelCommand::Register { channel: context.channel.id, founder };
+        self.change_registration(context, command, done);
         Ok(())
     }
 
-    /// Gives the requester, or somebody else, a rank to which the requester's account has a right.
-    fn raise(&mut self, subject: &Subject<'_>, nick: Option<&str>, rank: MemberPrefix) -> Result<(), String> {
-        let name = &subject.channel.name;
+    /// Handles ChanServ's OP, HALFOP and VOICE: grants `rank` to `nick`, or to the requester if `nick` is
+    /// `None`.
+    ///
+    /// Returns an error message for the user if their account lacks the required access.
+    fn raise(&mut self, context: &Subject<'_>, nick: Option<&str>, rank: MemberPrefix) -> Result<(), String> {
+        let name = &context.channel.name;
         let own = self.identity.user;
         let user = match nick {
             Some(nick) => {
@@ -118,26 +121,26 @@ impl Request<'_> {
             }
             None => own,
         };
-        let right = self.worker.rank_of_account(own, subject.channel);
+        let own_rank = self.worker.rank_of_account(own, context.channel);
         let needed = if user == own { rank } else { MemberPrefix::Operator };
-        if right < Some(needed) {
+        if own_rank < Some(needed) {
             return Err(format!("You have no such right in {name}."));
         }
-        let found = self.worker.replicas.shard(subject.channel.id.shard).channel(subject.channel.id);
+        let found = self.worker.replicas.shard(context.channel.id.shard).channel(context.channel.id);
         if found.and_then(|channel| channel.member(user)).is_none() {
             return Err(format!("{} is not in {name}.", self.worker.replicas.nick_or(user, "")));
         }
         if self.may_write(Service::ChanServ.name()) {
-            self.worker.grant(user, subject.channel, rank);
+            self.worker.grant(user, context.channel, rank);
         }
         Ok(())
     }
 
-    fn list_access(&mut self, subject: &Subject<'_>) -> Result<(), String> {
-        let registration = self.worker.registration(subject.channel)?;
-        let has_access = subject.account.as_ref().is_some_and(|own| registration.rank_of(own).is_some());
+    fn list_access(&mut self, context: &Subject<'_>) -> Result<(), String> {
+        let registration = self.worker.registration(context.channel)?;
+        let has_access = context.account.as_ref().is_some_and(|own| registration.rank_of(own).is_some());
         if !has_access && !self.worker.is_server_operator(self.identity.user) {
-            return Err(format!("Only those who have access to {} can see the list.", subject.channel.name));
+            return Err(format!("Only those who have access to {} can see the list.", context.channel.name));
         }
         let mut lines = vec![format!("{}: founder", registration.founder.name)];
         lines.extend(registration.access().map(|(account, rank)| format!("{account}: {}", name_of(rank))));
@@ -149,13 +152,13 @@ impl Request<'_> {
 
     fn change_access(
         &mut self,
-        subject: &Subject<'_>,
+        context: &Subject<'_>,
         change: &str,
         account: &str,
         rank: &[&str],
     ) -> Result<(), String> {
-        let by = self.as_founder(subject)?;
-        let name = &subject.channel.name;
+        let by = self.as_founder(context)?;
+        let name = &context.channel.name;
         let found = self.worker.replicas.directory().account(account);
         let rank = match (&*change.to_ascii_uppercase(), rank) {
             ("DEL", []) => None,
@@ -169,7 +172,7 @@ impl Request<'_> {
         };
         let listed = self
             .worker
-            .registration(subject.channel)?
+            .registration(context.channel)?
             .access()
             .find(|(listed, _)| casemap::same(listed, &account.name));
         if rank.is_none() && listed.is_none() {
@@ -179,26 +182,28 @@ impl Request<'_> {
             Some(rank) => format!("{} becomes {} when joining {name}.", account.name, name_of(rank)),
             None => format!("{} is removed from the list of {name}.", account.name),
         };
-        let command = ChannelCommand::SetAccess { channel: subject.channel.id, by, account, rank };
-        self.change_registration(subject, command, done);
+        let command = ChannelCommand::SetAccess { channel: context.channel.id, by, account, rank };
+        self.change_registration(context, command, done);
         Ok(())
     }
 
-    fn unregister_channel(&mut self, subject: &Subject<'_>) -> Result<(), String> {
-        let by = self.as_founder(subject)?;
-        let done = format!("{} is not registered any more.", subject.channel.name);
+    fn unregister_channel(&mut self, context: &Subject<'_>) -> Result<(), String> {
+        let by = self.as_founder(context)?;
+        let done = format!("{} is not registered any more.", context.channel.name);
         self.change_registration(
-            subject,
-            ChannelCommand::Unregister { channel: subject.channel.id, by },
+            context,
+            ChannelCommand::Unregister { channel: context.channel.id, by },
             done,
         );
         Ok(())
     }
 
-    /// The requester's account, if it may change the registration.
-    fn as_founder(&self, subject: &Subject<'_>) -> Result<AccountId, String> {
-        let founder = &self.worker.registration(subject.channel)?.founder;
-        let account = subject.signed_in()?;
+    /// Returns the requester's account if it is the channel's founder or the requester is a server operator.
+    ///
+    /// Otherwise, returns an error message for the user.
+    fn as_founder(&self, context: &Subject<'_>) -> Result<AccountId, String> {
+        let founder = &self.worker.registration(context.channel)?.founder;
+        let account = context.signed_in()?;
         if account != *founder && !self.worker.is_server_operator(self.identity.user) {
             return Err(format!(
                 "Only {}, who registered {}, can do that.",
@@ -225,7 +230,7 @@ impl Worker {
         }
     }
 
-    /// Gives a member a rank on behalf of the room.
+    /// Proposes granting `rank` to a channel member, with the server as the source of the mode change.
     pub(crate) fn grant(&mut self, user: UserId, channel: &ChannelRef, rank: MemberPrefix) {
         let nick = self.replicas.nick_or(user, "");
         let by = Arc::from(&*self.config.server_name);
@@ -249,7 +254,7 @@ impl Subject<'_> {
     }
 }
 
-/// The ranks that accounts can have in a channel.
+/// The ranks that `ACCESS ADD` accepts, formatted for its usage message.
 const RANKS: &str = "ADMIN|OP|HALFOP|VOICE";
 
 fn rank_named(word: &str) -> Option<MemberPrefix> {

@@ -1,4 +1,4 @@
-//! Sends messages of history: at once if they are in memory, else when a job has read them.
+//! Sends history to clients: immediately if it is in memory, otherwise after a background job has read it.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -24,31 +24,36 @@ use crate::{
     },
 };
 
-/// Reference tag of the batch. A reply is written as a whole, so there is only one batch at a time.
+/// Reference tag of history batches. A fixed tag suffices because each batch is written in one piece.
 const BATCH: &str = "history";
 
-/// Tag of a batch that has fewer messages than there are.
+/// Message tag that marks a history batch as incomplete, meaning that more messages are available.
 const MORE_TAG: &str = "chatroom.dev/more";
 
 pub(super) const NO_SPACE: &str = "Too much output is already waiting for you, please try again";
 
-/// The lines of some messages of a reply.
+/// History messages encoded as IRC lines, truncated to fit into the connection's output buffer.
 pub(super) struct Lines {
     pub(super) bytes: Vec<u8>,
-    /// The messages that have fit into the output.
+    /// Indexes of the history records that fit and are included in `bytes`.
     pub(super) shown: Range<usize>,
 }
 
-/// Messages of each conversation that a returning client is sent unasked.
+/// Maximum number of missed messages per conversation that are replayed to a reconnecting client.
 pub(super) const PLAYED_BACK: usize = 100;
 
 impl Worker {
-    /// History to read on another thread. The results go to [`Self::history_read`].
+    /// Takes the queued history reads, which the caller runs on another thread.
+    ///
+    /// Pass each result to [`Self::complete_history_read`].
     pub fn take_history_jobs(&mut self) -> Vec<HistoryJob> {
         std::mem::take(&mut self.outbox.history_jobs)
     }
 
-    /// Writes the reply at the place in the output where it was due.
+    /// Handles the result of a background history read.
+    ///
+    /// The reply is inserted into the connection's output at the offset where it was requested, ahead of any
+    /// later lines.
     pub fn history_read(&mut self, ReadHistory { connection: id, number, found }: ReadHistory, now: Now) {
         self.now = now;
         let Some(connection) = self.connections.find_mut(id) else { return };
@@ -56,8 +61,8 @@ impl Worker {
             return;
         };
         let Reading { at, label, reply, .. } = connection.readings.remove(nth);
-        let (later, pending) =
-            (connection.output.split_off(at, &mut self.shared_lines), connection.pending.len());
+        let later = connection.output.split_off(at, &mut self.shared_lines);
+        let pending = connection.pending.len();
         connection.held_bytes = later.len();
         let label = label.map(|label| connection.labels.begin(&label));
         self.answer(Asker { id, label }).send_history(reply, found);
@@ -70,7 +75,9 @@ impl Worker {
             return;
         }
         let added = connection.output.len() - at;
-        connection.readings.iter_mut().skip(nth).for_each(|reading| reading.at += added);
+        for reading in connection.readings.iter_mut().skip(nth) {
+            reading.at += added;
+        }
         connection.output.own(&mut self.shared_lines).extend(later);
         self.mark_dirty(id);
         self.run_input(id);
@@ -132,7 +139,9 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// The conversations whose last message was sent between the two times. The limit counts from the first.
+    /// Sends the `CHATHISTORY TARGETS` reply: the conversations whose last message is between the two times.
+    ///
+    /// If more than `limit` conversations match, those closest to `from_ms` are sent.
     fn send_targets(&mut self, mut targets: Vec<(u64, String)>, (from_ms, to_ms): (u64, u64), limit: usize) {
         targets.retain(|(at_ms, _)| from_ms.min(to_ms) < *at_ms && *at_ms < from_ms.max(to_ms));
         targets.sort_unstable();
@@ -156,7 +165,7 @@ impl<Who> Request<'_, Who> {
     }
 
     fn send_missed(&mut self, name: &str, mut records: Vec<Record>, recipient: UserId) {
-        // Not what the account's other users have seen.
+        // Skip direct messages that the account's other users have already received.
         records.retain(|record| match record.event.kind {
             EventKind::Message { target: Target::User { user }, .. } => user == recipient,
             _ => true,
@@ -170,13 +179,16 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// The lines that fit into the output, or `None` if not even one message does. Each comes with the name of its
-    /// conversation; with `names_people`, a direct message says that name.
+    /// Encodes as many history records as fit into the connection's output. Returns `None` if not even one
+    /// fits.
+    ///
+    /// Each record is paired with the name of its conversation. If `tag_conversation` is set, direct messages
+    /// carry that name in a message tag.
     pub(super) fn history_lines(
         &self,
         records: &[(&str, &Record)],
         keep: Keep,
-        names_people: bool,
+        tag_conversation: bool,
     ) -> Option<Lines> {
         let first = match keep {
             Keep::Oldest => 0,
@@ -187,7 +199,7 @@ impl<Who> Request<'_, Who> {
         while shown.len() < records.len() {
             let is_later = shown.start == 0 || (shown.end < records.len() && shown.len().is_multiple_of(2));
             let (name, record) = records[if is_later { shown.end } else { shown.start - 1 }];
-            let line = self.history_line(name, record, names_people);
+            let line = self.history_line(name, record, tag_conversation);
             let Some(left) = capacity.checked_sub(line.len()) else { break };
             capacity = left;
             if is_later {
@@ -202,16 +214,16 @@ impl<Who> Request<'_, Who> {
             .then(|| Lines { bytes: lines.make_contiguous().concat(), shown })
     }
 
-    fn history_line(&self, name: &str, record: &Record, names_people: bool) -> Vec<u8> {
+    fn history_line(&self, name: &str, record: &Record, tag_conversation: bool) -> Vec<u8> {
         let Some((target, message)) = record.message() else { return Vec::new() };
         let (connection, replicas, position) =
             (self.connection(), &self.worker.replicas, record.event.position);
         let (target, conversation) = match target {
-            Target::User { .. } => (&*message.to_nick, names_people.then_some(name)),
+            Target::User { .. } => (&*message.to_nick, tag_conversation.then_some(name)),
             Target::Channel { .. } => (name, None),
         };
         let (text, tags) = match message.kind {
-            // Nobody could delete the reason.
+            // Omit the redaction's reason from history, because it could never be deleted.
             MessageKind::Redact => ("", message.tags.clone()),
             _ => (&*message.text, without_typing(&message.tags)),
         };
@@ -225,8 +237,10 @@ impl<Who> Request<'_, Who> {
         line
     }
 
-    /// Sends lines that carry the batch tag, enclosed in their batch. For a client without batches
-    /// the lines have no tag. `more` is the value of [`MORE_TAG`].
+    /// Sends history lines wrapped in a BATCH, or unwrapped if the client does not support batches.
+    ///
+    /// The lines must already carry the `batch` tag if it is needed. `more` is the value of [`MORE_TAG`], if
+    /// any.
     pub(super) fn history_batch(
         &mut self,
         kind: &str,
@@ -258,7 +272,8 @@ impl<Who> Request<'_, Who> {
     }
 }
 
-/// Some clients say with a message that they are no longer typing.
+/// Removes typing notification tags, which some clients attach to a message to signal that typing has
+/// stopped.
 fn without_typing(tags: &str) -> String {
     let is_typing = |tag: &&str| matches!(tag.split('=').next(), Some("+typing" | "+draft/typing"));
     tags.split(';').filter(|tag| !is_typing(tag)).collect::<Vec<_>>().join(";")

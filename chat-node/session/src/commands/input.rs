@@ -1,4 +1,4 @@
-//! Input from clients: runs lines one at a time, in order, within the rate limit.
+//! Processes client input one line at a time, in order and subject to the rate limit.
 
 use chat_protocol::{Capability, Line, LineError, numeric};
 
@@ -11,17 +11,19 @@ use crate::{
     worker::Worker,
 };
 
-/// Programs cut no line that has fewer bytes.
+/// Minimum length in bytes at which a line is assumed to have been truncated by the client.
 const SHORTEST_CUT: usize = 250;
 
 const TOO_LONG: &str = "Input line was too long, and nothing of it was sent: \
     write lines of up to 510 bytes, and 4094 more for tags";
 
-/// Stands in the queue for a line that was too long. No other line begins with CR.
+/// Placeholder in the input queue for a line that was dropped for being too long.
+///
+/// It cannot be mistaken for real input, because leading CRs are stripped from every line.
 const DROPPED: &[u8] = b"\r";
 
 impl Worker {
-    /// Handles one line, without its line ending.
+    /// Handles a line received from a client. `line` excludes the line ending.
     pub fn receive(&mut self, id: ConnectionId, line: &[u8], now: Now) {
         self.now = now;
         let line = without_padding(line);
@@ -30,11 +32,11 @@ impl Worker {
             return;
         }
         connection.last_heard_ms = now.monotonic_ms;
-        let was_asked = connection.ping_sent_ms.take().is_some();
+        let awaits_pong = connection.ping_sent_ms.take().is_some();
         connection.is_new = false;
-        // The answer to a PING neither waits behind other lines nor counts towards the rate limit: while a command
-        // waits, the client has to send many.
-        if let Some(identity) = connection.identity().filter(|_| was_asked)
+        // An expected PONG bypasses the queue and the rate limit, because the server sends frequent PINGs
+        // while a command is blocked.
+        if let Some(identity) = connection.identity().filter(|_| awaits_pong)
             && Line::parse(line).is_ok_and(|line| line.is("PONG") && line.label().is_none())
         {
             self.to(id).of(identity).handle_pong();
@@ -50,7 +52,7 @@ impl Worker {
         if connection.input_bytes <= limit {
             return;
         }
-        // One message of such a client may be larger than the limit.
+        // A single multiline message may exceed the limit, so multiline clients are paused, not disconnected.
         if connection.throttled && !connection.has(Capability::Multiline) {
             self.counters.closed_flood += 1;
             self.close(id, CloseReason::ExcessFlood);
@@ -82,14 +84,14 @@ impl Worker {
         self.to(id).numeric_text(numeric::ERR_INPUTTOOLONG, &[], TOO_LONG);
     }
 
-    /// Runs the queued lines of connections that can continue.
+    /// Runs the queued input of every connection that has become runnable.
     pub(crate) fn run_waiting(&mut self) {
         while let Some(id) = self.runnable.pop() {
             self.run_input(id);
         }
     }
 
-    /// Runs the queued lines of one connection until one has to wait.
+    /// Runs a connection's queued lines until the queue is empty or a command has to wait.
     pub(crate) fn run_input(&mut self, id: ConnectionId) {
         while let Some(connection) = self.connections.find_mut(id) {
             let Some(line) = connection.input.pop_front() else { break };
@@ -103,7 +105,7 @@ impl Worker {
             let connection = self.connections.get_mut(id);
             connection.input_bytes -= line.len();
             if connection.left_because.is_some() {
-                // The client cannot answer a PING, so its connection times out only without progress.
+                // The client has left and cannot reply to a PING, so only time out if no progress is made.
                 connection.ping_sent_ms = None;
             }
         }
@@ -131,18 +133,18 @@ impl Worker {
             connection.lose_line();
             return Flow::Done;
         }
-        let (line, is_cut) = match Line::parse(bytes) {
+        let (line, is_truncated) = match Line::parse(bytes) {
             Err(LineError::InvalidUtf8) => (without_half_letter(bytes).ok_or(LineError::InvalidUtf8), true),
             line => (line, false),
         };
-        let is_collected = line.as_ref().is_ok_and(|line| connection.collect(line, is_cut));
+        let is_collected = line.as_ref().is_ok_and(|line| connection.collect(line, is_truncated));
         if is_collected && connection.is_line_free() {
             return Flow::Done;
         }
         let command = line.as_ref().ok().and_then(table::find);
-        let is_extra =
+        let uses_initial_allowance =
             command.is_some_and(|command| command.is_for_each_channel) && connection.arrival.take(ticks);
-        connection.throttled = !is_extra && !connection.bucket.take(&limits, now);
+        connection.throttled = !uses_initial_allowance && !connection.bucket.take(&limits, now);
         if connection.throttled {
             self.throttled.push(id);
             return Flow::Wait;
@@ -151,8 +153,8 @@ impl Worker {
             Ok(_) if is_collected => Flow::Done,
             Ok(line) => {
                 let flow = self.run_command(id, command, &line);
-                // In Latin-1, the last letter may have been a whole one.
-                if is_cut && flow == Flow::Done {
+                // Warn the client: if it sends Latin-1, the dropped byte was a complete character.
+                if is_truncated && flow == Flow::Done {
                     let text = "The last letter of your line is not complete in UTF-8, and was left out";
                     self.to(id).standard_reply("WARN", command_of(bytes), "INVALID_UTF8", &[], text);
                 }
@@ -162,12 +164,15 @@ impl Worker {
         };
         if flow == Flow::Wait {
             let connection = self.connections.get_mut(id);
-            if is_extra { connection.arrival.refund() } else { connection.bucket.refund() }
+            if uses_initial_allowance { connection.arrival.refund() } else { connection.bucket.refund() }
         }
         flow
     }
 
-    /// Rejects a line in its turn, and with its label: the client waits for the answer to that.
+    /// Sends the error for a line that could not be parsed, once all earlier commands have completed.
+    ///
+    /// The error carries the line's `label` tag, because the client is waiting for a response with that
+    /// label.
     fn answer_rejected(&mut self, id: ConnectionId, bytes: &[u8], error: LineError) -> Flow {
         let connection = self.connections.get_mut(id);
         if !connection.pending.is_empty() {
@@ -206,24 +211,26 @@ impl Worker {
     }
 }
 
-/// The command of a line that is not UTF-8, or `*` if it has no known one.
+/// Returns the command name of a line that is not valid UTF-8, or `*` if the command is unknown.
 fn command_of(bytes: &[u8]) -> &'static str {
     let text = String::from_utf8_lossy(bytes);
-    // Without the parameters: with its replacement characters, the line may be too long.
+    // Parse only the verb, since the replacement characters may have made the whole line too long.
     let verb = text.split(' ').find(|word| !word.is_empty() && !word.starts_with(['@', ':']));
     let line = verb.and_then(|verb| Line::parse(verb.as_bytes()).ok());
     line.as_ref().and_then(table::find).map_or("*", |command| command.name)
 }
 
-/// The label of a line of which only the tags may be valid.
+/// Extracts the `label` tag from a line whose remainder may be malformed.
 fn label_of(bytes: &[u8]) -> Option<String> {
     let tags = bytes.split(|byte| *byte == b' ').next().filter(|tags| tags.starts_with(b"@"))?;
     let line = [tags, b" PING"].concat();
     Line::parse(&line).ok()?.label().map(|label| label.to_string())
 }
 
-/// Removes what programs write around their lines: a byte order mark, the NUL that ends a string in C, and the CR
-/// of line ends that were converted twice (CR CR LF) or are the other way round (LF CR).
+/// Strips a leading byte order mark, and any NUL and CR bytes at either end of a line.
+///
+/// NULs come from C string terminators. CRs come from line endings that were converted twice (CR CR LF) or
+/// reversed (LF CR).
 fn without_padding(line: &[u8]) -> &[u8] {
     let mut line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
     while let [b'\r' | 0, rest @ ..] | [rest @ .., b'\r' | 0] = line {
@@ -232,12 +239,14 @@ fn without_padding(line: &[u8]) -> &[u8] {
     line
 }
 
-/// The line without the beginning of a letter at the end of its text: many programs cut long lines by counting
-/// bytes. A name or a password is never shortened.
+/// Parses a line that ends in an incomplete UTF-8 character, by dropping that character.
+///
+/// Many clients truncate long lines at a byte offset. Returns `None` unless the line ends in free text, so
+/// that a name or password is never shortened.
 fn without_half_letter(bytes: &[u8]) -> Option<Line<'_>> {
     let error = std::str::from_utf8(bytes).err().filter(|error| error.error_len().is_none())?;
     let (whole, half) = bytes.split_at(error.valid_up_to());
-    // More likely a small letter of Latin-1, as in `café`.
+    // The last byte is more likely a lowercase Latin-1 letter, as in `café`.
     if matches!(half, [0xDF..=0xFF]) && whole.is_ascii() && whole.len() < SHORTEST_CUT {
         return None;
     }

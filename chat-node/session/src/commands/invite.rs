@@ -1,4 +1,4 @@
-//! INVITE.
+//! The INVITE command.
 
 use chat_protocol::{Line, numeric, tags};
 use chat_state::{
@@ -14,7 +14,8 @@ use crate::{
     types::Flow,
 };
 
-/// Tag of the NOTICE that an absent account finds in the place of an INVITE. Its value is the channel.
+/// Message tag on the NOTICE that an offline account receives instead of an INVITE. Its value is the channel
+/// name.
 const INVITE_TAG: &str = "+chatroom.dev/invite";
 
 impl Request<'_> {
@@ -27,14 +28,16 @@ impl Request<'_> {
         Flow::Done
     }
 
-    /// None if the client was told why not.
-    fn invite_to(&mut self, nick: &str, name: &str) -> Option<Flow> {
-        let leaves_notices = self.leaves_notices();
-        if !(leaves_notices && self.worker.has_owner(nick)) {
+    /// Invites `nick` to a channel. Returns `None` if the invitation was rejected with an error reply.
+    fn invite_to(&mut self, nick: &str, channel_name: &str) -> Option<Flow> {
+        let supports_offline = self.leaves_notices();
+        if !(supports_offline && self.worker.has_owner(nick)) {
             self.user_or_401(nick)?;
         }
-        let channel_ref = self.channel_or_403(name)?;
-        (self.may_act(&channel_ref) && self.may_write("INVITE")).then_some(())?;
+        let channel_ref = self.channel_or_403(channel_name)?;
+        if !self.may_act(&channel_ref) || !self.may_write("INVITE") {
+            return None;
+        }
         let replicas = &self.worker.replicas;
         let Some((target, found)) = replicas.addressee(nick) else {
             self.open_mailbox(nick);
@@ -45,7 +48,8 @@ impl Request<'_> {
             self.numeric(numeric, &[&target_nick]);
             return None;
         }
-        if leaves_notices && replicas.has_no_client(target) && !self.reaches(&[replicas.home_shard(target)]) {
+        if supports_offline && replicas.has_no_client(target) && !self.reaches(&[replicas.home_shard(target)])
+        {
             return Some(Flow::Wait);
         }
         let (prefix, shard) = (self.worker.replicas.prefix_of(self.identity)?, channel_ref.id.shard);
@@ -64,18 +68,21 @@ impl Request<'_> {
         self.worker.has_mailboxes() && self.worker.replicas.has_rich_messages()
     }
 
-    /// The user has invited somebody. An account that has no client gets a direct message, which history keeps.
+    /// Notifies `target` of an invitation by direct message if their account is offline.
+    ///
+    /// Unlike an INVITE, the direct message is stored in history.
     pub(crate) fn leave_invitation(&mut self, target: UserId, channel: &str) {
         let (directory, home) = (self.worker.replicas.directory(), self.worker.replicas.home_shard(target));
-        let is_reached = directory.user(self.identity.user).is_some_and(|own| own.reach.contains(&home));
-        if self.worker.replicas.has_no_client(target) && is_reached && self.leaves_notices() {
+        let has_shard_access =
+            directory.user(self.identity.user).is_some_and(|own| own.reach.contains(&home));
+        if self.worker.replicas.has_no_client(target) && has_shard_access && self.leaves_notices() {
             let mut tag = format!("{INVITE_TAG}=").into_bytes();
             tags::escape_into(channel, &mut tag);
             self.notify(target, &format!("I have invited you to {channel}"), &String::from_utf8_lossy(&tag));
         }
     }
 
-    /// Sends 336 and 337: the channels to which the user was invited and that it has not joined.
+    /// Lists the channels that the user has been invited to but has not joined (`RPL_INVITELIST`).
     fn show_invitations(&mut self) {
         let (replicas, user) = (&self.worker.replicas, self.identity.user);
         let account = replicas.directory().named_account_of(user).map(|account| account.number);
@@ -93,7 +100,9 @@ impl Request<'_> {
 }
 
 impl Replicas {
-    /// Whether the user has an account, and no connection. A session that could be resumed may expire instead.
+    /// Returns whether the user is signed in to an account but has no connected client.
+    ///
+    /// Detached sessions count as offline, because they may expire without being resumed.
     fn has_no_client(&self, user: UserId) -> bool {
         let directory = self.directory();
         let sessions = directory.user(user).into_iter().flat_map(|found| &found.sessions);

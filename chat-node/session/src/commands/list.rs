@@ -1,4 +1,4 @@
-//! LIST, with the conditions of ELIST.
+//! The LIST command, including the ELIST search conditions.
 
 use chat_protocol::{
     Folded, Line, LineWriter,
@@ -24,7 +24,7 @@ impl Request<'_> {
         let request = ListRequest::parse(Some(&asked));
         self.numeric_text(numeric::RPL_LISTSTART, &["Channel"], numeric::RPL_LISTSTART.text());
         let client = self.client_name();
-        let mut answer = self.long_reply();
+        let mut reply = self.long_reply();
         let budget = WorkBudget::new();
         let shown = self
             .worker
@@ -36,7 +36,7 @@ impl Request<'_> {
             .filter(|channel| request.accepts(&self.worker.summary(channel)));
         for channel in shown {
             let topic = channel.topic.as_ref().map_or("", |topic| &topic.text);
-            let fits = answer.add_within(&budget, |out| {
+            let fits = reply.add_within(&budget, |out| {
                 LineWriter::begin(out)
                     .numeric(&self.worker.config.server_name, numeric::RPL_LIST, &client)
                     .param(&channel.name)
@@ -47,8 +47,8 @@ impl Request<'_> {
                 break;
             }
         }
-        let answer = answer.cut_if_exhausted(&budget);
-        self.reply_long("LIST", answer);
+        let reply = reply.cut_if_exhausted(&budget);
+        self.reply_long("LIST", reply);
         self.numeric(numeric::RPL_LISTEND, &[]);
     }
 }
@@ -66,7 +66,8 @@ impl Worker {
 }
 
 impl Replicas {
-    /// The channels that can match: the named ones, or all.
+    /// Returns the channels that could match a LIST request: those it names exactly, or otherwise all
+    /// channels.
     fn listed<'a>(&'a self, request: &ListRequest<'a>) -> Box<dyn Iterator<Item = &'a Channel> + 'a> {
         if request.names.is_empty() || request.names.iter().any(|name| has_wildcard(name)) {
             return Box::new(self.channels().iter().flat_map(ChannelShard::channels));

@@ -1,35 +1,38 @@
-//! Replies that can be long (WHO, LIST, CHATHISTORY), limited by the free space in the connection's
-//! output and by the time that one command may take on its worker.
+//! Size and work limits for replies that can be long (WHO, LIST, CHATHISTORY).
+//!
+//! A reply is limited by the free space in the connection's output buffer, and by how long one command may
+//! block its worker thread.
 
 use std::cell::Cell;
 
 use crate::request::Request;
 
-/// The lines of one reply.
+/// A size-limited buffer for the lines of one reply.
 pub(crate) struct LongReply {
     lines: Vec<u8>,
     capacity: usize,
     truncated: bool,
 }
 
-/// Maximum cost of one command, in characters read or written or equivalent work. It takes a few
-/// milliseconds, during which the worker serves nobody else.
+/// Maximum work for one command, measured in characters processed or the equivalent.
+///
+/// This much work takes a few milliseconds, during which the worker thread serves no other client.
 const MAX_WORK: usize = 1 << 20;
 
-/// The part of [`MAX_WORK`] that a command has left.
+/// The amount of work that a command may still do, starting at [`MAX_WORK_PER_COMMAND`].
 pub(super) struct WorkBudget(Cell<usize>);
 
 impl WorkBudget {
-    /// Cost of visiting a user or a channel.
+    /// Cost of examining one user or channel.
     pub(super) const SCAN: usize = 32;
-    /// Cost of writing a line about one.
+    /// Cost of writing one reply line.
     pub(super) const LINE: usize = 192;
 
     pub(super) fn new() -> Self {
         Self(Cell::new(MAX_WORK))
     }
 
-    /// Subtracts the cost. If it exceeds the budget, returns false and leaves nothing.
+    /// Deducts `cost` from the budget. If the budget is insufficient, sets it to zero and returns `false`.
     pub(super) fn spend(&self, cost: usize) -> bool {
         let left = self.0.get().checked_sub(cost);
         self.0.set(left.unwrap_or(0));
@@ -38,24 +41,26 @@ impl WorkBudget {
 }
 
 impl LongReply {
-    /// Adds a line if the budget allows it; otherwise the same as [`Self::add`].
+    /// Adds a line and charges its cost to `budget`. Returns `false` if the budget or the buffer is
+    /// exhausted.
     pub(super) fn add_within(&mut self, budget: &WorkBudget, write: impl FnOnce(&mut Vec<u8>)) -> bool {
         self.truncated |= !budget.spend(WorkBudget::LINE);
         !self.truncated && self.add(write)
     }
 
-    /// Marks the reply as truncated if the search exhausted its budget: there may be more matches.
+    /// Marks the reply as truncated if `budget` is exhausted, since there may be more matches.
     pub(super) fn cut_if_exhausted(mut self, budget: &WorkBudget) -> Self {
         self.truncated |= budget.0.get() == 0;
         self
     }
 
-    /// Adds a line that the client needs, whatever the limit is.
+    /// Adds a line even if it exceeds the size limit.
     pub(super) fn add_always(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         write(&mut self.lines);
     }
 
-    /// Adds a line, or records that it did not fit. Returns false if no more lines fit.
+    /// Adds a line if it fits, and otherwise marks the reply as truncated. Returns `false` once it is
+    /// truncated.
     pub(crate) fn add(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> bool {
         let before = self.lines.len();
         write(&mut self.lines);
@@ -72,22 +77,26 @@ impl<Who> Request<'_, Who> {
         LongReply { lines: Vec::new(), capacity: self.reply_capacity(), truncated: false }
     }
 
-    /// A list of members may use more of the space: nobody can ask for a part of it.
+    /// Creates a buffer for a NAMES reply.
+    ///
+    /// It is 50 % larger than for other replies, because a client cannot request a member list in parts.
     pub(super) fn names_reply(&self) -> LongReply {
         let capacity = self.reply_capacity();
         LongReply { capacity: capacity + capacity / 2, ..self.long_reply() }
     }
 
-    /// Maximum size of a long reply in bytes: half of the free space in the connection's output.
-    /// The rest is left for messages that arrive meanwhile, and for the tags that a label adds.
+    /// Returns the maximum size of a long reply in bytes: half of the free space in the connection's output
+    /// buffer.
+    ///
+    /// The other half is reserved for messages that arrive in the meantime, and for `labeled-response` tags.
     pub(crate) fn reply_capacity(&self) -> usize {
         self.worker.config.limits.max_waiting_output.saturating_sub(self.connection().waiting_output()) / 2
     }
 
-    /// Sends the lines, with a NOTE if the reply was truncated.
-    pub(crate) fn reply_long(&mut self, verb: &str, answer: LongReply) {
-        self.reply(|_, out| *out = answer.lines);
-        if answer.truncated {
+    /// Sends a buffered reply, followed by `NOTE TOO_MANY_MATCHES` if it was truncated.
+    pub(crate) fn reply_long(&mut self, verb: &str, reply: LongReply) {
+        self.reply(|_, out| *out = reply.lines);
+        if reply.truncated {
             let text = "There may be more matches than fit into one reply; narrow your request";
             self.standard_reply("NOTE", verb, "TOO_MANY_MATCHES", &[], text);
         }

@@ -1,4 +1,4 @@
-//! PRIVMSG, NOTICE, TAGMSG.
+//! The message commands PRIVMSG, NOTICE and TAGMSG.
 
 use std::sync::Arc;
 
@@ -23,20 +23,21 @@ use crate::{
     worker::Worker,
 };
 
-/// One element for each target of a line. Nearly every line has one.
+/// A list with one element per message target. It stores one inline, since nearly all messages have one
+/// target.
 type PerTarget<T> = SmallVec<[T; 1]>;
 
-/// The destination of a message, as far as this node knows it.
+/// The channel or user that a message is addressed to, resolved from this chat node's current state.
 struct Recipient {
     shard: ShardId,
     target: Target,
-    /// The target as the sender wrote it.
+    /// The target name exactly as the sender wrote it.
     written: String,
     to_nick: String,
     away: Option<String>,
 }
 
-/// The reply for a target that gets no message.
+/// A target that a message cannot be delivered to, and the error numeric to reply with.
 struct Undeliverable<'a> {
     numeric: Numeric,
     target: &'a str,
@@ -103,12 +104,12 @@ impl Request<'_> {
                 }
             },
         };
-        let written: PerTarget<&str> = targets.split(',').filter(|target| !target.is_empty()).collect();
-        if written.is_empty() {
+        let raw_targets: PerTarget<&str> = targets.split(',').filter(|target| !target.is_empty()).collect();
+        if raw_targets.is_empty() {
             self.no_recipient(verb);
             return Flow::Done;
         }
-        if let [target] = written[..]
+        if let [target] = raw_targets[..]
             && let Some(service) = Service::named(target)
         {
             match service {
@@ -119,18 +120,18 @@ impl Request<'_> {
             }
             return Flow::Done;
         }
-        if let (Some(text), true) = (&id_text, written.len() > 1) {
+        if let (Some(text), true) = (&id_text, raw_targets.len() > 1) {
             self.fail(verb, "INVALID_TARGET", &[text], "A message with an id can only have one target");
             return Flow::Done;
         }
-        if written.len() > MAX_TARGETS {
+        if raw_targets.len() > MAX_TARGETS {
             self.numeric(numeric::ERR_TOOMANYTARGETS, &[targets]);
             return Flow::Done;
         }
         if !self.may_write(verb) {
             return Flow::Done;
         }
-        let flow = self.send_to(&written, &Draft { kind, text, tags: &tags, id: message_id });
+        let flow = self.send_to(&raw_targets, &Draft { kind, text, tags: &tags, id: message_id });
         let is_too_long = || reaction_bytes(&tags).is_some_and(|bytes| bytes > MAX_REACTION_BYTES);
         if flow == Flow::Done
             && kind == MessageKind::Tagmsg
@@ -145,24 +146,27 @@ impl Request<'_> {
         flow
     }
 
-    fn send_to(&mut self, written: &[&str], draft: &Draft<'_>) -> Flow {
+    fn send_to(&mut self, raw_targets: &[&str], draft: &Draft<'_>) -> Flow {
         let (verb, has_mailboxes) = (verb(draft.kind), self.worker.has_mailboxes());
         let found: PerTarget<Result<Recipient, Undeliverable<'_>>> =
-            written.iter().map(|target| self.recipient(target, has_mailboxes)).collect();
+            raw_targets.iter().map(|target| self.recipient(target, has_mailboxes)).collect();
         let pending = !self.connection().pending.is_empty();
         if pending && found.iter().any(Result::is_err) {
             // An error must not overtake the replies to earlier messages.
             return Flow::Wait;
         }
-        // What is not stored opens no mailbox.
-        let mut unknown = found.iter().filter_map(|recipient| recipient.as_ref().err());
-        let is_absent = |found: &&Undeliverable<'_>| {
+        // Only open a mailbox (a placeholder user for offline messages) if history will store the message.
+        let mut undeliverable = found.iter().filter_map(|recipient| recipient.as_ref().err());
+        let is_offline_account = |found: &&Undeliverable<'_>| {
             found.numeric == numeric::ERR_NOSUCHNICK && self.worker.has_owner(found.target)
         };
+        let is_stored = || {
+            draft.kind.is_text()
+                || (reaction_bytes(draft.tags).is_some() && self.worker.replicas.has_rich_messages())
+        };
         if has_mailboxes
-            && let Some(Undeliverable { target: account, .. }) = unknown.find(is_absent)
-            && (draft.kind.is_text()
-                || (reaction_bytes(draft.tags).is_some() && self.worker.replicas.has_rich_messages()))
+            && let Some(Undeliverable { target: account, .. }) = undeliverable.find(is_offline_account)
+            && is_stored()
         {
             self.open_mailbox(account);
             return Flow::Wait;
@@ -219,7 +223,9 @@ impl Request<'_> {
         self.propose(shard, Command::Channel(ChannelCommand::Message { target, message }), kind);
     }
 
-    /// Sends a NOTICE in the user's name, which must reach the recipient's shard.
+    /// Sends a NOTICE from this user to `recipient`.
+    ///
+    /// The user must already be allowed to propose to the recipient's shard.
     pub(super) fn notify(&mut self, recipient: UserId, text: &str, tags: &str) {
         let replicas = &self.worker.replicas;
         if let Some(recipient) = replicas.recipient(&replicas.nick_or(recipient, ""), true) {
@@ -245,7 +251,7 @@ impl Request<'_> {
     }
 
     pub(super) fn open_mailbox(&mut self, account: &str) {
-        // The label belongs to the line, which will run again.
+        // The response label stays with the client's command, which will be retried.
         let command =
             DirectoryCommand::OpenMailbox { account: account.to_owned(), shards: self.worker.config.shards };
         self.unlabelled().propose_account(command, PendingKind::OpenMailbox);
@@ -260,12 +266,12 @@ impl Request<'_> {
 }
 
 impl Worker {
-    /// Whether messages wait for accounts that are not connected.
+    /// Returns whether direct messages to offline accounts are stored for later delivery.
     pub(super) fn has_mailboxes(&self) -> bool {
         self.config.offline_messages && self.knows_devices()
     }
 
-    /// Whether the nick is the name of one person's account.
+    /// Returns whether `nick` is the name of an account other than the shared guest account.
     pub(super) fn has_owner(&self, nick: &str) -> bool {
         self.replicas.directory().account(nick).is_some() && !self.is_guest_account(nick)
     }
@@ -275,9 +281,10 @@ impl Replicas {
     fn recipient(&self, written: &str, has_mailboxes: bool) -> Option<Recipient> {
         let (status, plain) = name::split_status_target(written, "~&@%+");
         let is_known = |rank: &MemberPrefix| rank.since() <= self.level();
-        let of = |symbol| MemberPrefix::ALL.into_iter().find(|rank| shown_rank(*rank).prefix() == symbol);
-        let at_least = status.and_then(of).filter(is_known);
-        // Before every node knows the rank, its symbol is a part of the name.
+        let rank_of_symbol =
+            |symbol| MemberPrefix::ALL.into_iter().find(|rank| shown_rank(*rank).prefix() == symbol);
+        let at_least = status.and_then(rank_of_symbol).filter(is_known);
+        // Until every chat node supports the rank, its symbol is treated as part of the name.
         let plain = if status.is_some() && at_least.is_none() { written } else { plain };
         if name::names_channel(plain) {
             let channel = self.find_channel(plain)?.id;
@@ -302,7 +309,7 @@ impl Replicas {
     }
 }
 
-/// The message as the client sent it, the same for every target.
+/// The content of a message as the client sent it, shared by all of its targets.
 struct Draft<'a> {
     kind: MessageKind,
     text: &'a str,
@@ -311,7 +318,7 @@ struct Draft<'a> {
 }
 
 impl Draft<'_> {
-    /// Keeps the text as the client sent it; the state machine cuts it to fit.
+    /// Builds the message to propose for one target. Overlong text is truncated later, by the state machine.
     fn message(&self, prefix: Arc<str>, to_nick: String, attribution: Option<Attribution>) -> Message {
         Message {
             kind: self.kind,

@@ -1,14 +1,18 @@
-//! Commands: dispatch by the [`table`], and the order in which commands run.
+//! Dispatches IRC commands through the command [`table`], and controls the order in which they run.
 //!
-//! Commands take effect in the order in which they were sent. Messages may be in flight in the log
-//! together. Every other command, and a message behind one, waits until everything before it has
-//! been answered. A reply therefore always reflects the client's earlier commands.
+//! Commands take effect in the order in which they were sent. Several messages (PRIVMSG and the like) may be
+//! in flight in the log at once. Any other command, and any message that follows such a command, waits until
+//! all earlier commands have completed. A reply therefore always reflects the client's earlier commands.
 //!
-//! `input.rs` queues the lines, `table.rs` lists every command, and `timers.rs` has the timeouts of
-//! connections. A file for each topic carries the commands out: `channel.rs`, `message.rs` with `multiline.rs`, `redact.rs`,
-//! `mode.rs`, `moderate.rs`, `invite.rs`, `history.rs` with `history_reply.rs`, `search.rs`, `users.rs` with WHOIS, `who.rs`,
-//! `list.rs`, `monitor.rs`, `read_marker.rs`, `preferences.rs`, `account.rs` with NickServ, `channel_service.rs` with
-//! ChanServ, `server_operator.rs`, `session.rs` with NICK and QUIT, `server.rs` with MOTD.
+//! `input.rs` queues incoming lines, `table.rs` lists every command, and `timers.rs` enforces connection
+//! timeouts. The handlers are grouped by topic:
+//!
+//! - Channels: `channel.rs`, `mode.rs`, `kick.rs`, `invite.rs`, `list.rs`, `channel_service.rs` (ChanServ).
+//! - Messages: `message.rs`, `multiline.rs`, `redact.rs`.
+//! - History: `history.rs`, `history_reply.rs`, `search.rs`, `read_marker.rs`.
+//! - Users: `users.rs` (WHOIS), `who.rs`, `monitor.rs`, `preferences.rs`, `account.rs` (NickServ),
+//!   `session.rs` (NICK, QUIT).
+//! - The server: `server.rs` (MOTD), `server_operator.rs`.
 
 mod account;
 mod channel;
@@ -72,8 +76,10 @@ impl Request<'_> {
         Flow::Done
     }
 
-    /// Whether the user may propose to these shards. If not, requests access; the line must then
-    /// run again.
+    /// Ensures that the user is allowed to propose to each of `shards`.
+    ///
+    /// Returns `false` if access is missing, after requesting it from the directory shard. The caller must
+    /// then retry the command later.
     pub(crate) fn reaches(&mut self, shards: &[ShardId]) -> bool {
         let Some(user) = self.worker.replicas.directory().user(self.identity.user) else { return false };
         let mut missing: Vec<ShardId> =
@@ -83,7 +89,7 @@ impl Request<'_> {
         if missing.is_empty() {
             return true;
         }
-        // The label belongs to the line, which will run again.
+        // The response label stays with the client's command, which will be retried.
         let command = Command::Directory(DirectoryCommand::Reach { shards: missing });
         self.unlabelled().propose(ShardId::DIRECTORY, command, PendingKind::Reach);
         false
@@ -95,10 +101,10 @@ impl<Who> Request<'_, Who> {
         self.numeric(numeric::ERR_NEEDMOREPARAMS, &[verb]);
     }
 
-    /// Whether the log accepts requests. If not, the client is told why.
+    /// Returns whether the chat node accepts writes. If it does not, sends `FAIL READ_ONLY` with the reason.
     pub(crate) fn may_write(&mut self, verb: &str) -> bool {
-        let lasting = self.worker.lack_of_memory().filter(|_| self.worker.overload().is_some());
-        match self.worker.read_only.clone().or(lasting.map(str::to_owned)) {
+        let out_of_memory = self.worker.lack_of_memory().filter(|_| self.worker.overload().is_some());
+        match self.worker.read_only.clone().or(out_of_memory.map(str::to_owned)) {
             Some(reason) => {
                 self.fail(verb, "READ_ONLY", &[], &reason);
                 false
@@ -109,7 +115,7 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Runs one line of a connection that is not registered yet.
+    /// Runs a command from a connection that has not completed IRC registration.
     fn run_early(&mut self, id: ConnectionId, command: Option<&CommandInfo>, line: &Line<'_>) {
         let mut request = self.to(id);
         match command.and_then(|command| Some((command, command.early?))) {
@@ -141,46 +147,58 @@ impl Worker {
             }
             _ => None,
         };
-        let before = self.connections.get(id).pending.len();
+        let pending_before = self.connections.get(id).pending.len();
         let flow = self.answer(Asker { id, label }).of(identity).dispatch(command, line);
         if let Some(label) = label {
-            self.end_of_labelled(id, label, flow, before);
+            self.end_of_labelled(id, label, flow, pending_before);
         }
         flow
     }
 
+    /// Returns whether the connection's next command can run now, without waiting for earlier commands.
     fn may_run(&self, id: ConnectionId, is_message: bool) -> bool {
         #[cfg(feature = "mutations")]
         if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ReadWithoutBarrier) {
             return true;
         }
         let connection = self.connections.get(id);
-        if connection.token_confirmation == Some(TokenConfirmation::Refused)
-            || (connection.search.is_some() && !is_message)
-        {
+        let has_unconfirmed_token = connection.token_confirmation == Some(TokenConfirmation::Refused);
+        let waits_for_search = connection.search.is_some() && !is_message;
+        if has_unconfirmed_token || waits_for_search {
             return false;
         }
         let pending = &connection.pending;
-        let behind_messages =
+        let only_messages_pending =
             || pending.iter().all(|pending| matches!(pending.kind, PendingKind::Message { .. }));
-        pending.is_empty() || (is_message && pending.len() < MAX_PENDING && behind_messages())
+        pending.is_empty() || (is_message && pending.len() < MAX_PENDING && only_messages_pending())
     }
 
-    pub(crate) fn end_of_labelled(&mut self, id: ConnectionId, label: u32, flow: Flow, before: usize) {
+    /// Sends the reply lines that were buffered while a labeled command ran.
+    ///
+    /// `pending_before` is the number of proposals that the connection had pending before the command ran.
+    pub(crate) fn end_of_labelled(
+        &mut self,
+        id: ConnectionId,
+        label: u32,
+        flow: Flow,
+        pending_before: usize,
+    ) {
         let Some(connection) = self.connections.find_mut(id) else { return };
         if flow == Flow::Wait || connection.is_closed() {
             connection.labels.abort(label);
             return;
         }
-        let asked = connection.pending.iter().skip(before).filter(|pending| pending.label == Some(label));
+        let proposals =
+            connection.pending.iter().skip(pending_before).filter(|pending| pending.label == Some(label));
         let (mut remaining, mut single) = (0, true);
-        for pending in asked {
+        for pending in proposals {
             remaining += pending.kind.replies();
             single &= pending.kind.is_answered_by_one_line() && remaining == 1;
         }
         let is_checking = |check: &CredentialCheck| check.label == Some(label);
         if connection.credential_check.as_deref().is_some_and(is_checking) {
-            (remaining, single) = (remaining + 1, false);
+            remaining += 1;
+            single = false;
         }
         let mut lines = Vec::new();
         connection.labels.finish_command(label, remaining, single, &self.config.server_name, &mut lines);
@@ -189,7 +207,7 @@ impl Worker {
 }
 
 impl PendingKind {
-    /// Number of replies from the log that the command still causes.
+    /// Returns the number of proposal results that this command is still waiting for.
     fn replies(&self) -> usize {
         match self {
             Self::Join { rest, .. } => 1 + rest.len(),
@@ -197,7 +215,7 @@ impl PendingKind {
         }
     }
 
-    /// Whether the reply is always a single line, so that a label needs no batch.
+    /// Returns whether the reply is always a single line, so that a labeled response needs no batch.
     fn is_answered_by_one_line(&self) -> bool {
         match self {
             Self::Message { away, .. } => away.is_none(),
@@ -207,7 +225,7 @@ impl PendingKind {
     }
 }
 
-/// `PRI` starts an HTTP/2 connection.
+/// Returns whether `verb` is an HTTP method. This includes `PRI`, which starts an HTTP/2 connection.
 fn is_http_method(verb: &str) -> bool {
     matches!(
         verb,

@@ -1,4 +1,4 @@
-//! MODE of channels and of the user.
+//! The MODE command, for both channel modes and user modes.
 
 use chat_protocol::{
     Folded, Line, Mask, casemap,
@@ -43,19 +43,20 @@ impl Request<'_> {
         };
         let key_length = usize::from(self.worker.replicas.directory().settings().limits.key_length);
         let items = parse_channel_modes(modes, &line.params[2..], MAX_MODES, key_length);
-        let asks_only = |item: &ChannelModeItem<'_>| {
+        let is_read_only = |item: &ChannelModeItem<'_>| {
             matches!(item, ChannelModeItem::Query(_) | ChannelModeItem::Unknown(_))
         };
-        // Everybody may give up a rank.
+        // Any member may remove their own rank.
         let own = self.worker.replicas.nick_or(self.identity.user, "");
-        let gives_up = |item: &ChannelModeItem<'_>| match item {
+        let removes_own_rank = |item: &ChannelModeItem<'_>| match item {
             ChannelModeItem::Change(ChannelModeChange::Rank { sign: Sign::Remove, nick, .. }) => {
                 casemap::same(nick, &own)
             }
             _ => false,
         };
-        let may_change = items.iter().all(asks_only)
-            || ((items.iter().all(gives_up) || self.is_operator(&channel_ref)) && self.may_write("MODE"));
+        let may_change = items.iter().all(is_read_only)
+            || ((items.iter().all(removes_own_rank) || self.is_operator(&channel_ref))
+                && self.may_write("MODE"));
         let mut changes = Vec::new();
         for item in items {
             match item {
@@ -83,8 +84,9 @@ impl Request<'_> {
         self.propose_modes(&channel_ref, without_repeats(&changes));
     }
 
-    /// Whether the user is a half-operator, an operator or a server operator. If not, sends 482,
-    /// which Modern IRC also uses for users outside the channel.
+    /// Returns whether the user is at least a channel half-operator, or is a server operator.
+    ///
+    /// If not, sends `ERR_CHANOPRIVSNEEDED`, which the Modern IRC specification also uses for non-members.
     pub(super) fn is_operator(&mut self, channel_ref: &ChannelRef) -> bool {
         let channel = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
         let operator = channel
@@ -101,13 +103,15 @@ impl Request<'_> {
         self.numeric_text(numeric::ERR_INVALIDMODEPARAM, &params, text);
     }
 
-    /// Converts a requested change for the state machine. `before` holds the earlier changes of the
-    /// same command.
+    /// Validates a requested mode change and converts it to the state machine's representation.
+    ///
+    /// Returns `None` if the change is rejected. `earlier_changes` holds the preceding changes of the same
+    /// MODE command.
     fn mode_change(
         &mut self,
         channel_ref: &ChannelRef,
         change: ChannelModeChange<'_>,
-        before: &[ModeChange],
+        earlier_changes: &[ModeChange],
     ) -> Option<ModeChange> {
         Some(match change {
             ChannelModeChange::Rank { sign, rank, nick } => {
@@ -138,7 +142,13 @@ impl Request<'_> {
                         return None;
                     }
                 };
-                if set && !self.worker.replicas.has_list_capacity(channel_ref, &mask, list_kind(list), before)
+                if set
+                    && !self.worker.replicas.has_list_capacity(
+                        channel_ref,
+                        &mask,
+                        list_kind(list),
+                        earlier_changes,
+                    )
                 {
                     let params = [&*channel_ref.name, &list.letter().to_string()];
                     self.numeric(numeric::ERR_BANLISTFULL, &params);
@@ -146,7 +156,7 @@ impl Request<'_> {
                 }
                 ModeChange::List { list: list_kind(list), mask: mask.to_string(), set }
             }
-            // Nodes at a lower feature level could not read it.
+            // Chat nodes at a lower feature level could not decode this flag.
             ChannelModeChange::Flag { flag, .. }
                 if channel_flag(flag).since() > self.worker.replicas.level() =>
             {
@@ -173,12 +183,12 @@ impl Request<'_> {
         })
     }
 
-    /// Proposes the changes in as few commands as possible, each of which fits into one line for
-    /// every recipient.
+    /// Proposes the mode changes, split into as few proposals as possible such that each fits into one IRC
+    /// line.
     fn propose_modes(&mut self, channel_ref: &ChannelRef, changes: Vec<ModeChange>) {
         let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
-        let around = 1 + prefix.len() + " MODE ".len() + channel_ref.name.len() + 1;
-        let capacity = wire_sizes::BODY_TEXT_BYTES.saturating_sub(around);
+        let overhead = 1 + prefix.len() + " MODE ".len() + channel_ref.name.len() + 1;
+        let capacity = wire_sizes::BODY_TEXT_BYTES.saturating_sub(overhead);
         let mut line: Vec<ModeChange> = Vec::new();
         let mut lines = Vec::new();
         for change in changes {
@@ -197,7 +207,7 @@ impl Request<'_> {
         }
     }
 
-    /// Sends 324 and 329. Only members see the key.
+    /// Sends the channel's modes and creation time. The channel key is only revealed to members.
     pub(crate) fn channel_modes(&mut self, channel_ref: &ChannelRef) {
         let Some(channel) = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else {
             return;
@@ -225,8 +235,9 @@ impl Request<'_> {
         self.numeric_words(numeric::RPL_CREATIONTIME, &[&channel_ref.name, &seconds]);
     }
 
-    /// Sends a list of masks. Everyone who can see the channel may see its bans; only operators may
-    /// see the two lists of exceptions.
+    /// Sends a channel's ban list, ban exception list or invite exception list.
+    ///
+    /// Anyone who can see the channel may see its bans. Only operators may see the exception lists.
     fn show_list(&mut self, channel_ref: &ChannelRef, list: ListMode) {
         let Some(channel) = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else {
             return;
@@ -262,16 +273,17 @@ impl Request<'_> {
             Some(_) => return self.numeric(numeric::ERR_USERSDONTMATCH, &[]),
             None => return self.numeric(numeric::ERR_NOSUCHNICK, &[nick]),
         }
-        let Some(present) = self.worker.replicas.directory().user(self.identity.user).map(|user| user.modes)
+        let Some(current) = self.worker.replicas.directory().user(self.identity.user).map(|user| user.modes)
         else {
             return;
         };
         let is_operator = self.worker.is_server_operator(self.identity.user);
         let Some(modes) = modes else {
-            let is_closed =
+            let is_accounts_only =
                 self.worker.replicas.directory().prefers(self.identity.user, &Preference::AccountsOnly);
-            let (operator, closed) = (if is_operator { "o" } else { "" }, if is_closed { "R" } else { "" });
-            let letters = format!("+{}{operator}{closed}", user_mode_letters(present));
+            let (operator, closed) =
+                (if is_operator { "o" } else { "" }, if is_accounts_only { "R" } else { "" });
+            let letters = format!("+{}{operator}{closed}", user_mode_letters(current));
             self.numeric_words(numeric::RPL_UMODEIS, &[&letters]);
             return;
         };
@@ -282,7 +294,7 @@ impl Request<'_> {
                     let command = DirectoryCommand::ServerOperator { is_operator: false };
                     self.propose_account(command, PendingKind::ServerOperator);
                 }
-                // OPER sets it.
+                // `+o` can only be set with OPER.
                 UserModeItem::Change(_, UserMode::Operator) => {}
                 UserModeItem::Change(sign, UserMode::AccountsOnly)
                     if self.worker.replicas.has_rich_messages() =>
@@ -292,14 +304,14 @@ impl Request<'_> {
                 UserModeItem::Change(_, UserMode::AccountsOnly) | UserModeItem::Unknown(_) => {
                     self.numeric(numeric::ERR_UMODEUNKNOWNFLAG, &[]);
                 }
-                // Only what changes the current modes.
+                // Record the change only if it differs from the current mode.
                 UserModeItem::Change(sign, mode) => {
                     let (changes, wanted) = match sign {
                         Sign::Add => (&mut set, true),
                         Sign::Remove => (&mut clear, false),
                     };
                     if let Some(change) = slot(changes, mode) {
-                        *change = holds(present, mode) != wanted;
+                        *change = holds(current, mode) != wanted;
                     }
                 }
             }
@@ -317,14 +329,15 @@ impl Request<'_> {
 }
 
 impl Replicas {
-    /// Whether the list has space for one more mask, or already contains it. The state machine
-    /// makes the final decision.
+    /// Returns whether a channel's mask list has room for `mask`, or already contains it.
+    ///
+    /// This is only a preliminary check. The state machine makes the final decision.
     fn has_list_capacity(
         &self,
         channel_ref: &ChannelRef,
         mask: &Mask,
         list: ListKind,
-        before: &[ModeChange],
+        earlier_changes: &[ModeChange],
     ) -> bool {
         let Some(channel) = self.shard(channel_ref.id.shard).channel(channel_ref.id) else {
             return true;
@@ -333,17 +346,22 @@ impl Replicas {
             return true;
         }
         let held = channel.bans.len() + channel.exceptions.len() + channel.invitations.len();
-        let added =
-            before.iter().filter(|change| matches!(change, ModeChange::List { set: true, .. })).count();
-        let removed =
-            before.iter().filter(|change| matches!(change, ModeChange::List { set: false, .. })).count();
+        let added = earlier_changes
+            .iter()
+            .filter(|change| matches!(change, ModeChange::List { set: true, .. }))
+            .count();
+        let removed = earlier_changes
+            .iter()
+            .filter(|change| matches!(change, ModeChange::List { set: false, .. }))
+            .count();
         let limit = usize::from(self.directory().settings().limits.list_entries);
         (held + added).saturating_sub(removed) < limit
     }
 }
 
-/// Keeps only the last change of each mode without a parameter. This bounds their number, and the
-/// result is the same.
+/// Removes parameterless mode changes that a later change of the same mode overrides.
+///
+/// This bounds the number of changes without affecting the result.
 fn without_repeats(changes: &[ModeChange]) -> Vec<ModeChange> {
     let same = |one: &ModeChange, other: &ModeChange| match (one, other) {
         (ModeChange::Flag { flag, .. }, ModeChange::Flag { flag: later, .. }) => flag == later,
@@ -378,7 +396,7 @@ fn slot(modes: &mut UserModes, mode: UserMode) -> Option<&mut bool> {
     match mode {
         UserMode::Invisible => Some(&mut modes.invisible),
         UserMode::Bot => Some(&mut modes.bot),
-        // The directory has these elsewhere.
+        // The directory shard stores these modes outside `UserModes`.
         UserMode::Operator | UserMode::AccountsOnly => None,
     }
 }

@@ -1,4 +1,4 @@
-//! KICK.
+//! The KICK command.
 
 use chat_protocol::{Folded, Line, name, numeric};
 use chat_state::{
@@ -48,7 +48,10 @@ impl Request<'_> {
         self.propose(channel_ref.id.shard, Command::Channel(command), kind);
     }
 
-    /// Kicks an account that is not in the channel, but may return. Returns false if the nick names no such account.
+    /// Handles a KICK of an account that is not in the channel, by revoking its invitation or right to
+    /// rejoin.
+    ///
+    /// Returns `false` if `nick` does not refer to an absent account with such a right.
     fn dismiss(&mut self, channel_ref: &ChannelRef, nick: &str) -> bool {
         let (directory, id) = (self.worker.replicas.directory(), channel_ref.id);
         let shard = self.worker.replicas.shard(id.shard);
@@ -82,6 +85,8 @@ impl Request<'_> {
         true
     }
 
+    /// Returns the ID and current nick of the user named `nick`. Sends `ERR_NOSUCHNICK` if there is no such
+    /// user.
     pub(crate) fn user_or_401(&mut self, nick: &str) -> Option<(UserId, String)> {
         let user = self.worker.replicas.directory().user_by_nick(Folded::new(nick).as_str());
         let Some(user) = user else {
@@ -91,8 +96,9 @@ impl Request<'_> {
         Some((user, self.worker.replicas.nick_or(user, nick)))
     }
 
-    /// Whether the user may act on the channel: it is a member, or a server operator. If not, sends
-    /// 442. Other users must not propose to the channel's shard, which may not even know them.
+    /// Returns whether the user is a channel member or a server operator. If not, sends `ERR_NOTONCHANNEL`.
+    ///
+    /// Other users must not propose to the channel's shard, which may have no record of them.
     pub(crate) fn may_act(&mut self, channel_ref: &ChannelRef) -> bool {
         self.worker.is_server_operator(self.identity.user) || self.is_member(channel_ref)
     }

@@ -1,4 +1,4 @@
-//! MONITOR: a client is told when somebody comes or goes (IRCv3 monitor).
+//! The MONITOR command (IRCv3 `monitor`), which notifies a client when given nicks go online or offline.
 
 use chat_protocol::{Capability, Folded, Line, Numeric, numeric, wire_sizes, write::pack_words};
 use chat_state::ids::UserId;
@@ -12,13 +12,13 @@ impl Request<'_> {
         match &*action.to_ascii_uppercase() {
             "+" => {
                 let capacity = MAX_MONITORED.saturating_sub(self.worker.monitors.list(self.id).len());
-                let (added, left) = nicks.split_at(capacity.min(nicks.len()));
+                let (added, rejected) = nicks.split_at(capacity.min(nicks.len()));
                 for nick in added {
                     self.worker.monitors.add(self.id, nick);
                 }
                 self.show_monitored(added.iter().map(|nick| (*nick).to_owned()).collect());
-                if !left.is_empty() {
-                    let params = [&*MAX_MONITORED.to_string(), &left.join(",")];
+                if !rejected.is_empty() {
+                    let params = [&*MAX_MONITORED.to_string(), &rejected.join(",")];
                     self.numeric(numeric::ERR_MONLISTFULL, &params);
                 }
             }
@@ -43,7 +43,7 @@ impl Request<'_> {
 }
 
 impl<Who> Request<'_, Who> {
-    /// Tells the client which of these nicks are here.
+    /// Sends the online or offline status of each of `nicks`.
     fn show_monitored(&mut self, nicks: Vec<String>) {
         let (mut online, mut offline) = (Vec::new(), Vec::new());
         for nick in nicks {
@@ -57,8 +57,8 @@ impl<Who> Request<'_, Who> {
     }
 
     fn list_nicks(&mut self, numeric: Numeric, nicks: Vec<String>) {
-        let around = self.worker.config.server_name.len() + self.client_name().len() + 9;
-        let capacity = wire_sizes::BODY_TEXT_BYTES.saturating_sub(around);
+        let overhead = self.worker.config.server_name.len() + self.client_name().len() + 9;
+        let capacity = wire_sizes::BODY_TEXT_BYTES.saturating_sub(overhead);
         for text in pack_words(nicks, capacity) {
             self.numeric_text(numeric, &[], &text.replace(' ', ","));
         }
@@ -66,8 +66,10 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// The connections that are told when the account, the status or the real name of a user changes: with
-    /// `extended-monitor`, also clients that share no channel with it.
+    /// Returns the connections to notify when a user's account, away status or real name changes.
+    ///
+    /// Besides clients that share a channel with the user, this includes `extended-monitor` clients that
+    /// monitor the nick.
     pub(crate) fn told_of_details(&mut self, user: UserId) -> Vec<ConnectionId> {
         let mut found = self.told_in_all_channels(user);
         let nick = self.replicas.nick_or(user, "");
@@ -76,7 +78,7 @@ impl Worker {
         found
     }
 
-    /// Somebody got or lost a nick: tells those who monitor it.
+    /// Notifies the clients that monitor `nick` that it has gone online or offline.
     pub(crate) fn notify_monitors(&mut self, nick: &str) {
         let mut watchers =
             self.monitors.watchers.get(Folded::new(nick).as_str()).cloned().unwrap_or_default();

@@ -1,7 +1,7 @@
-//! BATCH: a message of several lines (IRCv3 draft/multiline).
+//! The BATCH command, with which clients send multiline messages (IRCv3 `draft/multiline`).
 //!
-//! Its lines are collected as they arrive. The closing line then runs as one PRIVMSG or NOTICE with the tags of the opening
-//! line, and gets the only reply.
+//! The lines of a batch are collected as they arrive. When the batch is closed, it runs as a single PRIVMSG
+//! or NOTICE with the tags of the opening line. Only the closing line gets a reply.
 
 use std::borrow::Cow;
 
@@ -13,22 +13,23 @@ use chat_state::command::MessageKind;
 
 use crate::{connection::Connection, request::Request, service::Service, types::Flow};
 
-/// A message counts against the rate limit with one more command for so many bytes, and each line as [`LINE_BYTES`] more.
+/// Number of bytes of a multiline message that count as one additional command for rate limiting.
 const BYTES_PER_COMMAND: usize = 2_048;
+/// Number of bytes added to a multiline message's size for each of its lines, for rate limiting.
 const LINE_BYTES: usize = 64;
 
-/// The batch that a client has opened.
+/// A multiline batch that a client has opened and not yet closed.
 #[derive(Debug)]
 pub(crate) struct OpenBatch {
     reference: String,
     target: String,
-    /// Those of the opening line, as sent.
+    /// The raw message tags of the opening BATCH line.
     tags: String,
     label: Option<String>,
-    /// That of its first line.
+    /// Whether the batch consists of PRIVMSG or NOTICE lines. `None` until the first line arrives.
     kind: Option<MessageKind>,
     lines: usize,
-    /// After the first mistake, further lines are dropped.
+    /// The message assembled so far, or the first error. Lines after an error are discarded.
     composition: Result<Composition, MultilineError>,
 }
 
@@ -58,34 +59,39 @@ impl OpenBatch {
 }
 
 impl Connection {
-    /// Takes a line if it belongs to the open batch. `is_cut`: it has lost its last letter.
-    pub(super) fn collect(&mut self, line: &Line<'_>, is_cut: bool) -> bool {
-        let is_its =
+    /// Adds `line` to the open multiline batch. Returns `false` if the line does not belong to that batch.
+    ///
+    /// If `is_truncated` is set, the line has lost its last character, which invalidates the batch.
+    pub(super) fn collect(&mut self, line: &Line<'_>, is_truncated: bool) -> bool {
+        let matches_reference =
             |batch: &&mut OpenBatch| line.tags.get("batch").is_some_and(|tag| tag == batch.reference);
-        let Some(batch) = self.batch.as_deref_mut().filter(is_its) else { return false };
+        let Some(batch) = self.batch.as_deref_mut().filter(matches_reference) else { return false };
         batch.lines += 1;
         if let Err(error) = batch.add(line) {
             batch.fail(error);
         }
-        if is_cut {
+        if is_truncated {
             self.lose_line();
         }
         true
     }
 
-    /// Whether the line that was collected last does not count against the rate limit.
+    /// Returns whether the open batch is still short enough for its lines to be exempt from the rate limit.
     pub(super) fn is_line_free(&self) -> bool {
         self.batch.as_ref().is_some_and(|batch| batch.lines <= 2 * MAX_LINES)
     }
 
-    /// A line was rejected. The open batch would be another message without it.
+    /// Marks the open multiline batch, if any, as failed after an input line was rejected.
+    ///
+    /// Delivering the batch without that line would alter the message.
     pub(super) fn lose_line(&mut self) {
         if let Some(batch) = &mut self.batch {
             batch.fail(MultilineError::Invalid("one of its lines was too long, or not valid UTF-8"));
         }
     }
 
-    /// The label of the reply to a line.
+    /// Returns the label for the response to `line`. A line that closes a batch uses the opening line's
+    /// label.
     pub(super) fn label_of<'a>(&self, line: &Line<'a>) -> Option<Cow<'a, str>> {
         let closed = self.batch.as_ref().filter(|batch| batch.is_closed_by(line));
         closed.and_then(|batch| batch.label.clone()).map(Cow::Owned).or_else(|| line.label())

@@ -1,5 +1,6 @@
-//! Being left in peace: the user mode `R` with ACCEPT, SILENCE, and MUTE. `chatroom.dev/preferences` tells a client all
-//! of them.
+//! Commands that block or mute other users: ACCEPT (for user mode `+R`), SILENCE and MUTE.
+//!
+//! Clients with the `chatroom.dev/preferences` capability are sent the full list of these preferences.
 
 use chat_protocol::{
     Capability, Line, LineWriter, Mask, Numeric, Source, casemap,
@@ -22,10 +23,10 @@ use crate::{
     worker::Worker,
 };
 
-/// Reference tag of the batch.
+/// Reference tag of the batch that lists a user's preferences.
 const BATCH: &str = "preferences";
 
-/// `-x` removes, `+x` and `x` add.
+/// Parses a list change into `(is_added, name)`. `-name` removes an entry, while `+name` and `name` add it.
 fn change(text: &str) -> (bool, &str) {
     text.strip_prefix('-')
         .map_or_else(|| (true, text.strip_prefix('+').unwrap_or(text)), |rest| (false, rest))
@@ -72,7 +73,8 @@ impl Request<'_> {
                 "This would match nobody: name a nick, an account as ~a:name, or the host that WHOIS shows";
             return self.fail("SILENCE", "INVALID_PARAMS", &[typed], text);
         }
-        // An account is silenced under any nick. A mask that is on the list is removed as it stands.
+        // Silence by account where possible, so that it applies under any nick. When removing, an exact match
+        // on the list takes precedence.
         let (replicas, directory) = (&self.worker.replicas, self.worker.replicas.directory());
         let is_listed =
             |mask: &str| directory.prefers(self.identity.user, &Preference::Silence(mask.to_owned()));
@@ -144,7 +146,9 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// For a client that has registered or signed in. Any client learns of the mode that its account has.
+    /// Sends the user's preferences to a client that has just registered or signed in.
+    ///
+    /// A change of user mode `R` is sent to any client, even without the preferences capability.
     pub(crate) fn greet_with_preferences(&mut self) {
         let Some(Identity { user, .. }) = self.connection().attached() else { return };
         let (directory, asker) = (self.worker.replicas.directory(), Asker { id: self.id, label: self.label });
@@ -174,7 +178,7 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Tells all clients of the person.
+    /// Notifies all of a user's clients of a changed preference, and confirms the change to the requester.
     pub(crate) fn preferences_changed(&mut self, proposal: &Proposal, requester: Option<&Requester>) {
         let (Some(origin), Command::Directory(DirectoryCommand::SetPreference { preference, is_set })) =
             (proposal.origin, &proposal.command)
@@ -221,7 +225,9 @@ impl Worker {
 }
 
 impl Replicas {
-    /// Each with the command that sets it. Guests who have left are not listed.
+    /// Returns the user's preferences as pairs of IRC command and argument, such as `("MUTE", "#chat")`.
+    ///
+    /// ACCEPT entries for guests who have left are omitted.
     fn shown_preferences(&self, user: UserId) -> impl Iterator<Item = (&'static str, &str)> {
         self.directory().preferences(user).into_iter().flatten().filter_map(|preference| {
             Some(match preference {
@@ -233,17 +239,17 @@ impl Replicas {
         })
     }
 
-    /// The reply to a sender from whom the recipient wants no direct messages and invitations.
+    /// Returns the error numeric for `sender` if `recipient` blocks their direct messages and invitations.
     pub(super) fn refusal_of(&self, recipient: UserId, sender: UserId) -> Option<Numeric> {
         let directory = self.directory();
         let preferences = directory.preferences(recipient).filter(|_| recipient != sender)?;
-        // Not the address behind a hidden host, which could be guessed in this way.
+        // Do not match the real address behind a hidden host, or SILENCE could be used to guess it.
         let (prefix, account) =
             (&**directory.prefix(sender)?, directory.account_of(sender).map(|found| &*found.name));
-        if preferences
+        let is_silenced = preferences
             .iter()
-            .any(|found| matches!(found, Preference::Silence(mask) if names(mask, [prefix], account)))
-        {
+            .any(|found| matches!(found, Preference::Silence(mask) if names(mask, [prefix], account)));
+        if is_silenced {
             return Some(numeric::ERR_CANTSENDTOUSER);
         }
         let is_welcome = !preferences.contains(&Preference::AccountsOnly)

@@ -1,4 +1,5 @@
-//! MARKREAD (IRCv3 draft/read-marker): how far the user has read, on all of its clients.
+//! The MARKREAD command (IRCv3 `draft/read-marker`), which synchronizes read positions between a user's
+//! clients.
 
 use chat_protocol::{Capability, Line, LineWriter, Source, UnixMillis, name};
 use chat_state::{
@@ -30,13 +31,8 @@ impl Request<'_> {
             let text = "Write the time as timestamp=YYYY-MM-DDThh:mm:ss.sssZ";
             return self.fail("MARKREAD", "INVALID_PARAMS", &[target, at], text);
         };
-        if self
-            .worker
-            .replicas
-            .directory()
-            .read_marker(self.identity.user, target)
-            .is_some_and(|marker| marker >= at_ms)
-        {
+        let current = self.worker.replicas.directory().read_marker(self.identity.user, target);
+        if current.is_some_and(|marker| marker >= at_ms) {
             return self.send_read_marker(self.identity.user, target);
         }
         if self.may_write("MARKREAD") {
@@ -68,13 +64,17 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Tells all clients of the user. The one that asked gets its answer in any case.
-    pub(crate) fn read_marked(&mut self, user: UserId, target: &str, own: Option<Asker>) {
-        if let Some(own) = own {
-            self.answer(own).send_read_marker(user, target);
+    /// Sends an updated read marker to the user's clients that support read markers.
+    ///
+    /// `requester`, the client that sent MARKREAD, always gets a reply.
+    pub(crate) fn read_marked(&mut self, user: UserId, target: &str, requester: Option<Asker>) {
+        if let Some(requester) = requester {
+            self.answer(requester).send_read_marker(user, target);
         }
         for id in self.connections.of_user(user).to_vec() {
-            if own.is_none_or(|own| own.id != id) && self.connections.get(id).has(Capability::ReadMarker) {
+            if requester.is_none_or(|requester| requester.id != id)
+                && self.connections.get(id).has(Capability::ReadMarker)
+            {
                 self.to(id).send_read_marker(user, target);
             }
         }

@@ -1,7 +1,7 @@
-//! REDACT (IRCv3 draft/message-redaction): deletes a message that is in history.
+//! The REDACT command (IRCv3 `draft/message-redaction`), which deletes a message from history.
 //!
-//! The node reads the message first, to learn its author. The state machine then decides whether it still exists, and
-//! whether a moderator may delete it.
+//! The chat node first reads the message to find its author. The state machine then checks that the message
+//! still exists, and whether a moderator may delete it.
 
 use std::sync::Arc;
 
@@ -23,20 +23,20 @@ use crate::{
 
 impl Request<'_> {
     pub(crate) fn redact(&mut self, line: &Line<'_>) -> Flow {
-        let named @ [target, msgid] = [0, 1].map(|at| line.params.text(at));
+        let params @ [target, msgid] = [0, 1].map(|at| line.params.text(at));
         let read = self.connection_mut().original.take();
         if !self.may_write("REDACT") {
             return Flow::Done;
         }
         let (replicas, is_read) = (&self.worker.replicas, read.is_some());
         let Some(mut parts) = self.redactable(target) else {
-            self.refuse_redaction(named, &Refusal::NoSuchChannel);
+            self.refuse_redaction(params, &Refusal::NoSuchChannel);
             return Flow::Done;
         };
         let place = msgid.parse().ok().and_then(|msgid| replicas.place_of(msgid));
         parts.retain(|part| place.is_some_and(|(shard, _)| part.source() == shard));
         let Some((shard, position)) = place.filter(|_| !parts.is_empty()) else {
-            self.refuse_redaction(named, &Refusal::NoSuchMessage);
+            self.refuse_redaction(params, &Refusal::NoSuchMessage);
             return Flow::Done;
         };
         let query: Query = replicas
@@ -48,19 +48,20 @@ impl Request<'_> {
         let Some(found): Option<Found> =
             read.map(|found| *found).or_else(|| query.answer_from_memory().map(Ok))
         else {
-            // The label belongs to the line, which will run again.
+            // The response label stays with the client's command, which will be retried.
             self.unlabelled().read_history(vec![query], HistoryReply::Original);
             return Flow::Wait;
         };
         match found.as_deref() {
-            Ok([original, ..]) => self.propose_redaction(named, original, line.params.text(2)),
-            Ok([]) => self.refuse_redaction(named, &Refusal::NoSuchMessage),
-            Err(text) => self.fail("REDACT", "INTERNAL_ERROR", &named, text),
+            Ok([original, ..]) => self.propose_redaction(params, original, line.params.text(2)),
+            Ok([]) => self.refuse_redaction(params, &Refusal::NoSuchMessage),
+            Err(text) => self.fail("REDACT", "INTERNAL_ERROR", &params, text),
         }
         Flow::Done
     }
 
-    /// The history of a conversation in which the user may delete something.
+    /// Returns the history of `target` in which the user may redact messages, or `None` if they have no
+    /// access.
     fn redactable(&self, target: &str) -> Option<Vec<Part<'_>>> {
         let (replicas, user) = (&self.worker.replicas, self.identity.user);
         match replicas.find_channel(target).filter(|_| self.worker.is_server_operator(user)) {
@@ -69,7 +70,7 @@ impl Request<'_> {
         }
     }
 
-    fn propose_redaction(&mut self, named @ [written, msgid]: [&str; 2], original: &Record, reason: &str) {
+    fn propose_redaction(&mut self, params @ [written, msgid]: [&str; 2], original: &Record, reason: &str) {
         let (replicas, user, shard) = (&self.worker.replicas, self.identity.user, original.source);
         let (Some(sender), Some((sent_to, sent))) = (original.event.actor, original.message()) else {
             return;
@@ -79,14 +80,15 @@ impl Request<'_> {
         let mut attribution = self.attribution(shard, &target);
         if let Target::User { user: recipient } = &mut target {
             if !is_own {
-                return self.refuse_redaction(named, &Refusal::NotOperator);
+                return self.refuse_redaction(params, &Refusal::NotOperator);
             }
-            // The sender's shard has a copy of such a message.
+            // Only messages with an attribution have a copy in the sender's shard.
             let Some(Attribution { recipient: account, .. }) = sent.attribution else {
                 let text = "Direct messages from before the room's upgrade cannot be deleted one by one";
                 return self.fail("REDACT", "REDACT_WINDOW_EXPIRED", &[written, msgid, "0"], text);
             };
-            // The line goes to the person as it is today, through the shard of the message.
+            // Address the redaction to the recipient's current user ID, via the shard of the original
+            // message.
             let person = PersonId::of(*recipient, account);
             *recipient = self.present_user(person, written).unwrap_or(*recipient);
             to_nick = replicas.nick_or(*recipient, written);
@@ -119,7 +121,7 @@ impl Request<'_> {
         self.propose(shard, Command::Channel(command), kind);
     }
 
-    /// A user of the person: the one with this nick, if there are several.
+    /// Returns a current user ID for `person` (an account or guest), preferring the user named `nick`.
     fn present_user(&self, person: PersonId, nick: &str) -> Option<UserId> {
         let users = self.worker.replicas.users_of_person(person);
         let named = self.worker.replicas.addressee(nick).map(|(user, _)| user);
@@ -128,21 +130,21 @@ impl Request<'_> {
 }
 
 impl<Who> Request<'_, Who> {
-    /// `named` are the target and the msgid.
-    pub(crate) fn refuse_redaction(&mut self, named: [&str; 2], refusal: &Refusal) {
+    /// Sends the FAIL reply for a rejected REDACT. `params` holds the command's target and msgid.
+    pub(crate) fn refuse_redaction(&mut self, params: [&str; 2], refusal: &Refusal) {
         match refusal {
             Refusal::NoSuchMessage => {
                 let text = "The history of this conversation has no such message: it may be deleted already";
-                self.fail("REDACT", "UNKNOWN_MSGID", &named, text);
+                self.fail("REDACT", "UNKNOWN_MSGID", &params, text);
             }
             Refusal::NotOperator => {
                 let text = "Only its author may delete this message, and in a channel also its moderators";
-                self.fail("REDACT", "REDACT_FORBIDDEN", &named, text);
+                self.fail("REDACT", "REDACT_FORBIDDEN", &params, text);
             }
             _ => self.fail(
                 "REDACT",
                 "INVALID_TARGET",
-                &named[..1],
+                &params[..1],
                 "There is no such conversation, or you are not in it",
             ),
         }

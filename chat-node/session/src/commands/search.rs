@@ -1,7 +1,8 @@
-//! SEARCH (soju.im/search), in the history that the user may read.
+//! The SEARCH command (`soju.im/search`), which searches the history that the user may read.
 //!
-//! Another thread runs it. Unlike a page of history, it holds up neither the messages to its client nor those from it. So
-//! the results are checked again before they are sent.
+//! A search runs on another thread. Unlike a CHATHISTORY request, it does not block messages to or from the
+//! client. Access can therefore change in the meantime, so the results are checked again before they are
+//! sent.
 
 use std::collections::BTreeMap;
 
@@ -23,10 +24,10 @@ use crate::{
     },
 };
 
-/// A search counts against the rate limit as so many commands, and as many again for each full second that it takes.
+/// Rate limit cost of a search, in commands. It is charged again for each full second that the search takes.
 const COMMANDS: usize = 5;
 
-/// The search of a connection. Its later commands wait, except for messages.
+/// A search in progress on a connection. Later commands, except messages, wait until it completes.
 #[derive(Debug)]
 pub(crate) struct RunningSearch {
     number: u64,
@@ -38,7 +39,7 @@ pub(crate) struct RunningSearch {
 
 impl Request<'_> {
     pub(crate) fn search(&mut self, line: &Line<'_>) {
-        // People who type the command do not escape their spaces.
+        // Join the parameters, because users who type the command by hand do not escape spaces.
         let request = match search::parse(&line.params.join(" ")) {
             Ok(request) => request,
             Err(error) => {
@@ -57,8 +58,9 @@ impl Request<'_> {
         let search =
             Search::new(request, conversations.into_iter().map(|(_, parts)| parts), replicas.max_messages());
         self.worker.outbox.last_history_job += 1;
-        let (number, label, direction) =
-            (self.worker.outbox.last_history_job, self.label, search.direction());
+        let number = self.worker.outbox.last_history_job;
+        let label = self.label;
+        let direction = search.direction();
         self.worker.outbox.search_jobs.push(SearchJob { connection: self.id, number, search });
         let (began_ms, connection) = (self.worker.now.monotonic_ms, self.connection_mut());
         let label = label.and_then(|label| connection.labels.postpone(label));
@@ -80,7 +82,8 @@ impl Request<'_> {
         let named = records.iter().filter_map(|(id, record)| {
             parts.get(id).filter(|(_, part)| part.keeps(&record.stamp())).map(|(name, _)| (*name, record))
         });
-        let (named, is_forward): (Vec<_>, _) = (named.collect(), search.direction == Direction::Forward);
+        let named: Vec<_> = named.collect();
+        let is_forward = search.direction == Direction::Forward;
         let keep = if is_forward { Keep::Oldest } else { Keep::Newest };
         let lines = self.history_lines(&named, keep, true).ok_or(NO_SPACE)?;
         let left_out =
@@ -93,11 +96,14 @@ impl Request<'_> {
 }
 
 impl Worker {
-    /// Searches to run on another thread. The results go to [`Self::searched`].
+    /// Takes the queued searches, which the caller runs on another thread.
+    ///
+    /// Pass each result to [`Self::complete_search`].
     pub fn take_search_jobs(&mut self) -> Vec<SearchJob> {
         std::mem::take(&mut self.outbox.search_jobs)
     }
 
+    /// Handles the result of a background search, and sends the matches to the client.
     pub fn searched(&mut self, Searched { connection: id, number, matches }: Searched, now: Now) {
         self.now = now;
         let Some(connection) = self.connections.find_mut(id) else { return };
@@ -105,8 +111,8 @@ impl Worker {
         let Some((search, identity)) = search.zip(connection.identity()) else { return };
         let seconds = now.monotonic_ms.saturating_sub(search.began_ms) / 1_000;
         connection.bucket.charge(COMMANDS * usize::try_from(seconds).unwrap_or(0));
-        let (label, pending) =
-            (search.label.as_ref().map(|label| connection.labels.begin(label)), connection.pending.len());
+        let label = search.label.as_ref().map(|label| connection.labels.begin(label));
+        let pending = connection.pending.len();
         let mut request = self.answer(Asker { id, label });
         if let Err(text) = matches.and_then(|matches| request.of(identity).send_matches(&search, &matches)) {
             request.fail("SEARCH", "INTERNAL_ERROR", &[], &text);
@@ -119,16 +125,18 @@ impl Worker {
 }
 
 impl Replicas {
-    /// One conversation of the user or all, by name. None if the user has none of this name.
+    /// Returns the name and history of each conversation to search: only `target` if given, otherwise all.
+    ///
+    /// Returns `None` if the user has no conversation named `target`.
     fn searchable(&self, user: UserId, target: Option<&str>) -> Option<Vec<(&str, Vec<Part<'_>>)>> {
         if let Some(target) = target {
             return self.buffer(user, target).map(|buffer| vec![(buffer.name, buffer.parts)]);
         }
         let channels = self.channel_histories(user).map(|(name, part)| (name, vec![part]));
-        let people = self
+        let direct = self
             .direct_histories(user)
             .into_values()
             .map(|(nick, history)| (nick, history.parts().collect()));
-        Some(channels.chain(people).collect())
+        Some(channels.chain(direct).collect())
     }
 }

@@ -1,4 +1,4 @@
-//! Information about the server: MOTD, LUSERS, VERSION, TIME, INFO, ADMIN, LINKS, STATS, HELP.
+//! Commands that query the server: MOTD, LUSERS, VERSION, TIME, INFO, ADMIN, LINKS, STATS and HELP.
 
 use chat_protocol::{Line, UnixMillis, numeric};
 
@@ -11,9 +11,11 @@ use crate::{
 const NAMES_PER_LINE: usize = 8;
 
 impl Request<'_> {
-    /// Whether the parameter at `at` names this server, or is missing. If not, sends 402.
-    fn asks_this_server(&mut self, line: &Line<'_>, at: usize) -> bool {
-        match line.params.filled(at) {
+    /// Returns whether the optional parameter at `index` is absent or refers to this server.
+    ///
+    /// If it refers to another server, sends `ERR_NOSUCHSERVER`.
+    fn asks_this_server(&mut self, line: &Line<'_>, index: usize) -> bool {
+        match line.params.filled(index) {
             Some(target) if !self.worker.is_this_server(target) => {
                 self.numeric(numeric::ERR_NOSUCHSERVER, &[target]);
                 false
@@ -22,10 +24,10 @@ impl Request<'_> {
         }
     }
 
-    /// Answers a question that may name the server.
-    pub(crate) fn about_server(&mut self, line: &Line<'_>, answer: fn(&mut Self)) {
+    /// Calls `handler` unless the command's optional first parameter refers to another server.
+    pub(crate) fn about_server(&mut self, line: &Line<'_>, handler: fn(&mut Self)) {
         if self.asks_this_server(line, 0) {
-            answer(self);
+            handler(self);
         }
     }
 
@@ -60,7 +62,7 @@ impl Request<'_> {
         self.numeric_text(numeric::RPL_ADMINEMAIL, &[], &contact);
     }
 
-    /// Clients see the whole room as one server.
+    /// Handles LINKS. It lists one server, because all chat nodes appear to clients as a single IRC server.
     pub(crate) fn links(&mut self) {
         let (server, network) = (self.worker.config.server_name.clone(), self.worker.config.network.clone());
         self.numeric_text(numeric::RPL_LINKS, &[&server, &server], &format!("0 {network}"));

@@ -1,4 +1,5 @@
-//! OPER, KILL and KLINE: server operators moderate every channel, and disconnect and ban people.
+//! Commands for server operators, who can moderate every channel and disconnect or ban users: OPER, KILL,
+//! WALLOPS, KLINE and UNKLINE.
 
 use chat_protocol::{
     Line, UnixMillis, casemap,
@@ -21,12 +22,13 @@ use crate::{
     worker::Worker,
 };
 
-/// Maximum length of an announcement in bytes.
+/// Maximum length of a WALLOPS announcement in bytes.
 const MAX_ANNOUNCEMENT: usize = 350;
 
 impl Request<'_> {
-    /// OPER with the name of an account that has the right. Somebody who is signed in to it
-    /// needs no password.
+    /// Handles OPER, which grants server operator privileges through an authorized account.
+    ///
+    /// The password may be omitted if the user is already signed in to that account.
     pub(crate) fn oper(&mut self, line: &Line<'_>) {
         let own = self
             .worker
@@ -68,7 +70,8 @@ impl Request<'_> {
         }
     }
 
-    /// The first parameter of a command for server operators. If the user is none, sends the client an error.
+    /// Returns the command's first parameter if the user is a server operator. Otherwise sends
+    /// `ERR_NOPRIVILEGES`.
     fn operator_param<'l>(&mut self, line: &Line<'l>) -> Option<&'l str> {
         if !self.worker.is_server_operator(self.identity.user) {
             self.numeric(numeric::ERR_NOPRIVILEGES, &[]);
@@ -91,18 +94,20 @@ impl Request<'_> {
         self.propose_account(DirectoryCommand::Kill { user, reason }, PendingKind::Kill { nick });
     }
 
-    /// WALLOPS: tells everybody something. On other servers, only those read it who asked for it.
+    /// Handles WALLOPS, which sends an announcement to all users.
+    ///
+    /// Unlike on other IRC servers, users do not have to opt in.
     pub(crate) fn announce(&mut self, line: &Line<'_>) {
         let Some(text) = self.operator_param(line) else { return };
         if self.may_write("WALLOPS") {
             tracing::info!(operator = self.client_name(), text, "a server operator announced something");
-            // The line has the operator's prefix, too.
+            // Leave room in the line for the operator's prefix.
             let text = name::cut(text, MAX_ANNOUNCEMENT).to_owned();
             self.propose_account(DirectoryCommand::Announce { text }, PendingKind::Announce);
         }
     }
 
-    /// KLINE: bans a mask from the server, and disconnects whom it matches.
+    /// Handles KLINE, which bans a mask from the server and disconnects all matching users.
     pub(crate) fn ban_from_server(&mut self, line: &Line<'_>) {
         let Some(first) = self.operator_param(line) else { return };
         let (seconds, typed, reason) = match duration(first) {
@@ -145,7 +150,7 @@ impl Request<'_> {
         }
     }
 
-    /// UNKLINE
+    /// Handles UNKLINE, which removes a server ban.
     pub(crate) fn unban_from_server(&mut self, line: &Line<'_>) {
         let Some(typed) = self.operator_param(line) else { return };
         let mask = self.worker.replicas.server_mask(typed).unwrap_or_else(|| typed.to_owned());
@@ -159,7 +164,7 @@ impl Request<'_> {
         }
     }
 
-    /// STATS k: the server bans, for server operators.
+    /// Sends the list of server bans in reply to `STATS k`. The caller checks for server operator privileges.
     pub(crate) fn list_server_bans(&mut self) {
         let bans: Vec<ServerBan> = self.worker.replicas.directory().server_bans().cloned().collect();
         for ban in bans {
@@ -171,7 +176,9 @@ impl Request<'_> {
 }
 
 impl<Who> Request<'_, Who> {
-    /// The client has proved to own this account, which has the right.
+    /// Proposes making the user a server operator.
+    ///
+    /// The caller must have verified that the client owns `account`, and that the account is authorized.
     pub(crate) fn become_server_operator(&mut self, account: &str) {
         let kind = self.worker.replicas.directory().account(account).map(|account| account.kind);
         let command = if kind == Some(AccountKind::Identified) && self.worker.knows_attestations() {
@@ -188,7 +195,7 @@ impl Worker {
         self.replicas.directory().is_server_operator(user) && !self.is_lapsed_operator(user)
     }
 
-    /// The command with the rights of a server operator, if the user is one.
+    /// Wraps `command` so that it runs with server operator privileges, if the user is a server operator.
     pub(crate) fn with_authority(&self, identity: Identity, command: ChannelCommand) -> ChannelCommand {
         if self.is_server_operator(identity.user) {
             ChannelCommand::AsServerOperator(Box::new(command))
@@ -199,7 +206,7 @@ impl Worker {
 }
 
 impl Replicas {
-    /// Whether the mask names the user, by the shown host or by the address.
+    /// Returns whether a ban mask matches the user's displayed host, real address or account.
     fn matches(&self, mask: &str, id: UserId, user: &User) -> bool {
         let address = self.directory().address_of(id, user);
         let with_address = format!("{}!{}@{address}", user.nick, user.username);
@@ -207,23 +214,26 @@ impl Replicas {
         names(mask, [&*user.prefix, &with_address], account)
     }
 
-    /// The mask that a server operator means: that of an address, a network, `user@host`, or the host of
-    /// a user.
-    fn server_mask(&self, typed: &str) -> Option<String> {
-        if account_in(typed).is_some() {
-            return Mask::complete(typed).ok().map(|mask| mask.as_str().to_owned());
+    /// Converts the target of a KLINE or UNKLINE into a full ban mask. Returns `None` if the target is
+    /// invalid.
+    ///
+    /// The target can be an address, a network, `user@host`, an account mask, or a nick. A nick stands for
+    /// that user's address.
+    fn server_mask(&self, target: &str) -> Option<String> {
+        if account_in(target).is_some() {
+            return Mask::complete(target).ok().map(|mask| mask.as_str().to_owned());
         }
-        let is_host = !typed.contains('@') && typed.contains(['.', ':']);
-        let host = match self.user_named(typed) {
+        let is_host = !target.contains('@') && target.contains(['.', ':']);
+        let host = match self.user_named(target) {
             Some((id, user)) => Some(self.directory().address_of(id, user)),
-            None => is_host.then_some(typed),
+            None => is_host.then_some(target),
         };
-        let text = host.map_or_else(|| typed.to_owned(), |host| format!("*@{host}"));
+        let text = host.map_or_else(|| target.to_owned(), |host| format!("*@{host}"));
         text.contains('@').then(|| Mask::complete(&text).ok().map(|mask| mask.as_str().to_owned())).flatten()
     }
 }
 
-/// Seconds of `7d`, or of a number of minutes as on other servers.
+/// Parses a ban duration such as `7d` into seconds. A plain number means minutes, as on other IRC servers.
 fn duration(text: &str) -> Option<u64> {
     let minutes = || text.parse::<u64>().ok().map(|minutes| minutes.saturating_mul(60));
     text.parse::<Span>().ok().map(Span::as_secs).or_else(minutes)

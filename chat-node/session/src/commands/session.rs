@@ -1,4 +1,4 @@
-//! NICK, QUIT, PING, PONG.
+//! The session commands NICK, QUIT, PING and PONG.
 
 use chat_protocol::{Line, LineWriter, Source, name, numeric};
 use chat_state::{
@@ -35,8 +35,10 @@ impl Request<'_> {
         self.propose(ShardId::DIRECTORY, Command::Directory(command), PendingKind::Quit);
     }
 
-    /// Handles a PONG. If its PING followed a resume token, the token has arrived and the previous
-    /// one becomes invalid.
+    /// Handles a PONG.
+    ///
+    /// If the PING was sent after a new resume token, the PONG confirms that the client has that token. The
+    /// previous token is then invalidated.
     pub(crate) fn handle_pong(&mut self) {
         if self.connection().token_confirmation == Some(TokenConfirmation::AwaitsPong) {
             self.confirm_token();
@@ -45,7 +47,8 @@ impl Request<'_> {
 
     pub(crate) fn confirm_token(&mut self) {
         let connection = self.connection_mut();
-        (connection.token_confirmation, connection.is_returning) = (None, false);
+        connection.token_confirmation = None;
+        connection.is_returning = false;
         let Identity { session, generation, .. } = self.identity;
         let command = Command::Directory(DirectoryCommand::ConfirmToken { session, generation });
         self.propose(ShardId::DIRECTORY, command, PendingKind::ConfirmToken);
@@ -53,8 +56,8 @@ impl Request<'_> {
 }
 
 impl<Who> Request<'_, Who> {
-    /// The nick that a NICK asks for, before or after registration. If it is missing or invalid,
-    /// sends the client an error.
+    /// Returns the nick requested by a NICK command. Sends an error and returns `None` if it is missing or
+    /// invalid.
     pub(crate) fn requested_nick<'l>(&mut self, line: &Line<'l>) -> Option<&'l str> {
         let Some(nick) = line.params.filled(0) else {
             self.numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);

@@ -1,4 +1,4 @@
-//! All commands: what HELP shows of each, what it needs, when it runs, and what runs it.
+//! The table of all IRC commands, with each command's usage text, requirements and handlers.
 
 use chat_protocol::Line;
 
@@ -8,31 +8,40 @@ use crate::{
     types::Flow,
 };
 
+/// Describes an IRC command: its syntax, when it may run, and its handlers.
 pub(crate) struct CommandInfo {
     pub(crate) name: &'static str,
+    /// The parameter syntax that HELP shows.
     pub(crate) parameters: &'static str,
-    /// Number of parameters that must be there and not be empty. The handler does not run without them.
+    /// Number of leading parameters that must be present and non-empty for the handler to run.
     needs: usize,
-    /// It does not wait for the messages before it.
+    /// Whether the command sends a message, and so may run while earlier messages are still in flight.
     pub(crate) is_message: bool,
-    /// Clients send it for each of their channels when they return.
+    /// Whether clients typically send the command once per channel after connecting.
+    ///
+    /// Such commands have an extra rate limit allowance after registration.
     pub(crate) is_for_each_channel: bool,
-    /// It is unknown below [`Message::RICH_SINCE`](chat_state::command::Message::RICH_SINCE).
+    /// Whether the command is unavailable until the cluster supports rich messages (multiline, reactions,
+    /// redaction).
+    ///
+    /// See [`Message::RICH_SINCE`](chat_state::command::Message::RICH_SINCE) for the required feature level.
     pub(crate) is_rich: bool,
-    /// Runs it during registration; none if it needs a session.
+    /// The handler used before the client has registered, or `None` if the command requires registration.
     pub(crate) early: Option<fn(&mut Request<'_, Anybody>, &Line<'_>)>,
-    /// None if it is a part of registration only.
+    /// The handler used after the client has registered, or `None` if the command is only valid before that.
     pub(crate) handler: Option<Handler>,
 }
 
+/// A function that handles a command from a registered client.
 #[derive(Clone, Copy)]
 pub(crate) enum Handler {
+    /// A handler that never needs to be retried.
     Runs(fn(&mut Request<'_>, &Line<'_>)),
-    /// The line may have to run again later.
+    /// A handler that may return [`Flow::Wait`] to have the command retried later.
     MayWait(fn(&mut Request<'_>, &Line<'_>) -> Flow),
 }
 
-/// In the order of their names.
+/// All supported commands, sorted by name for binary search.
 #[expect(
     clippy::redundant_closure_for_method_calls,
     reason = "a method's path is not general over its lifetime"
@@ -141,7 +150,7 @@ pub(crate) const COMMANDS: &[CommandInfo] = &[
     command("WHOWAS", "<nick>").runs(|request, line| request.whowas(line)),
 ];
 
-/// The command of a line.
+/// Looks up the command of `line` in the command table. Returns `None` if the command is unknown.
 pub(crate) fn find(line: &Line<'_>) -> Option<&'static CommandInfo> {
     let verb = line.verb_upper();
     let name = match &*verb {
@@ -149,7 +158,7 @@ pub(crate) fn find(line: &Line<'_>) -> Option<&'static CommandInfo> {
         "NS" => "NICKSERV",
         name => name,
     };
-    // Most names differ in the first byte, for which a call of `memcmp` costs too much.
+    // Compare byte by byte: most names differ in the first byte, so calling `memcmp` would be slower.
     COMMANDS.binary_search_by(|command| command.name.bytes().cmp(name.bytes())).ok().map(|at| &COMMANDS[at])
 }
 

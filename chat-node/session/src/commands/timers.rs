@@ -1,4 +1,5 @@
-//! Periodic work: registration and PING timeouts, rate limits, sign-ins that have ended.
+//! Periodic connection checks: registration and PING timeouts, rate limits, and sign-ins that are no longer
+//! valid.
 
 use chat_protocol::LineWriter;
 use contract::duration::Span;
@@ -10,20 +11,23 @@ use crate::{
     worker::Worker,
 };
 
-/// Time for a person to choose another nick.
+/// Minimum registration timeout while the user is choosing another nick.
 const CHOOSING_NICK: Span = Span::from_secs(60);
 
-/// Time after which a client whose command waits hears from the server. Many clients take a server for dead that does
-/// not answer their PING within a few seconds, and that PING waits behind their messages while the room has no
-/// majority or no store.
+/// Interval at which a client with a blocked command is sent a PING, to show that the server is alive.
+///
+/// Many clients disconnect if their own PING gets no reply within a few seconds. That PING is queued behind
+/// the client's messages while the log has no quorum or its store is unavailable.
 const REASSURE_AFTER: Span = Span::from_secs(2);
 
-/// Number of calls of [`Worker::tick`] that cover all connections once.
+/// Number of calls to [`Worker::tick`] that it takes to check every connection once.
 const TICKS_PER_ROUND: u64 = 10;
 
 impl Worker {
-    /// Must be called about every 100 ms. Each call checks a part of the connections, so that each
-    /// is checked about once a second, and all those that exceeded their rate limit.
+    /// Runs periodic work. Must be called about every 100 ms.
+    ///
+    /// Each call checks a tenth of the connections for timeouts, so each connection is checked about once a
+    /// second. Rate-limited connections are retried on every call.
     pub fn tick(&mut self, now: Now) {
         self.now = now;
         self.ticks = self.ticks.wrapping_add(1);
@@ -59,25 +63,30 @@ impl Worker {
         }
         let limits = self.config.limits;
         let connection = self.connections.get_mut(id);
-        let late = |since: u64, allowed: Span| now.monotonic_ms.saturating_sub(since) >= allowed.as_millis();
+        let has_elapsed =
+            |since: u64, allowed: Span| now.monotonic_ms.saturating_sub(since) >= allowed.as_millis();
         let timeout = match &connection.phase {
-            // The client waits for this node, or for the identity provider.
+            // Do not time out while the client is waiting for this chat node or the identity provider.
             Phase::Registering(_) if connection.credential_check.is_some() => None,
             Phase::Registering(registration) => {
-                let asked = if registration.is_choosing_nick { CHOOSING_NICK } else { Span::from_secs(0) };
-                late(registration.since_ms, limits.registration.max(asked))
+                let minimum = if registration.is_choosing_nick { CHOOSING_NICK } else { Span::from_secs(0) };
+                has_elapsed(registration.since_ms, limits.registration.max(minimum))
                     .then_some(CloseReason::RegistrationTimeout)
             }
             Phase::Ready(_) => match connection.ping_sent_ms {
-                // Nobody reads the answer while the connection is paused.
-                Some(sent) if !connection.paused && late(sent, limits.pong_within) => {
+                // A paused connection is not read, so its PONG could not have been received.
+                Some(sent) if !connection.paused && has_elapsed(sent, limits.pong_within) => {
                     Some(CloseReason::PingTimeout)
                 }
-                _ if !connection.input.is_empty() && late(connection.last_told_ms, REASSURE_AFTER) => {
+                _ if !connection.input.is_empty() && has_elapsed(connection.last_told_ms, REASSURE_AFTER) => {
                     self.ping(id);
                     None
                 }
-                None if late(connection.last_heard_ms.min(connection.last_told_ms), limits.ping_after) => {
+                None if has_elapsed(
+                    connection.last_heard_ms.min(connection.last_told_ms),
+                    limits.ping_after,
+                ) =>
+                {
                     self.ping(id);
                     None
                 }

@@ -1,4 +1,4 @@
-//! WHOIS, WHOWAS, ISON, USERHOST, AWAY, SETNAME.
+//! The user commands WHOIS, WHOWAS, ISON, USERHOST, AWAY and SETNAME.
 
 use std::sync::Arc;
 
@@ -17,20 +17,20 @@ use crate::{
     replicas::Replicas, request::Request, worker::Worker,
 };
 
-/// WHOWAS: maximum number of users in one reply.
+/// Maximum number of users in one WHOWAS reply.
 const WHOWAS_USERS: usize = 10;
 
-/// Somebody who had a nick.
+/// A previous holder of a nick, as reported by WHOWAS.
 struct FormerUser {
     nick: String,
     username: String,
     host: String,
-    /// Position of the event by which it gave up the nick.
+    /// Log position of the event in which the user released or changed the nick.
     at: Position,
     left: UnixMillis,
 }
 
-/// USERHOST: maximum number of nicks in one command.
+/// Maximum number of nicks that one USERHOST command looks up.
 const USERHOST_NICKS: usize = 5;
 
 impl Request<'_> {
@@ -61,8 +61,8 @@ impl Request<'_> {
         let params = [nick, &user.username, &user.host, "*"];
         self.numeric_text(numeric::RPL_WHOISUSER, &params, &user.real_name);
         let channels = self.channels_shown(requester, target, user);
-        let around = self.worker.config.server_name.len() + self.client_name().len() + nick.len() + 9;
-        for text in pack_words(channels, wire_sizes::BODY_TEXT_BYTES.saturating_sub(around)) {
+        let overhead = self.worker.config.server_name.len() + self.client_name().len() + nick.len() + 9;
+        for text in pack_words(channels, wire_sizes::BODY_TEXT_BYTES.saturating_sub(overhead)) {
             self.numeric_text(numeric::RPL_WHOISCHANNELS, &[nick], &text);
         }
         let (server, network) = (self.worker.config.server_name.clone(), self.worker.config.network.clone());
@@ -98,7 +98,10 @@ impl Request<'_> {
         self.numeric(numeric::RPL_ENDOFWHOIS, &[nick]);
     }
 
-    /// The channels that both users are in, and the public channels of a user who is not invisible.
+    /// Returns the channels to list in a WHOIS reply about `target`, each with its membership prefix.
+    ///
+    /// Channels shared with `requester` are always listed. Other channels are omitted if they are secret or
+    /// the target is invisible.
     fn channels_shown(&self, requester: UserId, target: UserId, user: &User) -> Vec<String> {
         let all_prefixes = self.connection().has(Capability::MultiPrefix);
         let channels = self
@@ -119,14 +122,16 @@ impl Request<'_> {
             .collect()
     }
 
-    /// Lists the last users of a nick, newest first, as far back as the room keeps events for resumes.
+    /// Handles WHOWAS, which lists the previous holders of a nick, most recent first.
+    ///
+    /// It only covers events that are still retained for resuming sessions.
     pub(crate) fn whowas(&mut self, line: &Line<'_>) {
         let Some(nick) = line.params.filled(0) else {
             self.numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
             return;
         };
-        let most = line.params.at(1).and_then(|count| count.parse().ok()).filter(|count| *count > 0);
-        let former = self.worker.replicas.former_users(nick, most.unwrap_or(WHOWAS_USERS).min(WHOWAS_USERS));
+        let limit = line.params.at(1).and_then(|count| count.parse().ok()).filter(|count| *count > 0);
+        let former = self.worker.replicas.former_users(nick, limit.unwrap_or(WHOWAS_USERS).min(WHOWAS_USERS));
         if former.is_empty() {
             self.numeric(numeric::ERR_WASNOSUCHNICK, &[nick]);
         }
@@ -177,7 +182,10 @@ impl Request<'_> {
         self.propose(ShardId::DIRECTORY, command, PendingKind::Away);
     }
 
-    /// Changes the status of this session alone, if sessions have their own. The client waits for no reply.
+    /// Sets this session's away status without sending a reply.
+    ///
+    /// Does nothing if the chat node is read-only, or if the feature level does not support a per-session
+    /// status.
     pub(crate) fn set_away_quietly(&mut self, message: Option<&str>) {
         if self.worker.replicas.directory().level() >= AccountNumber::SINCE && self.worker.read_only.is_none()
         {
@@ -204,16 +212,18 @@ impl Request<'_> {
 }
 
 impl Worker {
-    /// Whether a target means this server: its name, a matching mask, or the nick of a user, since
-    /// all users are on it.
+    /// Returns whether `target` refers to this server.
+    ///
+    /// It does if it matches the server name, or if it is any user's nick, since all users are on the same
+    /// server.
     pub(crate) fn is_this_server(&self, target: &str) -> bool {
         glob(target, &self.config.server_name) || self.replicas.user_named(target).is_some()
     }
 }
 
 impl Replicas {
-    /// The last users of a nick, newest first.
-    fn former_users(&self, nick: &str, most: usize) -> Vec<FormerUser> {
+    /// Returns up to `limit` previous holders of `nick`, most recent first.
+    fn former_users(&self, nick: &str, limit: usize) -> Vec<FormerUser> {
         let events = self.directory().replay_buffer().after(Position(0));
         let mut former: Vec<FormerUser> = events
             .filter_map(|event| {
@@ -229,7 +239,7 @@ impl Replicas {
             })
             .collect();
         former.reverse();
-        former.truncate(most);
+        former.truncate(limit);
         former
     }
 }

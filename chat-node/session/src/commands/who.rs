@@ -1,4 +1,4 @@
-//! WHO, with the fields of WHOX.
+//! The WHO command, including the WHOX extension.
 
 use std::{collections::HashSet, net::IpAddr};
 
@@ -23,10 +23,10 @@ use crate::{
     request::Request,
 };
 
-/// The address that WHOX shows for a hidden one.
+/// Placeholder IP address that WHOX reports when the real address is hidden.
 const NO_ADDRESS: &str = "255.255.255.255";
 
-/// A user in the reply, and the channel to show the user in.
+/// One entry of a WHO reply: a user, and optionally the channel to list them under.
 struct Row<'a> {
     user: &'a User,
     account: Option<&'a str>,
@@ -34,7 +34,7 @@ struct Row<'a> {
     channel: Option<(&'a Channel, &'a Member)>,
 }
 
-/// Settings that apply to all rows of a reply.
+/// Formatting options shared by all lines of a WHO reply.
 struct Style<'a> {
     server: &'a str,
     client: &'a str,
@@ -52,17 +52,17 @@ impl Request<'_> {
             whox: request.whox,
             all_prefixes: self.connection().has(Capability::MultiPrefix),
         };
-        let mut answer = self.long_reply();
+        let mut reply = self.long_reply();
         let budget = WorkBudget::new();
         let rows = self.worker.replicas.rows(self.identity.user, request.mask, &budget);
         for row in rows.filter(|row| request.who == Who::Everyone || row.is_server_operator) {
-            if !answer.add_within(&budget, |out| style.write(&row, out)) {
+            if !reply.add_within(&budget, |out| style.write(&row, out)) {
                 break;
             }
         }
-        let answer = answer.cut_if_exhausted(&budget);
-        self.reply_long("WHO", answer);
-        // `0` means everybody, and clients look for what they sent.
+        let reply = reply.cut_if_exhausted(&budget);
+        self.reply_long("WHO", reply);
+        // Echo the mask as it was sent (`0` means all users), because clients match the reply against it.
         let asked = line.params.filled(0).unwrap_or(request.mask);
         self.numeric(numeric::RPL_ENDOFWHO, &[asked]);
     }
@@ -88,10 +88,10 @@ impl Replicas {
         }
         let mask = Glob::new(mask);
         let texts = |user: &'a User| [&user.nick, &user.username, &user.host, &user.real_name];
-        let looked_at = move |user| {
+        let charge_scan = move |user| {
             budget.spend(WorkBudget::SCAN + texts(user).into_iter().map(String::len).sum::<usize>())
         };
-        let users = self.directory().users().take_while(move |(_, user)| looked_at(user));
+        let users = self.directory().users().take_while(move |(_, user)| charge_scan(user));
         let matching = users.filter(move |(_, user)| texts(user).into_iter().any(|text| mask.matches(text)));
         Box::new(matching.filter_map(move |(id, user)| {
             let row = row(id, user);
@@ -126,18 +126,21 @@ impl Replicas {
         })
     }
 
-    /// The channel to show a user in: one that the requester is in, otherwise a public one.
+    /// Chooses the channel to list a user under in a WHO reply.
+    ///
+    /// Prefers a channel shared with `requester`. Otherwise picks a public channel, unless the user is
+    /// invisible.
     fn shown_channel<'a>(
         &'a self,
         id: UserId,
         user: &User,
         requester: UserId,
-        own: &HashSet<ChannelId>,
+        requester_channels: &HashSet<ChannelId>,
     ) -> Option<(&'a Channel, &'a Member)> {
-        // Only the shards that may know the user: the room may have many more.
+        // Search only the shards that the user has accessed, since the room may have many more.
         let shards = || user.reach.iter().map(|shard| self.shard(*shard));
         let channels = || shards().flat_map(|shard| shard.channels_of(id).map(move |at| (shard, at)));
-        let shared = channels().find(|(_, channel)| own.contains(channel));
+        let shared = channels().find(|(_, channel)| requester_channels.contains(channel));
         let open = || {
             let mut open = channels().filter(|(shard, at)| {
                 shard.channel(*at).is_some_and(|channel| visible(channel, Some(requester)))
@@ -187,7 +190,8 @@ impl Style<'_> {
         line.finish();
     }
 
-    /// Flags: here or gone, server operator, rank in the channel, bot.
+    /// Returns the flags field of a WHO line: `H` (here) or `G` (gone), then server operator, channel rank
+    /// and bot flags.
     fn flags(&self, row: &Row<'_>) -> String {
         let mut flags = String::from(if row.user.absence().is_some() { 'G' } else { 'H' });
         if row.is_server_operator {

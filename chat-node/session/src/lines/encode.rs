@@ -1,11 +1,12 @@
-//! Encoding of lines. An event's line is encoded once per [`Variant`]; all its recipients share the
-//! bytes.
+//! Encodes and frames outgoing lines.
+//!
+//! An event's line is encoded once per [`LineFormat`], and all recipients with that format share the bytes.
 
 use chat_protocol::{Capabilities, Capability, wire_sizes::BODY_BYTES};
 
 use crate::types::Framing;
 
-/// Everything that changes the bytes of an event's line: framing and capabilities.
+/// The connection settings that affect how a line is encoded: transport framing and IRCv3 capabilities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Variant(u8);
 
@@ -47,7 +48,8 @@ impl Variant {
         }
     }
 
-    /// Whether the line carries its msgid and client-only tags.
+    /// Returns whether the client has the `message-tags` capability, and so receives msgids and client-only
+    /// tags.
     pub(crate) fn tags(self) -> bool {
         self.0 & TAGS != 0
     }
@@ -60,7 +62,8 @@ impl Variant {
         self.0 & EXTENDED_JOIN != 0
     }
 
-    /// Whether the line names the account of its sender.
+    /// Returns whether the client has the `account-tag` capability, and so receives the sender's account
+    /// name.
     pub(crate) fn account(self) -> bool {
         self.0 & ACCOUNT != 0
     }
@@ -74,7 +77,7 @@ impl Variant {
     }
 }
 
-/// Appends `lines`, each ended by CR LF, to `out` in the given framing.
+/// Appends CR LF-terminated `lines` to `out`: unchanged for TCP, or as one frame per line for WebSocket.
 pub(crate) fn frame(lines: &[u8], framing: Framing, out: &mut Vec<u8>) {
     let opcode = match framing {
         Framing::Tcp => {
@@ -98,9 +101,9 @@ pub(crate) fn frame(lines: &[u8], framing: Framing, out: &mut Vec<u8>) {
     }
 }
 
-/// Like [`frame`] for the lines that `write` appends. Over TCP that needs no copy.
+/// Like [`frame`], but `write` appends the lines directly to `out`. This avoids a copy for TCP connections.
 pub(crate) fn frame_with(framing: Framing, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
-    // Enough for most lines. An empty buffer would grow five times.
+    // Reserve enough for most lines. An empty buffer would otherwise be reallocated five times.
     out.reserve(BODY_BYTES);
     let start = out.len();
     write(out);

@@ -1,12 +1,12 @@
-//! IRCv3 labeled-response: assigns reply lines to labelled commands.
+//! IRCv3 `labeled-response`: associates reply lines with the command that caused them.
 //!
-//! The lines of a command are collected while it runs. Then it is known whether the reply is empty
-//! (ACK), one line (tagged with the label) or several (a batch). A command that waits for the log
-//! decides between the last two at once.
+//! Reply lines are buffered while the command runs. Afterwards, an empty reply is sent as ACK, a single line
+//! is tagged with the label, and several lines are wrapped in a batch. If the command is waiting for the log,
+//! the choice between a single line and a batch is made up front, before the results arrive.
 
 use chat_protocol::tags;
 
-/// The labelled commands of a connection that have not been fully answered.
+/// Tracks a connection's labeled commands whose responses are not yet complete.
 #[derive(Debug, Default)]
 pub(crate) struct Labels {
     next: u32,
@@ -18,10 +18,11 @@ struct Label {
     id: u32,
     label: String,
     style: Style,
-    /// Number of replies from the log that are still to come.
+    /// Number of proposal results that the command is still waiting for.
     remaining: usize,
     replied: bool,
-    /// The lines form a batch of their own type.
+    /// Whether the reply is already a batch, such as `chathistory`, and needs no `labeled-response` batch
+    /// around it.
     own_batch: bool,
 }
 
@@ -32,7 +33,7 @@ enum Style {
     Batch,
 }
 
-/// The tag of a line that belongs to a labelled command.
+/// The `label` or `batch` message tag that links a reply line to its command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LabelTag {
     pub(crate) key: &'static str,
@@ -40,7 +41,7 @@ pub(crate) struct LabelTag {
 }
 
 impl Labels {
-    /// Starts a labelled command and returns its number.
+    /// Starts the response to a labeled command, and returns an ID that identifies the response.
     pub(crate) fn begin(&mut self, label: &str) -> u32 {
         self.next = self.next.wrapping_add(1);
         let style = Style::Collecting(Vec::new());
@@ -55,26 +56,30 @@ impl Labels {
         self.next
     }
 
-    /// The command did not run after all.
+    /// Discards the response to a command that did not run.
     pub(crate) fn abort(&mut self, id: u32) {
         self.open.retain(|label| label.id != id);
     }
 
-    /// The command has written nothing, and will begin again for its whole reply. Returns the client's label.
+    /// Stops tracking a response that will be sent later, and returns the client's label.
+    ///
+    /// Nothing must have been written yet. Pass the label to [`Self::begin`] when the reply is ready.
     pub(crate) fn postpone(&mut self, id: u32) -> Option<String> {
         let at = self.open.iter().position(|label| label.id == id)?;
         Some(self.open.swap_remove(at).label)
     }
 
-    /// The reply is one complete batch. Its opening line carries the label, so no other batch is
-    /// needed.
+    /// Marks the response as already being one complete batch.
+    ///
+    /// The label is then put on that batch's opening line, instead of wrapping it in another batch.
     pub(crate) fn set_own_batch(&mut self, id: u32) {
         if let Some(label) = self.find(id) {
             label.own_batch = true;
         }
     }
 
-    /// The buffer for lines while the command runs; `None` once it waits for the log.
+    /// Returns the buffer that collects reply lines while the command runs, or `None` once its handler has
+    /// returned.
     pub(crate) fn collecting(&mut self, id: u32) -> Option<&mut Vec<u8>> {
         match &mut self.find(id)?.style {
             Style::Collecting(lines) => Some(lines),
@@ -82,8 +87,10 @@ impl Labels {
         }
     }
 
-    /// The command has run. `remaining` replies will come from the log; `single` if together they
-    /// are one line.
+    /// Writes the buffered reply lines to `out` after a command's handler has returned.
+    ///
+    /// `remaining` is the number of proposal results that are still outstanding. `single` is whether those
+    /// results will produce just one line in total.
     pub(crate) fn finish_command(
         &mut self,
         id: u32,
@@ -115,7 +122,8 @@ impl Labels {
         self.close_if_answered(id, server, out);
     }
 
-    /// The tag for a line that answers the command. The caller must send such a line.
+    /// Returns the tag to put on a reply line, and marks the command as replied to. The caller must send that
+    /// line.
     pub(crate) fn tag(&mut self, id: u32) -> Option<LabelTag> {
         let label = self.find(id)?;
         label.replied = true;
@@ -125,7 +133,7 @@ impl Labels {
         })
     }
 
-    /// One of the replies from the log was sent.
+    /// Records that one of the command's proposals has completed, and closes the response after the last one.
     pub(crate) fn complete_request(&mut self, id: u32, server: &str, out: &mut Vec<u8>) {
         if let Some(label) = self.find(id) {
             label.remaining = label.remaining.saturating_sub(1);
@@ -163,7 +171,7 @@ fn open_batch(label: &Label, server: &str, out: &mut Vec<u8>) {
     write_tagged(&LabelTag { key: "label", value: label.label.clone() }, line.as_bytes(), out);
 }
 
-/// Writes each line with the tag in front.
+/// Appends `lines` to `out`, adding `tag` as the first message tag of each line.
 pub(crate) fn write_tagged(tag: &LabelTag, lines: &[u8], out: &mut Vec<u8>) {
     for line in lines.split_inclusive(|byte| *byte == b'\n') {
         out.push(b'@');

@@ -1,6 +1,8 @@
-//! Event lines: the body is the same for every recipient, the tags depend on the variant.
+//! Formats events as IRC lines. The body is the same for every recipient, while the tags depend on the
+//! recipient's capabilities.
 //!
-//! `multiline.rs` and `redaction.rs` write the messages that clients without their capability get in another form.
+//! `multiline.rs` and `redaction.rs` format the messages that need a fallback for clients without the
+//! capability.
 
 pub(crate) mod encode;
 pub(crate) mod label;
@@ -20,32 +22,32 @@ use chat_state::{
 
 use crate::lines::{encode::Variant, label::LabelTag, redaction::Redaction};
 
-/// Tag with a second msgid that the client has seen once it has received this line.
+/// Message tag with an additional msgid that the client should treat as seen once it receives the line.
 const SEEN_TAG: &str = "chatroom.dev/seen";
 
-/// Tag of a search result with the nick under which its direct conversation is listed.
+/// Message tag on a search result that identifies its direct conversation by the other user's nick.
 const CONVERSATION_TAG: &str = "chatroom.dev/conversation";
 
-/// Data for the tags of an event's line.
+/// Event metadata that is sent in message tags: time, msgid, account and bot flag.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Meta<'a> {
     pub(crate) time_ms: u64,
     pub(crate) msgid: MsgId,
-    /// The account in which the sender is signed in.
+    /// The account that the sender is signed in to, or `None` for a guest.
     pub(crate) account: Option<&'a str>,
     pub(crate) is_bot: bool,
 }
 
-/// Tags for a single recipient.
+/// Message tags that are specific to one recipient.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RecipientTags<'a> {
     pub(crate) tag: Option<&'a LabelTag>,
-    /// `chatroom.dev/id`, for the sender.
+    /// The client-assigned message ID (`chatroom.dev/id`), which is only echoed to the sender.
     pub(crate) id: Option<u64>,
     pub(crate) conversation: Option<&'a str>,
 }
 
-/// Everything that decides the tags of a line.
+/// The inputs that determine a line's message tags.
 #[derive(Clone, Copy)]
 struct Head<'a> {
     meta: Meta<'a>,
@@ -54,7 +56,8 @@ struct Head<'a> {
 }
 
 impl Head<'_> {
-    /// Begins a line with the tags that each line of an event has.
+    /// Starts a line with the tags that every line of an event carries: `tag` (if given), `time` and
+    /// `account`.
     fn begin_further<'o>(&self, tag: Option<&LabelTag>, out: &'o mut Vec<u8>) -> LineWriter<'o> {
         let mut line = LineWriter::begin(out);
         if let Some(tag) = tag {
@@ -66,7 +69,7 @@ impl Head<'_> {
         if self.variant.account() { line.tag_if_some("account", self.meta.account) } else { line }
     }
 
-    /// Begins the first line of an event.
+    /// Starts the first line of an event, with all message tags that the recipient supports.
     fn begin<'o>(&self, client_tags: &str, out: &'o mut Vec<u8>) -> LineWriter<'o> {
         let mut line = self.begin_further(self.recipient.tag, out);
         if !self.variant.tags() {
@@ -83,15 +86,16 @@ impl Head<'_> {
     }
 }
 
-/// The line of an event without its tags.
+/// The source, command and parameters of an IRC line that reports an event, without its message tags.
 #[derive(Clone, Debug)]
 pub(crate) enum Body<'a> {
-    /// WALLOPS
+    /// A WALLOPS announcement from a server operator.
     Announcement {
         prefix: &'a str,
         text: &'a str,
     },
-    /// `seen`: a directory position that the line also covers, sent as [`SEEN_TAG`].
+    /// A JOIN. `seen` is a msgid of the directory shard that the client should also treat as seen
+    /// ([`SEEN_TAG`]).
     Join {
         prefix: &'a str,
         name: &'a str,
@@ -159,14 +163,14 @@ pub(crate) fn msgid(shard: ShardId, lineage: Lineage, position: Position) -> Msg
 }
 
 impl Body<'_> {
-    /// The capability that a client must have to be sent this line.
+    /// Returns the capability that a client needs to receive this line, or `None` if all clients receive it.
     pub(crate) fn required_capability(&self) -> Option<Capability> {
         match self {
             Self::Away { .. } => Some(Capability::AwayNotify),
             Self::SetName { .. } => Some(Capability::SetName),
             Self::Account { .. } => Some(Capability::AccountNotify),
             Self::Message { kind: MessageKind::Tagmsg, .. } => Some(Capability::MessageTags),
-            // Nobody is told in words that a reaction is gone.
+            // The removal of a reaction has no NOTICE fallback.
             Self::Message { kind: MessageKind::Redact, tags, .. } if Redaction::of(tags).is_reaction => {
                 Some(Capability::Redaction)
             }
@@ -174,7 +178,7 @@ impl Body<'_> {
         }
     }
 
-    /// Appends the line with its tags, ended by CR LF; for some messages, several.
+    /// Appends the line to `out`, including its tags and CR LF. A multiline message produces several lines.
     pub(crate) fn write(
         &self,
         meta: Meta<'_>,
@@ -182,19 +186,19 @@ impl Body<'_> {
         recipient: RecipientTags<'_>,
         out: &mut Vec<u8>,
     ) {
-        let head = Head { meta, variant, recipient };
+        let context = Head { meta, variant, recipient };
         let line = match *self {
             Self::Message { prefix, kind: MessageKind::Redact, target, text, tags } => {
-                return Redaction::of(tags).write(head, (prefix, target), text, out);
+                return Redaction::of(tags).write(context, (prefix, target), text, out);
             }
             Self::Message { prefix, kind, target, text, tags } if is_multiline(text) => {
-                return multiline::write(head, (prefix, verb(kind), target), text, tags, out);
+                return multiline::write(context, (prefix, verb(kind), target), text, tags, out);
             }
-            Self::Message { tags, .. } => head.begin(tags, out),
+            Self::Message { tags, .. } => context.begin(tags, out),
             Self::Join { seen: Some(seen), .. } if variant.tags() => {
-                head.begin("", out).tag(SEEN_TAG, &seen.to_string())
+                context.begin("", out).tag(SEEN_TAG, &seen.to_string())
             }
-            _ => head.begin("", out),
+            _ => context.begin("", out),
         };
         match self {
             Self::Join { prefix, name, real_name, .. } => {
@@ -254,7 +258,7 @@ fn end(line: chat_protocol::write::BodyWriter<'_>, text: Option<&str>) {
 }
 
 impl<'a> Body<'a> {
-    /// Replaces the source, for an actor whose prefix has changed since.
+    /// Replaces the line's source prefix. Used when the sender's prefix has changed since the event.
     pub(crate) fn with_source(mut self, source: &'a str) -> Self {
         let (Self::Join { prefix, .. }
         | Self::Part { prefix, .. }
@@ -273,26 +277,31 @@ impl<'a> Body<'a> {
         self
     }
 
-    /// Adds the directory position that a JOIN also covers.
-    pub(crate) fn with_seen(mut self, also: Option<MsgId>) -> Self {
+    /// Sets the additional msgid that a JOIN line reports in [`SEEN_TAG`]. Other lines are returned
+    /// unchanged.
+    pub(crate) fn with_seen(mut self, msgid: Option<MsgId>) -> Self {
         if let Self::Join { seen, .. } = &mut self {
-            *seen = also;
+            *seen = msgid;
         }
         self
     }
 
-    /// Replaces the target's nick, for a user who has changed it since.
-    pub(crate) fn with_target_nick(mut self, other: &'a str) -> Self {
+    /// Replaces the target nick of a KICK, INVITE or message. Used when the target has changed nick since the
+    /// event.
+    pub(crate) fn with_target_nick(mut self, new_nick: &'a str) -> Self {
         if let Self::Kick { nick, .. } | Self::Invite { nick, .. } | Self::Message { target: nick, .. } =
             &mut self
         {
-            *nick = other;
+            *nick = new_nick;
         }
         self
     }
 }
 
-/// The line of an event as it was at the time, for resumes.
+/// Returns the line for a past event, for replay to a resumed session. Returns `None` if the event has no
+/// line.
+///
+/// The line uses the names that were current at the time of the event.
 pub(crate) fn historical_body<'a>(event: &'a Event, target_nick: &'a str) -> Option<Body<'a>> {
     Some(match &event.kind {
         EventKind::Joined { name, prefix, real_name, .. } => {
@@ -327,7 +336,7 @@ pub(crate) fn historical_body<'a>(event: &'a Event, target_nick: &'a str) -> Opt
     })
 }
 
-/// The symbol before a channel's name in a message to its members of that rank and above.
+/// Returns the STATUSMSG prefix (the `@` in `@#channel`) that addresses members of at least the given rank.
 pub(crate) fn status(at_least: Option<MemberPrefix>) -> &'static str {
     match at_least {
         None => "",
@@ -348,7 +357,7 @@ pub(crate) fn verb(kind: MessageKind) -> &'static str {
     }
 }
 
-/// The mode letters, such as `+o-v`, and their parameters.
+/// Formats mode changes as a mode string, such as `+o-v`, and its parameters.
 pub(crate) fn mode_text(changes: &[ModeChange]) -> (String, Vec<String>) {
     let (mut letters, mut params) = (String::new(), Vec::new());
     let mut sign = None;
@@ -396,7 +405,7 @@ fn list_letter(list: ListKind) -> char {
     }
 }
 
-/// The rank as the protocol has it.
+/// Converts a channel rank from the state machine's type to the IRC protocol's type.
 pub(crate) fn shown_rank(rank: MemberPrefix) -> Rank {
     match rank {
         MemberPrefix::Founder => Rank::Founder,
@@ -407,7 +416,7 @@ pub(crate) fn shown_rank(rank: MemberPrefix) -> Rank {
     }
 }
 
-/// Client tag with the id that makes a message exactly-once.
+/// Message tag with a client-assigned ID, which is used to deduplicate resent messages.
 pub(crate) const ID_TAG: &str = Capability::MessageId.name();
 
 pub(crate) fn channel_flag(flag: Flag) -> ChannelFlag {

@@ -1,4 +1,4 @@
-//! A message of several lines: a batch, or single lines for a client without `draft/multiline`.
+//! Formats a multiline message as a batch, or as separate lines for clients without `draft/multiline`.
 
 use chat_protocol::{
     Capability, LineWriter, Source,
@@ -9,7 +9,7 @@ use chat_protocol::{
 use super::Head;
 
 pub(super) fn write(
-    head: Head<'_>,
+    context: Head<'_>,
     (prefix, verb, target): (&str, &str, &str),
     text: &str,
     tags: &str,
@@ -17,20 +17,23 @@ pub(super) fn write(
 ) {
     // ":" prefix " " verb " " target " :"
     let pieces = pieces(text, BODY_TEXT_BYTES.saturating_sub(prefix.len() + verb.len() + target.len() + 5));
-    // A label is only for the first line.
-    let (source, outer) = (Source::User(prefix), head.recipient.tag.filter(|tag| tag.key == "batch"));
-    if !head.variant.multiline() {
+    // A `label` tag goes on the first line only, so only a `batch` tag is carried over.
+    let (source, outer) = (Source::User(prefix), context.recipient.tag.filter(|tag| tag.key == "batch"));
+    if !context.variant.multiline() {
         for (nth, piece) in pieces.filter(|piece| !piece.text.is_empty()).enumerate() {
-            let line = if nth == 0 { head.begin(tags, out) } else { head.begin_further(outer, out) };
-            let line =
-                if nth > 0 && head.meta.is_bot && head.variant.tags() { line.tag("bot", "") } else { line };
+            let line = if nth == 0 { context.begin(tags, out) } else { context.begin_further(outer, out) };
+            let line = if nth > 0 && context.meta.is_bot && context.variant.tags() {
+                line.tag("bot", "")
+            } else {
+                line
+            };
             line.command(source, verb).param(target).trailing(piece.text);
         }
         return;
     }
-    let batch = format!("m{}-{}", head.meta.msgid.stream.shard, head.meta.msgid.position);
+    let batch = format!("m{}-{}", context.meta.msgid.stream.shard, context.meta.msgid.position);
     let opening = [&*format!("+{batch}"), Capability::Multiline.name(), target];
-    head.begin(tags, out).command(source, "BATCH").params(opening).finish();
+    context.begin(tags, out).command(source, "BATCH").params(opening).finish();
     for Piece { text, continues_line } in pieces {
         let line =
             LineWriter::begin(out).tag("batch", &batch).tag_if_some(CONCAT_TAG, continues_line.then_some(""));

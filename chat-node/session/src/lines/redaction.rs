@@ -1,16 +1,19 @@
-//! The line that tells of a deleted message: REDACT, or a NOTICE for a client without `draft/message-redaction`.
+//! Formats the notification of a deleted message: REDACT, or a NOTICE for clients without
+//! `draft/message-redaction`.
 
 use chat_protocol::Source;
 
 use super::{Head, end};
 
-/// The deleted message, as a REDACT stores it in the place of its tags: these fields, separated by spaces. It does not name
-/// the author, whose account may be erased later.
+/// Describes the message that a REDACT deleted.
+///
+/// The fields are stored, separated by spaces, in the `tags` field of the REDACT message. The author is not
+/// included, because their account may be erased later.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Redaction<'a> {
     pub(crate) msgid: &'a str,
     pub(crate) age_seconds: u64,
-    /// Its author has deleted it.
+    /// Whether the message was deleted by its own author.
     pub(crate) is_own: bool,
     pub(crate) is_reaction: bool,
 }
@@ -35,13 +38,13 @@ impl<'a> Redaction<'a> {
 
     pub(super) fn write(
         self,
-        head: Head<'_>,
+        context: Head<'_>,
         (prefix, target): (&str, &str),
         reason: &str,
         out: &mut Vec<u8>,
     ) {
-        let (line, source) = (head.begin("", out), Source::User(prefix));
-        if head.variant.redaction() {
+        let (line, source) = (context.begin("", out), Source::User(prefix));
+        if context.variant.redaction() {
             let line = line.command(source, "REDACT").param(target).param(self.msgid);
             return end(line, Some(reason).filter(|reason| !reason.is_empty()));
         }

@@ -13,12 +13,14 @@ use crate::{
     worker::Worker,
 };
 
-/// The client's name in numerics before it has a nick.
+/// Placeholder used in numeric replies for a client that has no nick yet.
 const NOBODY: &str = "*";
 
 impl<Who> Request<'_, Who> {
-    /// Sends lines, each ended by CR LF, to one connection. If the current command is labelled,
-    /// they are part of its reply. `write` is given the server's name.
+    /// Sends the lines that `write` produces to this request's connection.
+    ///
+    /// `write` receives the server name and a buffer, and must end each line with CR LF. If the command is
+    /// labeled, the lines become part of its labeled response.
     pub(crate) fn reply(&mut self, write: impl FnOnce(&str, &mut Vec<u8>)) {
         let mut lines = Vec::new();
         write(&self.worker.config.server_name, &mut lines);
@@ -40,12 +42,12 @@ impl<Who> Request<'_, Who> {
         self.worker.send(self.id, &lines);
     }
 
-    /// Sends a numeric with its standard text.
+    /// Sends a numeric reply with its standard text.
     pub(crate) fn numeric(&mut self, numeric: Numeric, params: &[&str]) {
         self.numeric_text(numeric, params, numeric.text());
     }
 
-    /// Sends a numeric with a text of the server or of a user.
+    /// Sends a numeric reply with `text` as its trailing parameter, instead of the standard text.
     pub(crate) fn numeric_text(&mut self, numeric: Numeric, params: &[&str], text: &str) {
         let client = self.client_name();
         self.reply(|server, out| {
@@ -56,7 +58,7 @@ impl<Who> Request<'_, Who> {
         });
     }
 
-    /// Sends a numeric whose last parameter is a single word.
+    /// Sends a numeric reply that has only `params`, and no trailing text.
     pub(crate) fn numeric_words(&mut self, numeric: Numeric, params: &[&str]) {
         let client = self.client_name();
         self.reply(|server, out| {
@@ -64,8 +66,8 @@ impl<Who> Request<'_, Who> {
         });
     }
 
-    /// Sends FAIL, WARN or NOTE (IRCv3 standard-replies), or a NOTICE to a client that does not know
-    /// them.
+    /// Sends an IRCv3 standard reply (FAIL, WARN or NOTE). Falls back to a NOTICE if the client lacks
+    /// support.
     pub(crate) fn standard_reply(
         &mut self,
         kind: &'static str,
@@ -75,7 +77,7 @@ impl<Who> Request<'_, Who> {
         text: &str,
     ) {
         let connection = self.connection();
-        // UTF8ONLY defines its code for every client.
+        // The UTF8ONLY specification defines `INVALID_UTF8` for all clients, regardless of capabilities.
         let understood = connection.has(Capability::StandardReplies)
             || code == "INVALID_UTF8"
             || defines_replies(command).is_some_and(|capability| connection.has(capability));
@@ -107,7 +109,7 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Appends lines to a connection's output without adding tags.
+    /// Appends lines to a connection's output buffer, without adding message tags.
     pub(crate) fn send(&mut self, id: ConnectionId, lines: &[u8]) {
         let connection = self.connections.get_mut(id);
         if connection.has_ended {
@@ -118,7 +120,7 @@ impl Worker {
         self.mark_dirty(id);
     }
 
-    /// The client's nick for numerics.
+    /// Returns the client's nick for use in numeric replies, or `*` if it has none yet.
     pub(crate) fn client_name(&self, id: ConnectionId) -> String {
         self.replicas.nick_of(self.connections.get(id)).unwrap_or(NOBODY).to_owned()
     }
@@ -133,8 +135,9 @@ impl Replicas {
     }
 }
 
-/// The capability whose specification defines standard replies to a command. Clients that have it
-/// wait for them, with `standard-replies` or without.
+/// Returns the capability whose specification defines standard replies for `command`.
+///
+/// Clients with that capability expect those replies even if they did not request `standard-replies`.
 fn defines_replies(command: &str) -> Option<Capability> {
     match command {
         "BATCH" => Some(Capability::Multiline),

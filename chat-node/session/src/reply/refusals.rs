@@ -1,4 +1,4 @@
-//! Replies to commands that had no effect: numerics and standard replies.
+//! Error replies for commands that the state machine rejected or the log did not commit.
 
 use chat_protocol::numeric;
 use chat_state::{
@@ -17,7 +17,7 @@ use crate::{
     worker::Worker,
 };
 
-/// Why somebody cannot have a nick that is registered.
+/// Error text for an attempt to use a nick that is registered to another account.
 pub(crate) const NICK_OWNED: &str = "This nick belongs to an account: sign in to it, or choose another one";
 
 impl<Who> Request<'_, Who> {
@@ -90,7 +90,7 @@ impl<Who> Request<'_, Who> {
             }
             Refusal::NoChange | Refusal::AlreadyJoined => {}
             Refusal::Malformed => {
-                tracing::error!(?kind, "the state machine refused a malformed proposal of this node");
+                tracing::error!(?kind, "the state machine rejected a malformed proposal from this chat node");
                 self.numeric(numeric::ERR_UNKNOWNERROR, &[kind.command()]);
             }
             // These concern sessions that do not exist yet, or are handled by the caller.
@@ -142,7 +142,7 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Replies that it is unknown whether the command had an effect.
+    /// Sends `FAIL UNKNOWN_RESULT`, which tells the client that its command may or may not have taken effect.
     fn unknown_result(&mut self, kind: &PendingKind) {
         let number = match kind {
             PendingKind::Message { id: Some(number), .. } => number.to_string(),
@@ -154,7 +154,7 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Replies that the state machine refused a session's command.
+    /// Sends the error reply for a client command that the state machine rejected.
     pub(crate) fn reply_refusal(&mut self, requester: &Requester, shard: ShardId, refusal: &Refusal) {
         let Some(pending) = &requester.pending else { return };
         let (id, kind) = (requester.id, &pending.kind);
@@ -169,20 +169,28 @@ impl Worker {
                 request.connection_mut().token_confirmation = Some(TokenConfirmation::Refused);
             }
             Refusal::Gap { .. } | Refusal::UnknownNode => request.unknown_result(kind),
-            // The token was void already.
+            // The token was already invalid, so the sign-out counts as successful.
             Refusal::NoChange if *kind == PendingKind::SignOut => request.devices_changed(kind),
             refusal if request.reply_account_refusal(kind, refusal) => {}
             _ => request.reply_rule_refusal(kind, refusal),
         }
     }
 
-    /// Answers a request of this worker that was not committed. `refused` is the log's reason, or
-    /// `None` if the log does not know the outcome.
-    pub(crate) fn fail_request(&mut self, origin: Option<Origin>, command: &Command, refused: Option<&str>) {
+    /// Notifies the waiting client that its proposal was not confirmed as committed.
+    ///
+    /// `reject_reason` is the log's reason for rejecting the proposal, or `None` if the outcome is unknown.
+    pub(crate) fn fail_request(
+        &mut self,
+        origin: Option<Origin>,
+        command: &Command,
+        reject_reason: Option<&str>,
+    ) {
         let waiting = match (origin, command) {
-            // The log repeats it, and the client's later commands wait for the outcome.
-            (_, Command::Directory(DirectoryCommand::ConfirmToken { .. })) if refused.is_none() => return,
-            (Some(origin), _) => return self.fail_session_request(origin, refused),
+            // The log retries this proposal, and the client's later commands wait for the outcome.
+            (_, Command::Directory(DirectoryCommand::ConfirmToken { .. })) if reject_reason.is_none() => {
+                return;
+            }
+            (Some(origin), _) => return self.fail_session_request(origin, reject_reason),
             (None, Command::Directory(DirectoryCommand::Attach(attach))) => self.take_opening(attach.request),
             (None, Command::Directory(DirectoryCommand::RegisterBeforeOpen { request, .. })) => {
                 return self.early_account_done(*request, Err(None));
@@ -194,7 +202,7 @@ impl Worker {
             _ => None,
         };
         let Some(id) = waiting else { return };
-        let reason = refused.unwrap_or("the log did not answer in time");
+        let reason = reject_reason.unwrap_or("the log did not answer in time");
         if matches!(command, Command::Directory(DirectoryCommand::Attach(_))) {
             self.defer_resume(id, reason);
         } else {
@@ -203,7 +211,7 @@ impl Worker {
         }
     }
 
-    fn fail_session_request(&mut self, origin: Origin, refused: Option<&str>) {
+    fn fail_session_request(&mut self, origin: Origin, reject_reason: Option<&str>) {
         let Some(id) = self.connections.of_session(origin.session) else { return };
         let connection = self.connections.get_mut(id);
         let at = connection.pending.iter().position(|pending| pending.request == origin.request);
@@ -214,9 +222,9 @@ impl Worker {
             PendingKind::ConfirmToken => {
                 self.connections.get_mut(id).token_confirmation = Some(TokenConfirmation::Refused);
             }
-            // It signs in with its password again next time.
+            // No error is needed: the client signs in with its password again next time.
             PendingKind::RememberDevice(_) => {}
-            kind => match refused {
+            kind => match reject_reason {
                 Some(reason) => {
                     let context = match kind {
                         PendingKind::Message { id: Some(number), .. } => vec![number.to_string()],
@@ -233,7 +241,7 @@ impl Worker {
 }
 
 impl PendingKind {
-    /// The command's name in the protocol.
+    /// Returns the name of the IRC command that this pending request belongs to.
     fn command(&self) -> &'static str {
         match self {
             Self::Message { verb, .. } | Self::Preference { verb, .. } => verb,
@@ -264,7 +272,7 @@ impl PendingKind {
         }
     }
 
-    /// The subject of the command: a channel, a nick, a target.
+    /// Returns the channel, nick or mask that the command targets, or `*` if it has no target.
     fn subject(&self) -> &str {
         match self {
             Self::Message { target, .. }
@@ -298,7 +306,7 @@ impl PendingKind {
         }
     }
 
-    /// The nick that the command concerns, besides a channel.
+    /// Returns the target nick of a KICK or INVITE, or `None` for other commands.
     fn nick(&self) -> Option<&str> {
         match self {
             Self::Kick { nick, .. } | Self::Invite { nick, .. } => Some(nick),

@@ -1,5 +1,6 @@
-//! The invariants C1 to C5, which must hold after any fault. They are checked over the clients'
-//! records and the history that a new client reads afterwards.
+//! Checks the consistency invariants C1 to C5, which must hold after any fault.
+//!
+//! The checks compare the clients' records with the channel history that a new client reads afterwards.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -22,11 +23,12 @@ pub fn check(records: &[Record], history: &[SeenMessage]) -> Vec<String> {
     violations
 }
 
-/// The records without the messages that a full history has dropped. A history is full from `full_at` messages on;
-/// a shorter one excuses nothing.
-pub fn without_dropped(mut records: Vec<Record>, history: &[SeenMessage], full_at: usize) -> Vec<Record> {
+/// Removes from `records` the messages that were evicted from the channel history because it was full.
+///
+/// A history with fewer than `capacity` messages is not full, so the records are then returned unchanged.
+pub fn without_dropped(mut records: Vec<Record>, history: &[SeenMessage], capacity: usize) -> Vec<Record> {
     let position = |msgid: &str| MsgidPosition::of(msgid).map(|msgid| msgid.position);
-    let Some(oldest) = history.first().filter(|_| history.len() >= full_at) else { return records };
+    let Some(oldest) = history.first().filter(|_| history.len() >= capacity) else { return records };
     let is_dropped = |msgid: &str| position(msgid).is_some_and(|at| Some(at) < position(&oldest.msgid));
     for record in &mut records {
         record.acknowledged.retain(|_, msgid| !is_dropped(msgid));
@@ -35,8 +37,9 @@ pub fn without_dropped(mut records: Vec<Record>, history: &[SeenMessage], full_a
     records
 }
 
-/// C2: history is in the order of one shard's positions, and each position occurs once. A lineage
-/// may only be followed by a higher one, which a store opens when it lost its state.
+/// Checks that the history is ordered by position within a single shard, without duplicates (invariant C2).
+///
+/// The lineage in the msgids must never decrease. A store starts a higher lineage when it has lost its state.
 fn check_positions(history: &[SeenMessage], violations: &mut Vec<String>) {
     let mut last: Option<MsgidPosition<'_>> = None;
     for seen in history {
@@ -55,7 +58,8 @@ fn check_positions(history: &[SeenMessage], violations: &mut Vec<String>) {
     }
 }
 
-/// C4: a message that was acknowledged before another one was sent precedes it in history.
+/// Checks that a message acknowledged before another message was sent also comes first in the history
+/// (invariant C4).
 fn check_real_time_order(records: &[Record], violations: &mut Vec<String>) {
     let mut sent = Vec::new();
     let mut acknowledged = Vec::new();
@@ -86,8 +90,8 @@ fn check_real_time_order(records: &[Record], violations: &mut Vec<String>) {
     }
 }
 
-/// C1: an acknowledged message is in history, under the msgid of its acknowledgement.
-/// C5: no message is in history twice.
+/// Checks that each acknowledged message is in the history under the acknowledged msgid (invariant C1), and
+/// that no message is stored twice (invariant C5).
 fn check_acknowledged(record: &Record, history: &[SeenMessage], violations: &mut Vec<String>) {
     let mut stored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for seen in history.iter().filter(|seen| seen.sender == record.name) {
@@ -96,16 +100,16 @@ fn check_acknowledged(record: &Record, history: &[SeenMessage], violations: &mut
     for (id, text) in &record.sent {
         let stored_msgids = stored.get(text.as_str()).map_or(&[][..], Vec::as_slice);
         match (record.acknowledged.get(id), stored_msgids) {
-            (Some(msgid), [msgid_position]) if msgid == msgid_position => {}
+            (Some(msgid), [stored_msgid]) if msgid == stored_msgid => {}
             (Some(msgid), []) => {
                 violations.push(format!(
                     "C1: {text:?} of {} was acknowledged as {msgid} but is not in history",
                     record.name
                 ));
             }
-            (Some(msgid), [msgid_position]) => {
+            (Some(msgid), [stored_msgid]) => {
                 violations.push(format!(
-                    "C1: {text:?} was acknowledged as {msgid} but is stored as {msgid_position}"
+                    "C1: {text:?} was acknowledged as {msgid} but is stored as {stored_msgid}"
                 ));
             }
             (_, [_, _, ..]) => {
@@ -117,16 +121,18 @@ fn check_acknowledged(record: &Record, history: &[SeenMessage], violations: &mut
     }
 }
 
-/// C3: the messages that a client received in one session are a contiguous part of the history, in
-/// its order. Later sessions continue after earlier ones, and the last one reaches the end.
-/// `history` maps its messages to their numbers.
+/// Checks that each session of a client received a contiguous range of the history, in order (invariant C3).
+///
+/// Each session must start after the previous session's last message, and the last session must reach the end
+/// of the history. `history` maps each message to its index.
 fn check_contiguous(record: &Record, history: &HashMap<&SeenMessage, u64>) -> Result<(), String> {
     let name = &record.name;
     let mut sequence = Sequence::default();
     let mut first_wrong = None;
     for (at, seen) in record.sessions.iter().flat_map(|session| session.iter().enumerate()) {
-        let number =
-            history.get(seen).ok_or_else(|| format!("C3: {name} saw {seen:?}, which history lacks"))?;
+        let number = history
+            .get(seen)
+            .ok_or_else(|| format!("C3: {name} saw {seen:?}, which is missing from the history"))?;
         if at == 0 {
             sequence.skip_to(*number);
         }
@@ -138,15 +144,16 @@ fn check_contiguous(record: &Record, history: &HashMap<&SeenMessage, u64>) -> Re
     if sequence.due() == 0 && !history.is_empty() {
         return Err(format!("C3: {name} saw no message at all"));
     }
-    // A client whose last session has no message may have come back after the end.
+    // If the last session is empty, the client may have reconnected after the last message was sent.
     let reaches_end = record.sessions.last().is_some_and(|session| !session.is_empty());
     sequence.faults(if reaches_end { history.len() as u64 } else { 0 }).check().map_err(|faults| {
-        let place = first_wrong.map_or("at the end".to_owned(), |seen| format!("first at {seen:?}"));
-        format!("C3: {name}, after {} reconnects, has wrong {faults}, {place}", record.reconnects())
+        let location = first_wrong.map_or("at the end".to_owned(), |seen| format!("first at {seen:?}"));
+        format!("C3: {name}, after {} reconnects, has wrong {faults}, {location}", record.reconnects())
     })
 }
 
-/// C4: a page of history that was read while history grew is still there, with nothing inserted.
+/// Checks that a page of history that was read earlier still appears unchanged in the final `history`
+/// (invariant C4).
 pub fn check_page_unchanged(page: &[SeenMessage], history: &[SeenMessage]) -> Result<(), String> {
     let Some(first) = page.first() else { return Ok(()) };
     let start = history.iter().position(|seen| seen.msgid == first.msgid);
@@ -159,7 +166,7 @@ pub fn check_page_unchanged(page: &[SeenMessage], history: &[SeenMessage]) -> Re
     }
 }
 
-/// Every session could be resumed without a gap, and no client got an unexpected error.
+/// Checks that the client resumed every session without a gap and received no unexpected error.
 fn check_sessions(record: &Record, violations: &mut Vec<String>) {
     let name = &record.name;
     violations.extend(record.sessions_lost.iter().map(|lost| format!("{name} could not resume: {lost}")));
@@ -185,7 +192,8 @@ impl<'a> MsgidPosition<'a> {
     }
 }
 
-/// One line for people: how much the checks covered.
+/// Returns a one-line summary of the records: the numbers of clients, messages and reconnects, and the
+/// highest latency.
 pub fn summary(records: &[Record]) -> String {
     let acknowledged: usize = records.iter().map(|record| record.acknowledged.len()).sum();
     let seen: usize = records.iter().flat_map(|record| &record.sessions).map(Vec::len).sum();

@@ -1,6 +1,7 @@
-//! IRC clients. A resuming client sends numbered messages, reconnects, resumes its session,
-//! resends unacknowledged messages and records everything. A stock client only reconnects under
-//! its nick.
+//! An IRC test client that sends numbered messages and records everything that it receives.
+//!
+//! After a disconnect, a resuming client resumes its session and resends its unacknowledged messages. A stock
+//! client, which uses only standard IRC, just registers again with the same nick.
 
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
@@ -26,24 +27,28 @@ use crate::{
 const CAPABILITIES: &str = "message-tags server-time batch echo-message labeled-response standard-replies \
      chatroom.dev/id chatroom.dev/resume";
 const STOCK_CAPABILITIES: &str = "message-tags server-time batch echo-message standard-replies";
-/// Default channel of the clients.
+/// The channel that test clients join by default.
 pub const CHANNEL: &str = "#lounge";
-/// A connection that receives nothing for this long is closed.
+/// Time without any data from the server after which the client closes the connection.
 const SILENCE: Duration = Duration::from_secs(4);
-/// Time between two messages of a writer; with its PINGs it stays below the default rate limit.
+/// Interval between the messages of a sending client. It keeps the client, including its PINGs, below the
+/// server's default rate limit.
 pub const SEND_INTERVAL: Duration = Duration::from_millis(300);
 const PING_EVERY: Duration = Duration::from_secs(1);
-/// Time between a temporary refusal and the next attempt to send the message.
+/// Delay before resending a message that the server rejected with a temporary error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Time between the end of a connection and the next attempt to connect.
+/// Delay before reconnecting after a connection has closed.
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
-/// Maximum number of unacknowledged messages of a client.
+/// Maximum number of unacknowledged messages per client.
 const WINDOW: usize = 8;
-/// Token of the PING that a client sends after its PONG. Once the server answers it, the server has
-/// processed the PONG, and the client forgets its older resume tokens.
+/// Payload of the PING that the client sends to confirm that a resume is complete.
+///
+/// The client sends this PING right after its own PONG. A reply proves that the server has processed that
+/// PONG, so the client can discard its older resume tokens.
 const CONFIRM: &str = "confirm";
 
-/// Whether and how often a client writes, and whether it resumes.
+/// Configuration of a test client: how often it sends messages, and whether it resumes its session after a
+/// disconnect.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientBehavior {
     /// Time between two messages; `None` for a client that only reads.
@@ -52,7 +57,7 @@ pub struct ClientBehavior {
     pub resumes: bool,
 }
 
-/// Handle of a client that runs in a background task. Dropping it ends the client.
+/// Handle to a test client that runs in a background task. Dropping the handle aborts the task.
 pub struct Client {
     record: Arc<Mutex<Record>>,
     paused: watch::Sender<bool>,
@@ -62,7 +67,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Starts a client; it tries the endpoints in turn until one answers.
+    /// Spawns a client that joins `channel`. The client tries the endpoints round-robin until it can connect.
     pub fn start(
         name: &str,
         channel: &str,
@@ -87,25 +92,24 @@ impl Client {
         Self { record, paused, requests, behavior, task: tokio::spawn(client_task.run()) }
     }
 
-    /// A copy of the client's record so far.
+    /// Returns a copy of the client's record of sent and received messages.
     pub fn record(&self) -> Record {
         self.with(|record| record.clone())
     }
 
-    /// Calls `read` with the client's record, without copying it.
-    pub fn with<T>(&self, read: impl FnOnce(&mut Record) -> T) -> T {
-        read(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Locks the client's record of sent and received messages, and calls `f` with it.
+    pub fn with<T>(&self, f: impl FnOnce(&mut Record) -> T) -> T {
+        f(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Number of messages acknowledged so far.
+    /// Returns the number of messages that the server has acknowledged.
     pub fn acknowledged(&self) -> usize {
         self.with(|record| record.acknowledged.len())
     }
 
-    /// Stops or continues sending new messages. A paused client still reads, reconnects and
-    /// resends.
+    /// Pauses or unpauses the sending of new messages. A paused client still reads, reconnects and resends.
     pub fn pause(&self, paused: bool) {
-        // A pause that somebody asked for does not count as a pause of the room.
+        // A requested pause must not be measured as an outage of the room.
         self.with(|record| record.last_acknowledged_at = None);
         self.paused.send_replace(paused);
     }
@@ -115,13 +119,14 @@ impl Client {
         self.requests.send_replace(ClientRequest::Reconnect);
     }
 
-    /// Makes the client leave for good. A client that is only dropped keeps its session in the room for
-    /// the resume window.
+    /// Tells the client to send `QUIT` and stop.
+    ///
+    /// If the client is dropped instead, the server keeps its session until the resume window expires.
     pub fn quit(&self) {
         self.requests.send_replace(ClientRequest::Quit);
     }
 
-    /// Whether the client has left.
+    /// Returns whether the client's task has finished.
     pub fn has_quit(&self) -> bool {
         self.task.is_finished()
     }
@@ -149,7 +154,7 @@ struct ClientTask {
     is_paused: watch::Receiver<bool>,
     requested: watch::Receiver<ClientRequest>,
     next_id: u64,
-    /// Time to wait before the next connection; a `RECONNECT` line can raise it.
+    /// Delay before the next connection attempt. The server can increase it with a `RECONNECT` message.
     reconnect_delay: Duration,
 }
 
@@ -157,23 +162,26 @@ struct ClientTask {
 #[derive(Default)]
 struct ConnectionState {
     pod: Option<String>,
-    /// Lines that are still to be sent.
+    /// Buffered lines that have not been written to the socket yet.
     out: String,
-    /// Reference of the open `chathistory` batch; messages in it do not count as seen.
+    /// Reference tag of the open `chathistory` batch, if any. Messages in that batch are not recorded as
+    /// received.
     history: Option<String>,
-    /// The server has replayed everything that the resume asked for.
+    /// Whether the server has finished replaying the missed messages after a resume.
     resumed: bool,
     ready: bool,
     last_received: Option<Instant>,
-    /// Set while writes are refused.
+    /// Retry state while the server rejects messages. `None` in normal operation.
     retry: Option<Retry>,
 }
 
-/// The attempt with a single message that finds out whether the room writes again.
+/// Retry state of a client whose message was rejected. The client resends a single message to probe whether
+/// the server accepts writes again.
 #[derive(Clone, Copy)]
 enum Retry {
     At(Instant),
-    /// The attempt has no answer yet. Further ones would queue up behind it, and delay new messages after the fault.
+    /// The retry was sent and awaits a response. No other retry is sent meanwhile, because queued retries
+    /// would delay new messages once the server recovers.
     Sent,
 }
 
@@ -192,12 +200,13 @@ impl ClientTask {
         }
     }
 
-    /// Ticks at a moment of its own, so that clients that connected together do not act together.
+    /// Returns an interval timer whose phase is derived from the client's name, so that clients do not all
+    /// tick at once.
     fn interval(&self, period: Duration) -> Interval {
         let mut hasher = DefaultHasher::new();
         self.session.name.hash(&mut hasher);
-        let part = (hasher.finish() % 1_000) as f64 / 1_000.0;
-        interval_at(Instant::now() + period.mul_f64(part), period)
+        let phase = (hasher.finish() % 1_000) as f64 / 1_000.0;
+        interval_at(Instant::now() + period.mul_f64(phase), period)
     }
 
     fn record<T>(&self, change: impl FnOnce(&mut Record) -> T) -> T {
@@ -245,7 +254,7 @@ impl ClientTask {
         if !self.session.is_resuming {
             self.record(Record::begin_session);
         }
-        // The new connection is what an earlier request wanted, unless that was to leave.
+        // The new connection satisfies an earlier reconnect request, but a request to quit must stay pending.
         if *self.requested.borrow_and_update() == ClientRequest::Quit {
             self.requested.mark_changed();
         }
@@ -360,7 +369,7 @@ impl ClientTask {
             ["FAIL", "PRIVMSG", "READ_ONLY" | "UNKNOWN_RESULT"] if state.ready => {
                 self.refused(received, state);
             }
-            // Temporary refusals: try again on another connection.
+            // Temporary errors: retry on another connection.
             ["FAIL", "RESUME", "TRY_AGAIN"] | ["FAIL", _, "READ_ONLY" | "UNKNOWN_RESULT"] => {
                 bail!("{}", received.params.join(" "))
             }
@@ -459,7 +468,7 @@ mod tests {
             for _ in 0..2 {
                 writer.write_all(b"FAIL PRIVMSG READ_ONLY 1 :No store\r\n").await.unwrap();
                 while !is_first(&next().await) {}
-                // The time between two PINGs is longer than that between two attempts.
+                // The PING interval is longer than the retry interval, so a second retry would arrive first.
                 for _ in 0..2 {
                     assert_eq!(next().await, "PING :still there");
                     writer.write_all(b"PONG server :still there\r\n").await.unwrap();
@@ -491,7 +500,7 @@ mod tests {
                 });
             }
         });
-        // Now all of them are waiting for a connection.
+        // Let every client start connecting.
         tokio::task::yield_now().await;
         clients.iter().for_each(Client::quit);
         let left = async {

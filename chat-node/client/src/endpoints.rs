@@ -1,5 +1,5 @@
-//! Addresses that clients connect to: fixed ones, or a list that somebody keeps up to date, such as the
-//! ready pods behind a Service.
+//! Server addresses for test clients. The list is either fixed or updated by another task, for example with
+//! the ready pods behind a Service.
 
 use std::{
     net::SocketAddr,
@@ -13,12 +13,12 @@ use tokio::sync::watch;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// Name of the pod, if the address is a pod's.
+    /// Name of the pod, or `None` if the address does not belong to a specific pod.
     pub pod: Option<String>,
     pub address: SocketAddr,
 }
 
-/// A list of endpoints that may change; clients get them in turn.
+/// A list of server endpoints that are handed out round-robin. The list may change over time.
 #[derive(Clone)]
 pub struct Endpoints {
     known: watch::Receiver<Vec<Endpoint>>,
@@ -30,21 +30,22 @@ impl Endpoints {
         Self::known(addresses.into_iter().map(|address| Endpoint { pod: None, address }).collect())
     }
 
-    /// A list that never changes.
+    /// Creates a fixed list of endpoints.
     pub fn known(endpoints: Vec<Endpoint>) -> Self {
         Self::following(watch::channel(endpoints).1)
     }
 
-    /// A list that the sender keeps up to date. The sender is closed once no copy of it is in use.
-    pub fn following(known: watch::Receiver<Vec<Endpoint>>) -> Self {
-        Self { known, turn: Arc::default() }
+    /// Creates a list that tracks the value of a watch channel. The receiver is dropped with the last clone
+    /// of the list.
+    pub fn following(receiver: watch::Receiver<Vec<Endpoint>>) -> Self {
+        Self { known: receiver, turn: Arc::default() }
     }
 
-    /// The next endpoint in turn; `None` if the list is empty.
+    /// Returns the next endpoint in round-robin order, or `None` if the list is empty.
     pub fn next(&self) -> Option<Endpoint> {
         let known = self.known.borrow();
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        known.get(turn % known.len().max(1)).cloned()
+        let index = self.turn.fetch_add(1, Ordering::Relaxed);
+        known.get(index % known.len().max(1)).cloned()
     }
 
     pub fn all(&self) -> Vec<Endpoint> {

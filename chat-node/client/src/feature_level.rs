@@ -1,4 +1,4 @@
-//! Finds out whether a room already accepts a feature of a newer version.
+//! Probes whether a room has enabled a feature that was added in a newer version.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -8,8 +8,9 @@ use crate::irc::Connection;
 
 const WAIT: Duration = Duration::from_secs(10);
 
-/// Whether the room accepts this channel mode. `name` must be unused: the nick and the channel of
-/// the test get it.
+/// Returns whether the server accepts the channel mode `letter`.
+///
+/// The probe uses `name` as its nick and as its channel name, so `name` must be unused.
 pub async fn accepts_mode(address: SocketAddr, name: &str, letter: char) -> Result<bool> {
     let mut connection = Connection::registered(address, name, "message-tags", WAIT).await?;
     connection.join(&format!("#{name}"), WAIT).await?;

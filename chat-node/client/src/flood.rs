@@ -9,18 +9,19 @@ use crate::irc::Connection;
 
 const WITHIN: Duration = Duration::from_secs(90);
 
-/// Connects and registers a client that does not resume.
+/// Connects and registers a client that does not use session resumption.
 pub async fn guest(address: SocketAddr, nick: &str) -> Result<Connection> {
     let capabilities = "message-tags echo-message batch standard-replies draft/chathistory";
     let connection = Connection::registered(address, nick, capabilities, WITHIN).await;
     connection.with_context(|| format!("cannot register {nick}"))
 }
 
-/// Sends large messages to a channel of its own, as fast as the rate limit allows, until one is
-/// refused; returns the refusal.
-pub async fn flood(address: SocketAddr, number: usize) -> Result<String> {
-    let mut connection = guest(address, &format!("flooder{number}")).await?;
-    let channel = format!("#flood{number}");
+/// Floods a dedicated channel with large messages until the server rejects a message with `READ_ONLY`.
+///
+/// Sends as fast as the rate limit allows. Returns the parameters of the `FAIL` reply.
+pub async fn flood(address: SocketAddr, client_id: usize) -> Result<String> {
+    let mut connection = guest(address, &format!("flooder{client_id}")).await?;
+    let channel = format!("#flood{client_id}");
     connection.send(&format!("JOIN {channel}")).await?;
     let filler = "x".repeat(4000);
     let refused = async {
@@ -34,9 +35,9 @@ pub async fn flood(address: SocketAddr, number: usize) -> Result<String> {
         }
     };
     let refused = timeout(Duration::from_secs(180), refused).await.context("the disk did not fill up")?;
-    let answer = refused.with_context(|| format!("no answer to a message of flooder{number}"))?;
+    let answer = refused.with_context(|| format!("no response to a message of flooder{client_id}"))?;
     if answer.param(1) != "READ_ONLY" {
-        bail!("flooder{number} was refused, but not with READ_ONLY: {}", answer.params.join(" "));
+        bail!("flooder{client_id} was rejected, but not with READ_ONLY: {}", answer.params.join(" "));
     }
     Ok(answer.params.join(" "))
 }

@@ -18,27 +18,29 @@ use crate::{
     transcript::Transcript,
 };
 
-/// Time limit for the first acknowledgements of new clients.
+/// Time that newly started clients have to get their first messages acknowledged.
 const FIRST_PROGRESS_WITHIN: Duration = Duration::from_secs(30);
 
-/// A channel keeps 8 MiB, which are more than this number of the clients' messages. Eleven writers send them in a
-/// quarter of an hour.
+/// Number of messages above which a channel's history may start to evict old messages.
+///
+/// A channel retains 8 MiB, which is more than this many test messages. Eleven writers reach this number in
+/// 15 minutes.
 const FULL_HISTORY: usize = 30_000;
 
-/// Maximum number of violations in an error message.
+/// Maximum number of violations listed in an error message.
 const MAX_SHOWN: usize = 20;
 
-/// Clients in one channel.
+/// A group of test clients that have joined the same channel.
 pub struct ClientGroup {
     clients: Vec<Client>,
     channel: String,
-    /// Nodes whose history is read for the checks.
+    /// The chat nodes from which the channel history is read for verification.
     endpoints: Endpoints,
     checks: usize,
     transcript: Transcript,
 }
 
-/// The longest time between two acknowledgements of one writer.
+/// The longest time that a sending client went without an acknowledgement from the server.
 #[derive(Debug)]
 pub struct Pause {
     pub client: String,
@@ -46,11 +48,11 @@ pub struct Pause {
     /// Whether the client lost its connection.
     pub moved: bool,
     pub longest: Duration,
-    /// Problems that the client had during the pause.
+    /// Errors that the client encountered during the pause.
     pub causes: Vec<String>,
 }
 
-/// A connection that ended without a request.
+/// A connection that closed although the test had not requested a reconnect.
 #[derive(Debug)]
 pub struct EndedConnection {
     pub client: String,
@@ -59,24 +61,26 @@ pub struct EndedConnection {
 }
 
 impl ClientGroup {
-    /// A group without clients. The checks read history from these endpoints, which must all have
-    /// the same.
+    /// Creates a group without clients for the default channel.
+    ///
+    /// Verification reads the channel history from `endpoints`, which must all serve the same history.
     pub fn empty(endpoints: Endpoints) -> Self {
         Self::in_channel(CHANNEL, endpoints)
     }
 
-    /// Like [`ClientGroup::empty`], but in another channel than [`CHANNEL`].
+    /// Creates a group without clients, like [`ClientGroup::empty`], but for the given channel.
     pub fn in_channel(channel: &str, endpoints: Endpoints) -> Self {
         let transcript = Transcript::default();
         Self { clients: Vec::new(), channel: channel.to_owned(), endpoints, checks: 0, transcript }
     }
 
-    /// Makes the checks, and the clients that join from now on, write to this transcript.
+    /// Sets the transcript to which the checks, and any clients added later, log their activity.
     pub fn with_transcript(self, transcript: Transcript) -> Self {
         Self { transcript, ..self }
     }
 
-    /// Starts writers and readers that resume; returns once all writers got acknowledgements.
+    /// Starts a group of sending and read-only clients, all with session resumption. Waits until the server
+    /// has acknowledged messages from every writer.
     pub async fn start(endpoints: Endpoints, writers: usize, readers: usize) -> Result<Self> {
         let mut group = Self::empty(endpoints.clone());
         group.join("reader", readers, &endpoints, ClientBehavior { send_interval: None, resumes: true });
@@ -90,13 +94,13 @@ impl ClientGroup {
         Ok(group)
     }
 
-    /// Adds clients that connect to these endpoints.
-    pub fn join(&mut self, name: &str, count: usize, endpoints: &Endpoints, behavior: ClientBehavior) {
+    /// Starts `count` clients that connect to `endpoints`, and adds them to the group.
+    pub fn join(&mut self, nick_prefix: &str, count: usize, endpoints: &Endpoints, behavior: ClientBehavior) {
         // The sessions of an earlier run may still hold their nicks.
         let run = std::process::id();
         let client = |number| {
             Client::start(
-                &format!("{name}{number}-{run}"),
+                &format!("{nick_prefix}{number}-{run}"),
                 &self.channel,
                 endpoints.clone(),
                 behavior,
@@ -107,9 +111,9 @@ impl ClientGroup {
         self.clients.extend(clients);
     }
 
-    /// Moves all but the first clients to a group of their own.
-    pub fn split_off(&mut self, staying: usize) -> Self {
-        let clients = self.clients.split_off(staying.min(self.clients.len()));
+    /// Splits the group at index `at`, and returns the clients from that index on as a new group.
+    pub fn split_off(&mut self, at: usize) -> Self {
+        let clients = self.clients.split_off(at.min(self.clients.len()));
         Self {
             clients,
             transcript: self.transcript.clone(),
@@ -117,31 +121,31 @@ impl ClientGroup {
         }
     }
 
-    /// Moves one client to a group of its own.
-    pub fn take(&mut self, at: usize) -> Self {
-        self.clients[at..].rotate_left(1);
+    /// Removes the client at `index`, and returns it as a new group.
+    pub fn take(&mut self, index: usize) -> Self {
+        self.clients[index..].rotate_left(1);
         self.split_off(self.clients.len() - 1)
     }
 
-    /// Waits until every writer has got further acknowledgements.
+    /// Waits until the server has acknowledged three more messages from every sending client.
     pub async fn wait_progress(&self, within: Duration) -> Result<()> {
         self.wait_progress_of(within, |_| true).await
     }
 
-    /// Waits until every writer that is or gets connected to one of these pods has got further
-    /// acknowledgements.
+    /// Waits until the server has acknowledged three more messages from every sending client that is
+    /// connected to one of `pods`. This includes clients that connect during the wait.
     pub async fn wait_progress_at(&self, pods: &BTreeSet<String>, within: Duration) -> Result<()> {
         self.wait_progress_of(within, |client| client.with(pod).is_some_and(|pod| pods.contains(&pod))).await
     }
 
-    async fn wait_progress_of(&self, within: Duration, counts: impl Fn(&Client) -> bool) -> Result<()> {
+    async fn wait_progress_of(&self, within: Duration, is_included: impl Fn(&Client) -> bool) -> Result<()> {
         let before: Vec<usize> = self.clients.iter().map(Client::acknowledged).collect();
         let deadline = Instant::now() + within;
         loop {
             let stuck = |(client, before): &(&Client, &usize)| {
                 client.behavior.send_interval.is_some()
                     && client.acknowledged() < *before + 3
-                    && counts(client)
+                    && is_included(client)
             };
             let Some((client, _)) = self.clients.iter().zip(&before).find(stuck) else { return Ok(()) };
             if Instant::now() > deadline {
@@ -157,8 +161,10 @@ impl ClientGroup {
         }
     }
 
-    /// Waits until every message is acknowledged, reads history as a new client, and checks all
-    /// records against it. Returns a summary.
+    /// Verifies what all clients sent and received against the channel history, and returns a one-line
+    /// summary.
+    ///
+    /// The writers are paused until all their messages are acknowledged and the verification is done.
     pub async fn check(&mut self, within: Duration) -> Result<String> {
         self.verify(within).await?;
         self.pause(false);
@@ -203,18 +209,19 @@ impl ClientGroup {
         Ok(history)
     }
 
-    /// Reads the whole history from one endpoint; C7: all others must have the same end of it.
+    /// Reads the full channel history from one endpoint, and checks that all other pods return the same
+    /// latest messages (invariant C7).
     async fn history(&mut self) -> Result<Vec<SeenMessage>> {
         self.checks += 1;
         let checks = self.checks;
         let Some(endpoint) = self.endpoints.next() else { bail!("no endpoint to read history from") };
-        // Other groups may read at the same time and need other nicks.
-        let of = self.channel.trim_start_matches('#');
+        // Other groups may be reading at the same time, so the nick includes the channel name.
+        let suffix = self.channel.trim_start_matches('#');
         let whole =
-            history::whole(endpoint.address, &self.channel, &format!("newcomer{checks}-{of}")).await?;
+            history::whole(endpoint.address, &self.channel, &format!("newcomer{checks}-{suffix}")).await?;
         for (number, Endpoint { pod, address }) in self.endpoints.all().into_iter().enumerate() {
             let Some(pod) = pod.filter(|_| address != endpoint.address) else { continue };
-            let name = format!("comparer{checks}-{number}-{of}");
+            let name = format!("comparer{checks}-{number}-{suffix}");
             let end = history::end(address, &self.channel, &name).await?;
             ensure!(
                 whole.ends_with(&end) && !end.is_empty(),
@@ -227,24 +234,24 @@ impl ClientGroup {
         Ok(whole)
     }
 
-    /// Makes all clients leave for good.
+    /// Tells all clients to quit, and waits until they have stopped.
     pub async fn quit(self, within: Duration) -> Result<()> {
         self.clients.iter().for_each(Client::quit);
         let deadline = Instant::now() + within;
         while !self.clients.iter().all(Client::has_quit) {
-            ensure!(Instant::now() < deadline, "some clients have not left after {within:?}");
+            ensure!(Instant::now() < deadline, "some clients have not quit after {within:?}");
             sleep(Duration::from_millis(50)).await;
         }
         Ok(())
     }
 
-    /// Makes all clients but one leave for good.
+    /// Tells all clients to quit, except the client called `name`.
     pub fn quit_all_but(&self, name: &str) {
         let others = |client: &&Client| client.with(|record| record.name != name);
         self.clients.iter().filter(others).for_each(Client::quit);
     }
 
-    /// Stops or continues the writers.
+    /// Pauses or unpauses the sending of new messages on all clients.
     pub fn pause(&self, paused: bool) {
         self.clients.iter().for_each(|client| client.pause(paused));
     }
@@ -253,54 +260,59 @@ impl ClientGroup {
         self.clients.iter().map(Client::record).collect()
     }
 
-    /// Time from sending a message to its acknowledgement, for those acknowledged since then.
+    /// Returns the send-to-acknowledgement latencies of recent messages that were acknowledged at or after
+    /// `since`.
     pub fn delays_since(&self, since: std::time::Instant) -> Vec<Duration> {
-        let of = |client: &Client| client.with(|record| record.delays_since(since).collect::<Vec<_>>());
-        self.clients.iter().flat_map(of).collect()
+        let latencies =
+            |client: &Client| client.with(|record| record.delays_since(since).collect::<Vec<_>>());
+        self.clients.iter().flat_map(latencies).collect()
     }
 
-    /// Number of reconnects of all clients so far, without the requested ones.
+    /// Returns the total number of reconnects of all clients, excluding those that the test requested.
     pub fn reconnects(&self) -> usize {
         self.clients.iter().map(|client| client.with(|record| record.reconnects())).sum()
     }
 
-    /// How often a message of any client was refused because the room could not write.
+    /// Returns how many times the server rejected a message because it could not write to its log, summed
+    /// over all clients.
     pub fn refused(&self) -> usize {
         self.clients.iter().map(|client| client.with(|record| record.refused)).sum()
     }
 
-    /// Makes every client with this string in its name reconnect to the next endpoint.
+    /// Tells every client whose name contains `name` to reconnect to the next endpoint.
     pub fn reconnect(&self, name: &str) {
         let named = |client: &&Client| client.with(|record| record.name.contains(name));
         self.clients.iter().filter(named).for_each(Client::reconnect);
     }
 
-    /// Makes so many clients reconnect to the next endpoint.
+    /// Tells the first `count` clients to reconnect to the next endpoint.
     pub fn reconnect_first(&self, count: usize) {
         self.clients.iter().take(count).for_each(Client::reconnect);
     }
 
-    /// Number of ended connections of each client so far, for [`ClientGroup::ended_since`].
+    /// Returns the number of closed connections of each client. Pass the result to
+    /// [`ClientGroup::ended_since`] to get the connections that closed later.
     pub fn mark(&self) -> Vec<usize> {
-        let lasting = |record: &mut Record| {
+        let count_closed = |record: &mut Record| {
             record
                 .connection_records
                 .iter()
                 .filter(|connection_record| connection_record.ended.is_some())
                 .count()
         };
-        self.clients.iter().map(|client| client.with(lasting)).collect()
+        self.clients.iter().map(|client| client.with(count_closed)).collect()
     }
 
-    /// Connections that have ended since [`ClientGroup::mark`], without requested reconnects.
-    pub fn ended_since(&self, mark: &[usize]) -> Vec<EndedConnection> {
-        let of_client = |(client, &mark): (&Client, &usize)| {
+    /// Returns the connections that have closed since `baseline` was taken with
+    /// [`ClientGroup::closed_connection_counts`]. Reconnects that the test requested are excluded.
+    pub fn ended_since(&self, baseline: &[usize]) -> Vec<EndedConnection> {
+        let of_client = |(client, &already_closed): (&Client, &usize)| {
             client.with(|record| {
                 let name = &record.name;
                 let ended = record
                     .connection_records
                     .iter()
-                    .skip(mark)
+                    .skip(already_closed)
                     .filter(|connection_record| !connection_record.on_request);
                 let ended = ended.filter_map(|connection_record| {
                     Some(EndedConnection {
@@ -312,15 +324,15 @@ impl ClientGroup {
                 ended.collect::<Vec<_>>()
             })
         };
-        self.clients.iter().zip(mark).flat_map(of_client).collect()
+        self.clients.iter().zip(baseline).flat_map(of_client).collect()
     }
 
-    /// Pods that have a client.
+    /// Returns the names of the pods to which at least one client is connected.
     pub fn pods(&self) -> BTreeSet<String> {
         self.clients.iter().filter_map(|client| client.with(pod)).collect()
     }
 
-    /// Names of the clients that have a connection.
+    /// Returns the names of the clients that are currently connected.
     pub fn connected(&self) -> BTreeSet<String> {
         let name = |client: &Client| {
             client.with(|record| {
@@ -331,19 +343,21 @@ impl ClientGroup {
         self.clients.iter().filter_map(name).collect()
     }
 
-    /// The pod of each connected client, by the client's name.
+    /// Returns a map from the name of each connected client to the name of its pod.
     pub fn pods_by_client(&self) -> BTreeMap<String, String> {
         let client_and_pod =
             |client: &Client| client.with(|record| Some((record.name.clone(), pod(record)?)));
         self.clients.iter().filter_map(client_and_pod).collect()
     }
 
-    /// Resets the longest pause of every client.
+    /// Resets every client's measurement of the longest time between two acknowledgements.
     pub fn reset_longest_pauses(&self) {
         self.clients.iter().for_each(|client| client.with(|record| record.longest_pause = Duration::ZERO));
     }
 
-    /// The longest pause of each writer. Writers with a connection in `ended` count as moved.
+    /// Returns the longest time between two acknowledgements for each sending client.
+    ///
+    /// A client is reported as disconnected if `ended` contains one of its connections.
     pub fn pauses(&self, ended: &[EndedConnection]) -> Vec<Pause> {
         let writers = self.clients.iter().filter(|client| client.behavior.send_interval.is_some());
         let of_client = |client: &Client| {
@@ -359,7 +373,7 @@ impl ClientGroup {
     }
 }
 
-/// The pod that a client is connected to.
+/// Returns the name of the pod that the client is currently connected to, if known.
 fn pod(record: &mut Record) -> Option<String> {
     record
         .connection_records

@@ -10,29 +10,30 @@ use crate::{
     record::SeenMessage,
 };
 
-/// Messages per request.
+/// Number of messages requested with each `CHATHISTORY` command.
 const PAGE: usize = 500;
-/// Requests sent without a delay; the node's rate limit allows a few more.
+/// Number of pages that are read before the client starts to throttle its requests. The server's rate limit
+/// allows a slightly larger burst.
 const AT_ONCE: usize = 10;
 const WAIT: Duration = Duration::from_secs(10);
 
-/// The whole history, oldest message first.
-pub async fn whole(address: SocketAddr, channel: &str, name: &str) -> Result<Vec<SeenMessage>> {
-    read(address, channel, name, usize::MAX).await
+/// Connects as `nick` and returns the channel's full history, oldest message first.
+pub async fn whole(address: SocketAddr, channel: &str, nick: &str) -> Result<Vec<SeenMessage>> {
+    read(address, channel, nick, usize::MAX).await
 }
 
-/// The last page of the history, oldest message first.
-pub async fn end(address: SocketAddr, channel: &str, name: &str) -> Result<Vec<SeenMessage>> {
-    read(address, channel, name, 1).await
+/// Connects as `nick` and returns the latest page of the channel's history, oldest message first.
+pub async fn end(address: SocketAddr, channel: &str, nick: &str) -> Result<Vec<SeenMessage>> {
+    read(address, channel, nick, 1).await
 }
 
-async fn read(address: SocketAddr, channel: &str, name: &str, most_pages: usize) -> Result<Vec<SeenMessage>> {
+async fn read(address: SocketAddr, channel: &str, nick: &str, max_pages: usize) -> Result<Vec<SeenMessage>> {
     let capabilities = "message-tags server-time batch draft/chathistory";
-    let mut connection = Connection::registered(address, name, capabilities, WAIT).await?;
+    let mut connection = Connection::registered(address, nick, capabilities, WAIT).await?;
     connection.join(channel, WAIT).await?;
     let mut pages: Vec<Vec<SeenMessage>> = Vec::new();
     let mut before = "*".to_owned();
-    while pages.len() < most_pages {
+    while pages.len() < max_pages {
         let request = match &*before {
             "*" => format!("CHATHISTORY LATEST {channel} * {PAGE}"),
             msgid => format!("CHATHISTORY BEFORE {channel} msgid={msgid} {PAGE}"),
@@ -43,7 +44,7 @@ async fn read(address: SocketAddr, channel: &str, name: &str, most_pages: usize)
         connection.send(&request).await?;
         let page = page(&mut connection, WAIT).await?;
         let Some(oldest) = page.first() else { break };
-        ensure!(oldest.msgid != before, "the history before {before} begins with that message");
+        ensure!(oldest.msgid != before, "CHATHISTORY BEFORE {before} returned that same message");
         before.clone_from(&oldest.msgid);
         pages.push(page);
     }
@@ -64,7 +65,7 @@ async fn page(connection: &mut Connection, within: Duration) -> Result<Vec<SeenM
         line.verb == "FAIL" || (line.verb == "BATCH" && line.param(0).starts_with('-'))
     };
     let last = connection.wait_for("the end of a page of history", within, is_last).await?;
-    ensure!(last.verb != "FAIL", "the server refused CHATHISTORY: {}", last.params.join(" "));
+    ensure!(last.verb != "FAIL", "the server rejected CHATHISTORY: {}", last.params.join(" "));
     Ok(page)
 }
 

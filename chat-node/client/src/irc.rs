@@ -13,7 +13,7 @@ use tokio::{
     time::timeout,
 };
 
-/// Longest time for which a write may block.
+/// Maximum time that a write to the socket may block.
 const SENT_WITHIN: Duration = Duration::from_secs(60);
 
 /// A parsed line from the server.
@@ -23,7 +23,7 @@ pub struct Received {
     pub source: String,
     pub verb: String,
     pub params: Vec<String>,
-    /// The line as it arrived.
+    /// The unparsed line, without its line ending.
     pub(crate) text: String,
 }
 
@@ -54,7 +54,7 @@ impl Received {
         self.params.get(index).map_or("", String::as_str)
     }
 
-    /// The nick in `nick!user@host`.
+    /// Returns the nick part of the line's source, `nick!user@host`.
     pub fn nick(&self) -> &str {
         self.source.split('!').next().unwrap_or_default()
     }
@@ -71,14 +71,14 @@ impl Connection {
     pub async fn open(address: SocketAddr, within: Duration) -> Result<Self> {
         let stream = timeout(within, TcpStream::connect(address))
             .await
-            .with_context(|| format!("no answer from {address} within {within:?}"))?
+            .with_context(|| format!("cannot connect to {address} within {within:?}"))?
             .with_context(|| format!("cannot connect to {address}"))?;
         stream.set_nodelay(true)?;
         let (reader, writer) = stream.into_split();
         Ok(Self { reader: BufReader::new(reader), writer, line: String::new() })
     }
 
-    /// Connects and registers with this nick; returns after the end of the greeting.
+    /// Connects, requests `capabilities` and registers as `nick`. Returns once the server has sent its MOTD.
     pub async fn registered(
         address: SocketAddr,
         nick: &str,
@@ -94,7 +94,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Joins a channel; returns after the list of its members.
+    /// Joins a channel, and waits for the end of its `NAMES` list.
     pub async fn join(&mut self, channel: &str, within: Duration) -> Result<()> {
         self.send(&format!("JOIN {channel}")).await?;
         self.reply(&["366"], within).await.map(drop)
@@ -104,7 +104,7 @@ impl Connection {
         self.write(&format!("{line}\r\n")).await
     }
 
-    /// Sends lines that have their line ends already.
+    /// Writes `lines` to the socket. Each line must already end in CRLF.
     pub(crate) async fn write(&mut self, lines: &str) -> Result<()> {
         timeout(SENT_WITHIN, self.writer.write_all(lines.as_bytes()))
             .await
@@ -112,7 +112,9 @@ impl Connection {
             .context("the connection broke")
     }
 
-    /// The next line, without a deadline. Cancel safe: a partly read line is kept for the next call.
+    /// Reads and parses the next line, without a timeout.
+    ///
+    /// This method is cancel safe: a partially read line is kept for the next call.
     pub(crate) async fn next(&mut self) -> Result<Received> {
         loop {
             let read = self.reader.read_line(&mut self.line).await.context("the connection broke")?;
@@ -130,23 +132,25 @@ impl Connection {
         }
     }
 
-    /// Waits for a line with one of these commands or numerics.
+    /// Waits for a line whose command or numeric is one of `verbs`.
     pub async fn reply(&mut self, verbs: &[&str], within: Duration) -> Result<Received> {
         self.wait_for(&verbs.join(" or "), within, |line| verbs.contains(&line.verb.as_str())).await
     }
 
-    /// Waits for a message with this text.
+    /// Waits for a `PRIVMSG` with the given text.
     pub async fn message(&mut self, text: &str, within: Duration) -> Result<Received> {
-        let fits = |line: &Received| line.verb == "PRIVMSG" && line.param(1) == text;
-        self.wait_for(&format!("the message {text:?}"), within, fits).await
+        let has_text = |line: &Received| line.verb == "PRIVMSG" && line.param(1) == text;
+        self.wait_for(&format!("the message {text:?}"), within, has_text).await
     }
 
-    /// Reads lines until one fits, and answers PINGs. `within` limits the whole wait; `what` names the line in errors.
+    /// Reads lines until one matches `predicate`, and replies to PINGs in the meantime.
+    ///
+    /// `within` is the timeout for the whole wait. `description` names the expected line in error messages.
     pub async fn wait_for(
         &mut self,
-        what: &str,
+        description: &str,
         within: Duration,
-        mut fits: impl FnMut(&Received) -> bool,
+        mut predicate: impl FnMut(&Received) -> bool,
     ) -> Result<Received> {
         let mut last = String::from("nothing");
         let found = timeout(within, async {
@@ -155,15 +159,15 @@ impl Connection {
                 if line.verb == "PING" {
                     self.send(&format!("PONG :{}", line.param(0))).await?;
                 }
-                if fits(&line) {
+                if predicate(&line) {
                     return anyhow::Ok(line);
                 }
                 last = format!("{} {}", line.verb, line.params.join(" "));
             }
         });
         match found.await {
-            Ok(result) => result.with_context(|| format!("while waiting for {what}")),
-            Err(_) => bail!("{what} did not arrive within {within:?}; the last line was: {last}"),
+            Ok(result) => result.with_context(|| format!("while waiting for {description}")),
+            Err(_) => bail!("{description} did not arrive within {within:?}; the last line was: {last}"),
         }
     }
 }

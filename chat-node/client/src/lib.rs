@@ -1,7 +1,12 @@
-//! IRC clients that record and check every message: a [`group::ClientGroup`] talks in a channel while nodes come, go
-//! and fail; each client writes a [`record::Record`] of what it sent and saw; [`checkers`] compare the records with the
-//! channel's [`history`]. A [`member::Member`] is a client for crowds, which keeps no record. [`sequence`] finds lost,
-//! duplicated and reordered messages for both, and for the benchmarks. A [`transcript`] explains a violation.
+//! IRC test clients that record and check every message.
+//!
+//! - A [`group::ClientGroup`] exchanges messages in a channel while chat nodes start, stop and fail.
+//! - Each client keeps a [`record::Record`] of what it sent and received.
+//! - [`checkers`] compares the records with the channel's [`history`].
+//! - A [`member::LoadClient`] is a lightweight client for load tests, which keeps no record.
+//! - [`sequence`] detects lost, duplicated and reordered messages for both kinds of client, and for the
+//!   benchmarks.
+//! - A [`transcript`] logs the traffic, to help debug a violation.
 
 pub mod checkers;
 pub mod client;

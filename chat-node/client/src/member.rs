@@ -1,7 +1,7 @@
-//! A client of a crowd, without its socket and clock: what it says, and what it makes of the answers. It is much
-//! smaller than [`crate::client::Client`], so that one process can have thousands of them.
+//! A sans-I/O IRC client for load tests. It is much smaller than [`crate::client::Client`], so that one
+//! process can run thousands of them.
 //!
-//! Times count from any moment that all members have in common.
+//! All times are durations since an arbitrary epoch that all clients share.
 
 use std::time::Duration;
 
@@ -13,65 +13,70 @@ use crate::{
 const CAPABILITIES: &str =
     "message-tags server-time batch echo-message labeled-response standard-replies chatroom.dev/id";
 const RESUME: &str = "chatroom.dev/resume";
-/// Time in which a connection must lead into the room, and a message be acknowledged. Most clients wait for longer.
+/// Timeout for joining the channel after connecting, and for the acknowledgement of a message. Most IRC
+/// clients wait longer.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// Time until a message that was refused is sent again.
+/// Delay before a rejected message is resent.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// The data that all members have in common.
+/// Configuration shared by all clients of a load test.
 #[derive(Clone, Copy, Debug)]
 pub struct Behavior {
-    /// Members of each channel. The first one writes.
+    /// Number of clients per channel. Only the first client of each channel sends messages.
     pub channel_size: usize,
     pub write_every: Duration,
-    /// Whether members resume their sessions. Others register again, and miss what was said meanwhile.
+    /// Whether clients resume their sessions after a disconnect. If `false`, they register again and miss the
+    /// messages sent in between.
     pub resumes: bool,
 }
 
+/// A lightweight IRC client for load tests. The caller provides the socket and the clock.
 pub struct Member {
     session: Session,
     behavior: Behavior,
     writes: bool,
     pub is_here: bool,
     connected_at: Duration,
-    /// Number of the last message that was sent, and when, until it is acknowledged.
+    /// Sequence number of the last message sent, counting from 1.
     sent: u64,
+    /// Time at which the last message was sent, or `None` once it is acknowledged.
     sent_at: Option<Duration>,
     next_write: Duration,
-    /// Set while the room refuses to write: when to try again.
+    /// Time at which to resend a rejected message, or `None` if no retry is scheduled.
     retry_at: Option<Duration>,
-    /// Messages of the channel's writer in this session; `None` before the first one.
+    /// Tracks the messages received in the current session. `None` until the first message arrives.
     seen: Option<Sequence>,
-    /// Faults of earlier sessions.
+    /// Counts of lost, duplicated and reordered messages in earlier sessions.
     earlier: Faults,
     pub lost_sessions: u64,
 }
 
-/// The consequence of a line of the server.
+/// The result of handling one line from the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     Nothing,
-    /// The member's message has been stored after so long.
+    /// The server acknowledged the client's message. Contains the latency since the message was sent.
     Acknowledged(Duration),
-    /// The member closes its connection, and tries another one.
+    /// The caller should close the connection and open a new one.
     Leave,
 }
 
 impl Member {
-    /// `number` is unique in the room.
-    pub fn new(number: usize, behavior: Behavior, now: Duration) -> Self {
-        let place = number % behavior.channel_size;
-        let part = number as f64 * 0.618;
+    /// Creates a client. `index` determines its nick and channel, and must be unique among the clients of a
+    /// server.
+    pub fn new(index: usize, behavior: Behavior, now: Duration) -> Self {
+        let index_in_channel = index % behavior.channel_size;
+        let phase = index as f64 * 0.618;
         Self {
-            session: Session::new(format!("m{number}"), format!("#crowd{}", number / behavior.channel_size)),
+            session: Session::new(format!("m{index}"), format!("#crowd{}", index / behavior.channel_size)),
             behavior,
-            writes: place == 0,
+            writes: index_in_channel == 0,
             is_here: false,
             connected_at: now,
             sent: 0,
             sent_at: None,
-            // Each writes at a moment of its own.
-            next_write: now + behavior.write_every.mul_f64(part.fract()),
+            // Stagger the writers, so that they do not all send at the same time.
+            next_write: now + behavior.write_every.mul_f64(phase.fract()),
             retry_at: None,
             seen: None,
             earlier: Faults::default(),
@@ -83,32 +88,36 @@ impl Member {
         self.behavior.channel_size
     }
 
-    /// Whether a message waits for its acknowledgement.
+    /// Returns whether a sent message is still waiting for its acknowledgement.
     pub fn waits(&self) -> bool {
         self.sent_at.is_some()
     }
 
-    /// Number of messages that this member has written.
+    /// Returns the number of messages that this client has sent.
     pub fn written(&self) -> u64 {
         self.sent
     }
 
-    /// The faults that this member has seen, if its channel's writer has written at least so many messages. A member
-    /// without any message may have joined after the last one.
-    pub fn faults(&self, written: u64) -> Faults {
-        self.seen.iter().map(|seen| seen.faults(written)).chain([self.earlier]).sum()
+    /// Returns how many messages to this client were lost, duplicated or reordered.
+    ///
+    /// `sent_count` is a lower bound on the number of messages sent to the channel. A session that has
+    /// received nothing reports no loss, because it may have joined after the last message.
+    pub fn faults(&self, sent_count: u64) -> Faults {
+        self.seen.iter().map(|seen| seen.faults(sent_count)).chain([self.earlier]).sum()
     }
 
-    /// Whether the member has waited for too long, and closes its connection.
+    /// Returns whether the client has waited too long to join or for an acknowledgement. The caller should
+    /// then close the connection.
     pub fn gives_up(&self, now: Duration) -> bool {
-        let waits = self.sent_at.filter(|_| self.retry_at.is_none());
-        let since = if self.is_here { waits } else { Some(self.connected_at) };
+        let awaiting_ack_since = self.sent_at.filter(|_| self.retry_at.is_none());
+        let since = if self.is_here { awaiting_ack_since } else { Some(self.connected_at) };
         since.is_some_and(|since| now > since.max(self.connected_at) + PATIENCE)
     }
 
-    /// The first lines on a new connection.
+    /// Handles a new connection by appending the lines that register or resume the session to `out`.
     pub fn connected(&mut self, now: Duration, out: &mut String) {
-        (self.is_here, self.connected_at) = (false, now);
+        self.is_here = false;
+        self.connected_at = now;
         line(out, format_args!("CAP REQ :{CAPABILITIES}"));
         if self.behavior.resumes {
             line(out, format_args!("CAP REQ :{RESUME}"));
@@ -124,17 +133,20 @@ impl Member {
     }
 
     fn forget(&mut self) {
-        (self.earlier, self.seen) = (self.faults(0), None);
-        // Nobody knows whether the message was stored, so its number is used again.
+        self.earlier = self.faults(0);
+        self.seen = None;
+        // It is unknown whether the pending message was stored, so its number is reused.
         self.sent -= u64::from(self.sent_at.take().is_some());
     }
 
-    /// Sends a refused message again, or the next one if there is to be one, when it is time.
-    pub fn write(&mut self, now: Duration, may_begin: bool, out: &mut String) {
+    /// Appends any message that is due to `out`. This is a retry of a rejected message, or a new message if
+    /// `may_send_new` is set.
+    pub fn write(&mut self, now: Duration, may_send_new: bool, out: &mut String) {
         if self.retry_at.take_if(|at| now >= *at).is_some() && self.is_here {
             self.send(out);
         }
-        if may_begin && self.writes && self.is_here && self.sent_at.is_none() && now >= self.next_write {
+        let is_idle_writer = self.writes && self.is_here && self.sent_at.is_none();
+        if may_send_new && is_idle_writer && now >= self.next_write {
             self.sent += 1;
             self.sent_at = Some(now);
             self.next_write = (self.next_write + self.behavior.write_every).max(now);
@@ -178,7 +190,7 @@ impl Member {
             ["RESUME", "TOKEN", _] => self.session.keep_tokens(2),
             ["NOTE", _, "DUPLICATE"] => return self.acknowledge(now),
             ["PRIVMSG", channel, text] if channel == self.session.channel => {
-                // Members count their messages from 1.
+                // Clients number their messages from 1.
                 let count: u64 = text.strip_prefix(':').unwrap_or(text).parse().unwrap_or(0);
                 if self.writes {
                     return if count == self.sent { self.acknowledge(now) } else { Answer::Nothing };
@@ -187,7 +199,8 @@ impl Member {
                 self.seen.get_or_insert_with(|| Sequence::beginning_at(number)).receive(number);
             }
             ["FAIL", "PRIVMSG", _] => self.retry_at = Some(now + RETRY_AFTER),
-            // The nick of a session that still exists: its connection has not ended for the server yet.
+            // 433 means that the previous session still holds the nick: the server has not noticed the
+            // disconnect yet.
             ["433" | "ERROR" | "FAIL", ..] => return Answer::Leave,
             _ => {}
         }

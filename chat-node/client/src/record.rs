@@ -13,61 +13,64 @@ pub struct SeenMessage {
     pub text: String,
 }
 
-/// One connection, from the moment when the client could send messages until it ended.
+/// A record of one client connection, from when the client was ready to send until the connection closed.
 #[derive(Clone, Debug)]
 pub struct ConnectionRecord {
     /// Pod that the client connected to; `None` if it connected through the Service.
     pub pod: Option<String>,
-    /// Reason for its end; `None` while it is open.
+    /// The reason why the connection closed, or `None` while it is open.
     pub ended: Option<String>,
-    /// Whether the client closed it because a reconnect was requested.
+    /// Whether the client closed the connection because the test requested a reconnect.
     pub on_request: bool,
 }
 
-/// Everything that one client sent, received and was refused.
+/// A record of the messages that one test client sent and received, and of the errors that it encountered.
 #[derive(Clone, Debug, Default)]
 pub struct Record {
     pub name: String,
-    /// Texts sent, by message number, which is also the `chatroom.dev/id` if the client uses it.
+    /// Text of each sent message, keyed by message number. Resuming clients also send that number in the
+    /// `chatroom.dev/id` tag.
     pub sent: BTreeMap<u64, String>,
-    /// Msgids of the acknowledged messages, by message number.
+    /// The server-assigned msgid of each acknowledged message, keyed by message number.
     pub acknowledged: BTreeMap<u64, String>,
-    /// Messages of which the client did not know for some time whether they were stored.
+    /// Numbers of the messages whose outcome was unknown at some point, for example because the connection
+    /// closed before the acknowledgement.
     pub in_doubt: BTreeSet<u64>,
-    /// Unacknowledged messages that a stock client abandoned, since it never resends; they may be
-    /// stored or not.
+    /// Numbers of the unacknowledged messages that the client gave up on because it does not resend. The
+    /// server may or may not have stored them.
     pub abandoned: BTreeSet<u64>,
-    /// Messages of the channel in the order received, own echoes included, live and replayed by
-    /// resumes: one list per session.
+    /// The channel messages received in each session, in order of arrival. Includes echoes of the client's
+    /// own messages, and messages replayed after a resume.
     pub sessions: Vec<Vec<SeenMessage>>,
-    /// Every `RESUME GAP` that the server reported.
+    /// The `RESUME GAP` replies received. Each reports missed messages that the server could not replay.
     pub gaps: Vec<String>,
-    /// The server's refusals of sessions that could not be resumed.
+    /// The server's error reply for each session that could not be resumed.
     pub sessions_lost: Vec<String>,
-    /// Connections, without those that ended before the client could send messages.
+    /// The client's connections, oldest first. Connections that closed before the client was ready to send
+    /// are omitted.
     pub connection_records: Vec<ConnectionRecord>,
-    /// How often a message was refused because the room could not write.
+    /// Number of times that the server rejected a message because it could not write to its log.
     pub refused: usize,
     /// Longest time between sending a message and its acknowledgement.
     pub slowest: Duration,
     /// Longest time between two acknowledgements while the client was sending, since
     /// [`crate::group::ClientGroup::reset_longest_pauses`].
     pub longest_pause: Duration,
-    /// Problems that the client had during the longest pause.
+    /// Errors that the client encountered during its longest wait between two acknowledgements.
     pub pause_causes: Vec<String>,
-    /// `FAIL` lines that no client should ever get.
+    /// The `FAIL` replies received that indicate a bug rather than a temporary failure.
     pub unexpected_errors: BTreeSet<String>,
-    /// The latest problem: usually the reason for the end of the last connection.
+    /// The most recent error, usually the reason why the last connection closed.
     pub last_problem: String,
-    /// Problems since the last acknowledgement.
+    /// Errors encountered since the last acknowledgement.
     pub(crate) problems: Vec<String>,
     pub(crate) times: BTreeMap<u64, Times>,
-    /// Time of the last acknowledgement; `None` after a requested pause, until the client sends
-    /// again.
+    /// Time of the last acknowledgement. Pausing the client resets it to `None` until the next message is
+    /// sent.
     pub(crate) last_acknowledged_at: Option<Instant>,
 }
 
-/// When a message was first sent and when its acknowledgement came.
+/// The times at which a message was first sent and acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Times {
     pub(crate) sent: Instant,
@@ -99,7 +102,8 @@ impl Record {
         self.acknowledged.insert(id, msgid.to_owned());
     }
 
-    /// Time from sending a message to its acknowledgement, for those acknowledged since then.
+    /// Returns the send-to-acknowledgement latencies of recent messages that were acknowledged at or after
+    /// `since`.
     pub fn delays_since(&self, since: Instant) -> impl Iterator<Item = Duration> {
         let recent = self.times.values().rev().take(PENDING_AMONG);
         recent.filter_map(move |times| {
@@ -108,7 +112,8 @@ impl Record {
         })
     }
 
-    /// Messages that were sent and neither acknowledged nor abandoned, in order.
+    /// Returns the number and text of each message that is still waiting for an acknowledgement, oldest
+    /// first.
     pub fn pending(&self) -> Vec<(u64, String)> {
         let open = |id: &u64| !self.acknowledged.contains_key(id) && !self.abandoned.contains(id);
         // Pending messages are among the last ones sent.
@@ -124,14 +129,13 @@ impl Record {
         pending
     }
 
-    /// Marks the pending messages as in doubt: the connection ended before the server answered
-    /// them.
+    /// Marks all unacknowledged messages as having an unknown outcome. Called when the connection closes.
     pub(crate) fn mark_in_doubt(&mut self) {
         let pending = self.pending();
         self.in_doubt.extend(pending.into_iter().map(|(id, _)| id));
     }
 
-    /// Abandons the pending messages, which may be stored or not.
+    /// Stops waiting for the unacknowledged messages. The server may or may not have stored them.
     pub(crate) fn abandon_pending(&mut self) {
         let pending = self.pending();
         self.abandoned.extend(pending.into_iter().map(|(id, _)| id));
@@ -144,7 +148,7 @@ impl Record {
         }
     }
 
-    /// Number of connections that ended without a request.
+    /// Returns the number of connections that closed although the test had not requested a reconnect.
     pub fn reconnects(&self) -> usize {
         self.connection_records
             .iter()
@@ -162,11 +166,12 @@ impl Record {
         if self.sessions.is_empty() {
             self.sessions.push(Vec::new());
         }
-        self.sessions.last_mut().expect("there is one now").push(seen);
+        self.sessions.last_mut().expect("a session was just added").push(seen);
     }
 }
 
-/// Maximum number of problems recorded for one pause.
+/// Maximum number of errors recorded between two acknowledgements.
 const PROBLEMS: usize = 16;
-/// How many of the last messages are searched for pending ones; more than a client has in flight.
+/// Number of most recent messages that are scanned for pending messages and latencies. It exceeds the number
+/// of messages that a client can have in flight.
 const PENDING_AMONG: usize = 64;

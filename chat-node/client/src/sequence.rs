@@ -1,35 +1,39 @@
-//! The checker of deliveries: numbered messages must arrive all, once, and in order. Every client and load generator
-//! uses it. A message that arrives in order costs a few comparisons, and no memory.
+//! Checks that numbered messages are delivered exactly once and in order.
+//!
+//! All test clients and load generators use this module. A message that arrives in order costs a few
+//! comparisons and no allocation.
 
 use std::{fmt, iter::Sum, ops::Range};
 
-/// The messages that one receiver got from one source, which numbers them from 0.
+/// Tracks the sequence numbers received from one sender, to detect lost, duplicated and reordered messages.
+/// Numbers start at 0.
 #[derive(Clone, Debug, Default)]
 pub struct Sequence {
-    /// The number after the highest one so far.
+    /// The next expected sequence number: one more than the highest number received.
     next: u64,
-    /// Lower numbers that have not arrived.
+    /// Ranges of sequence numbers below `next` that have not arrived.
     gaps: Vec<Range<u64>>,
     duplicated: u64,
     reordered: u64,
 }
 
-/// Numbers of deliveries that went wrong.
+/// Counts of lost, duplicated and reordered messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
     pub lost: u64,
     pub duplicated: u64,
-    /// Messages that arrived after a later one.
+    /// Number of messages that arrived after a message with a higher sequence number.
     pub reordered: u64,
 }
 
 impl Sequence {
-    /// The sequence of a receiver that was not there for the messages before this one.
+    /// Creates a tracker that expects `number` first, for a receiver that joined after the earlier messages
+    /// were sent.
     pub(crate) fn beginning_at(number: u64) -> Self {
         Self { next: number, ..Self::default() }
     }
 
-    /// Records a message. Returns whether it arrived for the first time.
+    /// Records the arrival of message `number`. Returns `false` if the message is a duplicate.
     pub fn receive(&mut self, number: u64) -> bool {
         if number >= self.next {
             if number > self.next {
@@ -48,17 +52,18 @@ impl Sequence {
         true
     }
 
-    /// Stops expecting the messages between the highest one so far and this one: the receiver was not there for them.
+    /// Advances the next expected sequence number to `number`, without counting the skipped messages as lost.
     pub(crate) fn skip_to(&mut self, number: u64) {
         self.next = self.next.max(number);
     }
 
-    /// The number of the message that is due.
+    /// Returns the next expected sequence number.
     pub(crate) fn due(&self) -> u64 {
         self.next
     }
 
-    /// The faults so far, if at least so many messages were sent.
+    /// Returns the counts of lost, duplicated and reordered messages, given that at least `sent` messages
+    /// were sent.
     pub fn faults(&self, sent: u64) -> Faults {
         let gaps: u64 = self.gaps.iter().map(|gap| gap.end - gap.start).sum();
         let lost = gaps + sent.saturating_sub(self.next);
@@ -67,14 +72,15 @@ impl Sequence {
 }
 
 impl Faults {
-    /// The faults if the server refused so many of the messages. They are not lost, and one that was delivered all the
-    /// same counts as a duplicate.
-    pub fn with_refused(self, refused: u64) -> Self {
-        let duplicated = self.duplicated + refused.saturating_sub(self.lost);
-        Self { lost: self.lost.saturating_sub(refused), duplicated, ..self }
+    /// Adjusts the counts for messages that the server rejected.
+    ///
+    /// A rejected message does not count as lost. If it was delivered anyway, it counts as a duplicate.
+    pub fn with_refused(self, rejected: u64) -> Self {
+        let duplicated = self.duplicated + rejected.saturating_sub(self.lost);
+        Self { lost: self.lost.saturating_sub(rejected), duplicated, ..self }
     }
 
-    /// Fails if there is any.
+    /// Returns an error if any message was lost, duplicated or reordered.
     pub fn check(self) -> Result<(), Self> {
         if self == Self::default() { Ok(()) } else { Err(self) }
     }
@@ -105,7 +111,8 @@ mod tests {
 
     #[test]
     fn lost_duplicated_and_reordered_messages_are_told_apart() {
-        // Of five messages: those that arrive, the number of refused ones, and the faults.
+        // Five messages are sent. Each case lists the numbers received, the number of rejections, and the
+        // expected faults.
         for (numbers, refused, expected) in [
             (&[0, 1, 2, 3, 4][..], 0, [0, 0, 0]),
             (&[1, 3], 0, [3, 0, 0]),

@@ -1,34 +1,35 @@
-//! A client's way into its channel, without socket and clock: it registers or resumes, and joins. Lines for the server
-//! are appended to `out`.
+//! The sans-I/O handshake of a test client: it registers or resumes its session, and joins its channel. Lines
+//! for the server are appended to `out`.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-/// Streams in one `RESUME` line.
+/// Maximum number of stream positions sent in one `RESUME` line.
 const STREAMS_A_LINE: usize = 6;
 
-/// The state of a client that outlasts its connections.
+/// Client state that persists across reconnects.
 #[derive(Default)]
 pub(crate) struct Session {
     pub(crate) name: String,
     pub(crate) channel: String,
-    /// Resume tokens, newest last. An older one stays valid until the server knows that the newest one has arrived.
+    /// Tokens for resuming the session, oldest first. An older token stays valid until the server knows that
+    /// the client has received the latest token.
     pub(crate) tokens: Vec<String>,
-    /// Last position seen in each stream.
+    /// The last position received in each of the server's event streams, keyed by msgid prefix.
     streams: BTreeMap<String, u64>,
     has_joined: bool,
     pub(crate) is_resuming: bool,
 }
 
-/// The consequence of a line of the server for a session.
+/// The effect that a line from the server had on the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// The line is left to the client.
+    /// The line needs no session-level action from the caller, which may handle the line itself.
     Unaffected,
-    /// The client is in its channel, and may write.
+    /// The client has joined its channel and can send messages.
     Arrived,
-    /// The server does not know the newest token. The next connection tries the one before.
+    /// The server rejected the latest resume token. The next connection tries the previous token.
     TokenRefused,
-    /// The server knows none of the tokens, and the client registers again.
+    /// The server rejected all resume tokens, so the client registers a new session.
     Lost,
 }
 
@@ -37,7 +38,8 @@ impl Session {
         Self { name, channel, ..Self::default() }
     }
 
-    /// Resumes or registers, and ends the negotiation of capabilities.
+    /// Appends the handshake for a new connection to `out`: `RESUME` if there is a resume token, otherwise
+    /// `NICK` and `USER`, and then `CAP END`.
     pub(crate) fn begin(&mut self, out: &mut String) {
         self.is_resuming = !self.tokens.is_empty();
         if let Some(token) = self.tokens.last() {
@@ -51,7 +53,8 @@ impl Session {
         line(out, format_args!("CAP END"));
     }
 
-    /// Records the position in a tag of a received line, if it has one. A resume continues from there.
+    /// Records the stream position in a `msgid` or `chatroom.dev/seen` tag, so that a later resume continues
+    /// from there. Ignores other tags.
     pub(crate) fn see_tag(&mut self, key: &str, value: &str) {
         if matches!(key, "msgid" | "chatroom.dev/seen")
             && let Some((stream, at)) = value.rsplit_once('-')
@@ -64,7 +67,9 @@ impl Session {
         }
     }
 
-    /// Handles a line from this nick: its command and its first two parameters.
+    /// Handles a line from the server, and appends any reply to `out`.
+    ///
+    /// `nick` is the line's sender. `words` holds the command and its first two parameters.
     pub(crate) fn receive(&mut self, nick: &str, words: [&str; 3], out: &mut String) -> Progress {
         match words {
             ["PING", token, _] => line(out, format_args!("PONG {token}")),
@@ -77,7 +82,8 @@ impl Session {
                 line(out, format_args!("JOIN {}", self.channel));
             }
             ["376" | "422", ..] if !self.is_resuming => line(out, format_args!("JOIN {}", self.channel)),
-            // The connection may end before the list of members does, and a second JOIN has no answer.
+            // The connection may close before the end of NAMES, and the server does not reply to a second
+            // JOIN.
             ["JOIN", channel, _] if channel == self.channel && nick == self.name => self.has_joined = true,
             ["366", _, channel] if channel == self.channel => {
                 self.has_joined = true;
@@ -98,7 +104,7 @@ impl Session {
         Progress::Unaffected
     }
 
-    /// Forgets all resume tokens but so many of the newest.
+    /// Discards all but the latest `count` resume tokens.
     pub(crate) fn keep_tokens(&mut self, count: usize) {
         self.tokens.drain(..self.tokens.len().saturating_sub(count));
     }

@@ -1,4 +1,4 @@
-//! What clients sent and received, and what the checks made of it, in the order in which it happened.
+//! A chronological log of what the clients sent and received, and of the results of the checks.
 
 use std::{
     fmt::{Display, Write as _},
@@ -10,7 +10,9 @@ use chat_protocol::time::UnixMillis;
 
 use crate::record::SeenMessage;
 
-/// Lines of the form `TIME WHO WHAT`. Clones share them. The default keeps none, for runs that are too long for that.
+/// An in-memory log of test activity, with lines of the form `TIME WHO WHAT`.
+///
+/// Clones append to the same log. The default value discards everything, which suits long runs.
 #[derive(Clone, Default)]
 pub struct Transcript(Option<Arc<Mutex<String>>>);
 
@@ -27,10 +29,10 @@ impl Transcript {
         writeln!(text, "{now} {who} {what}").expect("writing to a String does not fail");
     }
 
-    /// Notes messages that were read from history; `what` says which.
-    pub fn note_history(&self, what: &str, messages: &[SeenMessage]) {
+    /// Logs messages that were read from a channel's history, each prefixed with `label`.
+    pub fn note_history(&self, label: &str, messages: &[SeenMessage]) {
         for SeenMessage { msgid, sender, text } in messages {
-            self.note("check", format_args!("{what}: {msgid} {sender} {text}"));
+            self.note("check", format_args!("{label}: {msgid} {sender} {text}"));
         }
     }
 

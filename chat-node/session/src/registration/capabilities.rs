@@ -107,7 +107,7 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// The capabilities that this server offers to clients.
+    /// Returns the IRCv3 capabilities that this server currently offers to clients.
     pub(crate) fn offered_capabilities(&self) -> chat_protocol::Capabilities {
         let mut offered = chat_protocol::Capabilities::all();
         if !self.offers_accounts() {

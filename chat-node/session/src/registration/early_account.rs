@@ -1,5 +1,7 @@
-//! REGISTER before the connection is complete (`before-connect` of `draft/account-registration`). The client has no
-//! session, so its lines wait as they do while a password is checked.
+//! Handles REGISTER before connection registration is complete (`before-connect` of
+//! `draft/account-registration`).
+//!
+//! The client has no session yet, so its input is paused in the same way as during a password check.
 
 use chat_protocol::Line;
 use chat_state::{
@@ -36,7 +38,7 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// The password is hashed.
+    /// Proposes a new account for a client that has no session yet. Called once the password has been hashed.
     pub(crate) fn request_early_account(&mut self, password: PasswordKeys) {
         let account = self.client_name();
         let check = self.begin_check(&account, Purpose::Register(Via::Command));
@@ -48,12 +50,18 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Where an account is required, it would let everybody in.
+    /// Returns whether clients may register an account before they complete connection registration.
+    ///
+    /// This is disabled if the server requires an account, because any client could then create one to get
+    /// in.
     pub(crate) fn offers_early_registration(&self) -> bool {
         self.knows_devices() && !self.config.account_required
     }
 
-    /// Answers the request. An error has the directory's refusal, if it came that far.
+    /// Replies to a `REGISTER` command that was sent before connection registration completed.
+    ///
+    /// `outcome` is the new account's name or the reason for the rejection. `Err(None)` means that the
+    /// request failed without a decision by the directory shard.
     pub(crate) fn early_account_done(&mut self, request: u64, outcome: Result<&str, Option<&Refusal>>) {
         let Some((id, number)) = self.registrations.early_accounts.remove(&request) else { return };
         let Some(check) = self.take_check(id, number) else { return };

@@ -1,7 +1,7 @@
-//! Registration of a connection: CAP, then NICK, USER and PASS, or RESUME in place of these three.
+//! Connection registration: CAP, followed by NICK, USER and PASS, or by RESUME instead of those three.
 //!
-//! `capabilities.rs` negotiates, `opening.rs` asks the directory for the session, and `welcome.rs` sends the
-//! first lines with ISUPPORT.
+//! `capabilities.rs` negotiates capabilities, `opening.rs` requests the session from the directory shard, and
+//! `welcome.rs` sends the welcome numerics and ISUPPORT.
 
 mod capabilities;
 mod early_account;
@@ -33,31 +33,34 @@ use crate::{
     worker::Worker,
 };
 
-/// Maximum number of streams that a RESUME may name: one per shard.
+/// Maximum number of msgids that a client may list in `RESUME`: one per shard.
 const MAX_CURSORS: usize = 1 + MAX_SHARDS as usize;
 
-/// A worker's data about registrations: chiefly the requests that wait for the directory's answer.
+/// Per-worker state of connection registration, mainly the requests that are waiting to be committed.
 #[derive(Default)]
 pub(crate) struct Registrations {
     strict_transport: StrictTransport,
     last_request: u64,
-    /// Connections that wait to be opened or attached, by request number.
+    /// Connections that are waiting for a session to be opened or resumed, keyed by request ID.
     opening: HashMap<u64, ConnectionId>,
-    /// Connections that wait for their new account, with the number of their check, by request number.
+    /// Pending account registrations from clients that have no session yet, keyed by request ID. Each value
+    /// holds the connection and the ID of its credential check.
     early_accounts: HashMap<u64, (ConnectionId, u64)>,
-    /// Parked requests for the nick of each closing user.
+    /// Requests that are waiting for a departing user's nick to be released, keyed by that user.
     nick_requests: BTreeMap<UserId, Vec<NickRequest>>,
 }
 
 impl Registrations {
-    /// Forgets an Open or Attach that will not reach the log.
+    /// Removes a pending request to open or resume a session. Called when the request is cancelled before it
+    /// reaches the log.
     pub(crate) fn withdraw(&mut self, request: u64) {
         self.opening.remove(&request);
     }
 }
 
 impl Connection {
-    /// The nick that an unregistered client asked for.
+    /// Returns the nick that the client has requested during registration. Returns `None` once registration
+    /// is over.
     pub(crate) fn wanted_nick(&self) -> Option<&str> {
         match &self.phase {
             Phase::Registering(registration)
@@ -67,10 +70,11 @@ impl Connection {
         }
     }
 
-    /// CAP LS and CAP REQ suspend registration until CAP END.
-    fn negotiate(&mut self, on: bool) {
+    /// Sets whether capability negotiation is in progress. `CAP LS` and `CAP REQ` suspend registration until
+    /// `CAP END`.
+    fn negotiate(&mut self, is_negotiating: bool) {
         if let Phase::Registering(registration) = &mut self.phase {
-            registration.negotiating = on;
+            registration.negotiating = is_negotiating;
         }
     }
 
@@ -87,8 +91,10 @@ impl<Who> Request<'_, Who> {
         self.connection_mut().registration().pass = Some(line.params.text(0).to_owned());
     }
 
-    /// `WEBIRC <password> <gateway> <host> <address> [<options>]`: a gateway names the client behind it.
-    /// Its address is what makes it trustworthy, so the password does not matter.
+    /// Handles `WEBIRC <password> <gateway> <host> <address> [<options>]`, with which a gateway passes on the
+    /// client's real address.
+    ///
+    /// The password is ignored, because gateways are trusted by their IP address.
     pub(crate) fn name_client(&mut self, line: &Line<'_>) {
         let client_info = &mut self.connection_mut().client_info;
         let address = line.params.filled(3).and_then(|text| text.parse::<IpAddr>().ok());
@@ -98,7 +104,7 @@ impl<Who> Request<'_, Who> {
             Some(address) => {
                 client_info.is_gateway = false;
                 client_info.host = name::host_of(address);
-                // The client's connection is as secure as both of its parts.
+                // The connection is secure only if both hops are: client to gateway, and gateway to server.
                 let options = line.params.text(4);
                 client_info.secure &=
                     options.split(' ').any(|option| option.split('=').next() == Some("secure"));
@@ -128,7 +134,8 @@ impl<Who> Request<'_, Who> {
         registration.real_name = name::cut(&real_name, REAL_NAME_LENGTH).to_owned();
     }
 
-    /// `draft/pre-away`. A status is set, and answered, as the first command of the session.
+    /// Handles `AWAY` during registration (`draft/pre-away`). An away message is stored, and is applied and
+    /// acknowledged as the session's first command.
     pub(crate) fn set_away(&mut self, line: &Line<'_>) {
         let text = line.params.filled(0);
         self.connection_mut().registration().away = text.map(str::to_owned);
@@ -139,8 +146,10 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Stores what the client wants to resume. A refused RESUME also discards the earlier ones that
-    /// it continues.
+    /// Handles `RESUME` by storing the token and msgids until registration completes.
+    ///
+    /// `RESUME +` adds msgids to the previous line. If such a line is rejected, the earlier lines are
+    /// discarded too.
     pub(crate) fn set_resume(&mut self, line: &Line<'_>) {
         if !self.connection().has(Capability::Resume) {
             self.fail("RESUME", "NEED_CAPABILITY", &[], "Request the capability chatroom.dev/resume first");
@@ -174,9 +183,14 @@ impl<Who> Request<'_, Who> {
         self.connection_mut().registration().resume = Some(resume);
     }
 
-    /// Checks the password of a PASS, if it is for an account: `ACCOUNT:PASSWORD`, or the password of
-    /// the account that the nick belongs to. Clients without SASL sign in like this. Any other one may be
-    /// the password for everybody. Returns whether the registration has to wait.
+    /// Starts verifying the password sent with `PASS`. Returns `true` if registration must wait for the
+    /// result.
+    ///
+    /// Clients without SASL sign in this way. The value is interpreted as the first of these that applies:
+    ///
+    /// 1. `ACCOUNT:PASSWORD` for an existing account.
+    /// 2. The password of the account that owns the requested nick.
+    /// 3. The shared guest password, if one is configured.
     fn sign_in_by_pass(&mut self) -> bool {
         let registration = self.connection_mut().registration();
         let (Some(pass), None) = (registration.pass.take(), &registration.signed_in) else { return false };
@@ -209,7 +223,7 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Sets the TLS policy that is announced to clients from now on.
+    /// Sets the strict transport security (`sts`) policy that is advertised to clients.
     pub fn set_strict_transport(&mut self, strict_transport: StrictTransport) {
         self.registrations.strict_transport = strict_transport;
     }

@@ -1,5 +1,5 @@
-//! Requests for nicks whose owners are closing. Each is parked until the directory releases the
-//! nick, then sent again.
+//! Requests for a nick whose current owner is leaving the server. Each request is parked until the directory
+//! shard releases the nick, and is then proposed again.
 
 use chat_protocol::Folded;
 use chat_state::{
@@ -16,26 +16,33 @@ use crate::{
     worker::Worker,
 };
 
-/// A nick request parked until the nick is released.
+/// A request for a nick that is waiting until the current owner releases the nick.
 pub(super) struct NickRequest {
     origin: Option<Origin>,
     command: Command,
 }
 
 impl Worker {
-    /// Parks an Open, a NICK or a mailbox that asks for the nick of a closing user, whether the user closes
-    /// because of this request or for another reason. Returns whether the request was parked.
+    /// Parks a request for a nick whose current owner is leaving, to retry it once the nick is free. Returns
+    /// whether the request was parked.
+    ///
+    /// This applies to nick changes, and to requests that open a session or a mailbox. The owner may be
+    /// leaving because of this request or for another reason. `is_own_proposal` tells whether this node made
+    /// the proposal.
     pub(crate) fn park_nick_request(
         &mut self,
         proposal: &Proposal,
         outcome: &Outcome,
         requester: &mut Option<Requester>,
-        ours: bool,
+        is_own_proposal: bool,
     ) -> bool {
         let Command::Directory(command) = &proposal.command else { return false };
         let Some(owner) = self.replicas.closing_owner(command, outcome) else { return false };
         match command {
-            command if command.opens().is_some_and(|open| ours && self.is_own_request(open.request)) => {}
+            command
+                if command
+                    .opens()
+                    .is_some_and(|open| is_own_proposal && self.is_own_request(open.request)) => {}
             DirectoryCommand::Nick { .. } | DirectoryCommand::OpenMailbox { .. } => {
                 let Some(Requester { id, pending: Some(pending) }) = requester.take() else { return false };
                 self.connections.get_mut(id).pending.push_front(pending);
@@ -47,19 +54,19 @@ impl Worker {
         true
     }
 
-    /// The owner's nick was released: sends the parked requests again, in the order they arrived.
+    /// Retries the requests that were waiting for `owner` to release its nick, in order of arrival.
     pub(crate) fn retry_nick_requests(&mut self, owner: UserId) {
         for NickRequest { origin, command } in
             self.registrations.nick_requests.remove(&owner).unwrap_or_default()
         {
-            let waits = match (&origin, &command) {
+            let is_pending = match (&origin, &command) {
                 (Some(origin), _) => self.is_still_pending(*origin),
                 (None, Command::Directory(command)) => {
                     command.opens().is_some_and(|open| self.registrations.opening.contains_key(&open.request))
                 }
                 (None, _) => false,
             };
-            if waits {
+            if is_pending {
                 self.request(ShardId::DIRECTORY, origin, command);
             }
         }
@@ -73,7 +80,8 @@ impl Worker {
 }
 
 impl Replicas {
-    /// The owner of the requested nick, if the nick is about to be released.
+    /// Returns the user who holds the nick that `command` requests, if that user is leaving and will release
+    /// the nick.
     fn closing_owner(&self, command: &DirectoryCommand, outcome: &Outcome) -> Option<UserId> {
         let nick = match command {
             DirectoryCommand::Nick { nick } | DirectoryCommand::OpenMailbox { account: nick, .. } => nick,

@@ -1,4 +1,4 @@
-//! The end of a registration: asks the directory for a session, and handles its answer.
+//! The last step of registration: requests a session from the directory shard, and handles the result.
 
 use chat_protocol::{Capability, LineWriter, Source, numeric};
 use chat_state::{
@@ -24,7 +24,8 @@ use crate::{
 };
 
 impl Worker {
-    /// A number for a request that has no session yet. Its upper 16 bits are the worker's number.
+    /// Allocates an ID for a request from a client that has no session yet. The upper 16 bits hold the
+    /// worker's index.
     pub(super) fn new_open_request(&mut self) -> u64 {
         self.registrations.last_request += 1;
         (u64::from(self.config.worker) << 48) | self.registrations.last_request
@@ -63,9 +64,10 @@ impl Worker {
             return;
         }
         let registration = self.take_registration(id);
-        // It still holds if the nick is refused.
+        // Cloned, because the sign-in stays valid if the nick is rejected.
         let signed_in = registration.signed_in.clone();
-        if signed_in.is_none() && registration.let_in.is_none() && self.config.account_required {
+        let is_anonymous = signed_in.is_none() && registration.let_in.is_none();
+        if is_anonymous && self.config.account_required {
             self.connections.get_mut(id).phase = Phase::Registering(registration);
             let reason = if self.config.guest_account.is_some() {
                 CloseReason::PasswordRequired
@@ -102,7 +104,8 @@ impl Worker {
         self.request(ShardId::DIRECTORY, None, Command::Directory(command));
     }
 
-    /// The key for hidden hosts, or a new one for a room that has none; none if addresses are shown.
+    /// Returns the key used to cloak client addresses, or `None` if cloaking is disabled. Generates a random
+    /// key if none is stored yet.
     fn host_key(&mut self) -> Option<HostKey> {
         let directory = self.replicas.directory();
         let is_hidden = self.config.hide_addresses && directory.level() >= HiddenHosts::SINCE;
@@ -150,12 +153,13 @@ impl Worker {
         self.close(id, CloseReason::ResumeDeferred);
     }
 
-    /// Whether an Open or Attach with this number was requested by this worker.
+    /// Returns whether this worker allocated the given ID of a request to open or resume a session.
     pub(crate) fn is_own_request(&self, request: u64) -> bool {
         request >> 48 == u64::from(self.config.worker)
     }
 
-    /// The connection that waits for the outcome of an Open or Attach, if it still exists.
+    /// Removes a pending request to open or resume a session. Returns the connection that made the request,
+    /// if it is still waiting.
     pub(crate) fn take_opening(&mut self, request: u64) -> Option<ConnectionId> {
         let id = self.registrations.opening.remove(&request)?;
         match &self.connections.find(id)?.phase {
@@ -168,18 +172,21 @@ impl Worker {
         }
     }
 
-    /// The directory opened the user: sends the welcome.
+    /// Completes a client's registration once its new session is committed, and sends the welcome messages.
+    ///
+    /// Returns the client's connection, or `None` if the client has already disconnected.
     pub(crate) fn opened(&mut self, request: u64, user: UserId, session: SessionId) -> Option<ConnectionId> {
         let identity = Identity { user, session, generation: Generation(1) };
         let Some(id) = self.take_opening(request) else {
-            // The connection ended in the meantime, and nobody has the token.
+            // The client disconnected before it received a resume token, so the session cannot be resumed.
             self.request_close(identity, "Connection closed");
             return None;
         };
         let phase = std::mem::replace(&mut self.connections.get_mut(id).phase, Phase::Ready(identity));
         self.connections.bind(id, identity);
         let connection = self.connections.get_mut(id);
-        (connection.arrival, connection.is_new) = (Arrival::begin(), true);
+        connection.arrival = Arrival::begin();
+        connection.is_new = true;
         self.outbox.opened.push(id);
         self.to(id).welcome();
         if let Phase::Opening { token, registration, .. } = phase {
@@ -203,7 +210,8 @@ impl Worker {
         Some(id)
     }
 
-    /// The directory gave the client a further session of a user: shows it the user's channels.
+    /// Completes the registration of an additional session for an existing user, and sends the user's
+    /// channels to the client.
     pub(crate) fn joined_user(
         &mut self,
         request: u64,
@@ -212,10 +220,10 @@ impl Worker {
         absent_since_ms: Option<u64>,
     ) {
         let Some(id) = self.opened(request, user, session) else { return };
-        for known in self.replicas.joined_channels(user) {
-            self.connections.subscribe(id, known.id);
-            self.show_own_join(id, user, &known);
-            self.to(id).send_topic_and_names(&known);
+        for channel in self.replicas.joined_channels(user) {
+            self.connections.subscribe(id, channel.id);
+            self.show_own_join(id, user, &channel);
+            self.to(id).send_topic_and_names(&channel);
         }
         if let Some(since_ms) =
             absent_since_ms.filter(|_| !self.connections.get(id).has(Capability::ChatHistory))
@@ -224,25 +232,27 @@ impl Worker {
         }
     }
 
-    /// Sends the client a JOIN of its own user, who joined with another client. When the client
-    /// resumes, it names the position of this line.
-    fn show_own_join(&mut self, id: ConnectionId, user: UserId, known: &ChannelRef) {
+    /// Sends the client a `JOIN` for a channel that its user has already joined in another session.
+    ///
+    /// The line carries the current log position, from which the client can later resume.
+    fn show_own_join(&mut self, id: ConnectionId, user: UserId, channel: &ChannelRef) {
         let Some(found) = self.replicas.directory().user(user) else { return };
-        let (shard, directory) = (known.id.shard, ShardId::DIRECTORY);
+        let (shard, directory) = (channel.id.shard, ShardId::DIRECTORY);
         let at = |shard| {
             let position = self.replicas.position(shard);
             msgid(shard, self.replicas.lineage_at(shard, position), position)
         };
         let account = self.replicas.directory().account_of(user).map(|account| &*account.name);
         let meta = Meta { time_ms: self.now.unix_ms, msgid: at(shard), account, is_bot: found.modes.bot };
-        let (name, real_name) = (&*known.name, &*found.real_name);
+        let (name, real_name) = (&*channel.name, &*found.real_name);
         let body = Body::Join { prefix: &found.prefix, name, real_name, seen: Some(at(directory)) };
         let mut line = Vec::new();
         body.write(meta, self.connections.get(id).variant, RecipientTags::default(), &mut line);
         self.send(id, &line);
     }
 
-    /// The directory refused to open the user: the client has to choose another nick.
+    /// Handles a rejected request to open a session. Depending on the reason, asks the client for another
+    /// nick or closes the connection.
     pub(crate) fn open_refused(&mut self, request: u64, refusal: &Refusal) {
         let Some(id) = self.take_opening(request) else { return };
         let now = self.now;
@@ -253,7 +263,8 @@ impl Worker {
         };
         let nick = registration.nick.take().unwrap_or_default();
         if !registration.is_choosing_nick {
-            (registration.since_ms, registration.is_choosing_nick) = (now.monotonic_ms, true);
+            registration.since_ms = now.monotonic_ms;
+            registration.is_choosing_nick = true;
         }
         connection.phase = Phase::Registering(registration);
         if self.replicas.directory().account(&nick).is_some() {
@@ -275,7 +286,7 @@ impl Worker {
         self.runnable.push(id);
     }
 
-    /// Sends the client its resume token.
+    /// Sends the client the token with which it can resume its session after a disconnect.
     pub(crate) fn send_resume_token(&mut self, id: ConnectionId, token: &Token) {
         self.to(id).reply(|server, out| {
             LineWriter::begin(out)

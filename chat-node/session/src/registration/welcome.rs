@@ -1,4 +1,4 @@
-//! The first lines of a session: 001 to 005, LUSERS, MOTD.
+//! The welcome messages of a new session: numerics 001 to 005, LUSERS and MOTD.
 
 use chat_protocol::{isupport::Isupport, mode::Rank, numeric, wire_sizes};
 use chat_state::{
@@ -12,8 +12,9 @@ use crate::{
     request::Request,
 };
 
-/// TARGMAX of the commands that accept any number of targets: more than fit into a line.
-const ANY: usize = wire_sizes::BODY_TEXT_BYTES / 2;
+/// The `TARGMAX` value advertised for commands without a target limit. It exceeds the number of targets that
+/// fit in a line.
+const UNLIMITED_TARGETS: usize = wire_sizes::BODY_TEXT_BYTES / 2;
 
 impl<Who> Request<'_, Who> {
     pub(crate) fn welcome(&mut self) {
@@ -27,14 +28,14 @@ impl<Who> Request<'_, Who> {
         let text = format!("Your host is {server}, running version {version}");
         self.numeric_text(numeric::RPL_YOURHOST, &[], &text);
         self.numeric_text(numeric::RPL_CREATED, &[], &format!("This server was started {created}"));
-        let (of_users, modes, with_parameter) = if self.worker.replicas.has_rich_messages() {
+        let (user_modes, modes, with_parameter) = if self.worker.replicas.has_rich_messages() {
             ("BioR", "abCefhIiklMmnoqRstv", "abefhIkloqv")
         } else if self.worker.replicas.has_ranks() {
             ("Bio", "abCefhIiklmnoqRstv", "abefhIkloqv")
         } else {
             ("Bio", "beIiklmnostv", "beIklov")
         };
-        self.numeric_words(numeric::RPL_MYINFO, &[&server, &version, of_users, modes, with_parameter]);
+        self.numeric_words(numeric::RPL_MYINFO, &[&server, &version, user_modes, modes, with_parameter]);
         self.isupport();
         self.lusers();
         self.send_channels_of_account();
@@ -110,15 +111,17 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Replicas {
-    /// Whether every node knows the ranks and modes of feature level 3.
+    /// Returns whether all nodes support the membership prefixes and channel modes added in feature level 3.
     fn has_ranks(&self) -> bool {
         self.level() >= ChannelFlag::NoCtcp.since().max(MemberPrefix::Founder.since())
     }
 }
 
-/// The ISUPPORT tokens of this server. `flags` are the channel modes with a parameter only
-/// when they are set, and those without one.
-fn isupport(network: &str, limits: &Limits, flags: &str, ranks: &[Rank]) -> Isupport {
+/// Builds this server's `RPL_ISUPPORT` tokens.
+///
+/// `modes_c_and_d` is the last two groups of `CHANMODES`: modes that take a parameter only when set, and
+/// modes without a parameter.
+fn isupport(network: &str, limits: &Limits, modes_c_and_d: &str, ranks: &[Rank]) -> Isupport {
     let letters: String = ranks.iter().map(|rank| rank.letter()).collect();
     let symbols: String = ranks.iter().map(|rank| rank.prefix()).collect();
     Isupport::new()
@@ -126,7 +129,7 @@ fn isupport(network: &str, limits: &Limits, flags: &str, ranks: &[Rank]) -> Isup
         .token("BOT", "B")
         .token("CASEMAPPING", "ascii")
         .token("CHANLIMIT", format!("#:{}", limits.channels_per_user))
-        .token("CHANMODES", format!("beI,k,{flags}"))
+        .token("CHANMODES", format!("beI,k,{modes_c_and_d}"))
         .token("CHANNELLEN", limits.channel_length)
         .token("CHANTYPES", "#")
         .token("CHATHISTORY", MAX_HISTORY)
@@ -147,7 +150,7 @@ fn isupport(network: &str, limits: &Limits, flags: &str, ranks: &[Rank]) -> Isup
         .token(
             "TARGMAX",
             format!(
-                "JOIN:{ANY},KICK:{ANY},NAMES:{ANY},NOTICE:{MAX_TARGETS},PART:{ANY},PRIVMSG:{MAX_TARGETS},TAGMSG:{MAX_TARGETS},WHOIS:1"
+                "JOIN:{UNLIMITED_TARGETS},KICK:{UNLIMITED_TARGETS},NAMES:{UNLIMITED_TARGETS},NOTICE:{MAX_TARGETS},PART:{UNLIMITED_TARGETS},PRIVMSG:{MAX_TARGETS},TAGMSG:{MAX_TARGETS},WHOIS:1"
             ),
         )
         .token("TOPICLEN", limits.topic_length)

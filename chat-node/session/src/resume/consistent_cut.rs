@@ -1,5 +1,8 @@
-//! Finds a consistent cut through the logs of a room's shards, each of which may have lost its end:
-//! the last entries that a node could deliver. Entries after the cut refer to lost ones.
+//! Finds a consistent cut through the logs of a room's shards, each of which may have lost its latest
+//! entries.
+//!
+//! The cut is the last entry of each shard that a node could deliver. Entries after the cut depend on lost
+//! entries.
 
 use std::sync::Arc;
 
@@ -12,10 +15,11 @@ use chat_state::{
 
 use crate::worker::reorder_buffer::ReorderBuffer;
 
-/// A snapshot refers to a directory position beyond the end of the directory's log.
+/// Error returned when a channel shard's snapshot depends on an event that is missing from the directory
+/// shard's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the snapshot of shard {shard} refers to event {directory_seen} of the directory, which ends at {end}"
+    "the snapshot of shard {shard} refers to event {directory_seen} of the directory shard, whose log ends at {end}"
 )]
 pub struct InconsistentSnapshot {
     pub shard: ShardId,
@@ -23,8 +27,10 @@ pub struct InconsistentSnapshot {
     pub end: Position,
 }
 
-/// Applies `entries` to replicas that were restored from snapshots. Returns the index of the last
-/// entry of each shard that could be delivered, starting with the directory.
+/// Returns, for each shard, the index of the last log entry that does not depend on a lost entry.
+///
+/// The indexes are found by applying `entries` to state machines that were restored from snapshots. The
+/// directory shard comes first in the result.
 pub fn find_consistent_cut(
     mut directory: Directory,
     mut channels: Vec<ChannelShard>,
@@ -34,11 +40,12 @@ pub fn find_consistent_cut(
     for (shard, entry) in entries {
         reorder_buffer.push(shard, Arc::new(entry));
     }
-    let of = |shard: ShardId| usize::from(shard.0).checked_sub(1);
+    let channel_index = |shard: ShardId| usize::from(shard.0).checked_sub(1);
     loop {
-        let position = |shard| of(shard).map_or(directory.position(), |at| channels[at].position());
+        let position =
+            |shard| channel_index(shard).map_or(directory.position(), |at| channels[at].position());
         let Some((shard, entry)) = reorder_buffer.pop(position) else { break };
-        match of(shard) {
+        match channel_index(shard) {
             None => directory.apply(&entry, |_, _| {}),
             Some(at) => channels[at].apply(&entry, |_, _| {}),
         }
@@ -70,7 +77,7 @@ mod tests {
         Entry { index: Index(index), time_ms: 0, proposals: vec![proposal] }
     }
 
-    /// An entry that adds one event to the directory.
+    /// Returns a log entry that adds one event to the directory shard.
     fn register(index: u64) -> (ShardId, Entry) {
         let command =
             DirectoryCommand::RegisterNode { member: MemberId(7), nonce: index, level: FeatureLevel(1) };
@@ -84,7 +91,7 @@ mod tests {
         (ShardId::DIRECTORY, entry(index, proposal))
     }
 
-    /// An entry in the shard whose proposer had seen the directory up to `directory_position`.
+    /// Returns a channel shard entry that depends on the directory shard's events up to `directory_position`.
     fn after(directory_position: u64, index: u64) -> (ShardId, Entry) {
         let command = Command::Common(CommonCommand::RaiseLevel(FeatureLevel(1)));
         let producer = Stamp { incarnation: Incarnation(1), sequence: index };

@@ -18,12 +18,13 @@ use crate::{
     worker::Worker,
 };
 
-/// Streams that lost events which the client had seen, with the last position that both histories
-/// have in common.
+/// Maps each shard that lost events which the client had received to the last position on which client and
+/// server agree.
 pub(crate) type LostStreams = BTreeMap<ShardId, Position>;
 
 impl Worker {
-    /// Converts a msgid into a cursor. Returns `None` if the room has no such shard.
+    /// Converts a msgid into a log position to resume from. Returns `None` if the msgid refers to a shard
+    /// that does not exist.
     pub(crate) fn cursor_at(&self, msgid: MsgId) -> Option<ResumeCursor> {
         let shard = ShardId(u16::try_from(msgid.stream.shard).ok().filter(|n| *n <= self.config.shards)?);
         Some(ResumeCursor {
@@ -33,7 +34,8 @@ impl Worker {
         })
     }
 
-    /// Whether this node may not have applied yet what the client saw on another node.
+    /// Returns whether this worker may still have to catch up to `seen`, a log position that the client
+    /// received from another node.
     pub(crate) fn is_behind(&self, seen: &ResumeCursor, attached_at: Position) -> bool {
         let missing = match self.replicas.position_status(seen.shard, seen.lineage, seen.position) {
             PositionStatus::Current(position) => self.replicas.position(seen.shard) < position,
@@ -43,9 +45,11 @@ impl Worker {
         missing && !self.resumes.has_local_log && !self.has_applied_since(seen.shard, attached_at)
     }
 
-    /// Whether this worker has applied an entry of the shard that this node proposed after the
-    /// given directory position. If so, anything that the client saw before that position and that
-    /// is missing here is no longer part of the log.
+    /// Returns whether this worker has applied an entry of `shard` that this node proposed after directory
+    /// position `directory_at`.
+    ///
+    /// If so, the worker has caught up with that point in time. Any earlier event that is still missing has
+    /// been lost from the log.
     fn has_applied_since(&self, shard: ShardId, directory_at: Position) -> bool {
         let directory_seen = match shard {
             ShardId::DIRECTORY => Some(self.replicas.directory().position()),
@@ -57,8 +61,10 @@ impl Worker {
         directory_seen.is_some_and(|directory_seen| directory_seen >= directory_at)
     }
 
-    /// Proposes a no-op to each shard that seems to be behind. Once it is committed, it is known
-    /// whether the log contains what the client saw.
+    /// Proposes a no-op to each shard in which this worker appears to be behind the resuming client.
+    ///
+    /// Once the no-op is applied, the worker has caught up and can tell whether the client's position exists
+    /// in the log.
     pub(crate) fn propose_noops(&mut self, seen: &[ResumeCursor], attached_at: Position) {
         let behind: BTreeSet<ShardId> =
             seen.iter().filter(|seen| self.is_behind(seen, attached_at)).map(|seen| seen.shard).collect();
@@ -68,8 +74,10 @@ impl Worker {
         }
     }
 
-    /// Reports the gaps to the client. Returns the channels whose current state has to be sent:
-    /// those that the user is still in. For the others, the replay contains how the user left.
+    /// Sends the client a `RESUME GAP` line for each range of events that cannot be replayed.
+    ///
+    /// Returns the affected channels that the user is still in, whose current state must be resent. For
+    /// channels that the user has left, the replay includes the departure.
     pub(crate) fn send_gaps(&mut self, id: ConnectionId, user: UserId, gaps: &[Gap]) -> Vec<ChannelRef> {
         let mut to_resync = Vec::new();
         for gap in gaps {
@@ -94,19 +102,19 @@ impl Worker {
         to_resync
     }
 
-    /// Sends the current state of a channel.
-    pub(crate) fn resync_channel(&mut self, id: ConnectionId, identity: Identity, known: &ChannelRef) {
+    /// Sends the client a channel's current state: a `JOIN`, the modes, the topic and the member list.
+    pub(crate) fn resync_channel(&mut self, id: ConnectionId, identity: Identity, channel: &ChannelRef) {
         let Some(prefix) = self.replicas.prefix_of(identity) else { return };
         self.to(id).reply(|_, out| {
-            LineWriter::begin(out).command(Source::User(&prefix), "JOIN").param(&known.name).finish();
+            LineWriter::begin(out).command(Source::User(&prefix), "JOIN").param(&channel.name).finish();
         });
-        self.to(id).of(identity).channel_modes(known);
-        self.to(id).send_topic_and_names(known);
+        self.to(id).of(identity).channel_modes(channel);
+        self.to(id).send_topic_and_names(channel);
     }
 }
 
 impl Replicas {
-    /// Shards in which the client names a position that does not exist, or no longer does.
+    /// Returns the shards for which the client reported a position that is not in the current log.
     pub(crate) fn diverged_shards(&self, seen: &[ResumeCursor]) -> BTreeSet<ShardId> {
         let lost = seen.iter().filter(|seen| {
             !matches!(
@@ -117,13 +125,16 @@ impl Replicas {
         lost.map(|seen| seen.shard).collect()
     }
 
-    /// Returns the position from which each stream continues for the client, and the streams that
-    /// lost events which the client had seen.
+    /// Returns the position from which to replay each shard, and the shards that lost events which the client
+    /// had received.
     ///
-    /// For each shard, the latest lineage that is part of the shard's history counts: before the
-    /// client was sent anything of that lineage, it was told what earlier ones had lost. A later
-    /// lineage that is not part of the history is lost as a whole. It counts unless the client has
-    /// been sent events of the current lineage since.
+    /// The client may report positions from several lineages of a shard. A new lineage starts whenever
+    /// entries may have been lost.
+    ///
+    /// - Of the lineages in the shard's history, the latest is used. The client was told about earlier losses
+    ///   before it received any event of that lineage.
+    /// - A later lineage that is not in the history was lost entirely. It is reported as a loss, unless the
+    ///   client has since received events of the current lineage.
     pub(crate) fn resume_positions(
         &self,
         seen: &[ResumeCursor],
@@ -132,12 +143,12 @@ impl Replicas {
         for shard in seen.iter().map(|seen| seen.shard).collect::<BTreeSet<_>>() {
             let (mut known, mut unknown) = (None, None);
             for seen in seen.iter().filter(|seen| seen.shard == shard) {
-                let place = self.position_status(seen.shard, seen.lineage, seen.position);
-                let latest = match place {
+                let status = self.position_status(seen.shard, seen.lineage, seen.position);
+                let latest = match status {
                     PositionStatus::Current(_) | PositionStatus::Lost(_) => &mut known,
                     PositionStatus::Replaced(_) | PositionStatus::Future => &mut unknown,
                 };
-                *latest = (*latest).max(Some((seen.lineage, place)));
+                *latest = (*latest).max(Some((seen.lineage, status)));
             }
             let was_reported = known.is_some_and(|(known, _)| {
                 known == self.lineage(shard) || unknown.is_some_and(|(unknown, _)| unknown < known)
@@ -146,26 +157,26 @@ impl Replicas {
                 unknown = None;
             }
             let end = self.position(shard);
-            let (place, left) = match (known, unknown) {
+            let (resume_at, last_common) = match (known, unknown) {
                 (Some((_, PositionStatus::Current(at))), None) => (at, None),
                 (Some((_, PositionStatus::Current(at) | PositionStatus::Lost(at))), _)
                 | (None, Some((_, PositionStatus::Replaced(at)))) => (at, Some(at)),
                 _ => (Position(end.0 + 1), Some(end)),
             };
-            resume_positions.insert(shard, place);
+            resume_positions.insert(shard, resume_at);
             #[cfg(feature = "mutations")]
-            let left = left.filter(|_| {
+            let last_common = last_common.filter(|_| {
                 !chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::LossUnreported)
             });
-            lost.extend(left.map(|left| (shard, left)));
+            lost.extend(last_common.map(|last_common| (shard, last_common)));
         }
         (resume_positions, lost)
     }
 
-    /// Adds gaps for streams in which the client names positions that do not exist here. There the
-    /// client has seen a different history, so nothing that it knows of the stream counts. The gap
-    /// starts after the last position that both histories have in common or, if that is unknown, at
-    /// the next event of the stream.
+    /// Adds gaps for the shards in which the client has received events that are not in this log.
+    ///
+    /// The client's view of such a shard cannot be trusted. Each gap starts after the last position on which
+    /// client and server agree. If that position is unknown, the gap starts at the shard's next event.
     pub(crate) fn add_diverged_gaps(
         &self,
         user: UserId,
@@ -178,7 +189,7 @@ impl Replicas {
         for (shard, last) in lost.iter().map(|(shard, left)| (*shard, *left)).chain(beyond) {
             let oldest = Position(last.0 + 1);
             let mut add = |gap: Gap| {
-                // A gap that goes further back covers this one.
+                // An existing gap starts earlier, and so covers the new gap.
                 let same = |other: &Gap| match (other, &gap) {
                     (Gap::Channel { channel: a, .. }, Gap::Channel { channel: b, .. }) => a == b,
                     (Gap::Direct { shard: a, .. }, Gap::Direct { shard: b, .. }) => a == b,
@@ -201,12 +212,11 @@ impl Replicas {
         }
     }
 
-    /// Adds channels that have to be sent again although none of their events are missing now.
+    /// Adds to `to_resync` the channels whose state may be stale because the client's previous resume was
+    /// interrupted.
     ///
-    /// If the client may not have received all of the previous resume, that resume may have
-    /// reported a gap, and the connection may have ended before the channel's current state was
-    /// sent. Which gaps those were is unknown, but there cannot be more than for a client that has
-    /// seen nothing.
+    /// That resume may have reported a gap without getting to send the channel's current state. Its gaps are
+    /// not recorded, so this method assumes the worst case: the gaps of a client that has received nothing.
     pub(crate) fn add_unconfirmed_channels(
         &self,
         user: UserId,
@@ -230,7 +240,7 @@ impl Replicas {
         self.add_channels(user, with_gaps.chain(lost.flat_map(|shard| shard.channels_of(user))), to_resync);
     }
 
-    /// Adds all channels of the user: the client does not know the current nicks of their members.
+    /// Adds all of the user's channels to `to_resync`. Used when the client may have missed nick changes.
     pub(crate) fn add_all_channels(&self, user: UserId, to_resync: &mut Vec<ChannelRef>) {
         self.add_channels(user, self.channels_of(user), to_resync);
     }
@@ -247,15 +257,16 @@ impl Replicas {
         }
     }
 
-    /// The channel, if the user is a member.
+    /// Returns a reference to the channel if `user` is a member of it.
     fn joined(&self, user: UserId, channel: ChannelId) -> Option<ChannelRef> {
         let channel = self.shard(channel.shard).channel(channel)?;
         channel.member(user).map(|_| ChannelRef::of(channel))
     }
 }
 
-/// Whether the user's own nick change is missing. The client would then not recognize its own lines
-/// in the batch, so all its channels have to be sent again.
+/// Returns whether the gaps may hide a change of the user's own nick.
+///
+/// The client would then not recognize its own lines in the replay, so all its channels must be resent.
 pub(crate) fn missed_own_rename(gaps: &[Gap]) -> bool {
     gaps.iter().any(|gap| matches!(gap, Gap::Direct { shard: ShardId::DIRECTORY, .. }))
 }

@@ -1,10 +1,11 @@
-//! Which clients are to leave for other nodes, and at what pace.
+//! The queue and rate limiters for moving clients to other nodes.
 
 use std::{collections::VecDeque, mem};
 
 use crate::types::{ConnectionId, Now};
 
-/// Clients of a drain leave at this rate, the first ones at once.
+/// Limits the rate at which clients are disconnected while a node drains. The first second's quota is
+/// available immediately.
 #[derive(Debug)]
 pub(super) struct Pace {
     pub(super) per_second: u32,
@@ -17,7 +18,7 @@ impl Pace {
         Self { per_second: per_second.max(1), since_ms: now.monotonic_ms, done: 0 }
     }
 
-    /// How many clients may leave now.
+    /// Returns how many more clients may be disconnected at `now`.
     pub(super) fn due(&self, now: Now) -> usize {
         let elapsed_ms = now.monotonic_ms.saturating_sub(self.since_ms);
         let due = u64::from(self.per_second) * (elapsed_ms + 1000) / 1000;
@@ -25,30 +26,33 @@ impl Pace {
     }
 }
 
-/// Which clients are to leave this worker.
+/// Per-worker state for moving clients to other nodes, during a drain or a rebalance.
 #[derive(Debug, Default)]
 pub(super) struct Relocation {
     pub(super) drain: Option<Pace>,
-    /// Whether all other nodes stop too.
+    /// Whether the whole room is scaling to zero, so that clients have no other node to reconnect to.
     pub(super) hibernates: bool,
     pub(super) surplus: Option<Surplus>,
-    /// Number of clients that may leave now. Shared by all requests, which come every few seconds.
+    /// Rate limiter for rebalancing. It is shared by successive rebalance requests, which arrive every few
+    /// seconds.
     pub(super) allowance: Allowance,
-    /// Clients that can move, as counted in the last complete round of ticks and in this one.
+    /// Number of clients that can be moved to another node, as counted in the last complete scan of the
+    /// connections.
     pub(super) movable: usize,
+    /// Number of movable clients counted so far in the current scan.
     counted: usize,
 }
 
-/// Clients that are to move to other nodes while this one continues.
+/// The clients that are queued to move to other nodes in order to rebalance the load.
 #[derive(Debug)]
 pub(super) struct Surplus {
     pub(super) per_second: u32,
-    /// Each connection with the time at which it began: its number may belong to another one by
-    /// now.
+    /// The connections still to be moved, each with its connect time in milliseconds. The time detects a
+    /// connection ID that has been reused.
     pub(super) left: VecDeque<(ConnectionId, u64)>,
 }
 
-/// Lets clients leave at a steady rate.
+/// A token bucket that limits the rate at which clients are moved to other nodes.
 #[derive(Debug, Default)]
 pub(super) struct Allowance {
     thousandths: u64,
@@ -56,26 +60,29 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
-    /// Adds what the time since the last call allows, but not more than for a quarter of a second.
+    /// Adds the tokens accrued since the last refill. The bucket holds 250 ms worth of tokens, or one token
+    /// if that is more.
     pub(super) fn refill(&mut self, per_second: u32, now: Now) {
         let elapsed_ms = now.monotonic_ms.saturating_sub(self.at_ms);
         let per_second = u64::from(per_second);
-        let most = (per_second * 250).max(1000);
-        self.thousandths = elapsed_ms.saturating_mul(per_second).saturating_add(self.thousandths).min(most);
+        let capacity = (per_second * 250).max(1000);
+        self.thousandths =
+            elapsed_ms.saturating_mul(per_second).saturating_add(self.thousandths).min(capacity);
         self.at_ms = now.monotonic_ms;
     }
 
     pub(super) fn take(&mut self) -> bool {
-        let is_left = self.thousandths >= 1000;
-        if is_left {
+        let has_token = self.thousandths >= 1000;
+        if has_token {
             self.thousandths -= 1000;
         }
-        is_left
+        has_token
     }
 }
 
 impl Relocation {
-    /// The next client of the surplus, if one may leave now.
+    /// Dequeues the next connection to move, with its connect time. Returns `None` if the queue is empty or
+    /// the rate limit is reached.
     pub(super) fn next_to_leave(&mut self) -> Option<(ConnectionId, u64)> {
         let surplus = self.surplus.as_mut()?;
         if surplus.left.is_empty() {
@@ -85,10 +92,11 @@ impl Relocation {
         if self.allowance.take() { surplus.left.pop_front() } else { None }
     }
 
-    /// Counts some of the connections; `round_ends` if these were the last ones of a round.
-    pub(super) fn count(&mut self, movable: usize, round_ends: bool) {
+    /// Adds `movable` to the running count of movable clients. If `is_scan_complete` is set, publishes the
+    /// total and restarts the count.
+    pub(super) fn count(&mut self, movable: usize, is_scan_complete: bool) {
         self.counted += movable;
-        if round_ends {
+        if is_scan_complete {
             self.movable = mem::take(&mut self.counted);
         }
     }

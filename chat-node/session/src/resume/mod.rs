@@ -1,8 +1,10 @@
-//! Resume: attaches a session to a new connection and replays everything that the client missed,
+//! Session resumption: attaches a session to a new connection, and replays everything that the client missed
 //! exactly once.
 //!
-//! - `gaps.rs`: what can no longer be replayed. `consistent_cut.rs`: where logs that lost their ends agree.
-//! - `relocation.rs` sends clients to other nodes; `leaving.rs` chooses them, and the pace.
+//! - `gaps.rs` reports events that can no longer be replayed.
+//! - `consistent_cut.rs` finds a common recovery point for shard logs that have lost their latest entries.
+//! - `relocation.rs` moves clients to other nodes, and `relocation_state.rs` holds its queue and rate
+//!   limiters.
 
 pub(crate) mod consistent_cut;
 pub(crate) mod gaps;
@@ -31,39 +33,43 @@ use crate::{
     worker::Worker,
 };
 
-/// Maximum time for a node to apply what the client saw on other nodes.
+/// Maximum time that a resume waits for this node to catch up with the events that the client received from
+/// other nodes.
 const CATCH_UP_MS: u64 = 10_000;
 
-/// The times of two shards may differ by this much while no clock is wrong: their leaders are on different hosts.
+/// Maximum expected clock skew between the timestamps of two shards, whose leaders may run on different
+/// hosts.
 const CLOCKS_DIFFER_MS: u64 = 30_000;
 
 /// Reference tag of the batch that contains the replayed events.
 const BATCH: &str = "resume";
 
-/// A worker's data about clients that arrive with a session, and about those that it sends to other nodes.
+/// Per-worker state for resuming sessions and for moving clients to other nodes.
 #[derive(Default)]
 pub(crate) struct Resumes {
-    /// The log is local, so this worker has applied everything that any client saw before its
-    /// request.
+    /// Whether the log is stored only on this node. If so, a resuming client can never be ahead of this
+    /// worker.
     has_local_log: bool,
-    /// State of the session that the latest Attach named.
+    /// State of the most recently resumed session, captured just before its `Attach` command was applied.
     before_attach: BeforeAttach,
-    /// Resumes that wait until this worker has applied what the client saw on other nodes.
+    /// Resuming connections that are waiting for this worker to catch up with the events that their clients
+    /// have already received.
     catching_up: VecDeque<ConnectionId>,
     relocation: Relocation,
 }
 
-/// State of a session until a client attaches it to its connection.
+/// The state that a session had just before it was resumed on a new connection.
 #[derive(Clone, Copy, Debug, Default)]
 struct BeforeAttach {
-    /// The client may not have received all of the previous resume.
+    /// Whether the client never confirmed its previous resume, and so may have missed part of that replay.
     is_unconfirmed: bool,
-    /// The session had no connection.
+    /// Whether the session had no connection.
     is_detached: bool,
 }
 
 impl Resumes {
-    /// Notes the state of the session that the command is about to attach, if it attaches one.
+    /// Saves the current state of the session that `command` is about to resume. Does nothing for commands
+    /// other than `Attach`.
     pub(crate) fn before_apply(&mut self, command: &Command, directory: &Directory) {
         let Command::Directory(DirectoryCommand::Attach(attach)) = command else { return };
         let session = directory.session_by_token(&attach.shown).and_then(|id| directory.session(id));
@@ -79,14 +85,18 @@ impl Resumes {
 }
 
 impl Worker {
-    /// Marks the log as this node's own. It delivers the entries of all shards to this worker in
-    /// one order, so everything that a client saw before it asked to resume has been applied here
-    /// before the reply. Anything else that the client names is not part of this log.
+    /// Declares that the log is stored only on this node, so that resumes never have to wait for the worker
+    /// to catch up.
+    ///
+    /// A local log delivers the entries of all shards in a single order. The worker has therefore applied
+    /// everything that a client received before it handles that client's resume. Any other position that the
+    /// client reports is not part of this log.
     pub fn set_local_log(&mut self) {
         self.resumes.has_local_log = true;
     }
 
-    /// No session has this token: the client may register as a new user on the same connection.
+    /// Tells the client that its resume token is invalid. The client may then register as a new user on the
+    /// same connection.
     pub(crate) fn attach_refused(&mut self, request: u64) {
         let Some(id) = self.take_opening(request) else { return };
         let connection = self.connections.get_mut(id);
@@ -100,7 +110,8 @@ impl Worker {
         self.runnable.push(id);
     }
 
-    /// The session has a new generation: closes an older connection of it on this worker.
+    /// Closes this worker's connection for `session` if it is older than `generation`, which means that the
+    /// session was resumed elsewhere.
     pub(crate) fn replaced(&mut self, session: SessionId, generation: Generation) {
         let Some(id) = self.connections.of_session(session) else { return };
         let older =
@@ -111,7 +122,8 @@ impl Worker {
         }
     }
 
-    /// The directory attached the session to a connection of this worker.
+    /// Handles a committed resume by attaching the session to the waiting connection, and queues the
+    /// connection for the replay of missed events.
     pub(crate) fn attached(
         &mut self,
         request: u64,
@@ -138,9 +150,10 @@ impl Worker {
         self.resumes.catching_up.push_back(id);
     }
 
-    /// Replays to the clients that wait for it what they have missed, if this worker has applied enough.
-    /// At least one of them gets it, further ones while `has_time` agrees. Returns whether there may be
-    /// others.
+    /// Replays missed events to resuming clients, once this worker has caught up with them.
+    ///
+    /// Serves at least one client that is ready, and continues while `has_time` returns `true`. Returns
+    /// `true` if time ran out while clients were still queued.
     pub fn replay_missed(&mut self, now: Now, mut has_time: impl FnMut() -> bool) -> bool {
         self.now = now;
         let mut may_continue = true;
@@ -184,7 +197,7 @@ impl Worker {
         let Phase::CatchingUp { token, seen, unconfirmed, .. } = phase else { return };
         self.connections.bind(id, identity);
         if self.connections.get(id).left_because.is_some() {
-            // The client has left commands behind, and reads no more.
+            // The client has disconnected. Its remaining commands still run, but it needs no replay.
             self.runnable.push(id);
             return;
         }
@@ -219,13 +232,14 @@ impl Worker {
             self.replicas.add_all_channels(identity.user, &mut to_resync);
         }
         self.batch(id, true);
-        let begins_at = missed.events.iter().map(|replayed| replayed.directory_at).min();
+        let starts_at = missed.events.iter().map(|replayed| replayed.directory_at).min();
         let nick_history = NickHistory::since(
             self.replicas.directory(),
-            begins_at.unwrap_or_else(|| self.replicas.directory().position()),
+            starts_at.unwrap_or_else(|| self.replicas.directory().position()),
         );
         for replayed in &missed.events {
-            // Too much output has closed the connection. The client resumes behind what it got.
+            // The output buffer overflowed and closed the connection. The client resumes after the last line
+            // that it received.
             if self.connections.get(id).is_closed() {
                 break;
             }
@@ -236,12 +250,12 @@ impl Worker {
         for user in missed.pending_quits {
             self.connections.watch_quit(user, [id]);
         }
-        for known in to_resync {
-            self.resync_channel(id, identity, &known);
+        for channel in to_resync {
+            self.resync_channel(id, identity, &channel);
         }
         if self.connections.get(id).has(Capability::ReadMarker) {
-            for known in self.replicas.joined_channels(identity.user) {
-                self.to(id).send_read_marker(identity.user, &known.name);
+            for channel in self.replicas.joined_channels(identity.user) {
+                self.to(id).send_read_marker(identity.user, &channel.name);
             }
         }
         self.to(id).send_preferences();
@@ -252,13 +266,14 @@ impl Worker {
         self.runnable.push(id);
     }
 
-    /// Whether an event may have come after the session was opened. A further client of a user is not shown what
-    /// was said before.
+    /// Returns whether an event may have happened after the session was opened.
+    ///
+    /// This keeps a user's additional session from being sent messages that predate it.
     fn is_since_opened(&self, identity: Identity, missed: &Replayed) -> bool {
         let Replayed { shard, event, .. } = missed;
         let opened_at_ms =
             self.replicas.directory().session(identity.session).map_or(0, |session| session.opened_at_ms);
-        // Clocks may be wrong. An event that follows the opening in the order of the log came after it.
+        // Check the log order first, because clocks may be wrong.
         let follows = match *shard {
             ShardId::DIRECTORY => event.position.0 >= identity.session.0,
             shard => {
@@ -305,10 +320,10 @@ impl Worker {
         }
         let Some(mut body) = historical_body(event, &target) else { return };
         body = body.with_seen(self.replicas.directory_cursor(event, *directory_at));
-        let present = |user| nick_history.prefix(self.replicas.directory(), user, *directory_at);
+        let prefix_at_event = |user| nick_history.prefix(self.replicas.directory(), user, *directory_at);
         let (actor, recipient) = match shard {
             ShardId::DIRECTORY => (None, None),
-            _ => (event.actor.and_then(present), recipient(&event.kind).and_then(present)),
+            _ => (event.actor.and_then(prefix_at_event), recipient(&event.kind).and_then(prefix_at_event)),
         };
         if let Some(prefix) = &actor {
             body = body.with_source(prefix);
@@ -324,7 +339,8 @@ impl Worker {
         self.send_replayed(id, shard, event, &body, own_message);
     }
 
-    /// Whether the client's capabilities and membership would have let it see the line.
+    /// Returns whether the event should be replayed to this client, given its capabilities and its role in
+    /// the event.
     fn is_for(&self, id: ConnectionId, identity: Identity, event: &Event) -> bool {
         let connection = self.connections.get(id);
         match &event.kind {
@@ -339,7 +355,7 @@ impl Worker {
         }
     }
 
-    /// Replays the topics that the settings changed.
+    /// Replays the topic changes that a settings update made in the user's channels.
     fn replay_topics(
         &mut self,
         id: ConnectionId,
@@ -399,7 +415,7 @@ fn off_by_one(
     seen
 }
 
-/// The user whose nick appears as the target in the event's line.
+/// Returns the user that a kick, invite or direct message is addressed to. Returns `None` for other events.
 fn recipient(kind: &EventKind) -> Option<UserId> {
     match kind {
         EventKind::Kicked { target, .. } | EventKind::Invited { target, .. } => Some(*target),
@@ -409,15 +425,16 @@ fn recipient(kind: &EventKind) -> Option<UserId> {
 }
 
 impl Worker {
-    /// Detaches the session from its connection: the directory starts the resume window, or ends
-    /// the session.
+    /// Detaches the session from a connection that is closing. The session then either remains resumable for
+    /// a limited time or is closed.
     pub(crate) fn detach(&mut self, id: ConnectionId, reason: &str) {
         if let Some(identity) = self.connections.get(id).attached() {
             let quitting = self.is_quitting(id);
             self.unbind(id);
             let connection = self.connections.get(id);
             if !quitting && connection.is_new && connection.has_unread {
-                // It does not know the token, and its session would keep the nick from it.
+                // The client may never have received its resume token. A detached session would only block
+                // its nick.
                 self.request_close(identity, reason);
             } else if !quitting {
                 let Identity { session, generation, .. } = identity;
@@ -434,10 +451,19 @@ impl Worker {
         self.connections.get_mut(id).phase = Phase::Closed;
     }
 
-    /// Detaches a session. If it is to be kept, the limits on detached sessions do not apply: the client was
-    /// sent away, or the session was detached before, and its client gave up before it got everything.
-    fn request_detach(&mut self, session: SessionId, generation: Generation, reason: String, is_kept: bool) {
-        let command = if is_kept && self.replicas.directory().level() >= DirectoryCommand::SEND_AWAY_SINCE {
+    /// Proposes to detach a session from its connection.
+    ///
+    /// If `must_keep` is set, the session is exempt from the limits on detached sessions. This is used when
+    /// the server told the client to reconnect, and when the client of a detached session gave up partway
+    /// through a resume.
+    fn request_detach(
+        &mut self,
+        session: SessionId,
+        generation: Generation,
+        reason: String,
+        must_keep: bool,
+    ) {
+        let command = if must_keep && self.replicas.directory().level() >= DirectoryCommand::SEND_AWAY_SINCE {
             DirectoryCommand::SendAway { session, generation, reason }
         } else {
             DirectoryCommand::Detach { session, generation, reason }
@@ -445,14 +471,14 @@ impl Worker {
         self.request(ShardId::DIRECTORY, None, Command::Directory(command));
     }
 
-    /// Ends a session that nobody can resume.
+    /// Proposes to close a session that no client can resume.
     pub(crate) fn request_close(&mut self, identity: Identity, reason: &str) {
         let Identity { session, generation, .. } = identity;
         let close = DirectoryCommand::Close { session, generation, reason: reason.to_owned() };
         self.request(ShardId::DIRECTORY, None, Command::Directory(close));
     }
 
-    /// Detaches a session whose connection ended before the directory attached it.
+    /// Detaches a session whose new connection closed before the resume was committed.
     fn detach_orphan(&mut self, identity: Identity) {
         let Identity { session, generation, .. } = identity;
         self.request_detach(
@@ -468,7 +494,7 @@ impl Worker {
         pending.iter().any(|pending| pending.kind == crate::connection::pending::PendingKind::Quit)
     }
 
-    /// The connection receives nothing more that is sent to its session, user and channels.
+    /// Unsubscribes the connection from all messages to its session, its user and its channels.
     pub(crate) fn unbind(&mut self, id: ConnectionId) {
         let Some(identity) = self.connections.get(id).attached() else { return };
         let channels = self.replicas.channels_of(identity.user);

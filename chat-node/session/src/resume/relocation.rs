@@ -1,5 +1,5 @@
-//! Sends clients to other nodes: all of them when this node stops, or those beyond its share when
-//! another node has fewer.
+//! Moves clients to other nodes: all clients when this node shuts down, or the excess when the load is
+//! imbalanced.
 
 use std::cmp::Reverse;
 
@@ -16,12 +16,14 @@ use crate::{
 /// Maximum random reconnect delay in seconds. It spreads the reconnects when many clients are
 /// drained at a time.
 const MAX_RECONNECT_JITTER_S: u32 = 5;
-/// Reconnects per second and worker that other nodes handle without a random delay. The maximum
-/// delay grows by one second for each such number of clients drained per second.
+/// Reconnect rate per worker that other nodes can absorb without jitter.
+///
+/// The maximum jitter is the drain rate divided by this value, in seconds.
 const RECONNECTS_PER_SECOND: u32 = 200;
 
 impl Worker {
-    /// Refuses new connections and closes the existing ones, at most `per_second` each second.
+    /// Starts draining the worker: rejects new connections, and closes existing connections at a rate of
+    /// `per_second`.
     pub fn drain(&mut self, per_second: u32, now: Now) {
         self.now = now;
         self.resumes.relocation.surplus = None;
@@ -29,20 +31,24 @@ impl Worker {
         self.drain_clients(now);
     }
 
-    /// Makes the next drain tell clients that no other node is left for them.
+    /// Marks the whole room as shutting down. The next drain then tells clients that there is no other node
+    /// to reconnect to.
     pub fn hibernate(&mut self) {
         self.resumes.relocation.hibernates = true;
     }
 
-    /// Ends what [`Self::move_clients`] began: whoever leaves now would join a crowd that connects.
+    /// Cancels a rebalance started by [`Self::move_clients`]. Used during a surge of new connections, which
+    /// moved clients would add to.
     pub fn keep_clients(&mut self) {
         self.resumes.relocation.surplus = None;
     }
 
-    /// Sends away the clients that are due. `movable` counts those that can move among the connections of this
-    /// tick, and `round_ends` says that these were the last ones of a round.
-    pub(crate) fn tick_relocation(&mut self, movable: usize, round_ends: bool, now: Now) {
-        self.resumes.relocation.count(movable, round_ends);
+    /// Advances a drain or rebalance by disconnecting as many clients as the rate limit allows.
+    ///
+    /// Each tick scans a part of the connections. `movable` is the number of movable clients in this part,
+    /// and `is_scan_complete` is set for the last part.
+    pub(crate) fn tick_relocation(&mut self, movable: usize, is_scan_complete: bool, now: Now) {
+        self.resumes.relocation.count(movable, is_scan_complete);
         self.drain_clients(now);
         self.move_surplus(now);
     }
@@ -68,10 +74,12 @@ impl Worker {
         }
     }
 
-    /// Sends clients to other nodes, at most `per_second` each second, until this worker has no more
-    /// than `keep` clients that can move. Only those that can resume are moved, since they lose
-    /// nothing; the ones that have been here longest go first, so that nobody moves twice in a row.
-    /// Replaces the previous request.
+    /// Starts moving clients to other nodes, at a rate of `per_second`, until at most `keep` movable clients
+    /// remain.
+    ///
+    /// Only clients that can resume their session are moved, because they lose no messages. The oldest
+    /// connections go first, so that no client is moved twice in a row. This call replaces any rebalance in
+    /// progress.
     pub fn move_clients(&mut self, keep: usize, per_second: u32, now: Now) {
         self.now = now;
         if self.resumes.is_draining() {
@@ -96,25 +104,27 @@ impl Worker {
         }
     }
 
-    /// The number of clients that can move to another node without losing anything, as of about a
-    /// second ago.
+    /// Returns the number of clients that can move to another node without losing messages. The count is
+    /// about a second old.
     pub fn movable_clients(&self) -> usize {
         self.resumes.relocation.movable
     }
 
-    /// Numbers and times of connection of all connections that fulfil a condition.
+    /// Returns the ID and the connect time in milliseconds of each connection that matches `predicate`.
     fn connections_that(
         &self,
-        condition: impl Fn(&Connection) -> bool,
+        predicate: impl Fn(&Connection) -> bool,
     ) -> impl Iterator<Item = (ConnectionId, u64)> {
         let all = self.connections.every(0, 1);
-        all.filter(move |(_, connection)| condition(connection))
+        all.filter(move |(_, connection)| predicate(connection))
             .map(|(id, connection)| (id, connection.connected_ms))
     }
 
-    /// Closes a client's connection. A client that can resume is first told when to reconnect. No
-    /// client has to wait before it returns, except for these seconds.
-    fn send_away(&mut self, id: ConnectionId, seconds: u32, reason: CloseReason) {
+    /// Closes a connection so that the client reconnects to another node.
+    ///
+    /// A client that can resume its session is first told to reconnect after `delay_secs`. The server imposes
+    /// no other delay on its return.
+    fn send_away(&mut self, id: ConnectionId, delay_secs: u32, reason: CloseReason) {
         self.connections.get_mut(id).is_drained = true;
         if self.connections.get(id).has(Capability::Resume) && self.connections.get(id).identity().is_some() {
             let host = self.config.reconnect_to.clone();
@@ -122,7 +132,7 @@ impl Worker {
                 LineWriter::begin(out)
                     .command(Source::Server(server), "RECONNECT")
                     .param(&host)
-                    .param(&seconds.to_string())
+                    .param(&delay_secs.to_string())
                     .finish();
             });
         }

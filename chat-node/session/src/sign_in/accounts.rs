@@ -1,5 +1,5 @@
-//! Signing in, and changes of accounts and of server operators: verifies passwords, proposes the
-//! change, and replies in the way in which the client asked.
+//! Sign-in, account changes and server operator authentication. Verifies passwords, proposes the change, and
+//! replies through the mechanism that the client used.
 
 use chat_protocol::{Folded, LineWriter, Source, casemap, numeric};
 use chat_state::{
@@ -25,22 +25,24 @@ use crate::{
     },
 };
 
-/// Code and text of a refused registration.
+/// Error code and description for an attempt to register an account that already exists.
 pub(crate) const ACCOUNT_EXISTS: (&str, &str) = ("ACCOUNT_EXISTS", "This account exists already");
 pub(crate) const NO_SPACE_FOR_ACCOUNTS: (&str, &str) =
     ("TEMPORARILY_UNAVAILABLE", "This network has no space for more accounts");
 
-/// Lengths of passwords in bytes.
+/// Allowed length of a password, in bytes.
 pub(crate) const PASSWORD_LENGTH: std::ops::RangeInclusive<usize> = 8..=300;
 
-/// A client that has proved to know the password of this account.
+/// Returns the sign-in record for a client that has authenticated as `account`. The record is tied to the
+/// account's current password.
 pub(crate) fn signed_in_to(account: &Account) -> SignedIn {
     SignedIn { account: account.name.to_string(), proof: Proof::PasswordSetAt(account.password_set_at) }
 }
 
 impl<Who> Request<'_, Who> {
-    /// Hashes a password to compare it with that of an account. The result is the same, and takes as
-    /// long, whether the account does not exist or the password is wrong.
+    /// Starts verifying `password` against the stored hash of `account`.
+    ///
+    /// An unknown account gives the same result as a wrong password, and takes the same time.
     pub(crate) fn check_password(&mut self, account: &str, password: &str, purpose: Purpose) {
         let host = &self.connection().client_info.host;
         if !self.worker.sign_ins.limits.allow(host, account, self.worker.now.monotonic_ms) {
@@ -55,7 +57,7 @@ impl<Who> Request<'_, Who> {
         self.hash_password(account, password, (salt, iterations), purpose);
     }
 
-    /// Hashes a new password.
+    /// Starts hashing a new password with a random salt.
     pub(crate) fn hash_new_password(&mut self, password: &str, purpose: Purpose) {
         let mut salt = [0; 16];
         self.worker.random.fill(&mut salt);
@@ -80,7 +82,8 @@ impl<Who> Request<'_, Who> {
         });
     }
 
-    /// Makes the connection wait until [`Worker::take_check`]. Returns the number of the check.
+    /// Starts an asynchronous credential check, and returns its ID. The connection's input is paused until
+    /// [`Worker::take_credential_check`] is called with that ID.
     pub(crate) fn begin_check(&mut self, account: &str, purpose: Purpose) -> u64 {
         self.worker.sign_ins.last_check += 1;
         let (number, label, account) = (self.worker.sign_ins.last_check, self.label, account.to_owned());
@@ -95,10 +98,12 @@ impl<Who> Request<'_, Who> {
         self.worker.sign_ins.limits.record_failure(&host, account, is_shared, self.worker.now.monotonic_ms);
     }
 
-    /// The client has proved to know the password of an account. Before it is registered, this only
-    /// has to be remembered.
+    /// Signs the client in after its credentials have been verified.
+    ///
+    /// During connection registration, the sign-in is only stored until the session is opened. Otherwise it
+    /// is proposed to the log.
     pub(crate) fn signed_in(&mut self, signed_in: SignedIn, via: Via) {
-        // People who share an account would share its private conversations, too.
+        // Users who shared an account would also share its direct messages.
         if self.worker.is_guest_account(&signed_in.account) {
             if let Phase::Registering(_) = self.connection().phase {
                 self.let_in(signed_in.clone());
@@ -126,7 +131,7 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Replies that the client is signed in.
+    /// Sends `RPL_LOGGEDIN`, followed by the success reply of the sign-in method that the client used.
     pub(crate) fn reply_signed_in(&mut self, account: &str, via: &Via) {
         let identity = self.connection().identity();
         let prefix = identity.and_then(|identity| self.worker.replicas.prefix_of(identity));
@@ -147,7 +152,8 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Replies that a password is not accepted. After a PASS the connection ends: the client cannot send another.
+    /// Tells the client that its password was rejected. If the password came from `PASS`, also closes the
+    /// connection, because the client cannot retry.
     fn refuse_password(&mut self, purpose: &Purpose, reason: CloseReason) {
         self.reply_not_signed_in(purpose, &reason.text());
         if matches!(purpose, Purpose::SignIn(Via::Pass) | Purpose::Enter) {
@@ -165,8 +171,8 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Replies that the directory refused a change of an account. Returns false if the refusal has
-    /// nothing to do with accounts.
+    /// Sends the error reply for a rejected account command. Returns `false`, without replying, if the error
+    /// is not related to accounts.
     pub(crate) fn reply_account_refusal(&mut self, kind: &PendingKind, refusal: &Refusal) -> bool {
         let (code, text) = match refusal {
             Refusal::AccountExists if !matches!(kind, PendingKind::SignIn(_)) => ACCOUNT_EXISTS,
@@ -249,22 +255,23 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Sends a NOTICE of `NickServ`.
+    /// Sends the client a `NOTICE` from `NickServ`.
     pub(crate) fn notice_from_service(&mut self, text: &str) {
         self.notice_from(Service::NickServ, text);
     }
 }
 
 impl Worker {
-    /// Whether the room can have accounts: every node knows them.
+    /// Returns whether accounts are available, which requires every node to support them.
     pub(crate) fn offers_accounts(&self) -> bool {
         self.replicas.directory().level() >= Accounts::SINCE
     }
 
-    /// The check of this number, if the client still waits for it.
-    pub(crate) fn take_check(&mut self, id: ConnectionId, number: u64) -> Option<CredentialCheck> {
+    /// Removes and returns the connection's pending credential check. Returns `None` if `check_id` does not
+    /// match or the connection has closed.
+    pub(crate) fn take_check(&mut self, id: ConnectionId, check_id: u64) -> Option<CredentialCheck> {
         let connection = self.connections.find_mut(id)?;
-        let mut check = *connection.credential_check.take_if(|check| check.number == number)?;
+        let mut check = *connection.credential_check.take_if(|check| check.number == check_id)?;
         if connection.is_closed() {
             return None;
         }
@@ -272,13 +279,15 @@ impl Worker {
         Some(check)
     }
 
-    /// Continues with the lines that waited, or with the registration.
+    /// Completes a credential check, and immediately processes the input that was paused for it. Also
+    /// continues a pending registration.
     pub(crate) fn finish_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
         self.end_check(id, check);
         self.run_waiting();
     }
 
-    /// The same while an entry is applied: the lines run after that.
+    /// Completes a credential check, and schedules the paused input to be processed later. This is safe to
+    /// call while a log entry is being applied.
     pub(crate) fn end_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
         if let Some(label) = check.label
             && self.connections.get(id).pending.len() == check.pending
@@ -289,7 +298,7 @@ impl Worker {
         self.try_to_register(id);
     }
 
-    /// A password was hashed.
+    /// Handles the result of a password hashing job, and continues the command that was waiting for it.
     pub fn password_hashed(&mut self, hashed: HashedPassword, now: Now) {
         self.now = now;
         let HashedPassword { connection: id, number, keys } = hashed;
@@ -302,7 +311,8 @@ impl Worker {
         self.config.guest_account.as_ref().is_some_and(|guests| casemap::same(guests, account))
     }
 
-    /// The directory signed the user in, or registered its account.
+    /// Handles a committed sign-in or account registration. Replies to the client, and sends it the account's
+    /// channels and preferences.
     pub(crate) fn account_changed(&mut self, requester: &Requester, account: &str) {
         let id = requester.id;
         let Some(PendingKind::SignIn(via) | PendingKind::Register(via)) =
@@ -327,7 +337,8 @@ impl Worker {
         }
     }
 
-    /// Whether administrators give this account rights, so that nobody else may register it.
+    /// Returns whether the configuration lists `account` as a server or channel operator. Other users may not
+    /// register such a name.
     pub(crate) fn is_reserved(&self, account: &str) -> bool {
         let is_same = |name: &String| Folded::new(name) == Folded::new(account);
         let config = &self.config;

@@ -1,4 +1,5 @@
-//! The channels of an account (`chatroom.dev/channels`), and what the shards are told about their members' accounts.
+//! Lists the channels of an account (`chatroom.dev/channels`), and tells the channel shards which account
+//! each member is signed in to.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -11,7 +12,8 @@ use chat_state::{
 use crate::{request::Request, worker::Worker};
 
 impl<Who> Request<'_, Who> {
-    /// Lists them for a client that has just signed in.
+    /// Sends the list of the account's channels to a client that has just signed in, if the client has the
+    /// `chatroom.dev/channels` capability.
     pub(crate) fn send_channels_of_account(&mut self) {
         let user = self.connection().attached().filter(|_| self.connection().has(Capability::Channels));
         let replicas = &self.worker.replicas;
@@ -21,7 +23,8 @@ impl<Who> Request<'_, Who> {
         };
         let kept =
             replicas.channels().iter().flat_map(|shard| shard.channels_of_account(account.number)).cloned();
-        // A shard does not learn at once that a member has signed in.
+        // A channel shard learns of a member's sign-in with a delay, so add the channels that are currently
+        // joined.
         let users = replicas.directory().users_of_account(&account.name).into_iter();
         let joined = users.flat_map(|user| replicas.joined_channels(user)).map(|channel| channel.name);
         let names: BTreeSet<Arc<str>> = kept.chain(joined).collect();
@@ -43,18 +46,21 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Whether the shard keeps messages and rights by account.
+    /// Returns whether the shard's feature level supports storing messages and permissions per account.
     pub(crate) fn knows_people(&self, shard: ShardId) -> bool {
         self.replicas.shard(shard).level() >= AccountNumber::SINCE
     }
 
-    /// The account of a user, for a command to this shard.
+    /// Returns the user's account, for use in a command to `shard`. Returns `None` if the user is not signed
+    /// in or the shard does not track accounts yet.
     pub(crate) fn account_in(&self, shard: ShardId, user: UserId) -> Option<NamedAccount> {
         self.replicas.directory().named_account_of(user).filter(|_| self.knows_people(shard))
     }
 
-    /// Tells the shard the account of a user who has joined its channels as a guest. A node's proposals to a shard keep
-    /// their order, so the next one finds that known.
+    /// Tells `shard` the account of a user who joined its channels before signing in.
+    ///
+    /// A node's proposals to a shard are applied in order, so the shard knows the account when it applies the
+    /// next command.
     pub(crate) fn introduce(&mut self, shard: ShardId, user: UserId) {
         let Some(NamedAccount { number: account, .. }) = self.account_in(shard, user) else { return };
         let found = self.replicas.shard(shard);
@@ -63,7 +69,8 @@ impl Worker {
         }
     }
 
-    /// Removes a channel that the user is not in from the list of its account.
+    /// Removes `channel` from the saved channel list of the user's account. Used when the user is not
+    /// currently in the channel.
     pub(crate) fn unlist(&mut self, user: UserId, channel: &str) {
         let shard = self.replicas.shard_of(channel);
         let Some(NamedAccount { number: account, .. }) = self.account_in(shard, user) else { return };
@@ -76,7 +83,10 @@ impl Worker {
         }
     }
 
-    /// The account with which a user joins the channel of this name, after all its users are introduced.
+    /// Returns the account details that a `JOIN` of `channel` must carry, or `None` if the user joins without
+    /// an account.
+    ///
+    /// First tells the channel's shard about all users who are signed in to the same account.
     pub(crate) fn entrant(&mut self, user: UserId, channel: &str) -> Option<Entrant> {
         let shard = self.replicas.shard_of(channel);
         let account = self.account_in(shard, user)?;

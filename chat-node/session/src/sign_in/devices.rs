@@ -1,5 +1,6 @@
-//! Staying signed in (`chatroom.dev/sign-in`): a client that has proved who it is gets a token, which signs it in from
-//! then on. SIGNOUT makes tokens void.
+//! Device tokens, with which clients stay signed in (`chatroom.dev/sign-in`).
+//!
+//! An authenticated client receives a token that it can use for later sign-ins. SIGNOUT revokes tokens.
 
 use chat_protocol::{Capability, Line, LineWriter, Source, numeric};
 use chat_state::{
@@ -16,16 +17,17 @@ use crate::{
     worker::Worker,
 };
 
-/// Name of the SASL mechanism whose message is a token.
+/// Name of the SASL mechanism for signing in with a stored device token.
 pub(crate) const MECHANISM: &str = "CHATROOM-TOKEN";
 
-/// Devices that stay signed in to one account.
+/// Maximum number of devices that can stay signed in to one account.
 const MAX_DEVICES: u16 = 20;
-/// The same for the account whose password everybody has.
+/// Maximum number of devices that can stay signed in to the shared guest account.
 const MAX_GUEST_DEVICES: u16 = 10_000;
 
 impl Request<'_> {
-    /// `SIGNOUT <token>`, or `SIGNOUT *` for all devices and sessions of the account.
+    /// Handles `SIGNOUT <token>`, which revokes one device token, and `SIGNOUT *`, which signs out all
+    /// devices and sessions of the account.
     pub(crate) fn sign_out(&mut self, line: &Line<'_>) {
         match line.params.text(0) {
             "*" => self.sign_out_everywhere(),
@@ -57,7 +59,10 @@ impl Request<'_> {
 }
 
 impl<Who> Request<'_, Who> {
-    /// The client has just signed in with this. It gets a token, unless it came with one: that would last for ever.
+    /// Issues a device token after a successful sign-in, so that the client can stay signed in.
+    ///
+    /// No token is issued if the client signed in with a device token, because the sign-in would then never
+    /// expire.
     pub(crate) fn remember_sign_in(&mut self, signed_in: &SignedIn) {
         let account = self.worker.replicas.directory().account(&signed_in.account);
         let earns_token = match signed_in.proof {
@@ -70,7 +75,10 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Gives a client that wants one a token for the account, whose present password it knows.
+    /// Issues a token with which the client can stay signed in to `account`, if the client has the
+    /// `chatroom.dev/sign-in` capability.
+    ///
+    /// The caller must have authenticated the client against the account's current credentials.
     pub(crate) fn remember_device(&mut self, account: &str) {
         let is_wanted = self.connection().has(Capability::SignIn) && self.worker.config.stay_signed_in_ms > 0;
         let Some(signed_in) =
@@ -81,11 +89,11 @@ impl<Who> Request<'_, Who> {
         let token = Token::of_account(&signed_in.account, &mut *self.worker.random);
         let most = if self.worker.is_guest_account(account) { MAX_GUEST_DEVICES } else { MAX_DEVICES };
         let command = DirectoryCommand::RememberDevice { signed_in, token: token.hash(), most };
-        // No command of the client asked for it.
+        // Use a new request without a label, because this is not a reply to a command of the client.
         self.worker.to(self.id).propose_account(command, PendingKind::RememberDevice(token));
     }
 
-    /// Answers a request about a device, which has taken effect.
+    /// Sends `SIGNIN TOKEN` or `SIGNOUT SUCCESS` once a device token has been stored or revoked.
     pub(crate) fn devices_changed(&mut self, kind: &PendingKind) {
         self.reply(|server, out| {
             let line = LineWriter::begin(out);
@@ -121,12 +129,12 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Whether every node knows the tokens of devices, and mailboxes.
+    /// Returns whether every node supports device tokens and mailboxes for offline users.
     pub(crate) fn knows_devices(&self) -> bool {
         self.replicas.directory().level() >= DirectoryCommand::DEVICES_SINCE
     }
 
-    /// Closes the connections whose sessions a change of the account's credentials has ended.
+    /// Closes the connections of `account` whose sessions were terminated by a change of its credentials.
     pub(crate) fn close_ended_sessions(&mut self, account: &str, reason: &CloseReason) {
         let directory = self.replicas.directory();
         let users = directory.users_of_account(account);
@@ -137,7 +145,7 @@ impl Worker {
         self.signed_out(&ended, reason);
     }
 
-    /// The directory has ended these sessions of an account.
+    /// Closes this worker's connections for sessions that have been signed out.
     pub(crate) fn signed_out(&mut self, sessions: &[SessionId], reason: &CloseReason) {
         for session in sessions {
             if let Some(id) = self.connections.of_session(*session) {

@@ -1,4 +1,4 @@
-//! SASL OAUTHBEARER (RFC 7628): people whom an identity provider knows sign in with its tokens.
+//! SASL OAUTHBEARER (RFC 7628): sign-in with a token from an identity provider.
 
 use chat_protocol::casemap;
 use chat_state::{
@@ -24,8 +24,10 @@ use crate::{
 const NOT_ADMITTED: &str = "This network does not admit you: it demands a verified email address, a domain or a group \
     that your sign-in lacks. Ask an administrator";
 
-/// The token in a client's message: `n,,` and pairs of names and values, each after a byte 1. Who it is
-/// for is in the token itself.
+/// Extracts the bearer token from an OAUTHBEARER client message.
+///
+/// The message is a GS2 header such as `n,,`, followed by `key=value` pairs separated by `\x01`. The header
+/// is ignored, because the token itself identifies the user.
 fn token_in(message: &str) -> Option<&str> {
     let (_, pairs) = message.split_once('\x01')?;
     let value = pairs.split('\x01').find_map(|pair| pair.strip_prefix("auth="))?;
@@ -34,7 +36,8 @@ fn token_in(message: &str) -> Option<&str> {
 }
 
 impl<Who> Request<'_, Who> {
-    /// Has the token in a client's message verified. Without one, the client learns where to get it.
+    /// Starts verifying the bearer token in an OAUTHBEARER message. If there is no token, replies with an
+    /// error that points to the identity provider.
     pub(crate) fn verify_token(&mut self, message: &str) {
         let Some(token) = token_in(message).map(str::to_owned) else {
             return self.reject_token("A token of the identity provider is needed");
@@ -68,12 +71,13 @@ impl<Who> Request<'_, Who> {
             (Ok((name, NameSource::Link)), _) if is_recorded && is_of_provider(&name) => {
                 (name, NameSource::Link)
             }
-            // The source of a name counts only for a new account.
+            // The source of the name matters only for a new account.
             (_, Some(own)) => (own, NameSource::Address),
             (wanted, None) => {
                 let (name, source) = wanted?;
                 self.check_new_account(&name, &subject)?;
-                // Nothing could tell this account later from one whose name may give rights.
+                // Without attestations, nothing would later distinguish this account from one whose name is
+                // trusted to grant rights.
                 let is_unproven = source == NameSource::Address && !rules.is_no_stranger(&attestation.facts);
                 if is_unproven && !is_recorded && self.worker.is_reserved(&name) {
                     return Err(format!(
@@ -91,7 +95,8 @@ impl<Who> Request<'_, Who> {
         Ok(SignedIn { account, proof })
     }
 
-    /// Whether somebody without an account of the identity provider may get the one of this name.
+    /// Checks that a first-time user of the identity provider may take the account name `account`. The error
+    /// is a message for the client.
     fn check_new_account(&self, account: &str, subject: &str) -> Result<(), String> {
         let directory = self.worker.replicas.directory();
         let Some(present) = directory.account(account) else { return Ok(()) };
@@ -99,7 +104,7 @@ impl<Who> Request<'_, Who> {
             tracing::warn!(
                 account,
                 subject,
-                "refused a sign-in, since the account belongs to another identity. If it is the same person and the \
+                "rejected a sign-in because the account belongs to another identity. If it is the same user and the \
                  issuer or client ID has changed, set accounts.oidc.previousIssuers or accounts.oidc.links"
             );
         }
@@ -115,8 +120,9 @@ impl<Who> Request<'_, Who> {
         ))
     }
 
-    /// Tells the client why, in the form that programs understand. It has to answer before it learns
-    /// that it is not signed in.
+    /// Rejects an OAUTHBEARER token by sending the JSON error challenge of RFC 7628.
+    ///
+    /// The client must respond to the challenge, and then receives `ERR_SASLFAIL` with `text`.
     fn reject_token(&mut self, text: &str) {
         let configuration = self.worker.config.identity_provider.clone().unwrap_or_default();
         let error = format!(
@@ -127,7 +133,8 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// A token was verified.
+    /// Handles the result of verifying an identity provider's token, by signing the client in or rejecting
+    /// the token.
     pub fn token_verified(&mut self, verified: VerifiedToken, now: Now) {
         self.now = now;
         let VerifiedToken { connection: id, number, result } = verified;

@@ -1,14 +1,14 @@
-//! Limits on failed attempts to sign in, so that passwords cannot be guessed, and on registrations, so
-//! that nobody takes all nicks.
+//! Rate limits on failed sign-ins, against password guessing, and on account registrations, against nick
+//! squatting.
 
 use std::collections::HashMap;
 
-/// Failed attempts are forgotten after this time.
+/// Length of the rate limit window. A counter resets this long after its first attempt.
 const WINDOW_MS: u64 = 300_000;
-/// Maximum number of counters. Over it, those of past windows are removed.
+/// Number of counters at which expired counters are removed.
 const MAX_COUNTERS: usize = 10_000;
 
-/// Failed attempts of this worker's clients.
+/// Per-worker rate limiter for failed sign-ins and account registrations.
 #[derive(Debug, Default)]
 pub(super) struct SignInLimits {
     failures: HashMap<Counted, Failures>,
@@ -16,13 +16,13 @@ pub(super) struct SignInLimits {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Counted {
-    /// One address guesses the password of one account.
+    /// Failed sign-ins from one address to one account.
     Pair(String, String),
-    /// One address tries a password on many accounts.
+    /// Failed sign-ins from one address, to any account.
     Address(String),
-    /// Many addresses guess the password of one account.
+    /// Failed sign-ins to one account, from any address.
     Account(String),
-    /// One address registers accounts.
+    /// Account registrations from one address.
     Registrations(String),
 }
 
@@ -38,7 +38,8 @@ impl Counted {
         [Self::Pair(host.clone(), account.clone()), Self::Address(host), Self::Account(account)]
     }
 
-    /// More than one person may have an address.
+    /// Returns the maximum number of attempts per window. The limits allow for several users sharing one
+    /// address.
     fn most(&self) -> u32 {
         match self {
             Self::Pair(..) => 10,
@@ -58,7 +59,10 @@ impl SignInLimits {
         before.is_none_or(|before| !before.is_current(now_ms) || before.count < counted.most())
     }
 
-    /// `is_shared`: everybody uses the account, so wrong passwords of some must not keep others out.
+    /// Records a failed sign-in from `host` to `account`.
+    ///
+    /// `is_shared` marks the shared guest account. Its per-account counter is skipped, so that a few clients
+    /// cannot lock out all guests.
     pub(super) fn record_failure(&mut self, host: &str, account: &str, is_shared: bool, now_ms: u64) {
         if self.failures.len() >= MAX_COUNTERS {
             self.failures.retain(|_, failures| failures.is_current(now_ms));
@@ -78,7 +82,7 @@ impl SignInLimits {
         failures.count += 1;
     }
 
-    /// Counts a registration, unless there were too many already.
+    /// Returns whether `host` may register another account, and counts the registration if so.
     pub(super) fn allow_registration(&mut self, host: &str, now_ms: u64) -> bool {
         let counted = Counted::Registrations(host.to_owned());
         let is_allowed = self.is_allowed(&counted, now_ms);
@@ -88,7 +92,8 @@ impl SignInLimits {
         is_allowed
     }
 
-    /// The account has a new password: those that were wrong say nothing about it.
+    /// Clears the failed sign-ins recorded for `account`. Called when its password changes, which makes
+    /// earlier guesses irrelevant.
     pub(super) fn forget(&mut self, account: &str) {
         let account = account.to_ascii_lowercase();
         self.failures.retain(|counted, _| match counted {

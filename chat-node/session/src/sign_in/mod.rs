@@ -1,8 +1,13 @@
-//! Signing in and out, with passwords, certificates and tokens.
+//! Signing in and out with passwords, certificates and tokens.
 //!
-//! `sasl.rs` has the mechanisms, `accounts.rs` passwords, `identity_tokens.rs` identity providers, `rules.rs`
-//! the rules about their people and `rights.rs` what follows from these,
-//! `devices.rs` staying signed in, `channels.rs` an account's channels, and `limits.rs` the limits on failed attempts.
+//! - `sasl.rs`: the SASL mechanisms.
+//! - `accounts.rs`: password checks and account changes.
+//! - `identity_tokens.rs`: sign-in through an identity provider.
+//! - `rules.rs`: the configured rules for users of the identity provider.
+//! - `rights.rs`: the permissions that follow from those rules.
+//! - `devices.rs`: device tokens, with which clients stay signed in.
+//! - `channels.rs`: the channels of an account.
+//! - `limits.rs`: rate limits on failed attempts.
 
 pub(crate) mod accounts;
 mod channels;
@@ -15,12 +20,12 @@ pub(crate) mod sasl;
 
 use crate::{sign_in::limits::SignInLimits, types::Random, worker::passwords::derived_salt};
 
-/// A worker's data about attempts to sign in.
+/// Per-worker state for sign-in attempts.
 pub(crate) struct SignIns {
     limits: SignInLimits,
-    /// From this, the worker makes up salts for accounts that do not exist.
+    /// Random secret from which fake salts are derived for accounts that do not exist.
     salt_secret: [u8; 32],
-    /// Number of the latest check of a password or a token.
+    /// ID of the most recently started password or token check.
     last_check: u64,
 }
 
@@ -31,17 +36,19 @@ impl SignIns {
         Self { limits: SignInLimits::default(), salt_secret, last_check: 0 }
     }
 
-    /// Counts the registration of an account, unless the host has registered too many.
+    /// Returns whether `host` may register another account under the rate limit, and counts the registration
+    /// if so.
     pub(crate) fn allow_registration(&mut self, host: &str, now_ms: u64) -> bool {
         self.limits.allow_registration(host, now_ms)
     }
 
-    /// Forgets the wrong passwords for an account that has a new one.
+    /// Clears the failed sign-in attempts recorded for `account`. Called when its password changes.
     pub(crate) fn forget_failures(&mut self, account: &str) {
         self.limits.forget(account);
     }
 
-    /// The salt of an account that does not exist: always the same, so that nobody can tell.
+    /// Returns a fake salt for an account that does not exist. The salt is stable for each name, so it does
+    /// not reveal that the account is missing.
     fn made_up_salt(&self, account: &str) -> [u8; 16] {
         derived_salt(&[&self.salt_secret[..], account.to_ascii_lowercase().as_bytes()].concat())
     }

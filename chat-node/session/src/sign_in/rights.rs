@@ -1,7 +1,8 @@
-//! The rights of an account at present: whether its owner may be here, and may be an operator.
+//! The current permissions of an account: whether its owner may sign in, and may be an operator.
 //!
-//! For an account of the identity provider, they follow from the rules and from the facts of its owner's last token.
-//! Passwords, certificates, devices and sessions of the account are worth no more than those facts.
+//! For an account from the identity provider, the permissions follow from the configured rules and from the
+//! facts (hashed claims) in the owner's latest token. The account's passwords, certificates, device tokens
+//! and sessions grant no more than those facts do.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +16,23 @@ use chat_state::{
 use crate::{sign_in::rules::Rule, worker::Worker};
 
 impl Worker {
-    /// Whether every node knows attestations.
+    /// Returns whether every node supports attestations, the stored claims from a user's latest identity
+    /// provider token.
     pub(crate) fn knows_attestations(&self) -> bool {
         self.replicas.directory().level() >= Attestation::SINCE
     }
 
-    /// Whether only people who meet a rule, or have a password from the administrators, may be here. An account
-    /// that one of them registered would outlast the rule.
+    /// Returns whether access is restricted to users who match an allow rule or have an administrator-managed
+    /// account.
+    ///
+    /// Users must not register accounts in that case, because such an account would keep working after the
+    /// rule stopped matching.
     pub(crate) fn is_closed_by_rules(&self) -> bool {
         self.config.account_required && !self.config.sign_in_rules.allow.is_empty()
     }
 
-    /// The facts of the owner's last token, unless they are too old.
+    /// Returns the hashed claims from the account's latest identity provider token, or `None` if they are
+    /// missing or have expired.
     fn facts_of(&self, account: &Account) -> Option<&BTreeSet<Fact>> {
         let directory = self.replicas.directory();
         let attested = directory.attested(&account.name)?;
@@ -34,7 +40,8 @@ impl Worker {
         (age_ms < self.config.sign_in_rules.recheck_after_ms).then_some(&attested.attestation.facts)
     }
 
-    /// Whether the owner of the account may sign in without a new token of the identity provider.
+    /// Returns whether the account's owner may sign in without presenting a new token from the identity
+    /// provider.
     pub(crate) fn admits(&self, account: &Account) -> bool {
         let rules = &self.config.sign_in_rules;
         rules.allow.is_empty()
@@ -42,9 +49,9 @@ impl Worker {
             || self.facts_of(account).is_some_and(|facts| rules.admits(facts))
     }
 
-    /// Whether this session of the user may continue.
+    /// Returns whether the sign-in rules still allow this session to stay connected or be resumed.
     pub(crate) fn admits_session(&self, user: UserId, session: SessionId) -> bool {
-        // Without attestations, a session that met the rules looks like any other.
+        // Without attestations, there is no record of which sessions met the rules.
         if self.config.identity_provider.is_none() || !self.knows_attestations() {
             return true;
         }
@@ -55,7 +62,7 @@ impl Worker {
         }
     }
 
-    /// Whether the account's name comes from an address that a stranger may have chosen.
+    /// Returns whether the account is named after an email address that an untrusted user could have chosen.
     pub(crate) fn has_unproven_name(&self, account: &Account) -> bool {
         let attested = self.replicas.directory().attested(&account.name);
         attested.is_some_and(|attested| attested.is_named_by_address)
@@ -66,7 +73,7 @@ impl Worker {
         self.is_among(account, &self.config.server_operators, &self.config.sign_in_rules.server_operators)
     }
 
-    /// Whether the configuration makes the account an operator of the channel with this name.
+    /// Returns whether the configuration makes `account` an operator of `channel`.
     pub(crate) fn is_declared_operator(&self, account: &Account, channel: &str) -> bool {
         let channel = Folded::new(channel);
         let names = self.config.channel_operators.get(channel.as_str());
@@ -80,12 +87,13 @@ impl Worker {
         };
         let meets_rule =
             || self.facts_of(account).is_some_and(|facts| rules.iter().any(|rule| rule.is_met_by(facts)));
-        // Without attestations, the way of signing in has decided who is admitted.
+        // Without attestations, the rules were already enforced at sign-in.
         let is_admitted = !self.knows_attestations() || self.admits(account);
         account.can_have_rights() && is_admitted && (is_named() || meets_rule())
     }
 
-    /// Whether the user is a server operator by the right of an account that has lost it.
+    /// Returns whether the user is a server operator through an account that no longer qualifies for that
+    /// role.
     pub(crate) fn is_lapsed_operator(&self, user: UserId) -> bool {
         let directory = self.replicas.directory();
         directory.provider_operators().get(&user).is_some_and(|name| {

@@ -1,4 +1,5 @@
-//! The rules of the configuration about people of the identity provider, as the facts that they demand.
+//! The configured rules for users of the identity provider, compiled into the facts (hashed claims) that each
+//! rule requires.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +11,12 @@ use contract::{
 };
 use sha2::{Digest, Sha256};
 
-/// Something that a token says about a person, or that a rule demands.
+/// An attribute of a user that an identity token asserts, or that a sign-in rule requires.
 #[derive(Clone, Copy, Debug)]
 pub enum Statement<'a> {
     VerifiedEmail,
     Email(&'a str),
-    /// The domain of the email address, or `*.` and a domain above that.
+    /// The domain of the user's email address, or a wildcard for a parent domain, such as `*.example.org`.
     Domain(&'a str),
     Claim {
         name: &'a str,
@@ -24,8 +25,10 @@ pub enum Statement<'a> {
 }
 
 impl Statement<'_> {
-    /// Facts are in the log, so the hashed texts never change. Only ASCII letters are folded: other rules of case
-    /// would make look-alikes equal.
+    /// Hashes this attribute into the [`Fact`] that is stored in the log.
+    ///
+    /// The hashed text is a stored format and must never change. Only ASCII letters are lowercased, because
+    /// Unicode case folding would make look-alike names equal.
     pub fn fact(self) -> Fact {
         let text = match self {
             Self::VerifiedEmail => "verified".to_owned(),
@@ -40,7 +43,10 @@ impl Statement<'_> {
     }
 }
 
-/// Whether the value is Google's domain, a boolean or a UUID. Two groups may differ only in case.
+/// Returns whether a claim's value is compared case-insensitively.
+///
+/// This holds for Google's hosted domain (`hd`), booleans and UUIDs. Other values are case-sensitive, because
+/// two group names may differ only in case.
 fn has_no_case(claim: &str, value: &str) -> bool {
     let is_uuid = value.split('-').map(str::len).eq([8, 4, 4, 4, 12])
         && value.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit());
@@ -49,7 +55,8 @@ fn has_no_case(claim: &str, value: &str) -> bool {
 
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
-    /// A person needs one fact of each.
+    /// The conditions that a user must all meet. Each is a set of hashed claims, of which the user needs at
+    /// least one.
     conditions: Vec<BTreeSet<Fact>>,
     pub(super) excludes_strangers: bool,
 }
@@ -83,14 +90,17 @@ impl Rule {
     }
 }
 
-/// The default has no rule: it admits everybody, and makes nobody an operator.
+/// The rules that decide which users of the identity provider may sign in, and which are operators.
+///
+/// The default value has no rules: it admits every user and grants no operator rights.
 #[derive(Clone, Debug, Default)]
 pub struct SignInRules {
     pub(super) allow: Vec<Rule>,
     pub(super) server_operators: Vec<Rule>,
-    /// By the folded names of the channels.
+    /// Rules that grant channel operator status, keyed by case-folded channel name.
     pub(super) channel_operators: BTreeMap<String, Vec<Rule>>,
-    /// Time for which the facts of a sign-in count.
+    /// How long the claims from a sign-in stay valid before the user must present a new token, in
+    /// milliseconds.
     pub(super) recheck_after_ms: u64,
 }
 
@@ -109,17 +119,18 @@ impl SignInRules {
         }
     }
 
-    /// Whether somebody with these facts may sign in.
+    /// Returns whether a user whose token has the given hashed claims may sign in.
     pub fn admits(&self, facts: &BTreeSet<Fact>) -> bool {
         self.allow.is_empty() || self.allow.iter().any(|rule| rule.is_met_by(facts))
     }
 
-    /// Whether these facts meet a rule for signing in that strangers do not.
+    /// Returns whether the hashed claims match an allow rule that is limited to specific domains, addresses
+    /// or claims. A rule that requires only a verified email address does not count.
     pub(super) fn is_no_stranger(&self, facts: &BTreeSet<Fact>) -> bool {
         self.allow.iter().any(|rule| rule.excludes_strangers && rule.is_met_by(facts))
     }
 
-    /// Every fact that a rule names.
+    /// Returns all hashed claims that any rule refers to.
     pub fn facts(&self) -> BTreeSet<Fact> {
         let rules =
             self.allow.iter().chain(&self.server_operators).chain(self.channel_operators.values().flatten());

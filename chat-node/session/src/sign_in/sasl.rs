@@ -1,5 +1,5 @@
-//! AUTHENTICATE: SASL with PLAIN, SCRAM-SHA-256, EXTERNAL for TLS certificates, OAUTHBEARER for the
-//! tokens of an identity provider, and the tokens of devices (IRCv3 sasl 3.2).
+//! The AUTHENTICATE command (IRCv3 SASL 3.2). It supports PLAIN, SCRAM-SHA-256, EXTERNAL for TLS
+//! certificates, OAUTHBEARER for identity provider tokens, and CHATROOM-TOKEN for device tokens.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chat_protocol::{Capability, Line, LineWriter, casemap, numeric};
@@ -11,11 +11,13 @@ use crate::{
     worker::passwords::verify_proof,
 };
 
-/// Maximum number of characters in one AUTHENTICATE. A message that fills it is continued.
+/// Maximum payload of one `AUTHENTICATE` line, in bytes. A payload of exactly this size is continued on the
+/// next line.
 const CHUNK: usize = 400;
-/// Maximum size of a message in Base64.
+/// Maximum size of a Base64-encoded SASL message, in bytes.
 const MAX_MESSAGE: usize = 4 * CHUNK;
-/// The same for a token, which may list all groups of a person.
+/// Maximum size of a Base64-encoded OAUTHBEARER message, in bytes. The limit is higher because a token may
+/// list all of a user's groups.
 const MAX_TOKEN_MESSAGE: usize = 40 * CHUNK;
 
 impl<Who> Request<'_, Who> {
@@ -51,7 +53,7 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// The mechanisms that this client can use, as they are listed.
+    /// Returns the comma-separated list of SASL mechanisms available to this client.
     pub(crate) fn sasl_mechanisms(&self) -> String {
         let certificate = self.connection().client_info.certificate;
         let all = [
@@ -85,11 +87,11 @@ impl<Who> Request<'_, Who> {
         self.challenge(next, "");
     }
 
-    /// Sends the server's next message and waits for the client's.
+    /// Sends a SASL challenge, and records `next` as the step that handles the client's response.
     pub(crate) fn challenge(&mut self, next: Step, message: &str) {
         self.connection_mut().sasl = Some(Box::new(Exchange { next, received: String::new() }));
         let text = STANDARD.encode(message);
-        // The last chunk is not full, so it may be empty.
+        // The last chunk must be shorter than the maximum, so it may be empty.
         for start in (0..=text.len()).step_by(CHUNK) {
             let chunk = if start == text.len() { "+" } else { &text[start..text.len().min(start + CHUNK)] };
             self.reply(|_, out| {
@@ -98,10 +100,11 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Handles a message of the client. `None` if it is invalid or wrong.
+    /// Handles a complete SASL response from the client. Returns `None` if the response is malformed or
+    /// authentication fails.
     fn continue_exchange(&mut self, next: Step, message: &str) -> Option<()> {
         match next {
-            // The message may name the account.
+            // The message is an optional authorization identity, which must match the account.
             Step::External => {
                 let certificate = self.connection().client_info.certificate?;
                 let account = self.worker.replicas.directory().account_of_certificate(&certificate)?;
@@ -116,11 +119,11 @@ impl<Who> Request<'_, Who> {
             Step::TokenRejected(text) => self.numeric_text(numeric::ERR_SASLFAIL, &[], &text),
             Step::Plain => {
                 let mut parts = message.split('\0');
-                let (for_account, account, password) = (parts.next()?, parts.next()?, parts.next()?);
+                let (authzid, account, password) = (parts.next()?, parts.next()?, parts.next()?);
                 if parts.next().is_some() {
                     return None;
                 }
-                if self.may_act_as(for_account, account) {
+                if self.may_act_as(authzid, account) {
                     self.check_password(account, password, Purpose::SignIn(Via::Sasl));
                 }
             }
@@ -131,11 +134,14 @@ impl<Who> Request<'_, Who> {
         Some(())
     }
 
-    /// Whether the authorization identity means the account itself; some clients send their nick as that. If not,
-    /// sends 904.
-    fn may_act_as(&mut self, asked: &str, account: &str) -> bool {
-        let is_own =
-            asked.is_empty() || casemap::same(asked, account) || casemap::same(asked, &self.client_name());
+    /// Checks that the SASL authorization identity is empty, the account name or the client's nick, which
+    /// some clients send.
+    ///
+    /// Otherwise sends `ERR_SASLFAIL` and returns `false`.
+    fn may_act_as(&mut self, authzid: &str, account: &str) -> bool {
+        let is_own = authzid.is_empty()
+            || casemap::same(authzid, account)
+            || casemap::same(authzid, &self.client_name());
         if !is_own {
             let text = "Nobody can sign in for somebody else: leave the authorization identity empty";
             self.numeric_text(numeric::ERR_SASLFAIL, &[], text);
@@ -146,13 +152,13 @@ impl<Who> Request<'_, Who> {
     fn scram_first(&mut self, message: &str) -> Option<()> {
         // Without channel binding: `n` if the client does not support it, `y` if it thinks that the
         // server does not.
-        let (for_account, bare) =
+        let (authzid, bare) =
             message.strip_prefix("n,").or_else(|| message.strip_prefix("y,"))?.split_once(',')?;
         let binding = STANDARD.encode(message.strip_suffix(bare)?);
         let (name, nonce) = bare.strip_prefix("n=")?.split_once(",r=")?;
         let nonce = nonce.split(',').next().filter(|nonce| !nonce.is_empty())?;
         let account = name.replace("=2C", ",").replace("=3D", "=");
-        if !self.may_act_as(for_account.strip_prefix("a=").unwrap_or(for_account), &account) {
+        if !self.may_act_as(authzid.strip_prefix("a=").unwrap_or(authzid), &account) {
             return Some(());
         }
         let host = &self.connection().client_info.host;

@@ -1,5 +1,7 @@
-//! Members who lost their connection without saying goodbye: for a while, their channels stay, and
-//! whoever had a rank there gets it back.
+//! Handling of members who lost their connection without sending QUIT.
+//!
+//! Their channels are retained for the duration of the resume window. A member who rejoins within that time
+//! gets the previous rank back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,24 +14,25 @@ use crate::{
     names::folded,
 };
 
-/// Maximum number of ranks, and of channels without members, that a shard remembers. Over it, those
-/// that would end first are dropped.
+/// Maximum number of saved ranks in a shard, and also of retained empty channels. Beyond this limit, the
+/// entries that expire first are dropped.
 const MAX_REMEMBERED: usize = 1024;
 
-/// Reason for the end of a user who said goodbye. An own text may follow after a colon.
+/// The quit reason of a user who sent QUIT. The user's own message may follow after a colon.
 pub const QUIT: &str = "Quit";
-/// Beginning of the reason for the end of a user whom a server operator disconnected.
+/// The prefix of the quit reason of a user who was disconnected by a server operator.
 pub const KILLED: &str = "Killed";
 
-/// Part of the state from feature level [`Absences::SINCE`] on.
+/// The ranks and empty channels that are retained for members who lost their connection. Stored from feature
+/// level [`Absences::SINCE`] on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Absences {
-    /// The ranks of absent members, by the time until which they are remembered, the channel, and the
-    /// [`key`] of the member.
+    /// The saved ranks of disconnected members, keyed by expiry time in milliseconds, channel and
+    /// [`member_key`].
     ranks: BTreeMap<(u64, ChannelId, String), MemberPrefix>,
-    /// Channels without members, by the time at which they end.
+    /// The empty channels that are temporarily retained, ordered by expiry time in milliseconds.
     empty: BTreeSet<(u64, ChannelId)>,
-    /// The ranks of members who have returned and do not have them yet.
+    /// The saved ranks that have yet to be restored to members who rejoined.
     due: BTreeMap<(ChannelId, UserId), MemberPrefix>,
 }
 
@@ -41,37 +44,45 @@ impl Absences {
         self.empty.iter().any(|(_, kept)| *kept == channel)
     }
 
-    /// Forgets a channel that has ended.
+    /// Removes all entries for a deleted channel.
     pub(super) fn forget_channel(&mut self, channel: ChannelId) {
         self.empty.retain(|(_, kept)| *kept != channel);
         self.ranks.retain(|(_, of, _), _| *of != channel);
     }
 }
 
-/// The rank of an account returns only to that account: its client may have been signed out.
+/// Returns the key under which a member's rank is saved: the case-folded `nick!user@host` and the account.
+///
+/// The key includes the account because the client may have been signed out, and only the same account may
+/// get the rank back.
 fn key(prefix: &str, account: Option<AccountNumber>) -> String {
     folded(prefix) + &account.map(|account| format!(" {account}")).unwrap_or_default()
 }
 
+/// Returns whether the quit reason indicates QUIT or KILL rather than a lost connection.
 fn left_for_good(reason: &str) -> bool {
     reason.split(':').next() == Some(QUIT) || reason.starts_with(KILLED)
 }
 
 impl ChannelShard {
-    /// The rank that a member had before its connection was lost, and does not have yet.
+    /// Returns the rank that a rejoined member had before losing the connection, if that rank has not been
+    /// restored yet.
     pub fn rank_due(&self, channel: ChannelId, user: UserId) -> Option<MemberPrefix> {
         self.absences.due.get(&(channel, user)).copied()
     }
 
-    /// A member is about to leave the channel with the room. Remembers its rank, and keeps the channel
-    /// if nobody else is in it.
+    /// Saves the rank of a member who lost the connection, and retains the channel if it is about to become
+    /// empty.
+    ///
+    /// Must be called before the member is removed. Does nothing if `reason` indicates QUIT or KILL.
     pub(super) fn remember_absent(&mut self, channel: ChannelId, user: UserId, prefix: &str, reason: &str) {
         if self.level() < Absences::SINCE || left_for_good(reason) {
             return;
         }
         let until_ms = self.age_ms().saturating_add(self.settings().resume_window_ms);
         let Some(found) = self.channel(channel) else { return };
-        // A lent rank returns with the account, if that still has the right.
+        // A rank that depends on the identity provider is not saved. It is granted again if the account is
+        // still entitled to it.
         let rank =
             found.member(user).filter(|member| !member.has_lent_rank()).and_then(Member::highest_prefix);
         let is_last = found.members.len() == 1 && found.declared.is_none();
@@ -89,12 +100,13 @@ impl ChannelShard {
         }
     }
 
-    /// Whether a channel without members stays for a while.
+    /// Returns whether an empty channel is temporarily retained because its last member lost the connection.
     pub(super) fn is_kept(&self, channel: ChannelId) -> bool {
         self.absences.is_kept(channel)
     }
 
-    /// Somebody has joined a channel. If it was a member before, its rank is due.
+    /// Ends the absence of a user who has joined a channel. If a rank was saved for the user, marks that rank
+    /// to be restored.
     pub(super) fn welcome_back(
         &mut self,
         channel: ChannelId,
@@ -112,12 +124,12 @@ impl ChannelShard {
         }
     }
 
-    /// The member has its rank, or has left.
+    /// Clears the rank that was to be restored to a member. Called when the member receives a rank or leaves.
     pub(super) fn settle_due(&mut self, channel: ChannelId, user: UserId) {
         self.absences.due.remove(&(channel, user));
     }
 
-    /// Ends what was remembered for long enough.
+    /// Removes the saved ranks and retained empty channels that have expired.
     pub(super) fn expire_absences(&mut self) {
         let now_ms = self.age_ms();
         while self.absences.ranks.first_key_value().is_some_and(|((until_ms, ..), _)| *until_ms <= now_ms) {

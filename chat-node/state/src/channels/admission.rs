@@ -1,4 +1,5 @@
-//! Who may join a channel, from feature level [`AccountNumber::SINCE`] on. `docs/rights.md` has the rules.
+//! Decides who may join a channel, from feature level [`AccountNumber::SINCE`] on. `docs/rights.md` describes
+//! the rules.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,24 +19,28 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Maximum number of invitations of a channel. Those of accounts last, so none is dropped for a new one.
+/// Maximum number of invitations per channel. Invitations of accounts do not expire, so a new invitation is
+/// rejected at this limit instead of evicting an old one.
 const MAX_LASTING_INVITATIONS: usize = 10_000;
 
 pub(super) type Doors = BTreeMap<ChannelId, Arc<Door>>;
 
-/// A channel's invitations, and the positions at which its locks were set; 0 at an earlier feature level.
+/// A channel's invitations, and the log positions at which its `+i`, `+k` and ban modes were set.
+///
+/// The position of `+i` or `+k` is 0 if the mode was set at a feature level that did not record it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Door {
     pub(super) invite_only_at: Position,
     pub(super) key_at: Position,
-    /// By folded mask.
+    /// The position at which each ban was set, keyed by case-folded mask.
     bans_at: BTreeMap<String, Position>,
+    /// The invited accounts and guests, each with the position of the invitation.
     invitations: BTreeMap<PersonId, (Position, Invitee)>,
 }
 
 impl ChannelShard {
     pub(super) fn door(&self, channel: ChannelId) -> Option<&Door> {
-        self.doors.get(&channel).map(|door| &**door)
+        self.doors.get(&channel).map(|admission| &**admission)
     }
 
     fn door_mut(&mut self, channel: ChannelId) -> &mut Door {
@@ -51,7 +56,7 @@ impl ChannelShard {
         }
     }
 
-    /// Position of the latest invitation of a user or its account.
+    /// Returns the position of the latest invitation of `user` or `account` to the channel.
     fn invited_at(
         &self,
         channel: ChannelId,
@@ -67,8 +72,11 @@ impl ChannelShard {
         channel.invited.contains(&user) || self.invited_at(channel.id, user, account).is_some()
     }
 
-    /// The locks that somebody passes by a guest's invitation, the key or an earlier visit. Lists, ranks and an account's
-    /// invitation are looked up at each join, so that their rights end with the entry.
+    /// Returns which of `+i` and `+k` a joining user is exempt from.
+    ///
+    /// An exemption comes from a guest's invitation, the correct key, or an earlier membership of the
+    /// account. Mask lists, ranks and account invitations do not count here. They are checked at every join,
+    /// so that removing an entry revokes the access.
     pub(super) fn passes(
         &self,
         channel: &Channel,
@@ -84,12 +92,12 @@ impl ChannelShard {
         }
     }
 
-    /// Refuses a user that is not a member, and may not become one.
+    /// Checks that a non-member may join the channel, given its bans, modes and member limit.
     pub(super) fn admit(
         &self,
         channel: &Channel,
         (user, person): (UserId, &Person<'_>),
-        passes: Passes,
+        exemptions: Passes,
         entrant: Option<Entrant>,
     ) -> Result<(), Refusal> {
         let rank = entrant.and_then(|entrant| entrant.rank);
@@ -114,14 +122,14 @@ impl ChannelShard {
         if rank.is_some() {
             return Ok(());
         }
-        let is_expected = passes.invite_only || invited_at.is_some();
+        let is_expected = exemptions.invite_only || invited_at.is_some();
         if channel.has(ChannelFlag::InviteOnly) && !is_expected && !is_listed(ListKind::Invitation) {
             return Err(Refusal::InviteOnly);
         }
         if channel.has(ChannelFlag::AccountsOnly) && invited_at.is_none() && person.account.is_none() {
             return Err(Refusal::NeedsAccount);
         }
-        if channel.key.is_some() && !passes.key {
+        if channel.key.is_some() && !exemptions.key {
             return Err(Refusal::BadKey);
         }
         if channel.is_full() { Err(Refusal::ChannelFull) } else { Ok(()) }
@@ -143,7 +151,7 @@ impl ChannelShard {
             return Err(Refusal::ListFull);
         }
         invitations.insert(person, (at, invitee));
-        // Guests are first, in the order of their arrival.
+        // Guests sort before accounts, oldest first, so this evicts the invitation of the oldest guest.
         if matches!(invitations.keys().nth(MAX_INVITATIONS), Some(PersonId::Guest(_))) {
             invitations.pop_first();
         }
@@ -151,12 +159,13 @@ impl ChannelShard {
     }
 
     pub(super) fn end_invitation(&mut self, channel: ChannelId, person: PersonId) {
-        if self.door(channel).is_some_and(|door| door.invitations.contains_key(&person)) {
+        if self.door(channel).is_some_and(|admission| admission.invitations.contains_key(&person)) {
             self.door_mut(channel).invitations.remove(&person);
         }
     }
 
-    /// Notes the locks and bans that the next event sets.
+    /// Updates the channel's admission state for changes to `+i`, `+k` and bans. Must be called before the
+    /// event for `changes` is recorded.
     pub(super) fn follow_modes(&mut self, channel: ChannelId, changes: &[ModeChange]) {
         let at = self.state.common.next_position();
         for change in changes {
@@ -181,29 +190,34 @@ impl ChannelShard {
         }
     }
 
-    /// Ends the invitations of those whom a new ban names. One who has another name by now is stopped at the join.
+    /// Cancels the invitations of users who match a new ban mask.
+    ///
+    /// Matching uses the name at the time of the invitation. A user who was renamed since then is checked
+    /// against the ban when joining.
     fn cancel_invitations(&mut self, channel: ChannelId, mask: &str) {
-        let (Some(found), Some(door)) = (self.channel(channel), self.door(channel)) else { return };
+        let (Some(found), Some(admission)) = (self.channel(channel), self.door(channel)) else { return };
         let is_banned = |Invitee { prefix, account }: &Invitee| {
             let account = account.as_ref().map(|account| &*account.name);
             let person = Person::new(prefix, None, account, self.level());
             person.is(mask) && !found.matches(ListKind::Exception, &person)
         };
-        let banned = door.invitations.iter().filter(|(_, (_, invitee))| is_banned(invitee));
+        let banned = admission.invitations.iter().filter(|(_, (_, invitee))| is_banned(invitee));
         for person in banned.map(|(person, _)| *person).collect::<Vec<_>>() {
             self.end_invitation(channel, person);
         }
     }
 
-    /// Whether a kick would take anything from an account that is not in the channel.
+    /// Returns whether the account has an invitation to the channel or has the channel in its channel list. A
+    /// KICK revokes both, even if the account is not currently in the channel.
     pub fn may_return(&self, account: AccountNumber, channel: ChannelId) -> bool {
         self.has_standing(account, channel)
             || self
                 .door(channel)
-                .is_some_and(|door| door.invitations.contains_key(&PersonId::Account(account)))
+                .is_some_and(|admission| admission.invitations.contains_key(&PersonId::Account(account)))
     }
 
-    /// A kick of an account that is not in the channel.
+    /// Applies a KICK to an account that is not currently in the channel. Removes the account's invitation,
+    /// and removes the channel from the account's channel list.
     pub(super) fn dismiss(
         &mut self,
         user: UserId,
@@ -217,22 +231,23 @@ impl ChannelShard {
         Ok(EventKind::RegistrationChanged { channel })
     }
 
-    /// Removes everything that lets a deleted account, or the next owner of its name, into a channel.
+    /// Revokes all channel access of a deleted account, so that the next owner of its name does not inherit
+    /// any.
     pub(super) fn end_rights(&mut self, account: AccountNumber, ended: &EndedAccount) {
         self.standings.remove(&account);
-        let is_its = |entry: &ListEntry| is_for_account(entry, &ended.name, Some(ended.had_name));
+        let names_account = |entry: &ListEntry| is_for_account(entry, &ended.name, Some(ended.had_name));
         for channel in self.state.channels.keys().copied().collect::<Vec<_>>() {
             self.end_invitation(channel, PersonId::Account(account));
             for kind in [ListKind::Exception, ListKind::Invitation] {
-                if self.channel(channel).is_some_and(|found| found.list(kind).iter().any(is_its)) {
-                    self.channel_mut(channel).list_mut(kind).retain(|entry| !is_its(entry));
+                if self.channel(channel).is_some_and(|found| found.list(kind).iter().any(names_account)) {
+                    self.channel_mut(channel).list_mut(kind).retain(|entry| !names_account(entry));
                 }
             }
         }
     }
 }
 
-/// Whether the entry names this one account, and was made in that period.
+/// Returns whether the list entry is an account mask for exactly `name` and was added during `period`.
 fn is_for_account(entry: &ListEntry, name: &str, period: Option<Period>) -> bool {
     period.is_some_and(|period| period.contains(entry.at_ms))
         && account_in(&entry.mask).is_some_and(|named| named.eq_ignore_ascii_case(name))

@@ -1,4 +1,5 @@
-//! Applies entries to a channel shard: every proposal gets an outcome, and every event a position.
+//! Applies log entries to a channel shard. Every proposal produces an outcome, and every event is assigned a
+//! position.
 
 use std::sync::Arc;
 
@@ -6,30 +7,33 @@ use crate::{
     channels::{Authority, ChannelShard, CopyCursor, MAX_LEAD_MS, copies::Original},
     command::{ChannelCommand, Command, CommonCommand, Target},
     deletions::Subject,
-    entry::{Entry, Proposal},
+    entry::{Entry, Origin, Proposal},
     event::{Event, EventKind},
     ids::{AccountNumber, ChannelId, Position, UserId},
     outcome::{Outcome, Refusal},
     replay_buffer::ReplayLimits,
 };
 
-/// Effect of a proposal: the acting user, if any, and the event.
+/// The result of a successful proposal: the acting user, if any, and the event.
 pub(super) type Effect = (Option<UserId>, EventKind);
 
-/// A resume may replay messages that have expired in history for so long. Snapshots have their text until then, and it has
-/// to be gone within a day, whatever the resume window is.
+/// Maximum time for which a message stays in the replay buffer after it has expired from history.
+///
+/// Snapshots contain the replay buffer, and expired text must be deleted within a day, regardless of the
+/// resume window.
 const REPLAYED_PAST_MAX_AGE_MS: u64 = 12 * 3_600_000;
 
 impl ChannelShard {
-    /// Begins an entry, for callers that inspect the state between its proposals. Call
-    /// [`Self::apply_one`] for each of them in order, then [`Self::end`].
+    /// Starts applying a log entry, for callers that inspect the state between its proposals.
+    ///
+    /// Call [`Self::apply_one`] for each proposal in order, and then [`Self::end`].
     pub fn begin(&mut self, entry: &Entry) {
         self.state.common.begin(entry);
         self.expire_history();
         self.expire_absences();
     }
 
-    /// Ends the current entry.
+    /// Finishes applying the current log entry, and evicts expired events from the replay buffer.
     pub fn end(&mut self) {
         self.evict_expired();
     }
@@ -48,7 +52,8 @@ impl ChannelShard {
             return outcome;
         }
         let outcome = self.execute(proposal);
-        // Even a refused proposal shows which directory position its node has seen.
+        // Even a rejected proposal reports the directory position that its node has seen, which may allow
+        // pruning.
         self.prune_forgotten();
         match outcome {
             Ok((actor, kind)) => Outcome::Applied(self.record(proposal.directory_position, actor, kind)),
@@ -123,71 +128,81 @@ impl ChannelShard {
             }
             Command::Channel(command) => {
                 let origin = self.admit_session(proposal)?;
-                let user = origin.user;
-                let (command, authority) = match command {
-                    ChannelCommand::AsServerOperator(command) => (&**command, Authority::ServerOperator),
-                    command => (command, Authority::Member),
-                };
-                let kind = match command {
-                    ChannelCommand::Join { .. } | ChannelCommand::JoinAs { .. } => {
-                        self.join((user, proposal.directory_position), command, None, authority)
-                    }
-                    ChannelCommand::JoinAsAccount { entrant, join } => {
-                        self.join((user, proposal.directory_position), join, Some(*entrant), authority)
-                    }
-                    ChannelCommand::Part { channel, reason, prefix } => {
-                        self.part(user, *channel, reason.as_deref(), prefix)
-                    }
-                    ChannelCommand::Message { target, message } => {
-                        self.message(origin, proposal.directory_position, target, message)
-                    }
-                    ChannelCommand::Redact { .. } => self.redact(origin, command, authority),
-                    ChannelCommand::Topic { channel, topic, prefix } => {
-                        self.topic(user, *channel, topic, prefix, authority)
-                    }
-                    ChannelCommand::Kick { channel, target, target_nick, reason, prefix } => {
-                        self.kick(user, *channel, (*target, target_nick), reason, prefix, authority)
-                    }
-                    ChannelCommand::Mode { channel, changes, prefix } => {
-                        self.mode(user, *channel, changes, prefix, authority)
-                    }
-                    ChannelCommand::Invite { .. } => {
-                        self.invite((user, proposal.directory_position), command, None, authority)
-                    }
-                    ChannelCommand::InviteAs { invitee, invite } => {
-                        self.invite((user, proposal.directory_position), invite, Some(invitee), authority)
-                    }
-                    ChannelCommand::Dismiss { channel, account } => {
-                        self.dismiss(user, *channel, *account, authority)
-                    }
-                    ChannelCommand::Register { channel, founder } => {
-                        self.register(user, *channel, founder, proposal.directory_position, authority)
-                    }
-                    ChannelCommand::SetAccess { channel, by, account, rank } => {
-                        self.set_access(*channel, by, account, *rank, authority)
-                    }
-                    ChannelCommand::Unregister { channel, by } => self.unregister(*channel, by, authority),
-                    ChannelCommand::SetModes { .. }
-                    | ChannelCommand::Abandon { .. }
-                    | ChannelCommand::Erase { .. }
-                    | ChannelCommand::ShedHistory { .. }
-                    | ChannelCommand::Forget { .. }
-                    | ChannelCommand::ForgetSignedIn { .. }
-                    | ChannelCommand::ForgetAs { .. }
-                    | ChannelCommand::Introduce { .. }
-                    | ChannelCommand::EndAccount { .. }
-                    | ChannelCommand::Unlist { .. }
-                    | ChannelCommand::Copy { .. }
-                    | ChannelCommand::Grant { .. }
-                    | ChannelCommand::LendRank { .. }
-                    | ChannelCommand::AsServerOperator(_) => Err(Refusal::Malformed),
-                }?;
-                Ok((Some(user), kind))
+                let kind = self.execute_user_command(origin, proposal.directory_position, command)?;
+                Ok((Some(origin.user), kind))
             }
             Command::Directory(_) => Err(Refusal::Malformed),
         }
     }
 
+    /// Executes a channel command on behalf of a user's session. Rejects commands that only the server may
+    /// issue.
+    fn execute_user_command(
+        &mut self,
+        origin: Origin,
+        directory_position: Position,
+        command: &ChannelCommand,
+    ) -> Result<EventKind, Refusal> {
+        let user = origin.user;
+        let (command, authority) = match command {
+            ChannelCommand::AsServerOperator(command) => (&**command, Authority::ServerOperator),
+            command => (command, Authority::Member),
+        };
+        match command {
+            ChannelCommand::Join { .. } | ChannelCommand::JoinAs { .. } => {
+                self.join((user, directory_position), command, None, authority)
+            }
+            ChannelCommand::JoinAsAccount { entrant, join } => {
+                self.join((user, directory_position), join, Some(*entrant), authority)
+            }
+            ChannelCommand::Part { channel, reason, prefix } => {
+                self.part(user, *channel, reason.as_deref(), prefix)
+            }
+            ChannelCommand::Message { target, message } => {
+                self.message(origin, directory_position, target, message)
+            }
+            ChannelCommand::Redact { .. } => self.redact(origin, command, authority),
+            ChannelCommand::Topic { channel, topic, prefix } => {
+                self.topic(user, *channel, topic, prefix, authority)
+            }
+            ChannelCommand::Kick { channel, target, target_nick, reason, prefix } => {
+                self.kick(user, *channel, (*target, target_nick), reason, prefix, authority)
+            }
+            ChannelCommand::Mode { channel, changes, prefix } => {
+                self.mode(user, *channel, changes, prefix, authority)
+            }
+            ChannelCommand::Invite { .. } => {
+                self.invite((user, directory_position), command, None, authority)
+            }
+            ChannelCommand::InviteAs { invitee, invite } => {
+                self.invite((user, directory_position), invite, Some(invitee), authority)
+            }
+            ChannelCommand::Dismiss { channel, account } => self.dismiss(user, *channel, *account, authority),
+            ChannelCommand::Register { channel, founder } => {
+                self.register(user, *channel, founder, directory_position, authority)
+            }
+            ChannelCommand::SetAccess { channel, by, account, rank } => {
+                self.set_access(*channel, by, account, *rank, authority)
+            }
+            ChannelCommand::Unregister { channel, by } => self.unregister(*channel, by, authority),
+            ChannelCommand::SetModes { .. }
+            | ChannelCommand::Abandon { .. }
+            | ChannelCommand::Erase { .. }
+            | ChannelCommand::ShedHistory { .. }
+            | ChannelCommand::Forget { .. }
+            | ChannelCommand::ForgetSignedIn { .. }
+            | ChannelCommand::ForgetAs { .. }
+            | ChannelCommand::Introduce { .. }
+            | ChannelCommand::EndAccount { .. }
+            | ChannelCommand::Unlist { .. }
+            | ChannelCommand::Copy { .. }
+            | ChannelCommand::Grant { .. }
+            | ChannelCommand::LendRank { .. }
+            | ChannelCommand::AsServerOperator(_) => Err(Refusal::Malformed),
+        }
+    }
+
+    /// Executes a command that every kind of shard supports, such as a change of the settings.
     fn common(&mut self, command: &CommonCommand) -> Result<EventKind, Refusal> {
         match command {
             CommonCommand::Settings(settings) => {
@@ -246,8 +261,8 @@ impl ChannelShard {
         event
     }
 
-    /// Evicts events over the limits of the replay buffer, and records which channels and users
-    /// they concerned.
+    /// Evicts the events that exceed the limits of the replay buffer, and records which channels and users
+    /// were affected.
     fn evict_expired(&mut self) {
         let mut limits = ReplayLimits::of(&self.state.common, self.state.shards);
         if self.level() >= AccountNumber::SINCE {
@@ -309,13 +324,14 @@ impl ChannelShard {
         }
     }
 
-    /// Position of the last event of `channel` that was evicted, so that resumes cannot replay it.
+    /// Returns the position of the channel's latest event that was evicted from the replay buffer. A resuming
+    /// client can no longer receive that event.
     pub fn last_evicted_in_channel(&self, channel: ChannelId) -> Option<Position> {
         self.state.last_evicted_in_channel.get(&channel).copied()
     }
 
-    /// The same for events that concerned `user` alone: direct messages, invitations, and its own
-    /// leaving of a channel.
+    /// Returns the position of the latest event for `user` that was evicted from the replay buffer. This
+    /// covers direct messages, invitations, and the user's own departures from channels.
     pub fn last_evicted_for_user(&self, user: UserId) -> Option<Position> {
         self.state.last_evicted_for_user.get(&user).copied()
     }

@@ -1,4 +1,4 @@
-//! A channel: its state, and what each user may do in it.
+//! The state of a channel, and the permission checks for its users.
 
 use std::{
     cell::OnceCell,
@@ -16,20 +16,22 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Maximum number of invitations that a channel remembers. Over it, those of the oldest users are
-/// dropped first.
+/// Maximum number of guest invitations per channel. Beyond this limit, the invitations of the oldest users
+/// are dropped first. At feature levels without account invitations, the limit covers all invitations.
 pub(crate) const MAX_INVITATIONS: usize = 256;
 
-/// The lowest feature level at which masks may contain networks, and [`QUIET`] has a meaning.
+/// The lowest feature level that supports network masks and [`QUIET`] bans.
 const EXTENDED_MASKS_SINCE: FeatureLevel = FeatureLevel(3);
 
-/// `nick!user@host`, and the feature level of the shard.
+/// The attributes of a user that ban, exception and invitation masks are matched against.
 #[derive(Debug)]
 pub(super) struct Person<'a> {
+    /// The user's `nick!user@host`, as other users see it.
     pub(super) prefix: &'a str,
-    /// The address, if others see another host.
+    /// The user's real address, if the visible host is cloaked.
     address: Option<&'a str>,
-    /// The prefix with that address. Only a channel with masks needs it.
+    /// The user's `nick!user@host` with the real address as the host. Computed lazily, because only channels
+    /// with masks need it.
     hidden_prefix: OnceCell<Option<String>>,
     pub(super) account: Option<&'a str>,
     pub(super) level: FeatureLevel,
@@ -46,7 +48,7 @@ impl<'a> Person<'a> {
     }
 
     pub(super) fn is(&self, mask: &str) -> bool {
-        // Earlier versions know no other masks.
+        // Lower feature levels support only plain wildcard masks.
         if self.level < EXTENDED_MASKS_SINCE {
             return glob(mask, self.prefix);
         }
@@ -60,16 +62,16 @@ impl<'a> Person<'a> {
 /// The authority with which a user acts on a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Authority {
-    /// Its rank in the channel.
+    /// The user's permissions depend on the user's rank in the channel.
     Member,
-    /// A server operator may do in every channel what its operators may.
+    /// The user is a server operator, and has the permissions of a channel operator in every channel.
     ServerOperator,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Channel {
     pub id: ChannelId,
-    /// As the creator typed it.
+    /// The channel name, in the letter case that its creator used.
     pub name: Arc<str>,
     pub created_ms: u64,
     pub topic: Option<Topic>,
@@ -80,17 +82,18 @@ pub struct Channel {
     pub bans: Vec<ListEntry>,
     pub exceptions: Vec<ListEntry>,
     pub invitations: Vec<ListEntry>,
-    /// Users that an operator invited and that have not joined yet, at feature levels before `admission.rs`.
+    /// Users who were invited by an operator and have not joined yet. Used only below feature level 5. Later
+    /// levels track invitations in `admission.rs`.
     pub(crate) invited: BTreeSet<UserId>,
-    /// The topic that the settings declare for the channel. While this is set, the channel exists
-    /// without members.
+    /// The topic from the room's settings, or `None` if the settings do not declare this channel. A declared
+    /// channel exists even without members.
     pub declared: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topic {
     pub text: String,
-    /// `nick!user@host`; empty if the settings set the topic.
+    /// The `nick!user@host` of the user who set the topic. Empty if the topic comes from the room's settings.
     pub by: Arc<str>,
     pub at_ms: u64,
 }
@@ -105,19 +108,20 @@ pub struct ListEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub(crate) ranks: Ranks,
-    /// Position of the join.
+    /// The position of the member's JOIN event in this shard.
     pub joined: Position,
-    /// Directory position that the proposer of the join had seen. The prefix in the join is the one
-    /// at that position.
+    /// The position in the directory shard that the proposing node had reached at the time of the join. The
+    /// JOIN event carries the member's `nick!user@host` as of that position.
     pub joined_directory_position: Position,
 }
 
-/// The ranks of a member, as bits by the numbers of [`MemberPrefix`].
+/// The ranks of a channel member, as a bit set indexed by [`MemberPrefix`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ranks(u8);
 
 impl Ranks {
-    /// Marks the rank of operator as lent, whether the member has it at present or not. From feature level 5 on.
+    /// Flag that is set if the identity provider controls the member's operator rank. The flag stays set
+    /// while the rank is revoked. Used from feature level 5 on.
     const LENT: u8 = 1 << 7;
 
     pub(super) fn lend(&mut self, is_operator: bool) {
@@ -143,8 +147,9 @@ impl Ranks {
     }
 }
 
-/// Two bytes: all other ranks, and whether the member is an operator. The first version had a boolean for
-/// voice and one for operators, which have the same bytes.
+/// Serializes the ranks as two bytes: the bits of all ranks except operator, then a boolean for operator.
+///
+/// This is compatible with the original format, which had one boolean for voice and one for operator.
 impl Serialize for Ranks {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut others = *self;
@@ -174,7 +179,7 @@ impl Member {
         }
     }
 
-    /// Whether the room decides if the member is an operator, by what the identity provider says.
+    /// Returns whether the identity provider controls the member's operator rank.
     pub fn has_lent_rank(&self) -> bool {
         self.ranks.0 & Ranks::LENT != 0
     }
@@ -183,13 +188,14 @@ impl Member {
         self.prefixes().next()
     }
 
-    /// Highest first, as `multi-prefix` requires.
+    /// Returns the member's ranks from highest to lowest, as the `multi-prefix` capability requires.
     pub fn prefixes(&self) -> impl Iterator<Item = MemberPrefix> + use<> {
         let member = *self;
         MemberPrefix::ALL.into_iter().filter(move |prefix| member.has(*prefix))
     }
 
-    /// Whether the member receives messages for `at_least` and higher ranks.
+    /// Returns whether the member has the rank `at_least` or a higher rank. Always `true` if `at_least` is
+    /// `None`.
     pub fn is_at_least(&self, at_least: Option<MemberPrefix>) -> bool {
         at_least.is_none() || self.highest_prefix() >= at_least
     }
@@ -222,7 +228,7 @@ impl Channel {
         self.members.get(&user)
     }
 
-    /// Whether the user has this rank or a higher one.
+    /// Returns whether `user` is a member with `rank` or a higher rank.
     pub fn is_at_least(&self, user: UserId, rank: MemberPrefix) -> bool {
         self.member(user).is_some_and(|member| member.is_at_least(Some(rank)))
     }
@@ -243,17 +249,17 @@ impl Channel {
         }
     }
 
-    /// Whether a list has a mask for this person.
+    /// Returns whether any mask in the given list matches the user.
     pub(super) fn matches(&self, kind: ListKind, person: &Person<'_>) -> bool {
         self.list(kind).iter().any(|entry| person.is(&entry.mask))
     }
 
-    /// Whether a ban matches and no exception does.
+    /// Returns whether the user matches a ban and no ban exception.
     fn is_banned(&self, person: &Person<'_>) -> bool {
         self.matches(ListKind::Ban, person) && !self.matches(ListKind::Exception, person)
     }
 
-    /// The same for bans that only concern speaking.
+    /// Returns whether the user matches a quiet ban and no ban exception. A quiet ban only prevents speaking.
     fn is_quiet(&self, person: &Person<'_>) -> bool {
         let mut masks = self.bans.iter().filter_map(|ban| ban.mask.strip_prefix(QUIET));
         person.level >= EXTENDED_MASKS_SINCE
@@ -261,25 +267,30 @@ impl Channel {
             && !self.matches(ListKind::Exception, person)
     }
 
-    /// Refuses (404) a user that may not speak here. Under `n`, only members may; under `m` or a
-    /// ban, only members with voice or a higher rank.
+    /// Checks that the user may send messages to this channel.
+    ///
+    /// With `+n`, only members may send. With `+m` or a matching ban, only members with voice or a higher
+    /// rank may send.
     pub(super) fn can_speak(&self, user: UserId, person: &Person<'_>) -> Result<(), Refusal> {
         let member = self.member(user);
         if member.is_none() && self.has(ChannelFlag::NoExternal) {
             return Err(Refusal::CannotSend);
         }
-        let raised = member.is_some_and(|member| member.highest_prefix().is_some());
-        if !raised && (self.has(ChannelFlag::Moderated) || self.is_banned(person) || self.is_quiet(person)) {
+        let has_rank = member.is_some_and(|member| member.highest_prefix().is_some());
+        if !has_rank && (self.has(ChannelFlag::Moderated) || self.is_banned(person) || self.is_quiet(person))
+        {
             return Err(Refusal::CannotSend);
         }
-        if !raised && person.account.is_none() && self.has(ChannelFlag::OnlyAccountsSpeak) {
+        if !has_rank && person.account.is_none() && self.has(ChannelFlag::OnlyAccountsSpeak) {
             return Err(Refusal::NeedsAccount);
         }
         Ok(())
     }
 
-    /// Whether a user that is not a member may join, at feature levels before `admission.rs`. An operator's invitation
-    /// overrides `i` and bans, but not `k` and `l` (RFC 2811 section 4.3).
+    /// Checks that a non-member may join, using the rules below feature level 5. Later levels use
+    /// `admission.rs`.
+    ///
+    /// An invitation from an operator overrides `+i` and bans, but not `+k` or `+l` (RFC 2811, section 4.3).
     pub(super) fn can_join(
         &self,
         user: UserId,
@@ -306,7 +317,7 @@ impl Channel {
         self.limit.is_some_and(|limit| self.members.len() >= limit as usize)
     }
 
-    /// The user's membership; refuses a user that is not a member.
+    /// Returns the user's membership, or an error if the user is not in the channel.
     pub(crate) fn as_member(&self, user: UserId) -> Result<&Member, Refusal> {
         self.member(user).ok_or(Refusal::NotOnChannel)
     }
@@ -315,7 +326,7 @@ impl Channel {
         self.as_rank(user, MemberPrefix::Operator, authority)
     }
 
-    /// Refuses a user without this rank or a higher one.
+    /// Checks that the user has at least `rank` in this channel, or is acting as a server operator.
     pub(crate) fn as_rank(
         &self,
         user: UserId,
@@ -333,12 +344,13 @@ impl Channel {
         self.member(user).and_then(Member::highest_prefix)
     }
 
-    /// Whether somebody with this rank may remove the other user, and take away its rank.
-    pub(super) fn can_remove(&self, own: Option<MemberPrefix>, other: UserId) -> bool {
-        own.is_some_and(|own| own.can_remove(self.rank(other)))
+    /// Returns whether a member with rank `actor_rank` may kick or demote `target`.
+    pub(super) fn can_remove(&self, actor_rank: Option<MemberPrefix>, target: UserId) -> bool {
+        actor_rank.is_some_and(|actor_rank| actor_rank.can_remove(self.rank(target)))
     }
 
-    /// Members may set the topic; under `t`, only operators and half-operators.
+    /// Checks that the user may set the topic. Any member may, unless `+t` restricts it to half-operators and
+    /// higher ranks.
     pub(crate) fn can_set_topic(&self, user: UserId, authority: Authority) -> Result<(), Refusal> {
         if authority == Authority::ServerOperator {
             return Ok(());
@@ -347,7 +359,7 @@ impl Channel {
         if self.has(ChannelFlag::OpTopic) && !operator { Err(Refusal::NotOperator) } else { Ok(()) }
     }
 
-    /// Sets the topic; an empty text removes it. Returns the text.
+    /// Sets the topic, or removes it if `text` is empty. Returns a copy of `text`.
     pub(crate) fn set_topic(&mut self, text: &str, by: &Arc<str>, at_ms: u64) -> String {
         self.topic = (!text.is_empty()).then(|| Topic { text: text.to_owned(), by: Arc::clone(by), at_ms });
         text.to_owned()

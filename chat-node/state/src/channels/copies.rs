@@ -1,5 +1,7 @@
-//! Copies of direct messages, which only feature levels below 5 make: they complete the history of a sender whose home
-//! shard is not that of the recipient. Readers find those that were not copied in the recipient's shard.
+//! Copying of direct messages between shards, which happens only below feature level 5.
+//!
+//! A direct message is stored in the recipient's home shard. If the sender has a different home shard, a copy
+//! there completes the sender's history. Messages that were not copied are read from the recipient's shard.
 
 use std::sync::Arc;
 
@@ -16,14 +18,14 @@ use crate::{
     outcome::Refusal,
 };
 
-/// How far the direct messages of another shard have been copied. Ordered like the messages.
+/// Identifies the latest direct message that was copied from another shard. Cursors sort in message order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CopyCursor {
     pub lineage: Lineage,
     pub position: Position,
 }
 
-/// A direct message as its source shard has it.
+/// A direct message to be copied, as it is stored in its source shard.
 pub(super) struct Original<'a> {
     pub(super) source: ShardId,
     pub(super) cursor: CopyCursor,
@@ -34,19 +36,20 @@ pub(super) struct Original<'a> {
 }
 
 impl ChannelShard {
-    /// How far the direct messages of `source` have been copied to this shard.
+    /// Returns the cursor of the latest direct message that was copied from shard `source` to this shard.
     pub fn copied(&self, source: ShardId) -> CopyCursor {
         self.state.copied.get(&source).copied().unwrap_or_default()
     }
 
-    /// The shards that have messages of this one to copy, or had some before.
+    /// Returns the shards that need, or previously needed, copies of this shard's direct messages.
     pub fn copy_targets(&self) -> impl Iterator<Item = ShardId> + '_ {
         self.derived.last_pending_copy.keys().copied()
     }
 
-    /// The direct messages of this shard that `dest` has yet to copy, oldest first. `after` is the
-    /// result of [`Self::copied`] in that shard. Messages that were removed from history are not
-    /// copied any more.
+    /// Returns the commands that copy this shard's outstanding direct messages to shard `dest`, oldest first.
+    ///
+    /// `after` is the result of [`Self::copy_cursor`] on `dest`. Messages that were removed from history are
+    /// skipped.
     pub fn pending_copies(
         &self,
         dest: ShardId,
@@ -70,7 +73,8 @@ impl ChannelShard {
         due
     }
 
-    /// Records that a direct message was stored here, if its sender has another home shard.
+    /// Records that the direct message at position `at` must be copied to the sender's home shard. Does
+    /// nothing if this shard is the sender's home shard.
     pub(super) fn record_pending_copy(&mut self, sender: UserId, at: Position) {
         let dest = home_shard(sender, self.state.shards);
         if dest != self.shard() {
@@ -78,8 +82,10 @@ impl ChannelShard {
         }
     }
 
-    /// Position of the cursor in the current history of this shard. A cursor past the end of its
-    /// lineage is moved back to that end, since the shard never had what came later.
+    /// Converts a copy cursor to a position in this shard's current log.
+    ///
+    /// The cursor may point at entries that were lost when a new lineage of the log started. In that case,
+    /// returns the position at which the cursor's lineage ended.
     pub fn position_of(&self, cursor: CopyCursor) -> Position {
         let ended = self
             .state
@@ -106,10 +112,11 @@ impl ChannelShard {
         dest != self.shard() && home_shard(sender, self.state.shards) == dest
     }
 
-    /// Finds the messages in history, for positions that the replay buffer does not reach back to.
+    /// Returns the direct messages after position `after` that must be copied to shard `dest`. Reads the
+    /// history, for positions that are no longer in the replay buffer.
     fn direct_originals(&self, dest: ShardId, after: Position) -> Vec<&Arc<Event>> {
-        let History::Early(early) = &self.history else { return Vec::new() };
-        early
+        let History::Early(legacy) = &self.history else { return Vec::new() };
+        legacy
             .conversations
             .iter()
             .filter(|(key, _)| matches!(key, ConversationKey::Direct(..)))
@@ -135,8 +142,8 @@ impl ChannelShard {
         })
     }
 
-    /// Stores a copy. Each message is copied once, in the order of positions, whichever node
-    /// proposes it.
+    /// Stores a copy of a direct message from another shard. Each message is copied once and in position
+    /// order, regardless of which node proposes the copy.
     pub(super) fn apply_copy(&mut self, original: &Original<'_>) -> Result<EventKind, Refusal> {
         let Original { source, cursor, sender, recipient, .. } = *original;
         if source == self.shard() || home_shard(sender, self.state.shards) != self.shard() {
@@ -146,7 +153,7 @@ impl ChannelShard {
             return Err(Refusal::NoChange);
         }
         self.state.copied.insert(source, cursor);
-        // The copy for a sender who has left is not stored, but counts as copied.
+        // If the sender has left the room, the copy is not stored, but the cursor still advances.
         if self.keeps_messages_of(sender) {
             self.keep_copy(original, recipient);
         }

@@ -1,7 +1,7 @@
-//! Declared channels: the settings define them, and they exist without members.
+//! Declared channels, which are defined in the room's settings and exist even without members.
 //!
-//! A channel that the settings no longer name stays for the grace period, with its members and modes. A person who joins it
-//! meanwhile gets no rank, and none of the earlier history.
+//! A channel that is removed from the settings keeps its members and modes for the grace period. A user who
+//! joins during that time gets no rank and cannot read the earlier history.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -21,20 +21,21 @@ use crate::{
 
 pub(super) type UndeclaredChannels = BTreeMap<ChannelId, Undeclared>;
 
-/// A channel that was declared until recently.
+/// A channel that was removed from the room's settings and is awaiting deletion.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Undeclared {
     deadline: Deadline,
-    /// Position of the settings that dropped it.
+    /// The position of the settings event that removed the channel.
     at: Position,
-    /// Number of its last message at that time.
+    /// The sequence number of the channel's latest message when the channel was removed from the settings.
     last_number: u64,
-    /// Its last declared topic: if it returns with the same, one that its operators have set stays.
+    /// The topic that the settings last declared. If the channel is declared again with the same topic, a
+    /// topic set by its operators is preserved.
     topic: String,
 }
 
 impl ChannelShard {
-    /// Makes the declared channels match the new settings.
+    /// Creates, updates and retires declared channels to match the current settings.
     pub(super) fn declare(&mut self) -> EventKind {
         let settings = Arc::clone(&self.state.common.settings);
         let limits = settings.limits;
@@ -77,13 +78,14 @@ impl ChannelShard {
             let topic = self.channel_mut(channel).declared.take().unwrap_or_default();
             let at = self.state.common.next_position();
             let last_number = self.history.last_number(ConversationKey::Channel(channel));
-            let undeclared = deadline.map(|deadline| Undeclared { deadline, at, last_number, topic });
-            self.undeclared.extend(undeclared.map(|undeclared| (channel, undeclared)));
+            if let Some(deadline) = deadline {
+                self.undeclared.insert(channel, Undeclared { deadline, at, last_number, topic });
+            }
             self.end_if_empty(channel);
         }
     }
 
-    /// Whether a channel has members, or anything that people have made.
+    /// Returns whether a channel has members, history, mask list entries, or a topic set by a user.
     fn was_used(&self, id: ChannelId) -> bool {
         let is_used = |channel: &Channel| {
             !channel.members.is_empty()
@@ -95,29 +97,32 @@ impl ChannelShard {
         self.channel(id).is_some_and(is_used) || self.history(id).bytes() > 0
     }
 
-    /// The channels that are no longer declared, and wait for their deadlines. A registered one loses nothing then.
+    /// Returns the channels that were removed from the settings, each with its deletion deadline. Registered
+    /// channels are included, but lose no data at the deadline.
     pub fn undeclared_channels(&self) -> impl Iterator<Item = (&Channel, Deadline)> {
         self.undeclared.iter().filter_map(|(id, found)| Some((self.channel(*id)?, found.deadline)))
     }
 
-    /// Position before which the messages of a channel wait for their deletion.
+    /// Returns the position before which the channel's messages are scheduled for deletion, or `None` if no
+    /// deletion is pending.
     fn pending_before(&self, channel: ChannelId) -> Option<Position> {
         self.undeclared.get(&channel).filter(|_| self.registration(channel).is_none()).map(|found| found.at)
     }
 
-    /// Whether a channel exists only because it waits for its deletion.
+    /// Returns whether a channel is empty and exists only because its deletion is still pending.
     pub fn is_dormant(&self, channel: &Channel) -> bool {
         channel.members.is_empty() && self.pending_before(channel.id).is_some()
     }
 
-    /// The history of a channel as far as this member may read it.
+    /// Returns the part of the channel's history that `user` may read, or `None` if the user is not a member.
     pub fn history_for(&self, channel: ChannelId, user: UserId) -> Option<Part<'_>> {
         let joined = self.channel(channel)?.member(user)?.joined;
         let since = self.pending_before(channel).filter(|at| joined > *at);
         Some(self.history(channel).since(since.unwrap_or_default()))
     }
 
-    /// Removes the history from the time when the channel was declared. It is an ordinary channel from now on.
+    /// Deletes the history that a channel had when it was removed from the settings. The channel then becomes
+    /// an ordinary channel.
     pub(super) fn delete_undeclared(
         &mut self,
         channel: ChannelId,
@@ -134,14 +139,17 @@ impl ChannelShard {
     }
 
     pub(super) fn extend_deadlines(&mut self, period_ms: u64) {
-        self.undeclared.values_mut().for_each(|undeclared| undeclared.deadline.extend(period_ms));
+        for undeclared in self.undeclared.values_mut() {
+            undeclared.deadline.extend(period_ms);
+        }
     }
 }
 
 impl Channel {
-    /// Returns whether the topic was set. That is the case when the channel is first declared
-    /// (unless with an empty topic) and whenever the declared text changes. So operators may set
-    /// another topic in between.
+    /// Applies the topic from the settings, and returns whether the channel's topic was set.
+    ///
+    /// The topic is set when the channel is first declared with a non-empty topic, and whenever the declared
+    /// text changes. In between, operators may set a different topic.
     fn declare_topic(&mut self, topic: &str, at_ms: u64) -> bool {
         let first = self.declared.is_none();
         if self.declared.as_deref() == Some(topic) {

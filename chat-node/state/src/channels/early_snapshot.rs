@@ -1,5 +1,7 @@
-//! History in snapshots below feature level 5: an index of the messages in the state, and chunks with their text next to
-//! it. A chunk is written once. The index no longer names messages that were removed after that.
+//! The snapshot format of history below feature level 5.
+//!
+//! The state contains an index of the messages, and separate chunks contain their text. A chunk is written
+//! only once. Messages that are removed later are omitted from the index.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet, VecDeque},
@@ -17,13 +19,13 @@ use crate::{
     snapshot::{Content, RestoreError, decode, encode},
 };
 
-/// A conversation without its messages.
+/// The snapshot index of one conversation: its metadata and the positions of its messages.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ConversationIndex {
     key: ConversationKey,
     last_number: u64,
     owners: BTreeSet<UserId>,
-    /// Positions of its messages, each as the difference from the previous one.
+    /// The delta-encoded positions of the conversation's messages.
     positions: Vec<i64>,
 }
 
@@ -39,7 +41,8 @@ impl EarlyHistory {
         self.conversations.iter().map(|(key, conversation)| index_of(*key, conversation)).collect()
     }
 
-    /// The messages after a position in chunks of about `chunk_bytes`, each with the position of its last one.
+    /// Encodes the messages after position `after` into chunks of about `chunk_bytes`. Returns each chunk
+    /// with the position of its last message.
     pub(super) fn encode_chunks(&self, after: Position, chunk_bytes: usize) -> Vec<(Position, Vec<u8>)> {
         let stored = |record: &Record| StoredRecord {
             source: record.source,
@@ -66,16 +69,13 @@ impl EarlyHistory {
 }
 
 fn index_of(key: ConversationKey, conversation: &Conversation) -> ConversationIndex {
-    let mut last = 0;
-    let positions = conversation
-        .records
-        .iter()
-        .map(|record| {
-            let step = record.at.0.cast_signed() - last;
-            last += step;
-            step
-        })
-        .collect();
+    let mut previous = 0;
+    let mut positions = Vec::with_capacity(conversation.records.len());
+    for record in conversation.records.iter() {
+        let position = record.at.0.cast_signed();
+        positions.push(position - previous);
+        previous = position;
+    }
     ConversationIndex {
         key,
         last_number: conversation.last_number,
@@ -84,7 +84,7 @@ fn index_of(key: ConversationKey, conversation: &Conversation) -> ConversationIn
     }
 }
 
-/// The messages in the chunks of a snapshot, by position.
+/// The messages decoded from a snapshot's history chunks, keyed by position.
 pub(super) struct Chunks<'a> {
     common: &'a CommonState,
     records: HashMap<Position, StoredRecord>,
@@ -119,11 +119,13 @@ impl<'a> Chunks<'a> {
                 let record = self.record(Position(last.cast_unsigned()))?;
                 if !(1..=self.common.position.0).contains(&record.at.0) || !in_history.insert(record.at) {
                     return Err(RestoreError::Contradiction(
-                        "history has a message twice, or at a position without an event",
+                        "the history contains a duplicate message or a message whose position is out of range",
                     ));
                 }
                 if record.source == self.common.shard && record.event.position != record.at {
-                    return Err(RestoreError::Contradiction("a message has two positions"));
+                    return Err(RestoreError::Contradiction(
+                        "a message is stored at a position that differs from its event's position",
+                    ));
                 }
                 records.push_back(record);
             }

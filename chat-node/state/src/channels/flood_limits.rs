@@ -1,4 +1,4 @@
-//! Limits on how fast the members of a channel may write.
+//! Per-channel limits on the rate at which each member may send messages.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Above this number of counters in a channel, those that have ended are removed.
+/// Number of per-user counters in a channel at which expired counters are removed.
 const MAX_COUNTERS: usize = 256;
 
-/// Part of the state from feature level [`FloodLimit::SINCE`] on.
+/// The message rate limits of all channels in a shard. Stored from feature level [`FloodLimit::SINCE`] on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct FloodLimits(BTreeMap<ChannelId, Limited>);
 
@@ -24,7 +24,7 @@ struct Limited {
     written: BTreeMap<UserId, Written>,
 }
 
-/// Number of messages of a member since this time.
+/// The number of messages that a member has sent in the time window that started at `since_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 struct Written {
     since_ms: u64,
@@ -50,7 +50,8 @@ impl FloodLimits {
         Ok(())
     }
 
-    /// Counts a message with each of its lines, or refuses it if there were too many before it.
+    /// Counts a message against the sender's rate limit, or rejects it if the limit was already reached. Each
+    /// line of a multiline message counts as one message.
     pub(super) fn count(
         &mut self,
         channel: ChannelId,
@@ -60,12 +61,12 @@ impl FloodLimits {
     ) -> Result<(), Refusal> {
         let Some(Limited { limit, written }) = self.0.get_mut(&channel) else { return Ok(()) };
         let window_ms = u64::from(limit.seconds) * 1000;
-        let is_over = |counter: &Written| now_ms >= counter.since_ms.saturating_add(window_ms);
+        let has_expired = |counter: &Written| now_ms >= counter.since_ms.saturating_add(window_ms);
         if written.len() >= MAX_COUNTERS && !written.contains_key(&user) {
-            written.retain(|_, counter| !is_over(counter));
+            written.retain(|_, counter| !has_expired(counter));
         }
         let counter = written.entry(user).or_insert(Written { since_ms: now_ms, messages: 0 });
-        if is_over(counter) {
+        if has_expired(counter) {
             *counter = Written { since_ms: now_ms, messages: 0 };
         }
         if counter.messages >= limit.messages {

@@ -1,4 +1,7 @@
-//! Forgetting closed users: the shard deletes their data and accepts nothing from them any more.
+//! Removal of users who have left the room.
+//!
+//! The shard *forgets* such a user: it deletes the user's data and rejects further proposals from the user.
+//! The user's *closing* is the directory event that records the departure.
 
 use std::collections::BTreeSet;
 
@@ -11,31 +14,35 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Number of forgotten users that a shard always remembers. Over it, the oldest are pruned once
-/// every open node has reported a directory position past their closing.
+/// Number of records of departed users that a shard always retains.
+///
+/// Beyond this number, the oldest record is pruned once every active node has reported a directory position
+/// at or after the user's departure.
 pub const MAX_FORGOTTEN_USERS: usize = 1024;
-/// Number of further forgotten users that may wait for a node that has not proposed anything here
-/// since. Over it, that node has to make a proposal.
+/// Number of records of departed users that may accumulate beyond [`MAX_FORGOTTEN_USERS`] because an idle
+/// node blocks pruning. At this number, the idle node must submit a proposal.
 const MAX_FORGOTTEN_WAITING: usize = 256;
 
+/// The record of a user who has left the room and was removed from this shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forgotten {
-    /// Directory position of the closing.
+    /// The position in the directory shard at which the user left the room.
     pub closing: Position,
-    /// Position of the `Forgotten` event in this shard.
+    /// The position of the event that removed the user from this shard.
     pub at: Position,
-    /// The channels that the user left by this.
+    /// The channels that the user was removed from.
     pub channels: Vec<ChannelId>,
 }
 
 impl State {
-    /// Refuses a user that this shard has forgotten.
+    /// Rejects a user who has left the room and was removed from this shard.
     ///
-    /// A user that was pruned from the table is refused as well. By then, every open node had
-    /// reported a position past the closing. So only a proposer that lags behind can still name the
-    /// user (another worker, or a node that had not proposed here before), and its
-    /// `directory_position` shows that. A user that is known here was not forgotten. An unknown
-    /// user with such a `directory_position` is refused too, and the node may try again.
+    /// The user's record may already have been pruned. Pruning waits until every active node has seen the
+    /// departure, so only a lagging proposer can still refer to that user. Examples are another worker, or a
+    /// node that has not proposed to this shard before.
+    ///
+    /// An unknown user is therefore rejected if `directory_position` is older than the pruned records. If
+    /// that user does exist, the node may retry. A current participant of this shard is not affected.
     pub(super) fn refuse_forgotten(&self, user: UserId, directory_position: Position) -> Result<(), Refusal> {
         #[cfg(feature = "mutations")]
         if crate::known_bugs::is_active(crate::known_bugs::Mutation::ForgottenRejoins) {
@@ -47,14 +54,17 @@ impl State {
         if !self.participants.contains_key(&user) && directory_position < self.pruned_through {
             return Err(Refusal::UnknownUser);
         }
-        // A user exists from the position of its opening.
+        // A user's ID is the directory position at which the user was created.
         if directory_position.0 < user.0 { Err(Refusal::UnknownUser) } else { Ok(()) }
     }
 }
 
 impl ChannelShard {
-    /// The record of a forgotten user, with the position that `ReleaseNick` names. None if the user
-    /// was not forgotten, or so long ago that any later position will do.
+    /// Returns the record of a user who was removed from this shard. `ReleaseNick` refers to the position in
+    /// this record.
+    ///
+    /// Returns `None` if the user was not removed, or if the record was pruned. After pruning, any later
+    /// position can be used instead.
     pub fn forgotten(&self, user: UserId) -> Option<&Forgotten> {
         self.state.forgotten.get(&user)
     }
@@ -89,19 +99,22 @@ impl ChannelShard {
         Ok(EventKind::Forgotten { user, channels })
     }
 
-    /// The user is about to be forgotten, and its direct conversations stay.
+    /// Marks the user's direct conversations to be retained. Must be called before the user is removed from
+    /// the shard.
     pub(super) fn keep_conversations(&mut self, user: UserId) {
         if !self.state.forgotten.contains_key(&user) {
             self.forgotten_with_account.insert(user);
         }
     }
 
-    /// Whether direct messages of this user are stored: it is there, or its account is.
+    /// Returns whether the shard stores this user's direct messages. It does while the user is in the room,
+    /// and afterwards if the user was signed in to an account.
     pub(super) fn keeps_messages_of(&self, user: UserId) -> bool {
         !self.state.forgotten.contains_key(&user) || self.forgotten_with_account.contains(&user)
     }
 
-    /// Returns which of the two users have this home shard, and are not forgotten for good.
+    /// Returns which of the two users read their direct conversation from this shard. A user qualifies if
+    /// this is the user's home shard and the user's direct messages are still stored.
     pub(super) fn at_home(&self, one: UserId, other: UserId) -> BTreeSet<UserId> {
         [one, other]
             .into_iter()
@@ -110,27 +123,31 @@ impl ChannelShard {
             .collect()
     }
 
-    /// Removes an owner of a direct conversation. The conversation is deleted when nobody is left who reads it here.
+    /// Removes `user` from the owners of a direct conversation. Deletes the conversation if no owner remains
+    /// and neither party is an account.
     fn leave_conversation(&mut self, user: UserId, key: ConversationKey) {
         let Some(owners) = self.history.owners_mut(key) else { return };
         owners.remove(&user);
-        // Accounts are behind guests in a key.
+        // Accounts sort after guests, so only the second ID of the key needs to be checked.
         if owners.is_empty() && !matches!(key, ConversationKey::Between(_, PersonId::Account(_))) {
             self.end_history(key);
         }
     }
 
-    /// Whether forgotten users are remembered only because this node has not proposed anything here
-    /// since they closed. Any proposal from it is enough, even one that changes nothing.
+    /// Returns whether `node` must submit a proposal so that the records of departed users can be pruned.
+    ///
+    /// A proposal reports the directory position that the node has seen. Any proposal is enough, even one
+    /// that changes nothing.
     pub fn needs_proposal_from(&self, node: Incarnation) -> bool {
-        let many = self.state.forgotten.len() >= MAX_FORGOTTEN_USERS + MAX_FORGOTTEN_WAITING;
-        let oldest = self.derived.by_closing.first().filter(|_| many);
+        let has_backlog = self.state.forgotten.len() >= MAX_FORGOTTEN_USERS + MAX_FORGOTTEN_WAITING;
+        let oldest = self.derived.by_closing.first().filter(|_| has_backlog);
         oldest
             .zip(self.producers().get(node))
             .is_some_and(|((closing, _), producer)| producer.directory_seen < *closing)
     }
 
-    /// Prunes the oldest forgotten users that no open node can name any more.
+    /// Prunes the oldest records of departed users, down to [`MAX_FORGOTTEN_USERS`]. A record is pruned only
+    /// after every active node has seen the user's departure.
     pub(super) fn prune_forgotten(&mut self) {
         if self.state.forgotten.len() <= MAX_FORGOTTEN_USERS {
             return;

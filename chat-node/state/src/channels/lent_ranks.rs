@@ -1,5 +1,7 @@
-//! Channel operators whose rank depends on the identity provider. The room lends it: it takes it back while their
-//! account lacks the right, until an operator of the channel gives or takes the rank.
+//! Channel operator ranks that depend on the identity provider.
+//!
+//! The server revokes such a rank while the member's account is not entitled to it. Once a channel operator
+//! grants or removes the rank explicitly, the identity provider no longer controls it.
 
 use std::sync::Arc;
 
@@ -21,7 +23,9 @@ impl ChannelShard {
     ) -> Result<EventKind, Refusal> {
         let prefix = MemberPrefix::Operator;
         let mut member = *self.known_channel(channel)?.member(user).ok_or(Refusal::UserNotInChannel)?;
-        if member.has(prefix) == set || !(set || member.has_lent_rank()) {
+        let is_unchanged = member.has(prefix) == set;
+        let may_change = set || member.has_lent_rank();
+        if is_unchanged || !may_change {
             return Err(Refusal::NoChange);
         }
         member.ranks.lend(set);

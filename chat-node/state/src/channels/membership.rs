@@ -1,4 +1,4 @@
-//! Membership of channels (JOIN, PART, KICK, INVITE), and the creation and the end of channels.
+//! Channel membership (JOIN, PART, KICK, INVITE), and the creation and removal of channels.
 
 use std::sync::Arc;
 
@@ -40,19 +40,19 @@ impl ChannelShard {
         if channel_shard(&folded, self.state.shards) != self.shard() {
             return Err(Refusal::Malformed);
         }
-        let mut passes = Passes::default();
+        let mut exemptions = Passes::default();
         if let Some(channel) = found.and_then(|id| self.channel(id)) {
             if channel.member(user).is_some() {
                 return Err(Refusal::AlreadyJoined);
             }
             let person = self.person(prefix, identity);
-            passes = self.passes(channel, user, key.as_deref(), entrant);
+            exemptions = self.passes(channel, user, key.as_deref(), entrant);
             match authority {
                 Authority::ServerOperator => {}
                 Authority::Member if self.level() < AccountNumber::SINCE => {
                     channel.can_join(user, &person, key.as_deref())?;
                 }
-                Authority::Member => self.admit(channel, (user, &person), passes, entrant)?,
+                Authority::Member => self.admit(channel, (user, &person), exemptions, entrant)?,
             }
         }
         if self.channels_of(user).count() >= usize::from(limits.channels_per_user) {
@@ -63,8 +63,8 @@ impl ChannelShard {
         let joined = self.state.common.next_position();
         let rank = created.then_some(MemberPrefix::Operator);
         let channel = self.channel_mut(id);
-        // Only the user who creates a channel becomes its operator. The settings manage a declared
-        // one.
+        // Only the user who creates a channel becomes its operator. The operators of a declared channel come
+        // from the settings.
         channel.members.insert(user, Member { ranks: Ranks::only(rank), joined, joined_directory_position });
         channel.invited.remove(&user);
         let name = Arc::clone(&channel.name);
@@ -74,11 +74,11 @@ impl ChannelShard {
         }
         self.end_invitation(id, PersonId::Guest(user));
         if self.level() >= AccountNumber::SINCE {
-            self.note_entry(user, id, passes);
+            self.note_entry(user, id, exemptions);
         }
         if let Some(Entrant { account, .. }) = entrant {
             let _ = self.introduce(user, account);
-            self.keep_standing(account, id, passes);
+            self.keep_standing(account, id, exemptions);
         }
         self.state.participant_mut(user).channels.insert(id, ());
         Ok(EventKind::Joined {
@@ -90,7 +90,7 @@ impl ChannelShard {
         })
     }
 
-    /// Somebody as the lists of channels see them.
+    /// Builds the user attributes that ban, exception and invitation masks are matched against.
     pub(super) fn person<'a>(&self, prefix: &'a str, identity: Option<&'a Identity>) -> Person<'a> {
         let address = identity.and_then(|identity| identity.address.as_deref());
         let account = identity.and_then(|identity| identity.account.as_deref());
@@ -143,8 +143,10 @@ impl ChannelShard {
         })
     }
 
-    /// Any member may invite; under `i`, only operators. Only invitations by operators are
-    /// remembered, and override `i` and bans.
+    /// Applies an INVITE command.
+    ///
+    /// Any member may invite, unless `+i` restricts it to half-operators and higher ranks. Only invitations
+    /// from those ranks are stored and override `+i` and bans.
     pub(super) fn invite(
         &mut self,
         (user, directory_position): (UserId, Position),
@@ -182,7 +184,8 @@ impl ChannelShard {
         })
     }
 
-    /// Removes a member by the next event, for users who leave the channel but not the room.
+    /// Removes a member because of a PART or KICK. Saves the membership state for event replay, and removes
+    /// the channel from the channel list of the member's account.
     fn leave_by_event(&mut self, channel: ChannelId, user: UserId) {
         let member = self.channel(channel).and_then(|channel| channel.member(user)).copied();
         let at = self.state.common.next_position();
@@ -193,7 +196,7 @@ impl ChannelShard {
         self.leave(channel, user);
     }
 
-    /// Removes a member, and with the last one the channel.
+    /// Removes a member from a channel, and removes the channel if it is no longer needed.
     pub(super) fn leave(&mut self, channel: ChannelId, user: UserId) {
         self.channel_mut(channel).members.remove(&user);
         self.state.participant_mut(user).channels.remove(&channel);
@@ -202,7 +205,8 @@ impl ChannelShard {
         self.end_if_empty(channel);
     }
 
-    /// Creates a channel. Its id is the position of the next event.
+    /// Creates a channel and returns its ID. The ID contains the position of the next event, and `nth`
+    /// distinguishes channels that the same event creates.
     pub(super) fn create(&mut self, name: &str, folded: String, nth: u16) -> ChannelId {
         let id = ChannelId { shard: self.shard(), created: self.state.common.next_position(), nth };
         let channel = Channel::new(id, name, self.state.common.time_ms);
@@ -211,8 +215,10 @@ impl ChannelShard {
         id
     }
 
-    /// Removes a channel that has no members, is neither declared nor registered, and waits for no deadline,
-    /// including its history.
+    /// Removes a channel and its history if the channel has no members.
+    ///
+    /// The channel stays if it is declared in the settings, registered, awaiting a deletion deadline, or
+    /// retained for a disconnected member.
     pub(super) fn end_if_empty(&mut self, channel: ChannelId) {
         let is_kept = self.is_kept(channel)
             || self.registration(channel).is_some()
@@ -232,7 +238,7 @@ impl ChannelShard {
         self.channel(channel).ok_or(Refusal::NoSuchChannel)
     }
 
-    /// The caller must have checked that `channel` exists.
+    /// Returns a mutable reference to a channel. Panics if the channel does not exist.
     pub(super) fn channel_mut(&mut self, channel: ChannelId) -> &mut Channel {
         Arc::make_mut(self.state.channels.get_mut(&channel).expect("the caller checked that it exists"))
     }

@@ -1,4 +1,5 @@
-//! PRIVMSG, NOTICE and TAGMSG to channels and users. A message with an id is stored exactly once.
+//! PRIVMSG, NOTICE and TAGMSG to channels and users, and TOPIC. A message that has an ID is stored exactly
+//! once.
 
 use std::sync::Arc;
 
@@ -18,8 +19,10 @@ use crate::{
     outcome::Refusal,
 };
 
-/// How far the time of a message may be ahead of the log's. Clients page by time, so each message of a conversation is
-/// a millisecond later than the one before; a flood must not carry its channel into the future.
+/// Maximum amount by which a message's timestamp may be ahead of the log's clock.
+///
+/// Clients paginate by time, so each message in a conversation is stamped at least one millisecond after the
+/// previous message. This limit stops a flood from pushing timestamps far into the future.
 pub const MAX_LEAD_MS: u64 = 60_000;
 
 impl ChannelShard {
@@ -33,11 +36,12 @@ impl ChannelShard {
         if message.kind == MessageKind::Redact || (message.kind.is_text() && message.text.is_empty()) {
             return Err(Refusal::Malformed);
         }
-        // Check the id first: everything else may have changed since the first copy was stored.
+        // Check for a duplicate first, because the other checks may have different results than when the
+        // original was stored.
         if let Some(id) = message.id {
             self.state.ids(origin).map_or(Ok(()), |ids| ids.check(id, digest(target, message)))?;
         }
-        // It was under way when its account was deleted.
+        // The message was in flight when its author's account was deleted and erased.
         if message.author().is_some_and(|author| self.is_erased(author.number)) {
             return Err(Refusal::CannotSend);
         }
@@ -86,7 +90,7 @@ impl ChannelShard {
         })
     }
 
-    /// The sender of a message, as masks see it.
+    /// Returns the attributes of a message's sender that ban masks are matched against.
     pub(super) fn sender_of<'a>(&'a self, user: UserId, message: &'a Message) -> Person<'a> {
         let mut person = self.person(&message.prefix, self.identities.get(&user));
         if message.attribution.is_some() {
@@ -102,7 +106,8 @@ impl ChannelShard {
         self.state.refuse_forgotten(recipient, directory_position).map_err(|_| Refusal::NoSuchNick)
     }
 
-    /// The message's number in its conversation; 0 if it is not stored in history.
+    /// Returns the sequence number that the message gets in its conversation, or 0 if the message is not
+    /// stored in history.
     pub(super) fn next_number(&self, sender: UserId, target: &Target, message: &Message) -> u64 {
         if !is_for_history(target, message) {
             return 0;
@@ -110,7 +115,8 @@ impl ChannelShard {
         1 + self.history.last_number(self.conversation_of(sender, target, message))
     }
 
-    /// The time of the next event. See [`MAX_LEAD_MS`].
+    /// Returns the timestamp for the next event, in Unix milliseconds. A message may be stamped ahead of the
+    /// log's clock, by at most [`MAX_TIMESTAMP_LEAD_MS`].
     pub(super) fn time_of(&self, actor: Option<UserId>, kind: &EventKind) -> u64 {
         let now_ms = self.time_ms();
         let (Some(sender), EventKind::Message { target, message, number: 1.., .. }) = (actor, kind) else {
@@ -120,12 +126,12 @@ impl ChannelShard {
         let newest = self.part_of(self.conversation_of(sender, target, message)).newest();
         let last_ms = newest.map_or(0, |newest| newest.time_ms);
         let latest_ms = now_ms.saturating_add(MAX_LEAD_MS);
-        // A later time is that of a clock that was wrong.
+        // Ignore timestamps beyond the limit, which must have come from a wrong clock.
         let earlier = [last_ms, attribution.follows_ms].into_iter().filter(|time_ms| *time_ms <= latest_ms);
         earlier.map(|time_ms| time_ms.saturating_add(1)).fold(now_ms, u64::max).min(latest_ms)
     }
 
-    /// Adds a message that was just numbered to its conversation.
+    /// Adds a new message event to the history of its conversation. Ignores other events.
     pub(super) fn keep_message(&mut self, event: &Arc<Event>) {
         let EventKind::Message { target, number, message, .. } = &event.kind else { return };
         let Some(sender) = event.actor else { return };
@@ -187,10 +193,10 @@ impl ChannelShard {
     }
 }
 
-/// Truncates the text so that the line fits for every receiver and is the same in history.
+/// Truncates the message text so that the IRC line fits for every recipient and matches the text in history.
 ///
-/// This happens only here: proposals have the text as the client sent it. That is how a duplicate
-/// is recognised, even if the sender or the recipient has changed its nick meanwhile.
+/// Truncation happens only here. Proposals carry the original text, so that a duplicate is recognised even
+/// after the sender or the recipient has changed nick.
 fn truncated(message: &Arc<Message>, target: &Target, name: &str) -> Arc<Message> {
     // ":" prefix " PRIVMSG " target " :" text
     let status = usize::from(is_statusmsg(target));
@@ -207,12 +213,13 @@ fn truncated(message: &Arc<Message>, target: &Target, name: &str) -> Arc<Message
     Arc::new(Message { text: message.text[..text_bytes].to_owned(), ..Message::clone(message) })
 }
 
-/// Whether the message is a STATUSMSG, which only a part of the channel receives.
+/// Returns whether the target is a STATUSMSG target, which addresses only members with a minimum rank.
 fn is_statusmsg(target: &Target) -> bool {
     matches!(target, Target::Channel { at_least: Some(_), .. })
 }
 
-/// Whether the message is stored in history. A STATUSMSG would be shown to readers for whom it was not meant.
+/// Returns whether the message is stored in history. A STATUSMSG is not stored, because members below its
+/// minimum rank could then read it.
 fn is_for_history(target: &Target, message: &Message) -> bool {
     message.is_lasting() && !is_statusmsg(target)
 }

@@ -1,11 +1,15 @@
-//! Shards 1..=S: the channels whose names hash to the shard, and the direct messages to the users
-//! whose home shard it is.
+//! The state machine of a channel shard (shards 1 and above).
 //!
-//! - Channels: lists and who may do what (`channel.rs`), `membership.rs`, `admission.rs`, `modes.rs`,
-//!   `flood_limits.rs`, `declared.rs` channels, `registrations.rs`, members whose lost connection is not
-//!   announced yet (`absences.rs`), `lent_ranks.rs`.
-//! - Accounts: whose users are whose (`people.rs`), their channels (`standings.rs`).
-//! - Messages: `messages.rs` and their repetitions, `redaction.rs`, and `history/mod.rs`.
+//! A shard holds the channels whose names hash to the shard. It also holds the direct messages to the users
+//! whose IDs map to the shard, which is called their *home shard*.
+//!
+//! - Channels: state and permission checks (`channel.rs`), `membership.rs`, join restrictions
+//!   (`admission.rs`), `modes.rs`, `flood_limits.rs`, channels declared in the settings (`declared.rs`),
+//!   `registrations.rs`, members who lost their connection (`absences.rs`), and ranks that depend on the
+//!   identity provider (`provider_ranks.rs`).
+//! - Accounts: the account of each user (`user_accounts.rs`), and the channels of each account
+//!   (`account_channels.rs`).
+//! - Messages: sending and deduplication (`messages.rs`), `redaction.rs`, and `history/mod.rs`.
 
 mod absences;
 mod admission;
@@ -67,26 +71,34 @@ use crate::{
 
 type Identities = BTreeMap<UserId, Identity>;
 
+/// The state machine of one channel shard: its channels, their members, and the message history.
 #[derive(Clone, Debug)]
 pub struct ChannelShard {
     pub(crate) state: State,
-    /// Part of the state from feature level [`Absences::SINCE`] on.
+    /// The ranks and empty channels that are retained for members who lost their connection. Stored from
+    /// feature level [`Absences::SINCE`] on.
     absences: Absences,
-    /// The same.
+    /// The registered channels. Stored from feature level [`Absences::SINCE`] on.
     registrations: Registrations,
-    /// The same: who the users are, as of their last join.
+    /// The address and account name of each user at the user's latest join. Stored from feature level
+    /// [`Absences::SINCE`] on.
     identities: Identities,
-    /// The same: forgotten users whose direct conversations stay.
+    /// Users who left the room while signed in to an account, and whose direct conversations are therefore
+    /// retained. Stored from feature level [`Absences::SINCE`] on.
     forgotten_with_account: BTreeSet<UserId>,
-    /// The same.
+    /// The message rate limits of the channels. Stored from feature level [`Absences::SINCE`] on.
     flood_limits: FloodLimits,
-    /// Part of the state from feature level [`deletions::SINCE`](crate::deletions::SINCE) on.
+    /// Channels that were removed from the settings and are awaiting deletion. Stored from feature level
+    /// [`deletions::SINCE`](crate::deletions::SINCE) on.
     undeclared: UndeclaredChannels,
-    /// Part of the state from feature level [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
+    /// The mapping from users to their accounts. Stored from feature level
+    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
     people: People,
-    /// The same.
+    /// The invitations and join restrictions of each channel. Stored from feature level
+    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
     doors: Doors,
-    /// The same.
+    /// The channels that each account has joined. Stored from feature level
+    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
     standings: Standings,
     pub(crate) replay_buffer: ReplayBuffer,
     history: History,
@@ -94,7 +106,8 @@ pub struct ChannelShard {
     derived: Derived,
 }
 
-/// The state that a snapshot contains, in addition to the replay buffer and history.
+/// The core state of a channel shard, which snapshots contain at every feature level. The replay buffer and
+/// the history are encoded separately.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct State {
     pub(crate) common: CommonState,
@@ -103,32 +116,35 @@ pub(crate) struct State {
     channels: BTreeMap<ChannelId, Arc<Channel>>,
     participants: BTreeMap<UserId, Arc<Participant>>,
     forgotten: BTreeMap<UserId, Forgotten>,
-    /// Highest closing position that was pruned from `forgotten`.
+    /// The highest directory position at which a user who was pruned from `forgotten` left the room.
     pruned_through: Position,
-    /// How far the direct messages of each other shard have been copied to this one.
+    /// The progress of copying direct messages to this shard, for each source shard.
     copied: BTreeMap<ShardId, CopyCursor>,
-    /// Memberships of users who left a channel, by the position of the event by which they left, as
-    /// long as that event is in the replay buffer.
+    /// The last membership state of users who left a channel, keyed by the position of the PART or KICK
+    /// event. An entry is removed when its event is evicted from the replay buffer.
     departed: BTreeMap<Position, Member>,
-    /// Position of the last event of each channel that was evicted from the replay buffer.
+    /// For each channel, the position of its latest event that was evicted from the replay buffer.
     last_evicted_in_channel: BTreeMap<ChannelId, Position>,
-    /// The same for events that concerned one user alone.
+    /// For each user, the position of the latest user-specific event, such as a direct message, that was
+    /// evicted from the replay buffer.
     last_evicted_for_user: BTreeMap<UserId, Position>,
 }
 
+/// Lookup indexes that are rebuilt from the state when a snapshot is restored.
 #[derive(Clone, Debug, Default)]
 struct Derived {
+    /// Channel IDs by case-folded channel name.
     names: BTreeMap<String, ChannelId>,
-    /// The direct conversations of each person.
+    /// The direct conversations of each account or guest.
     directs: BTreeMap<PersonId, BTreeSet<ConversationKey>>,
-    /// Forgotten users, by the position of their closing.
+    /// The users whom the shard has removed, ordered by the directory position at which they left the room.
     by_closing: BTreeSet<(Position, UserId)>,
-    /// Position of the last direct message that each other shard has to copy.
+    /// For each other shard, the position of the latest direct message that must be copied to that shard.
     last_pending_copy: BTreeMap<ShardId, Position>,
 }
 
 impl ChannelShard {
-    /// Creates shard number `shard` of `shards` channel shards.
+    /// Creates an empty channel shard. `shard` must be between 1 and `shards`, the number of channel shards.
     pub fn new(shard: ShardId, shards: u16, lineage: Lineage) -> Self {
         assert!((1..=shards).contains(&shard.0), "channel shards are numbered 1..={shards}, not {shard}");
         Self {
@@ -160,7 +176,7 @@ impl ChannelShard {
         }
     }
 
-    /// Makes this the state of a new room, whose log continues behind `index`.
+    /// Attaches this state to the log of a new room. The new log continues after `index`.
     pub fn move_to_new_log(&mut self, index: Index, lineage: Lineage) {
         self.state.common.move_to_new_log(index, lineage);
     }
@@ -189,7 +205,7 @@ impl ChannelShard {
         self.state.channels.len()
     }
 
-    /// The channels of this shard that a user is in.
+    /// Returns the channels in this shard that `user` is a member of.
     pub fn channels_of(&self, user: UserId) -> impl Iterator<Item = ChannelId> + '_ {
         self.state
             .participants
@@ -198,8 +214,8 @@ impl ChannelShard {
             .flat_map(|participant| participant.channels.iter().map(|(channel, ())| *channel))
     }
 
-    /// The membership of the user who left a channel by the event at `position`, as long as that
-    /// event is in the replay buffer.
+    /// Returns the last membership state of the user who left a channel in the event at `position`. Returns
+    /// `None` once that event has been evicted from the replay buffer.
     pub(crate) fn departed(&self, position: Position) -> Option<&Member> {
         self.state.departed.get(&position)
     }

@@ -1,4 +1,4 @@
-//! MODE: applies those of the requested changes that have an effect.
+//! The channel MODE command. Requested changes that have no effect are skipped.
 
 use std::sync::Arc;
 
@@ -12,10 +12,11 @@ use crate::{
     settings::Limits,
 };
 
-/// Maximum number of changes in one command.
+/// Maximum number of mode changes in one MODE command.
 const MAX_MODE_CHANGES: usize = 64;
 
-/// Context of a mode change: user and rank, time, limits, and the feature level of the log.
+/// The context of a MODE command: the acting user and rank, the time, the limits, and the log's feature
+/// level.
 struct ModeContext<'a> {
     by: &'a Arc<str>,
     user: UserId,
@@ -26,8 +27,10 @@ struct ModeContext<'a> {
 }
 
 impl ChannelShard {
-    /// Changes modes; only operators may. If nothing changes, returns the first refusal of a single
-    /// change.
+    /// Applies the changes of a MODE command that the user's rank permits.
+    ///
+    /// If no change takes effect, returns the error of the first rejected change, or `NoChange` if none was
+    /// rejected.
     pub(super) fn mode(
         &mut self,
         user: UserId,
@@ -40,7 +43,7 @@ impl ChannelShard {
             return Err(Refusal::Malformed);
         }
         let found = self.known_channel(channel)?;
-        // A command may end with the loss of the own rank.
+        // Look up the rank only once, because the command may remove the user's own rank.
         let rank = match authority {
             Authority::ServerOperator => Some(MemberPrefix::Founder),
             Authority::Member => found.as_member(user)?.highest_prefix(),
@@ -85,7 +88,8 @@ impl ChannelShard {
         self.flood_limits.set(channel, limit).map(|()| ModeChange::Flood { limit })
     }
 
-    /// Turns on modes, and sets a key and a limit on messages, on behalf of the room.
+    /// Enables channel flags and sets the key and the flood limit on behalf of the server, without permission
+    /// checks.
     pub(super) fn set_modes(
         &mut self,
         channel: ChannelId,
@@ -97,9 +101,12 @@ impl ChannelShard {
         self.known_channel(channel)?;
         let limited = flood.and_then(|limit| self.limit_flood(channel, Some(limit)).ok());
         let found = self.channel_mut(channel);
-        let new = flags.iter().filter(|flag| found.flags.insert(**flag));
-        let mut changes: Vec<ModeChange> =
-            new.map(|flag| ModeChange::Flag { flag: *flag, set: true }).collect();
+        let mut changes = Vec::new();
+        for flag in flags {
+            if found.flags.insert(*flag) {
+                changes.push(ModeChange::Flag { flag: *flag, set: true });
+            }
+        }
         if key.is_some() && found.key.as_ref() != key {
             found.key = key.cloned();
             changes.push(ModeChange::Key { key: key.cloned() });
@@ -111,7 +118,7 @@ impl ChannelShard {
         Ok(EventKind::ModeChanged { channel, name: Arc::clone(&found.name), prefix: Arc::clone(by), changes })
     }
 
-    /// Gives a member a rank on behalf of the room.
+    /// Grants a rank to a member on behalf of the server, without permission checks.
     pub(super) fn grant(
         &mut self,
         channel: ChannelId,
@@ -130,7 +137,7 @@ impl ChannelShard {
 }
 
 impl Channel {
-    /// Refuses a change for which the user's rank is too low.
+    /// Checks that the user's rank is high enough for a mode change.
     fn may_change(&self, change: &ModeChange, context: &ModeContext<'_>) -> Result<(), Refusal> {
         let ModeContext { user, rank, level, .. } = *context;
         let needed = match change {
@@ -139,7 +146,7 @@ impl Channel {
             | ModeChange::Limit { .. }
             | ModeChange::Flood { .. } => MemberPrefix::Operator,
             ModeChange::List { .. } => MemberPrefix::HalfOperator,
-            // Everybody may give up a rank.
+            // Members may always give up their own rank.
             ModeChange::Member { prefix, user: own, set: false, .. }
                 if *own == user && level >= MemberPrefix::Founder.since() =>
             {
@@ -160,7 +167,7 @@ impl Channel {
         }
     }
 
-    /// Applies a change. Returns the change as it was made, or why it was refused.
+    /// Applies one mode change, and returns the change as it took effect.
     fn change(&mut self, change: &ModeChange, context: &ModeContext<'_>) -> Result<ModeChange, Refusal> {
         match change {
             ModeChange::Flag { flag, .. } if flag.since() > context.level => Err(Refusal::Malformed),
@@ -183,7 +190,7 @@ impl Channel {
                 replace(&mut self.limit, limit)?;
                 Ok(change.clone())
             }
-            // It is not a part of the channel.
+            // Flood limits are stored in the shard, not in the channel.
             ModeChange::Flood { .. } => Err(Refusal::Malformed),
             ModeChange::List { list, mask, set: true } => self.list_add(*list, mask, context),
             ModeChange::List { list, mask, set: false } => self.list_remove(*list, mask),
@@ -202,13 +209,13 @@ impl Channel {
         context: &ModeContext<'_>,
     ) -> Result<ModeChange, Refusal> {
         let mask = Mask::complete(mask).map_err(|_| Refusal::Malformed)?;
-        // The three lists share one limit, as `MAXLIST=beI:n` says.
-        let held = self.bans.len() + self.exceptions.len() + self.invitations.len();
+        // The three lists share one limit, as advertised by `MAXLIST=beI:n`.
+        let total_entries = self.bans.len() + self.exceptions.len() + self.invitations.len();
         let entries = self.list_mut(list);
         if entries.iter().any(|entry| entry.mask.eq_ignore_ascii_case(mask.as_str())) {
             return Err(Refusal::NoChange);
         }
-        if held >= usize::from(context.limits.list_entries) {
+        if total_entries >= usize::from(context.limits.list_entries) {
             return Err(Refusal::ListFull);
         }
         let mask = mask.as_str().to_owned();
@@ -219,11 +226,11 @@ impl Channel {
     fn list_remove(&mut self, list: ListKind, mask: &str) -> Result<ModeChange, Refusal> {
         let mask = Mask::complete(mask).map_err(|_| Refusal::Malformed)?;
         let entries = self.list_mut(list);
-        let place = entries
+        let index = entries
             .iter()
             .position(|entry| entry.mask.eq_ignore_ascii_case(mask.as_str()))
             .ok_or(Refusal::NoChange)?;
-        let mask = entries.remove(place).mask;
+        let mask = entries.remove(index).mask;
         Ok(ModeChange::List { list, mask, set: false })
     }
 

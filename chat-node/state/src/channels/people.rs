@@ -1,7 +1,8 @@
-//! The accounts of a shard's users, and the end of accounts.
+//! Tracks the accounts of a shard's users, and handles account deletion.
 //!
-//! Messages and rights name a [`PersonId`]. A guest who signs in keeps what was stored under its user, so the shard
-//! remembers whose visit that was. Other visits leave nothing behind.
+//! Messages and permissions refer to a [`PersonId`]. A guest who signs in keeps the data that was stored
+//! under the guest's user ID, so the shard records which account that former guest belongs to. Other users
+//! leave no such record.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,23 +20,29 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Time for which a shard remembers the end of an account. No proposal that names it is under way for so long.
+/// How long a shard remembers a deleted account. This is longer than any proposal that refers to the account
+/// can be in flight.
 const END_IS_REMEMBERED_MS: u64 = 86_400_000;
 
-/// Part of the state from feature level [`AccountNumber::SINCE`] on.
+/// A shard's mapping from users to accounts, and its list of recently deleted accounts. Stored from feature
+/// level [`AccountNumber::SINCE`] on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct People {
-    /// The accounts of participants, as far as commands have named them.
+    /// The account of each user, for the users whose account a command has reported to this shard.
     pub(super) accounts: BTreeMap<UserId, AccountNumber>,
-    /// The passes of members who lacked one when they joined.
+    /// The `+i` and `+k` exemptions that members had when they joined. Members who satisfied both modes have
+    /// no entry.
     pub(super) let_in: BTreeMap<(UserId, ChannelId), Passes>,
-    /// Participants who may have messages as guests.
+    /// Current users who may have sent messages without being signed in to an account.
     pub(super) wrote_as_guest: BTreeSet<UserId>,
-    /// Those of them who have left with an account, and the latest time of their messages.
+    /// Departed users who sent or received messages as guests and then signed in. Each value is the account
+    /// and an upper bound on the timestamps of those messages.
     visits: BTreeMap<UserId, (AccountNumber, u64)>,
     visits_by_account: BTreeSet<(AccountNumber, UserId)>,
-    /// The nicks with which guests have left, while they have direct conversations.
+    /// The last nick of each guest who has left the room. An entry is retained while the guest has direct
+    /// conversations.
     pub(super) last_nicks: BTreeMap<UserId, Arc<str>>,
+    /// Recently deleted accounts.
     ended: BTreeMap<AccountNumber, End>,
 }
 
@@ -46,23 +53,25 @@ struct End {
 }
 
 impl ChannelShard {
-    /// Called once, when the level has risen: earlier messages and invitations name only users.
+    /// Migrates the state when the log reaches the feature level that introduces account numbers. Earlier
+    /// messages and invitations refer only to user IDs.
     pub(super) fn begin_knowing_accounts(&mut self) {
         self.people.wrote_as_guest = self.state.participants.keys().copied().collect();
         self.move_invitations_to_doors();
     }
 
-    /// The account of a participant, if a command has named it.
+    /// Returns the user's account, if a command has reported it to this shard.
     pub fn known_account_of(&self, user: UserId) -> Option<AccountNumber> {
         self.people.accounts.get(&user).copied()
     }
 
-    /// The account to which a guest who has left had signed in.
+    /// Returns the account that a former guest signed in to before leaving the room.
     pub fn account_of_visit(&self, user: UserId) -> Option<AccountNumber> {
         self.people.visits.get(&user).map(|(account, _)| *account)
     }
 
-    /// The guests who signed in to the account after they had written or received messages here, and have left.
+    /// Returns the departed users who sent or received messages in this shard as guests and then signed in to
+    /// `account`.
     pub fn visits_of(&self, account: AccountNumber) -> impl Iterator<Item = UserId> + '_ {
         let all = (account, UserId(0))..=(account, UserId(u64::MAX));
         self.people.visits_by_account.range(all).map(|(_, user)| *user)
@@ -80,7 +89,8 @@ impl ChannelShard {
         self.people.ended.get(&account).is_some_and(|end| end.is_erased)
     }
 
-    /// Learns the account of a participant. The channels that it joined as a guest become the account's.
+    /// Records that `user` is signed in to `account`. Adds the user's current channels to the account's
+    /// channel list.
     pub(super) fn introduce(&mut self, user: UserId, account: AccountNumber) -> Result<EventKind, Refusal> {
         let is_new = self.known_account_of(user) != Some(account);
         if !is_new || self.knows_end_of(account) || !self.state.participants.contains_key(&user) {
@@ -93,14 +103,16 @@ impl ChannelShard {
         Ok(EventKind::Noted)
     }
 
-    /// The user is about to be forgotten, and its channels and messages stay with its account.
+    /// Transfers a departing user's channels and messages to the user's account. Must be called before the
+    /// user is removed from the shard.
     pub(super) fn hand_over(&mut self, user: UserId, account: AccountNumber) {
         if self.state.forgotten.contains_key(&user) || self.knows_end_of(account) {
             return;
         }
         self.keep_conversations(user);
         let _ = self.introduce(user, account);
-        // Another user of the account may have parted.
+        // Another user of the same account may have parted, which removed the channel from the account's
+        // list.
         for channel in self.channels_of(user).collect::<Vec<_>>() {
             if !self.has_standing(account, channel) {
                 self.take_over_membership(account, user, channel);
@@ -114,7 +126,8 @@ impl ChannelShard {
         }
     }
 
-    /// The user is forgotten.
+    /// Removes the account mapping of a user who has left the room. Saves the user's last nick if direct
+    /// conversations still refer to the user as a guest.
     pub(super) fn forget_person(&mut self, user: UserId, prefix: &str) {
         self.people.accounts.remove(&user);
         self.people.wrote_as_guest.remove(&user);
@@ -123,7 +136,9 @@ impl ChannelShard {
         }
     }
 
-    /// Forgets visits whose messages have expired. One that ended late holds up those that began after it.
+    /// Removes the records of former guests whose messages have all expired.
+    ///
+    /// Records are removed in order of user ID, so an unexpired record delays the removal of later records.
     pub(super) fn expire_visits(&mut self, oldest_allowed_ms: u64) {
         while let Some(visit) =
             self.people.visits.first_entry().filter(|visit| visit.get().1 < oldest_allowed_ms)

@@ -1,6 +1,7 @@
-//! REDACT: deletes one message, from history and from the events that resumes replay.
+//! The REDACT command, which deletes one message from history and from the replay buffer.
 //!
-//! The line that tells of it is a message of the same conversation. So it is replayed, stored and erased as those are.
+//! The REDACT notification is itself a message in the same conversation. It is replayed, stored and erased
+//! like any other message.
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ impl ChannelShard {
             return Err(Refusal::Malformed);
         }
         let (key, stamp) = **original;
-        let (name, may_write, limited_in) = match (target, key) {
+        let (name, may_write, rate_limited_channel) = match (target, key) {
             (Target::Channel { channel, at_least: None }, ConversationKey::Channel(of)) if *channel == of => {
                 let channel = self.known_channel(of)?;
                 if !is_own {
@@ -44,17 +45,19 @@ impl ChannelShard {
             _ => return Err(Refusal::Malformed),
         };
         let is_erased = message.author().is_some_and(|author| self.is_erased(author.number));
-        let (is_kept, at) = (self.part_of(key).keeps(&stamp), self.state.common.next_position());
+        let is_kept = self.part_of(key).keeps(&stamp);
+        let at = self.state.common.next_position();
         match &mut self.history {
             History::Summarized(summaries) if is_kept && !is_erased => summaries.redact(key, &stamp, at),
             _ => return Err(Refusal::NoSuchMessage),
         }
         self.replay_buffer.erase_at(stamp.at);
-        // A reason is a message to the others, and the deletion must not depend on it.
+        // Other users see the reason, so it is subject to the same checks as a message. If a check fails,
+        // only the reason is dropped, and the deletion still takes effect.
         let now_ms = self.state.common.age_ms();
         let keeps_reason = may_write
             && !message.text.is_empty()
-            && limited_in
+            && rate_limited_channel
                 .is_none_or(|channel| self.flood_limits.count(channel, user, message, now_ms).is_ok());
         let message = if keeps_reason {
             Arc::clone(message)

@@ -1,4 +1,4 @@
-//! Registered channels: they stay without members, and accounts have ranks in them.
+//! Registered channels, which persist without members and assign ranks to accounts.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,24 +14,24 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Maximum number of registered channels of a shard.
+/// Maximum number of registered channels per shard.
 const MAX_REGISTERED: usize = 10_000;
 
-/// Part of the state from the feature level on that has accounts.
+/// The registrations of a shard's channels. Stored from the feature level that introduced accounts.
 pub(crate) type Registrations = BTreeMap<ChannelId, Arc<Registration>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
     pub founder: AccountId,
     pub registered_at_ms: u64,
-    /// A directory position at which the founder's account existed.
+    /// A position in the directory shard at which the founder's account was known to exist.
     founder_seen: Position,
-    /// Further accounts and their ranks, by folded name.
+    /// The access list: accounts other than the founder and their ranks, keyed by case-folded account name.
     access: BTreeMap<String, (AccountId, MemberPrefix)>,
 }
 
 impl Registration {
-    /// The rank that the account has a right to.
+    /// Returns the rank that the account is entitled to in this channel, if any.
     pub fn rank_of(&self, account: &AccountId) -> Option<MemberPrefix> {
         if self.founder == *account {
             return Some(MemberPrefix::Founder);
@@ -40,7 +40,7 @@ impl Registration {
         (listed == account).then_some(*rank)
     }
 
-    /// The accounts other than the founder's, and their ranks.
+    /// Returns the account names and ranks in the access list, excluding the founder.
     pub fn access(&self) -> impl ExactSizeIterator<Item = (&str, MemberPrefix)> {
         self.access.values().map(|(account, rank)| (&*account.name, *rank))
     }
@@ -55,7 +55,7 @@ impl ChannelShard {
         self.registrations.iter().map(|(channel, registration)| (*channel, &**registration))
     }
 
-    /// Registered channels whose founder's account was deleted.
+    /// Returns the registered channels whose founder's account has been deleted.
     pub fn abandoned_channels<'a>(
         &'a self,
         directory: &'a Directory,
@@ -100,12 +100,12 @@ impl ChannelShard {
         rank: Option<MemberPrefix>,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
-        let most = usize::from(self.settings().limits.list_entries);
+        let max_entries = usize::from(self.settings().limits.list_entries);
         let found = Arc::make_mut(self.registrations.get_mut(&channel).ok_or(Refusal::NoChange)?);
         found.check_founder(by, authority)?;
         let name = folded(&account.name);
         let has_changed = match rank {
-            Some(_) if !found.access.contains_key(&name) && found.access.len() >= most => {
+            Some(_) if !found.access.contains_key(&name) && found.access.len() >= max_entries => {
                 return Err(Refusal::ListFull);
             }
             Some(rank) => {
@@ -136,7 +136,7 @@ impl ChannelShard {
 
 impl Registration {
     fn check_founder(&self, by: &AccountId, authority: Authority) -> Result<(), Refusal> {
-        let may = self.founder == *by || authority == Authority::ServerOperator;
-        if may { Ok(()) } else { Err(Refusal::NotOperator) }
+        let is_allowed = self.founder == *by || authority == Authority::ServerOperator;
+        if is_allowed { Ok(()) } else { Err(Refusal::NotOperator) }
     }
 }

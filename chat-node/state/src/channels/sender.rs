@@ -1,5 +1,7 @@
-//! Senders: the users who act in a shard, with the highest generation and the message ids of each
-//! session.
+//! Per-session state of the users who act in a shard.
+//!
+//! The shard tracks each session's highest generation, to reject proposals from a replaced connection. It
+//! also tracks recent message IDs, to detect duplicates.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -14,13 +16,13 @@ use crate::{
     small_map::SmallMap,
 };
 
-/// How far below a session's highest message id duplicates are recognised.
+/// Size of the deduplication window. Duplicates are detected for message IDs up to this far below a session's
+/// highest ID.
 pub const ID_WINDOW: u64 = 1024;
-/// Maximum number of sessions of one user that a shard remembers. Over it, the oldest is dropped
-/// first.
+/// Maximum number of sessions that a shard tracks per user. Beyond this limit, the oldest session is dropped.
 pub const SESSIONS_PER_USER: usize = 64;
 
-/// A user who acted in this shard or received a message here.
+/// A user who has sent a command to this shard or received a direct message in it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Participant {
     pub(crate) channels: SmallMap<ChannelId>,
@@ -33,11 +35,12 @@ pub(crate) struct Sender {
     ids: Ids,
 }
 
-/// The message ids of a session: the highest one, and those stored within [`ID_WINDOW`] below it.
+/// The recent message IDs of a session, used to detect duplicates. Covers the highest ID and the
+/// [`MESSAGE_ID_WINDOW`] IDs below it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Ids {
     highest: u64,
-    /// Ascending by id.
+    /// The IDs within the window, in ascending order.
     stored: VecDeque<StoredId>,
 }
 
@@ -49,8 +52,10 @@ struct StoredId {
 }
 
 impl Ids {
-    /// Refuses an id that was stored before, or that may have been. A stored id is checked before
-    /// the window, which decides the answer to the client.
+    /// Rejects a message ID that was already used, or that is too old to check.
+    ///
+    /// Stored IDs are checked before the window's lower bound. This order determines which error the client
+    /// receives.
     pub(crate) fn check(&self, id: u64, digest: u64) -> Result<(), Refusal> {
         if let Ok(found) = self.find(id) {
             let stored = self.stored[found];
@@ -63,10 +68,10 @@ impl Ids {
         if id < self.window_start() { Err(Refusal::DuplicateWindow) } else { Ok(()) }
     }
 
-    /// Stores an id that passed [`Self::check`].
+    /// Records a message ID that has passed [`Self::check`].
     pub(crate) fn store(&mut self, id: u64, digest: u64, position: Position) {
-        if let Err(place) = self.find(id) {
-            self.stored.insert(place, StoredId { id, position, digest });
+        if let Err(index) = self.find(id) {
+            self.stored.insert(index, StoredId { id, position, digest });
         }
         self.highest = self.highest.max(id);
         let start = self.window_start();
@@ -87,42 +92,46 @@ impl Ids {
     }
 }
 
-/// Hash of the message's target and content as sent, by which a duplicate is recognised. It does
-/// not cover the prefix, which changes with the nick, nor the text as truncated for that prefix.
+/// Returns an FNV-1a hash of a message's target and original content, used to detect duplicates.
+///
+/// The hash excludes the sender's prefix, which changes with the nick. It covers the untruncated text,
+/// because truncation depends on the prefix.
 pub(crate) fn digest(target: &Target, message: &Message) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
-    let mut eat = |bytes: &[u8]| {
+    let mut update = |bytes: &[u8]| {
         for byte in bytes {
             hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
         }
     };
     match target {
         Target::Channel { channel, at_least } => {
-            eat(&[1, at_least.map_or(0, |prefix| 1 + prefix as u8)]);
-            eat(&channel.shard.0.to_le_bytes());
-            eat(&channel.created.0.to_le_bytes());
-            eat(&channel.nth.to_le_bytes());
+            update(&[1, at_least.map_or(0, |prefix| 1 + prefix as u8)]);
+            update(&channel.shard.0.to_le_bytes());
+            update(&channel.created.0.to_le_bytes());
+            update(&channel.nth.to_le_bytes());
         }
         Target::User { user } => {
-            eat(&[2]);
-            eat(&user.0.to_le_bytes());
+            update(&[2]);
+            update(&user.0.to_le_bytes());
         }
     }
-    eat(&[match message.kind {
+    update(&[match message.kind {
         MessageKind::Privmsg => 1,
         MessageKind::Notice => 2,
         MessageKind::Tagmsg => 3,
         MessageKind::Redact => 4,
     }]);
-    eat(&(message.text.len() as u64).to_le_bytes());
-    eat(message.text.as_bytes());
-    eat(message.tags.as_bytes());
+    update(&(message.text.len() as u64).to_le_bytes());
+    update(message.text.as_bytes());
+    update(message.tags.as_bytes());
     hash
 }
 
 impl ChannelShard {
-    /// The origin of a proposal, unless its user was forgotten or its generation is outdated. Lower
-    /// generations are refused from now on.
+    /// Validates the session that sent a proposal, and returns the proposal's origin.
+    ///
+    /// Fails if the user has left the room, or if the shard has already seen a higher generation of the
+    /// session. Otherwise, records the generation so that older ones are rejected.
     pub(super) fn admit_session(&mut self, proposal: &Proposal) -> Result<Origin, Refusal> {
         let origin = proposal.origin.ok_or(Refusal::Malformed)?;
         self.state.refuse_forgotten(origin.user, proposal.directory_position)?;
@@ -162,10 +171,11 @@ impl State {
     #[cfg(feature = "mutations")]
     pub(super) fn without_ids(mut self) -> Self {
         if crate::known_bugs::is_active(crate::known_bugs::Mutation::DeduplicationNotInSnapshot) {
-            let participant = self.participants.values_mut().map(Arc::make_mut);
-            participant
-                .flat_map(|participant| participant.sessions.values_mut())
-                .for_each(|sender| sender.ids = Ids::default());
+            for participant in self.participants.values_mut().map(Arc::make_mut) {
+                for sender in participant.sessions.values_mut() {
+                    sender.ids = Ids::default();
+                }
+            }
         }
         self
     }

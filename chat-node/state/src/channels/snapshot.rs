@@ -1,4 +1,7 @@
-//! Snapshot and restore of a channel shard. Its messages are stored next to it: in segments, or as `early_snapshot.rs` has it.
+//! Snapshot and restore of a channel shard.
+//!
+//! Messages are stored separately from the state: in segments, or below feature level 5 in the format of
+//! `legacy_snapshot.rs`.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -27,8 +30,10 @@ use crate::{
     snapshot::{Content, RestoreError, decode_state, encode, encode_added, take_added},
 };
 
-/// The state at one position. Cheap to take, because it shares all data that does not change
-/// meanwhile. Encode it on another thread.
+/// A point-in-time copy of a channel shard's state.
+///
+/// Taking a snapshot is cheap, because unchanged data is shared with the live state. Encode it on another
+/// thread.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     state: State,
@@ -46,11 +51,12 @@ pub struct Snapshot {
     tail: Tail,
 }
 
-/// An event of the replay buffer.
+/// An event of the replay buffer, as it is encoded in a snapshot.
 #[derive(Serialize, Deserialize)]
 enum ReplayEvent<E> {
     Whole(E),
-    /// A message that a chunk contains at this position; only below feature level 5.
+    /// A placeholder for a message that is stored in a history chunk at the same position. Used only below
+    /// feature level 5.
     InHistory,
 }
 
@@ -66,15 +72,17 @@ impl Snapshot {
     /// Encodes everything except the messages in history.
     pub fn encode_state(&self) -> Vec<u8> {
         let (mut in_history, mut index) = (HashSet::new(), Vec::new());
-        if let History::Early(early) = &self.history {
-            let own = early.records().filter(|record| record.source == self.state.common.shard);
-            (in_history, index) = (own.map(|record| record.at).collect(), early.index());
+        if let History::Early(legacy) = &self.history {
+            let own = legacy.records().filter(|record| record.source == self.state.common.shard);
+            in_history = own.map(|record| record.at).collect();
+            index = legacy.index();
         }
         let events: Vec<ReplayEvent<&Event>> = self
             .replay_buffer
             .after(Position(0))
             .map(|event| {
-                // Reading the position of each event would fetch all of them from memory twice.
+                // Skip the lookup if the set is empty: reading each event's position would load all events
+                // from memory twice.
                 if !in_history.is_empty() && in_history.contains(&event.position) {
                     ReplayEvent::InHistory
                 } else {
@@ -112,35 +120,40 @@ impl Snapshot {
         bytes
     }
 
-    /// The messages that exist. None below feature level 5, which has no segments.
+    /// Returns the filter that decides which stored messages are still part of history. Returns `None` below
+    /// feature level 5, which has no segments.
     pub fn retention(&self) -> Option<Retention> {
         let History::Summarized(summaries) = &self.history else { return None };
         let common = &self.state.common;
         Some(Retention::new(summaries, common.position, common.time_ms, common.history_limits().max_bytes))
     }
 
-    /// Position up to which the messages are in segments only.
+    /// Returns the position up to which messages are stored only in segments and no longer in memory.
     pub fn stored_through(&self) -> Position {
         self.tail.after
     }
 
-    /// The later messages by conversation, then position. Some may be gone.
+    /// Returns the messages that are not yet in a segment, ordered by conversation and then position. May
+    /// include messages that have since expired or been deleted.
     pub fn tail(&self) -> impl Iterator<Item = (ConversationKey, &Record)> {
         let conversations = self.tail.conversations.iter();
         conversations.flat_map(|(key, records)| records.iter().map(|record| (*key, record)))
     }
 
-    /// Below feature level 5: encodes the messages after a position in chunks of about `chunk_bytes`. Returns each with
-    /// the position up to which it has the messages.
+    /// Encodes the messages after position `after` into chunks of about `chunk_bytes`, in the format used
+    /// below feature level 5.
+    ///
+    /// Returns each chunk with the position of its last message. Returns no chunks from feature level 5 on.
     pub fn encode_early_history(&self, after: Position, chunk_bytes: usize) -> Vec<(Position, Vec<u8>)> {
-        let History::Early(early) = &self.history else { return Vec::new() };
-        early.encode_chunks(after, chunk_bytes)
+        let History::Early(legacy) = &self.history else { return Vec::new() };
+        legacy.encode_chunks(after, chunk_bytes)
     }
 
-    /// Below feature level 5: the position of the oldest message, and the size of all.
+    /// Returns the position of the oldest message and the total size of the history in bytes. Returns `None`
+    /// if the history is empty, and from feature level 5 on.
     pub fn early_history(&self) -> Option<(Position, u64)> {
-        let History::Early(early) = &self.history else { return None };
-        Some((early.oldest()?, early.records().map(Record::bytes).sum()))
+        let History::Early(legacy) = &self.history else { return None };
+        Some((legacy.oldest()?, legacy.records().map(Record::bytes).sum()))
     }
 }
 
@@ -160,19 +173,21 @@ impl ChannelShard {
             replay_buffer: self.replay_buffer.clone(),
             history: match &self.history {
                 History::Summarized(summaries) => History::Summarized(summaries.without_indexes()),
-                early @ History::Early(_) => early.clone(),
+                legacy @ History::Early(_) => legacy.clone(),
             },
             tail: self.tail.clone(),
         }
     }
 
-    /// Encodes the current state. Outside the thread that applies entries, use [`Self::snapshot`].
+    /// Encodes the current state on the calling thread. To encode on another thread, use [`Self::snapshot`].
     pub fn encode_state(&self) -> Vec<u8> {
         self.snapshot().encode_state()
     }
 
-    /// Restores a shard. Below feature level 5, `chunks` must contain every message in history, in any order. From then
-    /// on they are not read, and the shard relies on segments for all its messages.
+    /// Restores a shard from an encoded snapshot.
+    ///
+    /// Below feature level 5, `chunks` must contain every message in history, in any order. From level 5 on,
+    /// `chunks` is ignored and all messages are read from segments.
     pub fn restore<'a>(state: &[u8], chunks: impl Iterator<Item = &'a [u8]>) -> Result<Self, RestoreError> {
         type Stored = (State, Position, Vec<ReplayEvent<Arc<Event>>>, Vec<ConversationIndex>);
         let ((mut state, oldest, events, index), mut added): (Stored, _) =
@@ -181,15 +196,18 @@ impl ChannelShard {
         let (absences, registrations, identities, forgotten_with_account, flood_limits): Added =
             take_added(state.common.level >= Absences::SINCE, &mut added)?;
         state.common.doubted_jump = take_added(state.common.level >= DoubtedJump::SINCE, &mut added)?;
-        let undeclared;
-        (state.common.grace, undeclared) = take_added(state.common.level >= deletions::SINCE, &mut added)?;
+        let (grace, undeclared) = take_added(state.common.level >= deletions::SINCE, &mut added)?;
+        state.common.grace = grace;
         state.common.replay_budget = take_added(state.common.level >= ReplayBudget::SINCE, &mut added)?;
-        let (people, doors, standings) = take_added(state.common.level >= AccountNumber::SINCE, &mut added)?;
+        let (user_accounts, admission_states, account_channels) =
+            take_added(state.common.level >= AccountNumber::SINCE, &mut added)?;
         #[cfg(feature = "mutations")]
         let state = state.without_ids();
         let shard = state.common.shard;
         if !(1..=state.shards).contains(&shard.0) {
-            return Err(RestoreError::Contradiction("the room has no channel shard of its number"));
+            return Err(RestoreError::Contradiction(
+                "its shard number is not one of the room's channel shards",
+            ));
         }
         let has_segments = state.common.level >= SEGMENTS_SINCE;
         let chunks = Chunks::decode(&state.common, chunks.take_while(|_| !has_segments))?;
@@ -210,8 +228,8 @@ impl ChannelShard {
             });
         }
         let replay_buffer = ReplayBuffer::refill(oldest, whole, state.common.position)?;
-        let derived = Derived::of(&state, &history);
-        if derived.names.len() != state.channels.len() {
+        let indexes = Derived::of(&state, &history);
+        if indexes.names.len() != state.channels.len() {
             return Err(RestoreError::Contradiction("two channels have the same name"));
         }
         Ok(Self {
@@ -222,13 +240,13 @@ impl ChannelShard {
             forgotten_with_account,
             flood_limits,
             undeclared,
-            people,
-            doors,
-            standings,
+            people: user_accounts,
+            doors: admission_states,
+            standings: account_channels,
             replay_buffer,
             history,
             tail,
-            derived,
+            derived: indexes,
         })
     }
 }
@@ -241,8 +259,8 @@ impl Derived {
             ..Self::default()
         };
         history.keys().into_iter().for_each(|key| derived.index_direct(key));
-        let History::Early(early) = history else { return derived };
-        for (_, conversation) in early.conversations.iter().filter(|(key, _)| key.people().is_some()) {
+        let History::Early(legacy) = history else { return derived };
+        for (_, conversation) in legacy.conversations.iter().filter(|(key, _)| key.people().is_some()) {
             for record in conversation.records.iter().filter(|record| record.source == state.common.shard) {
                 let dest = record.event.actor.map(|sender| home_shard(sender, state.shards));
                 let last = derived.last_pending_copy.entry(dest.unwrap_or(record.source)).or_default();

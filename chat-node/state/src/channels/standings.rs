@@ -1,5 +1,8 @@
-//! The channels of each account: those that it has joined and not left on purpose, and the locks that it passes there.
-//! They outlast its visits, and the list outlasts the channels.
+//! The channel list of each account: the channels that the account has joined and has neither parted nor been
+//! kicked from.
+//!
+//! Each entry also records whether the account is exempt from the channel's `+i` and `+k` modes. Entries
+//! persist after the account disconnects, and even after the channel is deleted.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,22 +19,27 @@ use crate::{
     small_map::SmallMap,
 };
 
-/// By account, then by the folded name of the channel. Part of the state from feature level [`AccountNumber::SINCE`] on.
+/// The channel list of each account, keyed by account and then by case-folded channel name. Stored from
+/// feature level [`AccountNumber::SINCE`] on.
 pub(super) type Standings = BTreeMap<AccountNumber, Arc<SmallMap<SharedText, Standing>>>;
 
+/// An entry in an account's channel list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Standing {
-    /// A later channel of the same name has locks of its own.
+    /// The ID of the joined channel. The exemptions do not apply to a later channel with the same name.
     channel: ChannelId,
     #[serde(deserialize_with = "crate::shared_text::deserialize")]
     name: Arc<str>,
     joined: Position,
-    /// When the account last passed `+i` and `+k`. A lock that was set later is not passed.
+    /// The position at which the account was last exempted from `+i`. The exemption is void if `+i` was set
+    /// again later.
     passed_invite_only: Option<Position>,
+    /// The position at which the account was last exempted from `+k`. The exemption is void if a key was set
+    /// later.
     passed_key: Option<Position>,
 }
 
-/// The locks of a channel that somebody passes.
+/// Whether a user may join a channel despite its `+i` (invite-only) and `+k` (key) modes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Passes {
     pub(super) invite_only: bool,
@@ -43,12 +51,12 @@ fn key(name: &str) -> SharedText {
 }
 
 impl ChannelShard {
-    /// The names of an account's channels in this shard.
+    /// Returns the names of the channels in this shard that are in the account's channel list.
     pub fn channels_of_account(&self, account: AccountNumber) -> impl Iterator<Item = &Arc<str>> {
         self.standings
             .get(&account)
             .into_iter()
-            .flat_map(|standings| standings.iter())
+            .flat_map(|channels| channels.iter())
             .map(|(_, found)| &found.name)
     }
 
@@ -62,71 +70,79 @@ impl ChannelShard {
     }
 
     pub(super) fn passes_of(&self, account: AccountNumber, channel: ChannelId) -> Passes {
-        let Some(standing) = self.standing(account, channel) else { return Passes::default() };
-        let locked_at = self.door(channel).map(|door| (door.invite_only_at, door.key_at)).unwrap_or_default();
+        let Some(entry) = self.standing(account, channel) else { return Passes::default() };
+        let (invite_only_at, key_at) = self
+            .door(channel)
+            .map(|admission| (admission.invite_only_at, admission.key_at))
+            .unwrap_or_default();
         Passes {
-            invite_only: standing.passed_invite_only >= Some(locked_at.0),
-            key: standing.passed_key >= Some(locked_at.1),
+            invite_only: entry.passed_invite_only >= Some(invite_only_at),
+            key: entry.passed_key >= Some(key_at),
         }
     }
 
-    /// The account is in the channel, and passes these locks besides those that it did.
-    pub(super) fn keep_standing(&mut self, account: AccountNumber, channel: ChannelId, passes: Passes) {
+    /// Adds a channel to the account's channel list, or refreshes its entry. The given `+i` and `+k`
+    /// exemptions are added to the account's existing ones.
+    pub(super) fn keep_standing(&mut self, account: AccountNumber, channel: ChannelId, exemptions: Passes) {
         let Some(name) = self.channel(channel).map(|found| Arc::clone(&found.name)) else { return };
         if self.knows_end_of(account) {
             return;
         }
-        let (earlier, at) = (self.passes_of(account, channel), self.state.common.next_position());
-        let most = usize::from(self.settings().limits.channels_per_user);
-        let standing = Standing {
+        let earlier = self.passes_of(account, channel);
+        let at = self.state.common.next_position();
+        let max_channels = usize::from(self.settings().limits.channels_per_user);
+        let entry = Standing {
             channel,
             name,
             joined: at,
-            passed_invite_only: (earlier.invite_only || passes.invite_only).then_some(at),
-            passed_key: (earlier.key || passes.key).then_some(at),
+            passed_invite_only: (earlier.invite_only || exemptions.invite_only).then_some(at),
+            passed_key: (earlier.key || exemptions.key).then_some(at),
         };
-        let standings = Arc::make_mut(self.standings.entry(account).or_default());
-        standings.insert(key(&standing.name), standing);
-        if standings.len() > most
+        let channels = Arc::make_mut(self.standings.entry(account).or_default());
+        channels.insert(key(&entry.name), entry);
+        if channels.len() > max_channels
             && let Some(oldest) =
-                standings.iter().min_by_key(|(_, found)| found.joined).map(|(name, _)| name.clone())
+                channels.iter().min_by_key(|(_, found)| found.joined).map(|(name, _)| name.clone())
         {
-            standings.remove(&oldest);
+            channels.remove(&oldest);
         }
     }
 
-    /// Notes the locks that a new member has not passed by itself. Few do that: they came by a list or a rank.
-    pub(super) fn note_entry(&mut self, user: UserId, channel: ChannelId, passes: Passes) {
+    /// Records the exemptions of a new member who joined without satisfying `+i` or `+k`. This is rare: such
+    /// a member was admitted by a mask list or a rank.
+    pub(super) fn note_entry(&mut self, user: UserId, channel: ChannelId, exemptions: Passes) {
         let Some(found) = self.channel(channel) else { return };
-        let passes = Passes {
-            invite_only: passes.invite_only || !found.has(ChannelFlag::InviteOnly),
-            key: passes.key || found.key.is_none(),
+        let exemptions = Passes {
+            invite_only: exemptions.invite_only || !found.has(ChannelFlag::InviteOnly),
+            key: exemptions.key || found.key.is_none(),
         };
-        if !(passes.invite_only && passes.key) {
-            self.people.let_in.insert((user, channel), passes);
+        if !(exemptions.invite_only && exemptions.key) {
+            self.people.let_in.insert((user, channel), exemptions);
         }
     }
 
-    /// Gives the account the standing of one of its users who is a member.
+    /// Adds a channel that `user` is a member of to the account's channel list, with the user's `+i` and `+k`
+    /// exemptions.
     pub(super) fn take_over_membership(&mut self, account: AccountNumber, user: UserId, channel: ChannelId) {
         let Some(joined) =
             self.channel(channel).and_then(|found| found.member(user)).map(|member| member.joined)
         else {
             return;
         };
-        let (at_join, door) = (self.people.let_in.get(&(user, channel)), self.door(channel));
-        let passes = Passes {
+        let (at_join, admission) = (self.people.let_in.get(&(user, channel)), self.door(channel));
+        let exemptions = Passes {
             invite_only: at_join.is_none_or(|had| had.invite_only)
-                || door.is_some_and(|door| door.invite_only_at > joined),
-            key: at_join.is_none_or(|had| had.key) || door.is_some_and(|door| door.key_at > joined),
+                || admission.is_some_and(|admission| admission.invite_only_at > joined),
+            key: at_join.is_none_or(|had| had.key)
+                || admission.is_some_and(|admission| admission.key_at > joined),
         };
-        self.keep_standing(account, channel, passes);
+        self.keep_standing(account, channel, exemptions);
     }
 
-    pub(super) fn let_members_pass(&mut self, channel: ChannelId, passes: Passes) {
+    pub(super) fn let_members_pass(&mut self, channel: ChannelId, exemptions: Passes) {
         let members = self.channel(channel).into_iter().flat_map(|found| found.members.keys());
         for account in members.filter_map(|user| self.known_account_of(*user)).collect::<Vec<_>>() {
-            self.keep_standing(account, channel, passes);
+            self.keep_standing(account, channel, exemptions);
         }
     }
 
@@ -136,11 +152,12 @@ impl ChannelShard {
         }
     }
 
-    /// Ends the standing by the channel's name: it may be that of a channel that has ended.
+    /// Removes a channel from the account's channel list. Takes a name instead of an ID, because the channel
+    /// may no longer exist.
     pub(super) fn unlist(&mut self, account: AccountNumber, name: &str) -> Result<EventKind, Refusal> {
-        let standings = self.standings.get_mut(&account).ok_or(Refusal::NoChange)?;
-        Arc::make_mut(standings).remove(&key(name)).ok_or(Refusal::NoChange)?;
-        if standings.is_empty() {
+        let channels = self.standings.get_mut(&account).ok_or(Refusal::NoChange)?;
+        Arc::make_mut(channels).remove(&key(name)).ok_or(Refusal::NoChange)?;
+        if channels.is_empty() {
             self.standings.remove(&account);
         }
         Ok(EventKind::Noted)

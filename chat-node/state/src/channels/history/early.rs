@@ -1,5 +1,6 @@
-//! History below feature level 5: every message is part of the state. Entries of those levels must have the effect that
-//! they had in released programs, so none of these rules may change.
+//! History below feature level 5, where every message is part of the replicated state.
+//!
+//! These rules must not change: entries at those levels must have the same effect as in released versions.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -15,36 +16,39 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EarlyHistory {
     pub(crate) conversations: BTreeMap<ConversationKey, Arc<Conversation>>,
-    /// Conversations, by the time of their oldest message.
+    /// Index of the conversations, ordered by the timestamp of their oldest message.
     by_age: BTreeSet<(u64, ConversationKey)>,
     by_size: BTreeSet<(u64, ConversationKey)>,
     pub(super) bytes: u64,
-    /// Conversations that have ended since the shard last looked.
+    /// Conversations that were removed and have yet to be dropped from the shard's indexes.
     pub(super) ended: Vec<ConversationKey>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Conversation {
     pub(crate) last_number: u64,
-    /// In a direct conversation, the users who read it here and were not forgotten.
+    /// The users who still read this direct conversation from this shard. Empty for a channel.
     pub(crate) owners: BTreeSet<UserId>,
-    /// In order of time. A direct conversation has originals and copies.
+    /// The messages in chronological order. A direct conversation may include copies from another shard.
     pub(crate) records: Arc<VecDeque<Record>>,
     bytes: u64,
 }
 
-/// The limits on history, with the one on the size of a conversation.
+/// The history limits below feature level 5, which include a size limit per conversation.
 #[derive(Clone, Copy)]
-pub(crate) struct EarlyLimits(pub(crate) HistoryLimits, pub(crate) u64);
+pub(crate) struct EarlyLimits {
+    pub(crate) history: HistoryLimits,
+    pub(crate) max_conversation_bytes: u64,
+}
 
 impl Conversation {
     pub(crate) fn refill(last_number: u64, owners: BTreeSet<UserId>, records: VecDeque<Record>) -> Self {
         Self { last_number, owners, bytes: records.iter().map(Record::bytes).sum(), records: records.into() }
     }
 
-    /// Inserts a record after all records that are not newer, and after all others of its source.
+    /// Inserts a record in timestamp order, but always after the existing records from the same source shard.
     fn insert(&mut self, record: Record) {
-        // The time of a source goes back when its clock was wrong, its positions never do.
+        // A shard's timestamps can go backwards after a clock error, but its positions cannot.
         let is_newer =
             |other: &&Record| other.event.time_ms > record.event.time_ms && other.source != record.source;
         let at = self.records.len() - self.records.iter().rev().take_while(is_newer).count();
@@ -52,8 +56,9 @@ impl Conversation {
         Arc::make_mut(&mut self.records).insert(at, record);
     }
 
-    fn exceeds(&self, EarlyLimits(limits, most_bytes): EarlyLimits) -> bool {
-        self.records.len() > limits.max_messages as usize || self.bytes > most_bytes
+    fn exceeds(&self, limits: EarlyLimits) -> bool {
+        self.records.len() > limits.history.max_messages as usize
+            || self.bytes > limits.max_conversation_bytes
     }
 
     fn trim(&mut self, limits: EarlyLimits) {
@@ -82,7 +87,8 @@ impl EarlyHistory {
         self.change(key, |empty| *empty = conversation);
     }
 
-    /// `owners` count if the conversation has none.
+    /// Adds a message to a conversation and enforces the limits. `owners` is used only if the conversation
+    /// has no owners yet.
     pub(crate) fn add(
         &mut self,
         key: ConversationKey,
@@ -98,20 +104,20 @@ impl EarlyHistory {
             conversation.insert(record);
             conversation.trim(limits);
         });
-        self.enforce_size(limits.0.max_bytes);
+        self.enforce_size(limits.history.max_bytes);
     }
 
     pub(super) fn enforce(&mut self, limits: EarlyLimits) {
         let over = self.conversations.iter().filter(|(_, conversation)| conversation.exceeds(limits));
         for key in over.map(|(key, _)| *key).collect::<Vec<_>>() {
             self.change(key, |conversation| conversation.trim(limits));
-            self.enforce_size(limits.0.max_bytes);
+            self.enforce_size(limits.history.max_bytes);
         }
-        self.enforce_size(limits.0.max_bytes);
+        self.enforce_size(limits.history.max_bytes);
     }
 
-    fn enforce_size(&mut self, most_bytes: u64) {
-        while self.bytes > most_bytes
+    fn enforce_size(&mut self, max_bytes: u64) {
+        while self.bytes > max_bytes
             && let Some((_, largest)) = self.by_size.last().copied()
         {
             self.change(largest, Conversation::evict_oldest);
@@ -153,7 +159,8 @@ impl EarlyHistory {
         }
     }
 
-    /// A later direct conversation is numbered from 1 again.
+    /// Removes a direct conversation if it has no messages. If the same users talk again, sequence numbers
+    /// restart at 1.
     fn end_if_empty(&mut self, key: ConversationKey) {
         if key.people().is_some()
             && self.conversations.get(&key).is_some_and(|found| found.records.is_empty())
@@ -162,7 +169,8 @@ impl EarlyHistory {
         }
     }
 
-    /// Changes a conversation, or an empty one if there is none.
+    /// Applies `change` to a conversation and updates the indexes. Creates the conversation if it does not
+    /// exist.
     fn change(&mut self, key: ConversationKey, change: impl FnOnce(&mut Conversation)) {
         let conversation = Arc::make_mut(self.conversations.entry(key).or_default());
         if let Some(oldest_ms) = conversation.oldest_ms() {

@@ -1,4 +1,4 @@
-//! Erasure of an account's messages, from history and from the events that resumes replay.
+//! Erasure of an account's messages from history and from the replay buffer.
 
 use std::collections::BTreeSet;
 
@@ -11,23 +11,23 @@ use crate::{
 };
 
 impl ChannelShard {
-    /// Whether history may have messages of these users that no erasure has reached.
+    /// Returns whether the history may contain messages from `users` that have not been erased.
     pub fn has_messages_of(&self, users: &BTreeSet<UserId>) -> bool {
         match &self.history {
-            History::Early(early) => early.has_messages_of(users),
+            History::Early(legacy) => legacy.has_messages_of(users),
             History::Summarized(summaries) => {
                 guests(users).any(|guest| summaries.may_have_messages_of(guest))
             }
         }
     }
 
-    /// Erases the messages of an account that had no number.
+    /// Erases all messages sent by `users`. Used for deleted accounts that predate account numbers.
     pub(crate) fn erase(&mut self, users: &BTreeSet<UserId>) -> Result<EventKind, Refusal> {
         if !self.has_messages_of(users) {
             return Err(Refusal::NoChange);
         }
-        if let History::Early(early) = &mut self.history {
-            early.erase(users);
+        if let History::Early(legacy) = &mut self.history {
+            legacy.erase(users);
             self.unlist_ended_conversations();
         } else {
             self.erase_people(&guests(users).collect());
@@ -35,7 +35,10 @@ impl ChannelShard {
         Ok(EventKind::Erased)
     }
 
-    /// `users` wrote for the account without naming it: as guests who signed in later, or at an earlier feature level.
+    /// Erases all messages of an account, and returns the event that notifies the affected clients.
+    ///
+    /// `users` identifies additional messages that do not carry the account number. These were sent before
+    /// signing in, or at an earlier feature level.
     pub(crate) fn erase_account(
         &mut self,
         account: AccountNumber,
@@ -43,7 +46,8 @@ impl ChannelShard {
         nicks: &[String],
     ) -> EventKind {
         let owners: BTreeSet<PersonId> = guests(users).chain([PersonId::Account(account)]).collect();
-        let (mut channels, mut readers) = (Vec::new(), BTreeSet::new());
+        let mut channels = Vec::new();
+        let mut readers = BTreeSet::new();
         let History::Summarized(summaries) = &self.history else { return EventKind::Noted };
         for (key, summary) in &summaries.conversations {
             if let ConversationKey::Channel(channel) = key {

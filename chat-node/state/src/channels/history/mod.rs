@@ -1,10 +1,14 @@
-//! The history of a shard's conversations. The state says which messages exist, and holds none of them: the newest are
-//! in the `tail.rs`, the others in segments on a disk or in a store.
+//! The message history of a shard's conversations.
 //!
-//! - The state: `summary.rs` of one conversation, `summaries.rs` with the limits, `erasure.rs`, and `shedding.rs` when
-//!   the disk or store is full. `retention.rs` tells whether a stored message still exists.
-//! - Reading: a `query.rs` over each `part.rs` of a conversation, or a `search.rs` in many.
-//! - `early.rs`: the rules below feature level 5.
+//! The replicated state records which messages exist, but does not contain them. The latest messages are in
+//! memory (`tail.rs`). Older messages are in segments on disk or in a store.
+//!
+//! - State: metadata of one conversation (`summary.rs`), limits across conversations (`summaries.rs`),
+//!   `erasure.rs`, and early deletion when storage is full (`shedding.rs`). `retention.rs` decides whether a
+//!   stored message is still part of history.
+//! - Reading: `query.rs` reads a page from the parts of one conversation (`part.rs`), and `search.rs` covers
+//!   many conversations.
+//! - `legacy.rs`: the rules below feature level 5.
 
 mod early;
 mod erasure;
@@ -40,10 +44,11 @@ use crate::{
     ids::{ChannelId, FeatureLevel, PersonId, Position, UserId, home_shard},
 };
 
-/// The lowest feature level at which messages are in segments.
+/// The lowest feature level at which messages are stored in segments.
 pub const SEGMENTS_SINCE: FeatureLevel = FeatureLevel(5);
 
-/// A message with the longest text and tags counts a little less than this.
+/// Upper bound on the bytes that one message counts against the history limit, with text and tags of maximum
+/// length.
 const LARGEST_MESSAGE_BYTES: u64 = 21 << 10;
 
 #[derive(Clone, Debug)]
@@ -55,57 +60,61 @@ pub(super) enum History {
 impl History {
     pub(super) fn keys(&self) -> Vec<ConversationKey> {
         match self {
-            Self::Early(early) => early.conversations.keys().copied().collect(),
+            Self::Early(legacy) => legacy.conversations.keys().copied().collect(),
             Self::Summarized(summaries) => summaries.conversations.keys().copied().collect(),
         }
     }
 
     fn has(&self, key: ConversationKey) -> bool {
         match self {
-            Self::Early(early) => early.conversations.contains_key(&key),
+            Self::Early(legacy) => legacy.conversations.contains_key(&key),
             Self::Summarized(summaries) => summaries.conversations.contains_key(&key),
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         match self {
-            Self::Early(early) => early.conversations.is_empty(),
+            Self::Early(legacy) => legacy.conversations.is_empty(),
             Self::Summarized(summaries) => summaries.conversations.is_empty(),
         }
     }
 
-    /// The number of a conversation's last message; 0 if it has had none.
+    /// Returns the sequence number of a conversation's latest message, or 0 if it has had no messages.
     pub(super) fn last_number(&self, key: ConversationKey) -> u64 {
         match self {
-            Self::Early(early) => early.conversations.get(&key).map_or(0, |found| found.last_number),
+            Self::Early(legacy) => legacy.conversations.get(&key).map_or(0, |found| found.last_number),
             Self::Summarized(summaries) => {
                 summaries.conversations.get(&key).map_or(0, |found| found.last_number)
             }
         }
     }
 
-    /// The users who read a direct conversation here.
+    /// Returns the set of users who read a direct conversation from this shard, or `None` if the conversation
+    /// does not exist.
     pub(super) fn owners_mut(&mut self, key: ConversationKey) -> Option<&mut BTreeSet<UserId>> {
         Some(match self {
-            Self::Early(early) => &mut Arc::make_mut(early.conversations.get_mut(&key)?).owners,
+            Self::Early(legacy) => &mut Arc::make_mut(legacy.conversations.get_mut(&key)?).owners,
             Self::Summarized(summaries) => &mut Arc::make_mut(summaries.conversations.get_mut(&key)?).owners,
         })
     }
 }
 
-/// For readers.
+/// Read access to the history.
 impl ChannelShard {
     pub fn history(&self, channel: ChannelId) -> Part<'_> {
         self.part_of(ConversationKey::Channel(channel))
     }
 
-    /// The direct messages between two people that this shard has, from feature level 5 on.
+    /// Returns this shard's part of the direct conversation between two accounts or guests. Covers only
+    /// messages sent from feature level 5 on.
     pub fn history_between(&self, one: PersonId, other: PersonId) -> Part<'_> {
         self.part_of(ConversationKey::between(one, other))
     }
 
-    /// The parts of a person's direct conversations that this shard has. A message is in the home shard of the user
-    /// that received it, so any shard may have some.
+    /// Returns this shard's parts of the direct conversations of an account or guest.
+    ///
+    /// Each direct message is stored in its recipient's home shard, so a conversation may span several
+    /// shards.
     pub fn direct_conversations(&self, person: PersonId) -> impl Iterator<Item = DirectPart<'_>> {
         let keys = self.derived.directs.get(&person).into_iter().flatten();
         keys.flat_map(|key| [Some(*key), self.early_copies(*key)]).flatten().filter_map(move |key| {
@@ -119,7 +128,8 @@ impl ChannelShard {
         })
     }
 
-    /// The key of the copies that an early conversation has among its own messages.
+    /// Returns the key that selects the messages copied from another shard in a legacy direct conversation.
+    /// Returns `None` if the conversation cannot contain copies.
     fn early_copies(&self, key: ConversationKey) -> Option<ConversationKey> {
         let (History::Early(_), ConversationKey::Direct(one, other)) = (&self.history, key) else {
             return None;
@@ -128,38 +138,41 @@ impl ChannelShard {
         Some(ConversationKey::Copied(one, other, homes.find(|home| *home != self.shard())?))
     }
 
-    /// Size of all conversations, as it counts against the limit.
+    /// Returns the total size of all conversations in bytes, as counted against the history limit.
     pub fn history_bytes(&self) -> u64 {
         match &self.history {
-            History::Early(early) => early.bytes,
+            History::Early(legacy) => legacy.bytes,
             History::Summarized(summaries) => summaries.bytes,
         }
     }
 
-    /// Whether the limit on the size of the shard's history is about to remove messages, or has just done so.
+    /// Returns whether the shard's history is within one maximum-size message of its size limit.
     pub fn is_history_full(&self) -> bool {
         self.history_bytes() + LARGEST_MESSAGE_BYTES > self.history_limits().max_bytes
     }
 }
 
-/// The tail. Nothing here changes what entries do.
+/// Access to the tail: the latest messages, which are still in memory. These methods do not affect how
+/// entries are applied.
 impl ChannelShard {
-    /// Position up to which this replica relies on segments.
+    /// Returns the position up to which this replica reads messages from segments instead of memory.
     pub fn stored_through(&self) -> Position {
         self.tail.after
     }
 
-    /// Size of the messages that wait for a segment.
+    /// Returns the size in bytes of the messages that are not yet stored in a segment.
     pub fn tail_bytes(&self) -> u64 {
         self.tail.bytes
     }
 
-    /// The same without those that were in memory when the feature level rose.
+    /// Returns the size in bytes of the messages that are not yet stored in a segment, excluding those from
+    /// before the upgrade to feature level 5.
     pub fn new_tail_bytes(&self) -> u64 {
         self.tail.bytes - self.tail.inherited_bytes
     }
 
-    /// Frees the messages up to a position. A durable snapshot must list the segments that have them.
+    /// Drops the in-memory messages up to position `through`. A durable snapshot must already list the
+    /// segments that contain these messages.
     pub fn drop_stored_messages(&mut self, through: Position) {
         let through = through.min(self.position());
         if self.level() >= SEGMENTS_SINCE && through > self.tail.after {
@@ -168,19 +181,21 @@ impl ChannelShard {
     }
 }
 
-/// For `apply`.
+/// Changes to the history that are made while applying entries.
 impl ChannelShard {
-    /// Adds a message with the next number of its conversation, and enforces the limits. `owners` count if the
-    /// conversation has none.
+    /// Appends a message to a conversation and enforces the history limits.
+    ///
+    /// `record` must have the conversation's next sequence number. `owners` is used only if the conversation
+    /// has no owners yet.
     pub(super) fn add_to_history(&mut self, key: ConversationKey, record: Record, owners: BTreeSet<UserId>) {
         self.derived.index_direct(key);
         let limits = self.early_limits();
         match &mut self.history {
-            History::Early(early) => {
-                early.add(key, (Record { number: 0, ..record.clone() }, record.number), owners, limits);
+            History::Early(legacy) => {
+                legacy.add(key, (Record { number: 0, ..record.clone() }, record.number), owners, limits);
             }
             History::Summarized(summaries) => {
-                summaries.add(key, &record, owners, limits.0);
+                summaries.add(key, &record, owners, limits.history);
                 self.tail.push(key, record);
             }
         }
@@ -188,15 +203,18 @@ impl ChannelShard {
     }
 
     fn early_limits(&self) -> EarlyLimits {
-        EarlyLimits(self.history_limits(), self.settings().bounds.history_bytes)
+        EarlyLimits {
+            history: self.history_limits(),
+            max_conversation_bytes: self.settings().bounds.history_bytes,
+        }
     }
 
-    /// Applies changed limits on number and size to every conversation.
+    /// Enforces the current message count and size limits on every conversation.
     pub(super) fn enforce_history_limits(&mut self) {
         let limits = self.early_limits();
         match &mut self.history {
-            History::Early(early) => early.enforce(limits),
-            History::Summarized(summaries) => summaries.enforce(limits.0),
+            History::Early(legacy) => legacy.enforce(limits),
+            History::Summarized(summaries) => summaries.enforce(limits.history),
         }
         self.unlist_ended_conversations();
     }
@@ -205,14 +223,14 @@ impl ChannelShard {
     pub(super) fn expire_history(&mut self) {
         let before_ms = self.age_ms().saturating_sub(self.history_limits().max_age_ms);
         match &mut self.history {
-            History::Early(early) => early.expire(before_ms),
+            History::Early(legacy) => legacy.expire(before_ms),
             History::Summarized(summaries) => summaries.expire(before_ms),
         }
         self.unlist_ended_conversations();
         self.expire_visits(before_ms);
     }
 
-    /// Deletes the messages of a channel up to this number.
+    /// Deletes a channel's messages up to and including sequence number `through`.
     pub(super) fn delete_history(&mut self, channel: ChannelId, through: u64) {
         let key = ConversationKey::Channel(channel);
         if let History::Summarized(summaries) = &mut self.history
@@ -224,7 +242,7 @@ impl ChannelShard {
         }
     }
 
-    /// The next event removes messages whose space may be needed at once.
+    /// Records that the next event deletes messages whose storage space may be needed immediately.
     pub(super) fn note_freed_history(&mut self) {
         if let History::Summarized(summaries) = &mut self.history {
             summaries.freed_at = self.state.common.next_position();
@@ -236,7 +254,7 @@ impl ChannelShard {
     /// Removes a conversation with its messages.
     pub(super) fn end_history(&mut self, key: ConversationKey) {
         match &mut self.history {
-            History::Early(early) => early.end(key),
+            History::Early(legacy) => legacy.end(key),
             History::Summarized(summaries) => summaries.end(key),
         }
         self.unlist_ended_conversations();
@@ -248,19 +266,24 @@ impl ChannelShard {
         for key in std::mem::take(ended).into_iter().filter(|key| !self.history.has(*key)) {
             for person in key.people().into_iter().flat_map(<[_; 2]>::from) {
                 let directs = &mut self.derived.directs;
-                if directs.get_mut(&person).is_some_and(|keys| keys.remove(&key) && keys.is_empty()) {
+                let Some(keys) = directs.get_mut(&person) else { continue };
+                let was_listed = keys.remove(&key);
+                if was_listed && keys.is_empty() {
                     directs.remove(&person);
-                    person.guest().map(|guest| self.people.last_nicks.remove(&guest));
+                    if let Some(guest) = person.guest() {
+                        self.people.last_nicks.remove(&guest);
+                    }
                 }
             }
         }
     }
 
-    /// Called once, when the level has risen: all messages become the tail.
+    /// Converts the legacy history to conversation summaries when the log reaches feature level 5. All
+    /// messages stay in memory until they are written to a segment.
     pub(super) fn summarize_history(&mut self) {
-        let History::Early(early) = &self.history else { return };
+        let History::Early(legacy) = &self.history else { return };
         let mut summaries = Summaries::default();
-        for (key, conversation) in &early.conversations {
+        for (key, conversation) in &legacy.conversations {
             for key in [Some(*key), self.early_copies(*key)].into_iter().flatten() {
                 let records = || {
                     conversation

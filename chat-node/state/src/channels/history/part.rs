@@ -1,4 +1,4 @@
-//! The messages of a conversation that one shard has numbered, for a reader.
+//! Read access to one part of a conversation: the messages that originated in a single shard.
 
 use std::{
     collections::VecDeque,
@@ -19,15 +19,16 @@ use crate::{
     ids::{PersonId, Position, ShardId, UserId},
 };
 
+/// A read-only view of the messages of a conversation that originated in a single shard.
 #[derive(Clone, Copy, Debug)]
 pub struct Part<'a> {
     shard: &'a ChannelShard,
     key: ConversationKey,
-    /// The reader gets no earlier messages.
+    /// The position of the earliest message that the reader may see.
     since: Position,
 }
 
-/// The newest message of a part.
+/// Metadata of the latest message in one shard's part of a conversation.
 #[derive(Clone, Copy, Debug)]
 pub struct Newest<'a> {
     pub time_ms: u64,
@@ -37,7 +38,8 @@ pub struct Newest<'a> {
 }
 
 impl<'a> Newest<'a> {
-    /// The nick that one of the two people of a direct message had.
+    /// Returns the nick that `person` had when this direct message was sent. `person` must be the sender or
+    /// the recipient.
     pub fn nick_of(&self, person: PersonId) -> &'a str {
         if self.author == Some(person) { nick_of(self.prefix) } else { self.to_nick }
     }
@@ -55,12 +57,15 @@ impl<'a> Part<'a> {
         Self { since, ..self }
     }
 
-    /// The shard that has numbered its messages.
+    /// Returns the shard in which these messages originated.
     pub fn source(&self) -> ShardId {
         self.key.source(self.shard.shard())
     }
 
-    /// None if there is no message. In a channel also if the last two authors were erased, and only a query can tell.
+    /// Returns the metadata of the latest message, or `None` if there are no messages.
+    ///
+    /// For a channel, also returns `None` if the messages of the last two authors were erased. Only a query
+    /// can find the latest message in that case.
     pub fn newest(&self) -> Option<Newest<'a>> {
         let (stamp, prefix, to_nick) = match &self.shard.history {
             History::Early(_) => {
@@ -78,24 +83,25 @@ impl<'a> Part<'a> {
         (at >= self.since).then_some(Newest { time_ms, author, prefix, to_nick })
     }
 
-    /// Whether one of the two people of a direct conversation has a message here, from feature level 5 on.
+    /// Returns whether `person` wrote a message in this part of a direct conversation. Always `false` below
+    /// feature level 5.
     pub fn has_author(&self, person: PersonId) -> bool {
         let History::Summarized(summaries) = &self.shard.history else { return false };
         let mut newest = summaries.conversations.get(&self.key).into_iter().flat_map(|found| &found.newest);
         newest.any(|last| last.stamp.author == Some(person))
     }
 
-    /// Whether a message that the part once had is still there.
+    /// Returns whether a message that was added to this conversation part is still in history.
     pub fn keeps(&self, stamp: &Stamp) -> bool {
         self.detach().is_some_and(|part| stamp.number < part.numbers.end && part.keeps(stamp))
     }
 
-    /// Tells the part from all others.
+    /// Returns the unique ID of this conversation part: the shard that stores it and the conversation key.
     pub fn id(&self) -> (ShardId, ConversationKey) {
         (self.shard.shard(), self.key)
     }
 
-    /// Size of the messages, with those that are erased or have just expired.
+    /// Returns the size of the messages in bytes, including erased and recently expired messages.
     pub fn bytes(&self) -> u64 {
         match &self.shard.history {
             History::Early(_) => self.early_records().map_or(0, |all| all.iter().map(Record::bytes).sum()),
@@ -106,15 +112,16 @@ impl<'a> Part<'a> {
     }
 
     fn early_records(&self) -> Option<&'a Arc<VecDeque<Record>>> {
-        let History::Early(early) = &self.shard.history else { return None };
+        let History::Early(legacy) = &self.shard.history else { return None };
         let key = match self.key {
             ConversationKey::Copied(one, other, _) => ConversationKey::Direct(one, other),
             key => key,
         };
-        Some(&early.conversations.get(&key)?.records)
+        Some(&legacy.conversations.get(&key)?.records)
     }
 
-    /// None if there are no messages.
+    /// Returns an owned snapshot of this view that another thread can read, or `None` if there are no
+    /// messages.
     pub(super) fn detach(&self) -> Option<DetachedPart> {
         let (shard, key) = (self.shard.shard(), self.key);
         let History::Summarized(summaries) = &self.shard.history else {
@@ -140,12 +147,12 @@ impl<'a> Part<'a> {
     }
 }
 
-/// Direct messages of one shard between a person and another.
+/// The direct messages that one shard holds between a user and `peer`.
 #[derive(Clone, Copy, Debug)]
 pub struct DirectPart<'a> {
     pub peer: PersonId,
-    /// For messages from before feature level 5, the person's user. Its home shard has those to it, and copies of
-    /// those from it.
+    /// The reader's user ID, if the messages predate feature level 5. That user's home shard holds the
+    /// received messages and copies of the sent messages.
     pub early_user: Option<UserId>,
     pub messages: Part<'a>,
 }
@@ -156,7 +163,7 @@ pub enum Direction {
     Backward,
 }
 
-/// The records that a reader wants besides texts.
+/// Selects which kinds of records a reader receives in addition to text messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Events {
     pub reactions: bool,
@@ -176,13 +183,13 @@ impl Events {
     }
 }
 
-/// The messages that lie in all ranges.
+/// A filter that selects messages by time, position and kind. A message must satisfy every field.
 #[derive(Clone, Debug)]
 pub struct Window {
     pub times_ms: Range<u64>,
-    /// In the shard that has numbered them.
+    /// The range of log positions, in the shard where the messages originated.
     pub positions: Range<Position>,
-    /// Time, then position in the shard that keeps them.
+    /// The range of `(timestamp, position)` pairs, with positions in the shard that stores the messages.
     pub(super) places: Range<(u64, Position)>,
     pub(super) events: Events,
 }
@@ -208,7 +215,8 @@ impl Window {
     }
 }
 
-/// A search in the segments of a shard. The fields say which blocks need not be read.
+/// A request to read one conversation's messages from a shard's segments. The reader uses the fields to skip
+/// irrelevant blocks.
 #[derive(Clone, Debug)]
 pub struct Scan {
     pub shard: ShardId,
@@ -216,35 +224,37 @@ pub struct Scan {
     pub direction: Direction,
     pub window: Window,
     pub first_number: u64,
-    /// The conversation has messages only at these positions. In order, and not empty.
+    /// The position ranges that can contain the conversation's messages, in ascending order. Never empty.
     pub spans: Vec<RangeInclusive<Position>>,
 }
 
 impl Scan {
-    /// Whether a record of a segment counts. A later one is read from the tail.
+    /// Returns whether a record from a segment lies at or before the end of this scan. Later records are read
+    /// from memory instead.
     pub(super) fn reaches(&self, record: &Record) -> bool {
         self.spans.last().is_some_and(|span| record.at <= *span.end())
     }
 
-    /// The lowest position of the shard at which it can find a message.
+    /// Returns the lowest position in the shard at which this scan can find a message.
     pub fn first_position(&self) -> Option<Position> {
-        // The window of a copy has the positions of another shard.
+        // For copied messages, the window's positions refer to another shard and do not apply here.
         let in_window =
             if self.key.source(self.shard) == self.shard { self.window.positions.start.0 } else { 0 };
         Some(Position(self.spans.first()?.start().0.max(in_window).max(1)))
     }
 }
 
-/// The messages that have left memory.
+/// Read access to the messages that are stored in segments, on disk or in a store.
 pub trait Segments {
     type Error;
 
-    /// Visits at least the messages that the scan describes, in its direction, and none of another conversation.
+    /// Calls `visit` for every message that matches `scan`, in the scan's direction. May also visit other
+    /// messages of the same conversation, but never of another conversation.
     fn scan(&self, scan: &Scan, visit: &mut dyn FnMut(&Record) -> ControlFlow<()>)
     -> Result<(), Self::Error>;
 }
 
-/// A part at one moment, which another thread can read.
+/// An owned snapshot of a [`ConversationPart`] that can be read on another thread.
 #[derive(Clone, Debug)]
 pub(super) struct DetachedPart {
     pub(super) shard: ShardId,
@@ -252,7 +262,8 @@ pub(super) struct DetachedPart {
     start: Start,
     numbers: Range<u64>,
     removed: Removed,
-    /// Where segments have its messages, with the newest time there.
+    /// The position ranges of the messages that are stored in segments, each with its latest timestamp in
+    /// milliseconds.
     stored: Vec<(RangeInclusive<Position>, u64)>,
     pub(super) tail: Arc<VecDeque<Record>>,
 }
@@ -262,12 +273,13 @@ impl DetachedPart {
         self.key.source(self.shard)
     }
 
-    /// At least the number of its messages.
+    /// Returns an upper bound on the number of messages.
     pub(super) fn count(&self) -> u64 {
         self.numbers.end - self.numbers.start
     }
 
-    /// Number of its messages in a window that reaches its end. Erased ones may count.
+    /// Returns the number of messages in `window`, which must extend to the end of the conversation. The
+    /// count may include erased messages.
     pub(super) fn count_in<S: Segments>(&self, window: &Window, segments: &S) -> Result<u64, S::Error> {
         if self.stored.is_empty() {
             return Ok(self.tail.iter().filter(|record| self.shows(record, window)).count() as u64);
@@ -276,7 +288,7 @@ impl DetachedPart {
         Ok(first.first().map_or(0, |first| self.numbers.end.saturating_sub(first.number)))
     }
 
-    /// The first `limit` messages of the window in this direction, in the order in which they were found.
+    /// Reads up to `limit` messages in `window`, and returns them in the order given by `direction`.
     pub(super) fn take<S: Segments>(
         &self,
         window: &Window,
@@ -293,7 +305,9 @@ impl DetachedPart {
             && let Some(scan) = self.scan(window, direction)
         {
             segments.scan(&scan, &mut |record| {
-                found.extend((scan.reaches(record) && self.shows(record, window)).then(|| record.clone()));
+                if scan.reaches(record) && self.shows(record, window) {
+                    found.push(record.clone());
+                }
                 if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })?;
         }
@@ -311,13 +325,14 @@ impl DetachedPart {
         self.start.admits(stamp) && !self.removed.has(stamp)
     }
 
-    /// None if no segment can have a message of the window.
+    /// Builds the segment scan for `window`. Returns `None` if no segment can contain a matching message.
     pub(super) fn scan(&self, window: &Window, direction: Direction) -> Option<Scan> {
         let oldest_ms = window.times_ms.start.max(self.removed.expired_before_ms);
         let window = Window { times_ms: oldest_ms..window.times_ms.end, ..window.clone() };
         let begins_in_tail = self.tail.front().is_some_and(|first| {
-            first.number <= self.start.number && first.at >= self.start.at
-                || first.event.position <= window.positions.start
+            let is_conversation_start = first.number <= self.start.number && first.at >= self.start.at;
+            let precedes_window = first.event.position <= window.positions.start;
+            is_conversation_start || precedes_window
         });
         let is_in_window = |span: &RangeInclusive<Position>| {
             self.source() != self.shard
@@ -326,10 +341,8 @@ impl DetachedPart {
         let spans =
             self.stored.iter().filter(|(span, newest_ms)| *newest_ms >= oldest_ms && is_in_window(span));
         let spans: Vec<_> = spans.map(|(span, _)| span.clone()).collect();
-        let is_needed = !(begins_in_tail
-            || spans.is_empty()
-            || window.times_ms.is_empty()
-            || window.positions.is_empty());
+        let is_window_empty = window.times_ms.is_empty() || window.positions.is_empty();
+        let is_needed = !begins_in_tail && !spans.is_empty() && !is_window_empty;
         let (shard, key, first_number) = (self.shard, self.key, self.start.number);
         is_needed.then_some(Scan { shard, key, direction, window, first_number, spans })
     }

@@ -1,4 +1,5 @@
-//! A page of a conversation, as CHATHISTORY asks for it. The parts of a direct conversation are merged by time.
+//! CHATHISTORY queries, which read one page of a conversation. The parts of a direct conversation from
+//! different shards are merged by time.
 
 use std::{cmp::Ordering, ops::ControlFlow};
 
@@ -9,30 +10,32 @@ use super::{
 };
 use crate::ids::{Position, ShardId};
 
-/// A place in a conversation.
+/// A reference point in a conversation for a CHATHISTORY query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Anchor {
-    /// By msgid. The message need not exist any more.
+    /// A message, identified by its `msgid`. The message may no longer exist.
     Message { source: ShardId, position: Position },
-    /// Unix milliseconds.
+    /// A timestamp in Unix milliseconds.
     Time(u64),
 }
 
-/// The messages at the anchors are left out, except by `Around`.
+/// The range of messages that a CHATHISTORY query requests. Messages at an anchor are excluded, except with
+/// `Around`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Page {
     Before(Anchor),
     After(Anchor),
-    /// The newest messages; with an anchor, only those after it.
+    /// The latest messages. If an anchor is given, only messages after the anchor are included.
     Latest(Option<Anchor>),
     Around(Anchor),
-    /// Begins at the first anchor, which may be the later one.
+    /// The messages between two anchors, starting from the first anchor. The anchors may be in either order.
     Between(Anchor, Anchor),
-    /// The message at this position of its part.
+    /// The single message at this log position.
     Only(Position),
 }
 
-/// It reads the conversation as it was when the query was made, on any thread.
+/// A query for one page of a conversation. It sees the conversation as of the query's creation, and can run
+/// on any thread.
 #[derive(Clone, Debug)]
 pub struct Query {
     parts: Vec<DetachedPart>,
@@ -42,15 +45,17 @@ pub struct Query {
     events: Events,
 }
 
-/// The order of messages in different parts: time, then the shard that keeps them, then the position there.
+/// The sort key for merging messages from different shards: timestamp, storing shard, and position in that
+/// shard.
 type Place = (u64, ShardId, Position);
 
-/// A place between two messages.
+/// A boundary between two consecutive messages of a conversation.
 #[derive(Clone, Copy)]
 struct Cut {
-    /// That of the next message.
+    /// The sort key of the first message after the boundary.
     place: Place,
-    /// In the parts that this shard has numbered the position decides alone, whatever its clock did.
+    /// The source shard and position of the boundary, if it was given as a `msgid`. Messages from that shard
+    /// are compared by position only, because its clock may have jumped.
     msgid: Option<(ShardId, Position)>,
 }
 
@@ -66,7 +71,8 @@ impl Cut {
         self.msgid.filter(|(source, _)| *source == part.source()).map(|(_, position)| position)
     }
 
-    /// None where the position decides.
+    /// Returns the boundary as a `(timestamp, position)` pair within `part`. Returns `None` if the boundary's
+    /// `msgid` applies to `part` instead.
     fn place_in(self, part: &DetachedPart) -> Option<(u64, Position)> {
         let (time_ms, shard, at) = self.place;
         self.position_in(part).is_none().then_some(match part.shard.cmp(&shard) {
@@ -75,6 +81,12 @@ impl Cut {
             Ordering::Greater => (time_ms, Position(0)),
         })
     }
+}
+
+/// The boundaries immediately before and after an [`Anchor`].
+struct AnchorBoundaries {
+    before: Cut,
+    after: Cut,
 }
 
 struct NoSegments;
@@ -88,7 +100,10 @@ impl Segments for NoSegments {
 }
 
 impl Query {
-    /// Of all parts together, the newest `max_messages` exist: each shard limits only its own.
+    /// Creates a query for up to `limit` messages from the given parts of a conversation.
+    ///
+    /// Only the latest `max_messages` across all parts are visible. The query enforces this because each
+    /// shard limits only its own part.
     pub fn new<'a>(
         parts: impl IntoIterator<Item = Part<'a>>,
         page: Page,
@@ -99,30 +114,30 @@ impl Query {
         Self { parts, page, limit, max_messages: max_messages.into(), events: Events::ALL }
     }
 
-    /// Leaves out the other records, which then do not count against the limit.
+    /// Restricts the query to the selected kinds of records. Excluded records do not count against the limit.
     #[must_use]
     pub fn with(self, events: Events) -> Self {
         Self { events, ..self }
     }
 
-    /// The answer, unless it needs a segment.
+    /// Runs the query on the in-memory messages. Returns `None` if a segment would have to be read.
     pub fn answer_from_memory(&self) -> Option<Vec<Record>> {
         self.answer(&NoSegments).ok()
     }
 
-    /// The messages, oldest first.
+    /// Runs the query and returns the messages, oldest first.
     pub fn answer<S: Segments>(&self, segments: &S) -> Result<Vec<Record>, S::Error> {
         let oldest_ms = oldest_of_newest(&self.parts, self.max_messages, segments)?;
         let reader = Reader { parts: &self.parts, segments, oldest_ms, events: self.events };
         let limit = self.limit;
         match self.page {
-            Page::Before(at) => reader.take((Cut::START, reader.cuts(at)?.0), Backward, limit),
-            Page::After(at) => reader.take((reader.cuts(at)?.1, Cut::END), Forward, limit),
+            Page::Before(at) => reader.take((Cut::START, reader.cuts(at)?.before), Backward, limit),
+            Page::After(at) => reader.take((reader.cuts(at)?.after, Cut::END), Forward, limit),
             Page::Latest(None) => reader.take((Cut::START, Cut::END), Backward, limit),
-            Page::Latest(Some(at)) => reader.take((reader.cuts(at)?.1, Cut::END), Backward, limit),
+            Page::Latest(Some(at)) => reader.take((reader.cuts(at)?.after, Cut::END), Backward, limit),
             Page::Around(at) => {
                 // If there are too few messages on one side, the other side fills the limit.
-                let (middle, _) = reader.cuts(at)?;
+                let middle = reader.cuts(at)?.before;
                 let mut later = reader.take((middle, Cut::END), Forward, limit)?;
                 let wanted = limit - later.len().min(limit - limit / 2);
                 let mut page = reader.take((Cut::START, middle), Backward, wanted)?;
@@ -141,8 +156,12 @@ impl Query {
             }
             Page::Between(from, to) => {
                 let (from, to) = (reader.cuts(from)?, reader.cuts(to)?);
-                let forward = reader.take((from.1, to.0), Forward, limit)?;
-                if forward.is_empty() { reader.take((to.1, from.0), Backward, limit) } else { Ok(forward) }
+                let forward = reader.take((from.after, to.before), Forward, limit)?;
+                if forward.is_empty() {
+                    reader.take((to.after, from.before), Backward, limit)
+                } else {
+                    Ok(forward)
+                }
             }
         }
     }
@@ -151,23 +170,28 @@ impl Query {
 struct Reader<'a, S> {
     parts: &'a [DetachedPart],
     segments: &'a S,
-    /// Older messages are beyond the limit on their number.
+    /// The timestamp of the oldest visible message. Older messages exceed the conversation's message count
+    /// limit.
     oldest_ms: u64,
     events: Events,
 }
 
 impl<S: Segments> Reader<'_, S> {
-    /// The cuts before and after an anchor.
-    fn cuts(&self, anchor: Anchor) -> Result<(Cut, Cut), S::Error> {
+    /// Returns the boundaries immediately before and after an anchor.
+    fn cuts(&self, anchor: Anchor) -> Result<AnchorBoundaries, S::Error> {
         let (source, position) = match anchor {
             Anchor::Time(time_ms) => {
-                return Ok((Cut::at_time(time_ms), Cut::at_time(time_ms.saturating_add(1))));
+                return Ok(AnchorBoundaries {
+                    before: Cut::at_time(time_ms),
+                    after: Cut::at_time(time_ms.saturating_add(1)),
+                });
             }
             Anchor::Message { source, position } => (source, position),
         };
         let mut firsts = Vec::new();
         if self.parts.iter().any(|part| part.source() != source) {
-            // For other parts, a msgid stands for the place of the first message from there on.
+            // In parts from other shards, a msgid stands for the sort key of the first message at or after
+            // that msgid.
             let window = Window { positions: position..Position(u64::MAX), ..Window::ALL };
             for part in self.parts.iter().filter(|part| part.source() == source) {
                 firsts.extend(self.take_of(part, &window, Forward, 1)?);
@@ -176,7 +200,7 @@ impl<S: Segments> Reader<'_, S> {
         let first = firsts.iter().min_by_key(|(_, record)| record.event.position);
         let place = first.map_or(Cut::END.place, |(place, _)| *place);
         let cut = |position| Cut { place, msgid: Some((source, position)) };
-        Ok((cut(position), cut(Position(position.0.saturating_add(1)))))
+        Ok(AnchorBoundaries { before: cut(position), after: cut(Position(position.0.saturating_add(1))) })
     }
 
     fn window(&self, (from, to): (Cut, Cut), part: &DetachedPart) -> Window {
@@ -190,12 +214,13 @@ impl<S: Segments> Reader<'_, S> {
         }
     }
 
-    /// The first `limit` messages between the cuts in this direction, oldest first.
+    /// Reads up to `limit` messages between two boundaries, scanning in `direction`. Returns the messages
+    /// oldest first.
     fn take(&self, cuts: (Cut, Cut), direction: Direction, limit: usize) -> Result<Vec<Record>, S::Error> {
         let mut page: Vec<(Place, Record)> = Vec::new();
         for part in self.parts {
             let mut window = self.window(cuts, part);
-            // With many parts, most are outside a page that is full already.
+            // Once the page is full, narrow the time range. With many parts, most then need not be read.
             if let Some(((last_ms, ..), _)) = page.last().filter(|_| page.len() == limit) {
                 let (start, end) = (window.times_ms.start, window.times_ms.end);
                 window.times_ms = match direction {
@@ -224,28 +249,34 @@ impl<S: Segments> Reader<'_, S> {
     }
 }
 
-/// The latest time from which there are still `most` messages; 0 if there are no more than that.
+/// Returns the timestamp of the oldest message among the latest `max_messages` across all parts. Returns 0 if
+/// the limit excludes no messages, or if there is only one part.
 pub(super) fn oldest_of_newest<S: Segments>(
     parts: &[DetachedPart],
-    most: u64,
+    max_messages: u64,
     segments: &S,
 ) -> Result<u64, S::Error> {
-    if parts.len() < 2 || parts.iter().map(DetachedPart::count).sum::<u64>() <= most {
+    if parts.len() < 2 || parts.iter().map(DetachedPart::count).sum::<u64>() <= max_messages {
         return Ok(0);
     }
     let count = |time_ms| {
         let window = Window { times_ms: time_ms..u64::MAX, ..Window::ALL };
         parts.iter().map(|part| part.count_in(&window, segments)).sum::<Result<u64, _>>()
     };
-    let (mut low, mut high) = (0, if count(0)? > most { u64::MAX } else { 0 });
+    let (mut low, mut high) = (0, if count(0)? > max_messages { u64::MAX } else { 0 });
     while low < high {
         let middle = high - (high - low) / 2;
-        (low, high) = if count(middle)? >= most { (middle, high) } else { (low, middle - 1) };
+        if count(middle)? >= max_messages {
+            low = middle;
+        } else {
+            high = middle - 1;
+        }
     }
     Ok(low)
 }
 
-/// Each list keeps its order, whatever its clock did.
+/// Merges two message lists by sort key. Each list keeps its internal order, even if its timestamps are not
+/// monotonic.
 fn merge(
     one: Vec<(Place, Record)>,
     other: Vec<(Place, Record)>,

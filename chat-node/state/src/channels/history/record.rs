@@ -11,20 +11,20 @@ use crate::{
     replay_buffer::weight,
 };
 
-/// A message in history: a text, a reaction or a redaction.
+/// A message in history: a text message, a reaction or a redaction.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
-    /// Shard that numbered the message. With [`Event::position`] it is the msgid.
+    /// The shard in which the message originated. Together with [`Event::position`], it forms the `msgid`.
     pub source: ShardId,
-    /// Position in the shard that keeps the record.
+    /// The position of the record in the shard that stores it.
     pub at: Position,
-    /// Counts the messages of its conversation without gaps. 0 below feature level 5.
+    /// The message's sequence number in its conversation, without gaps. Always 0 below feature level 5.
     pub number: u64,
     pub event: Arc<Event>,
 }
 
 impl Record {
-    /// The size with which it counts against the limits.
+    /// Returns the size in bytes that this record counts against the history limits.
     pub fn bytes(&self) -> u64 {
         weight(&self.event) as u64
     }

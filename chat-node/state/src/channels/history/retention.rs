@@ -1,5 +1,7 @@
-//! Decides whether a stored message is still part of history. Readers show nothing else, and compaction removes nothing
-//! else. A message that is gone never comes back.
+//! Decides whether a stored message is still part of history.
+//!
+//! Readers return only retained messages, and compaction removes only messages that are not retained. A
+//! removed message never becomes visible again.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -11,12 +13,14 @@ use serde::{Deserialize, Serialize};
 use super::{ConversationKey, Stamp, summaries::Summaries, summary::Summary};
 use crate::ids::{PersonId, Position};
 
-/// The messages that are gone in all conversations of a shard.
+/// Markers for expired and erased messages, which apply to all conversations of a shard.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Removed {
-    /// It never falls, also not when `maxAge` is raised.
+    /// Messages with an earlier timestamp have expired. This value never decreases, even if `maxAge` is
+    /// raised.
     pub(super) expired_before_ms: u64,
-    /// Authors, and the position before which their messages are erased. A mark stays while history has older messages.
+    /// For each erased author, the position before which the author's messages are erased. An entry is
+    /// retained while the history contains older messages.
     pub(super) erased: Arc<BTreeMap<PersonId, Position>>,
 }
 
@@ -27,17 +31,18 @@ impl Removed {
     }
 }
 
-/// The beginning of a conversation, and its holes.
+/// The retained messages of a conversation: where they start, and which ones were redacted.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Start {
-    /// Tells it from an earlier conversation of the same people, which had the same numbers.
+    /// A lower bound on the positions of the retained messages. It excludes messages of an earlier
+    /// conversation between the same users, which used the same sequence numbers.
     pub(super) at: Position,
     pub(super) number: u64,
     pub(super) redacted: Option<Arc<VecDeque<u64>>>,
 }
 
 impl Start {
-    /// None if there are no messages.
+    /// Returns the retained range of a conversation, or `None` if the conversation has no messages.
     pub(super) fn of(summary: &Summary) -> Option<Self> {
         let (at, number) = (summary.runs.front()?.first, summary.first_number());
         Some(Self { at, number, redacted: summary.redacted.clone() })
@@ -53,13 +58,17 @@ impl Start {
     }
 }
 
-/// Where messages were redacted, so that only those segments are rewritten. It outlasts the messages: their text may be
-/// in a segment after their conversation has lost them.
+/// An index of the position ranges that contain redacted messages, so that compaction rewrites only the
+/// affected segments.
+///
+/// Entries outlive the messages, because a segment may still contain a message's text after the message has
+/// left the history.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Redactions(Arc<BTreeMap<u64, Position>>);
 
 impl Redactions {
-    /// So many positions share an entry, which has the position of their latest redaction.
+    /// Number of consecutive log positions that share one index entry. The entry holds the position of the
+    /// latest redaction that affected this range.
     const SPAN: u64 = 16_384;
 
     pub(super) fn note(&mut self, original: Position, at: Position) {
@@ -73,17 +82,18 @@ impl Redactions {
     }
 }
 
-/// The messages that a shard has at one position. It says nothing about later ones.
+/// A point-in-time description of which messages a shard retains. It does not cover messages after
+/// `position`.
 #[derive(Clone, Debug)]
 pub struct Retention {
     pub position: Position,
-    /// The shard's time.
+    /// The shard's clock at `position`, in Unix milliseconds.
     pub time_ms: u64,
-    /// The limit on the size of its history.
+    /// The size limit of the shard's history, in bytes.
     pub max_bytes: u64,
-    /// Position of the last event by which somebody deleted messages.
+    /// The position of the latest event that explicitly deleted messages.
     deleted_at: Position,
-    /// The same for messages that were deleted for their space.
+    /// The position of the latest event that deleted messages to free storage space.
     pub freed_at: Position,
     redactions: Redactions,
     removed: Removed,
@@ -111,13 +121,14 @@ impl Retention {
         self.starts.get(&key).is_some_and(|start| start.admits(stamp)) && !self.removed.has(stamp)
     }
 
-    /// Whether this message is gone, and all of its conversation before it.
+    /// Returns whether this message and all earlier messages of its conversation have been removed from
+    /// history.
     pub fn has_lost_through(&self, key: ConversationKey, stamp: &Stamp) -> bool {
         stamp.time_ms < self.removed.expired_before_ms
             || self.starts.get(&key).is_none_or(|start| !start.precedes(stamp))
     }
 
-    /// Position of the last event by which somebody may have deleted a message between these positions.
+    /// Returns the position of the latest event that may have deleted a message in the range `first..=last`.
     pub fn deleted_at(&self, first: Position, last: Position) -> Position {
         self.redactions.latest(first, last).unwrap_or_default().max(self.deleted_at)
     }

@@ -1,4 +1,5 @@
-//! The messages in which a person searches. The crate of segments has the index, and compares the texts.
+//! Selects the messages that a search covers. The word index and text matching are in the `chat-history`
+//! crate.
 
 use std::ops::Range;
 
@@ -10,7 +11,8 @@ use super::{
 };
 use crate::ids::ShardId;
 
-/// It reads the conversations as they were when it was made, on any thread.
+/// A text search across conversations. It sees the conversations as of the search's creation, and can run on
+/// any thread.
 #[derive(Clone, Debug)]
 pub struct Search {
     pub request: SearchRequest,
@@ -21,22 +23,24 @@ pub struct Search {
 /// The result of a [`Search`].
 #[derive(Clone, Debug, Default)]
 pub struct Matches {
-    /// Oldest first, each with the [id](Part::id) of its part.
+    /// The matching messages, oldest first. Each is paired with the [ID](ConversationPart::id) of its
+    /// conversation part.
     pub records: Vec<((ShardId, ConversationKey), Record)>,
-    /// The time from which the search would go on in its direction; none if it has seen everything.
+    /// The timestamp from which to continue the search, or `None` if the search is complete.
     pub next_ms: Option<u64>,
 }
 
-/// The texts of one part within the times of a search.
+/// The text messages of one conversation part that fall within a search's time range.
 pub struct Scope<'a> {
     part: &'a DetachedPart,
     window: Window,
-    /// None if no segment has any of them.
+    /// The segment scan for these messages, or `None` if no segment contains any of them.
     pub scan: Option<Scan>,
 }
 
 impl Search {
-    /// Each conversation has its parts, and `max_messages` as in a [`Query`](super::Query).
+    /// Creates a search over `conversations`, each given as the list of its parts. Only the latest
+    /// `max_messages` of each conversation are searched.
     pub fn new<'a>(
         request: SearchRequest,
         conversations: impl IntoIterator<Item = Vec<Part<'a>>>,
@@ -57,7 +61,8 @@ impl Search {
     }
 
     pub fn scopes<S: Segments>(&self, segments: &S) -> Result<Vec<Scope<'_>>, S::Error> {
-        let (Range { start, end }, mut scopes) = (self.times_ms(), Vec::new());
+        let Range { start, end } = self.times_ms();
+        let mut scopes = Vec::new();
         for parts in &self.conversations {
             let start = start.max(oldest_of_newest(parts, self.max_messages, segments)?);
             let window = Window { times_ms: start..end, events: Events::NONE, ..Window::ALL };
@@ -74,12 +79,13 @@ impl Scope<'_> {
         (self.part.shard, self.part.key)
     }
 
-    /// Those in memory, oldest first.
+    /// Returns the messages in this scope that are still in memory, oldest first.
     pub fn tail(&self) -> impl DoubleEndedIterator<Item = &Record> {
         self.part.tail.iter().filter(|record| self.part.shows(record, &self.window))
     }
 
-    /// Whether a record that a segment has under the part's key is one of them.
+    /// Returns whether a record read from a segment is within this scope. The record must belong to the
+    /// scope's conversation.
     pub fn has_stored(&self, record: &Record) -> bool {
         self.scan.as_ref().is_some_and(|scan| scan.reaches(record)) && self.part.shows(record, &self.window)
     }

@@ -1,25 +1,27 @@
-//! Makes space in a full disk or store while lowered history limits wait: removes the oldest of the messages that
-//! those limits will remove anyway.
+//! Frees space when the disk or store is full and lowered history limits are still in their grace period.
+//!
+//! Shedding removes the oldest of the messages that the lowered limits will remove anyway.
 
 use super::{History, summaries::Summaries, summary::Summary};
 use crate::{
     channels::ChannelShard, deletions::HistoryLimits, event::EventKind, ids::Position, outcome::Refusal,
 };
 
-/// One step removes about this part of a shard's history, but at least [`SMALLEST_STEP_BYTES`].
+/// Each shedding step removes about `1 / STEP_SIZE_DIVISOR` of a shard's history, but at least
+/// [`MIN_STEP_BYTES`].
 const STEPS: u64 = 16;
 const SMALLEST_STEP_BYTES: u64 = 64 << 10;
 
-/// The next messages to remove from a shard.
+/// The next batch of messages to remove from a shard to free storage space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SheddingStep {
-    /// About the time of the oldest of them.
+    /// The approximate timestamp of the oldest message to remove, in Unix milliseconds.
     pub oldest_ms: u64,
-    /// About the position of the newest.
+    /// The approximate position of the newest message to remove.
     pub through: Position,
 }
 
-/// The limits of the settings, for one conversation.
+/// The per-conversation history limits that will apply once their grace period ends.
 #[derive(Clone, Copy)]
 struct Wanted {
     oldest_ms: u64,
@@ -27,33 +29,47 @@ struct Wanted {
     bytes: u64,
 }
 
+/// The number and total size of the messages that exceed the history limits.
+struct Excess {
+    count: u64,
+    bytes: u64,
+}
+
 impl Wanted {
-    /// Number of messages up to a position that the limits would remove, and their size.
-    fn excess(self, summary: &Summary, through: Position) -> (u64, u64) {
+    /// Returns the number and size of the messages up to position `through` that these limits would remove.
+    fn excess(self, summary: &Summary, through: Position) -> Excess {
         let too_large = summary.count_within(summary.bytes().saturating_sub(self.bytes));
         let too_many = summary.count().saturating_sub(self.messages);
-        let most = summary.count_older(self.oldest_ms).max(too_large).max(too_many);
-        summary.runs.iter().fold((0, 0), |(count, bytes), run| {
-            let of_run = run.count_through(through).min(most - count);
-            (count + of_run, bytes + run.bytes_of(of_run))
-        })
+        let max_count = summary.count_older(self.oldest_ms).max(too_large).max(too_many);
+        let mut excess = Excess { count: 0, bytes: 0 };
+        for run in &summary.runs {
+            let count = run.count_through(through).min(max_count - excess.count);
+            excess.count += count;
+            excess.bytes += run.bytes_of(count);
+        }
+        excess
     }
 }
 
 impl ChannelShard {
-    /// None if the limits of the settings would remove nothing.
+    /// Returns the next batch of messages to remove to free storage space. Returns `None` unless pending
+    /// lower history limits would remove messages.
     pub fn next_shedding_step(&self) -> Option<SheddingStep> {
         let (wanted, summaries) = self.wanted_limits()?;
         let all = summaries.conversations.values();
-        let over: Vec<_> = all.filter(|summary| wanted.excess(summary, self.position()).0 > 0).collect();
+        let over: Vec<_> = all.filter(|summary| wanted.excess(summary, self.position()).count > 0).collect();
         let oldest_ms = over.iter().filter_map(|summary| Some(summary.runs.front()?.newest_ms)).min()?;
         let bytes =
-            |through| over.iter().map(|summary| wanted.excess(summary, Position(through)).1).sum::<u64>();
+            |through| over.iter().map(|summary| wanted.excess(summary, Position(through)).bytes).sum::<u64>();
         let step = (summaries.bytes / STEPS).max(SMALLEST_STEP_BYTES).min(bytes(self.position().0));
         let (mut low, mut high) = (0, self.position().0);
         while low < high {
             let middle = low.midpoint(high);
-            (low, high) = if bytes(middle) >= step { (low, middle) } else { (middle + 1, high) };
+            if bytes(middle) >= step {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
         }
         Some(SheddingStep { oldest_ms, through: Position(low) })
     }
@@ -62,11 +78,11 @@ impl ChannelShard {
         let (wanted, _) =
             self.wanted_limits().filter(|_| self.time_ms() <= until_ms).ok_or(Refusal::NoChange)?;
         let History::Summarized(summaries) = &mut self.history else { return Err(Refusal::NoChange) };
-        if !summaries.remove_from_each(|summary| wanted.excess(summary, through).0) {
+        if !summaries.remove_from_each(|summary| wanted.excess(summary, through).count) {
             return Err(Refusal::NoChange);
         }
         self.note_freed_history();
-        // A snapshot has the events for resumes, too.
+        // Snapshots also contain the replay buffer, so evict its events too.
         while self.replay_buffer.oldest() <= through
             && let Some(event) = self.replay_buffer.pop_oldest()
         {
@@ -75,7 +91,8 @@ impl ChannelShard {
         Ok(EventKind::DeletionsChanged)
     }
 
-    /// None unless lowered limits wait.
+    /// Returns the lowered history limits that are in their grace period, with the conversation summaries.
+    /// Returns `None` if no limits are pending.
     fn wanted_limits(&self) -> Option<(Wanted, &Summaries)> {
         self.held_limits()?;
         let History::Summarized(summaries) = &self.history else { return None };
@@ -86,14 +103,15 @@ impl ChannelShard {
     }
 }
 
-/// The size to which a limit on the whole shard would cut its largest conversations.
-fn conversation_bytes(summaries: &Summaries, mut left: u64) -> u64 {
+/// Returns the size to which the largest conversations must be trimmed for the whole shard to fit in
+/// `budget_bytes`. Returns `u64::MAX` if the shard already fits.
+fn conversation_bytes(summaries: &Summaries, mut budget_bytes: u64) -> u64 {
     let larger = (1..=summaries.by_size.len() as u64).rev();
     for ((bytes, _), count) in summaries.by_size.iter().zip(larger) {
-        if *bytes > left / count {
-            return left.div_ceil(count);
+        if *bytes > budget_bytes / count {
+            return budget_bytes.div_ceil(count);
         }
-        left -= bytes;
+        budget_bytes -= bytes;
     }
     u64::MAX
 }

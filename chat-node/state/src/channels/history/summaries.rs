@@ -1,4 +1,5 @@
-//! History from feature level 5 on: a summary of each conversation, and the limits on all of them.
+//! History metadata from feature level 5 on: a summary of each conversation, and enforcement of the history
+//! limits.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,25 +23,25 @@ use crate::{
 pub(crate) struct Summaries {
     pub(crate) conversations: BTreeMap<ConversationKey, Arc<Summary>>,
     pub(super) removed: Removed,
-    /// Position of the last event by which somebody deleted messages.
+    /// The position of the latest event that explicitly deleted messages.
     pub(crate) deleted_at: Position,
-    /// The same for messages that were deleted for their space.
+    /// The position of the latest event that deleted messages to free storage space.
     pub(crate) freed_at: Position,
     pub(super) redactions: Redactions,
-    /// Conversations, by the time at which their oldest run has expired.
+    /// Index of the conversations, ordered by when their oldest run of messages expires.
     #[serde(skip)]
     by_age: BTreeSet<(u64, ConversationKey)>,
     #[serde(skip)]
     pub(super) by_size: BTreeSet<(u64, ConversationKey)>,
     #[serde(skip)]
     pub(super) bytes: u64,
-    /// Conversations that have ended since the shard last looked.
+    /// Conversations that were removed and have yet to be dropped from the shard's indexes.
     #[serde(skip)]
     pub(super) ended: Vec<ConversationKey>,
 }
 
 impl Summaries {
-    /// A copy for a snapshot, which needs no indexes.
+    /// Returns a copy without the indexes, which a snapshot does not need.
     pub(crate) fn without_indexes(&self) -> Self {
         let Self { deleted_at, freed_at, .. } = *self;
         let (conversations, removed) = (self.conversations.clone(), self.removed.clone());
@@ -54,11 +55,13 @@ impl Summaries {
         }
     }
 
-    /// Completes what was decoded from the snapshot of a shard at this position.
+    /// Validates summaries that were decoded from a snapshot taken at `position`, and rebuilds their indexes.
     pub(crate) fn indexed(mut self, position: Position) -> Result<Self, RestoreError> {
         for (key, summary) in std::mem::take(&mut self.conversations) {
             if !summary.is_valid(position) || self.bytes >= 1 << 62 {
-                return Err(RestoreError::Contradiction("a conversation has messages that cannot exist"));
+                return Err(RestoreError::Contradiction(
+                    "a conversation summary has invalid positions, counts or sizes",
+                ));
             }
             self.change(key, |empty| *empty = Arc::unwrap_or_clone(summary));
         }
@@ -66,7 +69,8 @@ impl Summaries {
         Ok(self)
     }
 
-    /// `owners` count if the conversation has none.
+    /// Adds a message to a conversation and enforces the limits. `owners` is used only if the conversation
+    /// has no owners yet.
     pub(super) fn add(
         &mut self,
         key: ConversationKey,
@@ -90,15 +94,18 @@ impl Summaries {
         self.enforce_size(limits.max_bytes);
     }
 
-    /// The largest conversation loses its oldest messages, so that flooding one channel does not cost another one its
-    /// history.
-    fn enforce_size(&mut self, most_bytes: u64) {
-        /// A limit that falls far must not take a step for each message.
+    /// Removes messages until the shard's history fits in `max_bytes`.
+    ///
+    /// The oldest messages of the largest conversation are removed first, so that flooding one channel does
+    /// not evict the history of another.
+    fn enforce_size(&mut self, max_bytes: u64) {
+        /// Divisor for the bytes removed per iteration, so that a much lower limit does not take one
+        /// iteration per message.
         const STEPS: u64 = 64;
-        while self.bytes > most_bytes
+        while self.bytes > max_bytes
             && let Some((bytes, largest)) = self.by_size.last().copied()
         {
-            let step = (self.bytes - most_bytes).min(bytes) / STEPS;
+            let step = (self.bytes - max_bytes).min(bytes) / STEPS;
             self.change(largest, |summary| summary.remove_oldest(summary.count_within(step).max(1)));
         }
     }
@@ -114,7 +121,8 @@ impl Summaries {
         }
     }
 
-    /// Removes the number of oldest messages that `count` names for each conversation. Returns whether there were any.
+    /// Removes the oldest `count(summary)` messages from each conversation. Returns whether any messages were
+    /// removed.
     pub(super) fn remove_from_each(&mut self, count: impl Fn(&Summary) -> u64) -> bool {
         let counts = self.conversations.iter().map(|(key, summary)| (*key, count(summary)));
         let counts: Vec<_> = counts.filter(|(_, count)| *count > 0).collect();
@@ -124,22 +132,23 @@ impl Summaries {
         !counts.is_empty()
     }
 
-    /// Whether the person may have messages, and was never erased.
+    /// Returns whether the history may contain messages from `person`. Returns `false` if that author's
+    /// messages were already erased.
     pub(super) fn may_have_messages_of(&self, person: PersonId) -> bool {
         !self.removed.erased.contains_key(&person)
             && self.conversations.values().any(|summary| summary.may_have_messages_of(person))
     }
 
-    /// Hides the messages that these people have written before the event at `at`.
-    pub(super) fn erase(&mut self, people: &BTreeSet<PersonId>, at: Position) {
-        let is_erased = |author: Option<PersonId>| author.is_some_and(|author| people.contains(&author));
+    /// Marks all messages that `authors` wrote before position `at` as erased.
+    pub(super) fn erase(&mut self, authors: &BTreeSet<PersonId>, at: Position) {
+        let is_erased = |author: Option<PersonId>| author.is_some_and(|author| authors.contains(&author));
         let has_written = |person: &&PersonId| {
             self.conversations.values().any(|summary| summary.may_have_messages_of(**person))
         };
-        let authors: Vec<PersonId> = people.iter().filter(has_written).copied().collect();
-        // Segments may have text that the state no longer counts.
+        let with_messages: Vec<PersonId> = authors.iter().filter(has_written).copied().collect();
+        // Record the deletion even if no summary has a match, because segments may still contain the text.
         self.deleted_at = at;
-        if authors.is_empty() {
+        if with_messages.is_empty() {
             return;
         }
         let firsts = self.conversations.values().filter_map(|summary| summary.runs.front());
@@ -150,7 +159,7 @@ impl Summaries {
         if crate::known_bugs::is_active(crate::known_bugs::Mutation::ErasureForgotten) {
             marks.clear();
         }
-        marks.extend(authors.into_iter().map(|person| (person, at)));
+        marks.extend(with_messages.into_iter().map(|person| (person, at)));
         let ends_with_any =
             |summary: &Summary| summary.newest.iter().any(|last| is_erased(last.stamp.author));
         let found = self.conversations.iter().filter(|(_, summary)| ends_with_any(summary));
@@ -159,7 +168,7 @@ impl Summaries {
         }
     }
 
-    /// Hides one message from the event at `at` on.
+    /// Marks the message `original` as redacted by the event at position `at`.
     pub(crate) fn redact(&mut self, key: ConversationKey, original: &Stamp, at: Position) {
         self.change(key, |summary| summary.redact(original.number));
         self.redactions.note(original.at, at);
@@ -172,14 +181,18 @@ impl Summaries {
         }
     }
 
-    /// Changes a conversation, or an empty one if there is none. A direct one ends with its last message, and a later
-    /// one is numbered from 1 again.
+    /// Applies `change` to a conversation's summary and updates the indexes. Creates the summary if it does
+    /// not exist.
+    ///
+    /// A direct conversation is removed once it has no messages. If the same users talk again, sequence
+    /// numbers restart at 1.
     pub(super) fn change(&mut self, key: ConversationKey, change: impl FnOnce(&mut Summary)) {
         let summary = Arc::make_mut(self.conversations.entry(key).or_default());
         let measure = |summary: &Summary| (summary.runs.front().map(|run| run.newest_ms), summary.bytes());
         let (expiry_before, bytes_before) = measure(summary);
         change(summary);
-        // Two people have no more authors than `newest` knows.
+        // A direct conversation has at most two authors, and `newest` tracks both. If `newest` is empty, no
+        // messages remain.
         let has_ended = key.people().is_some() && summary.newest.is_empty();
         let (expiry, bytes) = if has_ended { (None, 0) } else { measure(summary) };
         if has_ended {

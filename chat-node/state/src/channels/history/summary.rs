@@ -1,5 +1,6 @@
-//! The state's knowledge of one conversation: which of its messages exist, and how large they are. It has no text, and
-//! its size depends only on the number of those that were redacted.
+//! The replicated metadata of one conversation: which messages exist, and how large they are.
+//!
+//! A summary contains no message text. Its size grows only with the number of redacted messages.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -14,34 +15,38 @@ use crate::{
     ids::{PersonId, Position, UserId},
 };
 
-/// A run takes messages until it is this part of its conversation. Sizes are exact only for whole runs.
+/// A run of messages grows until it holds `1 / RUN_SIZE_DIVISOR` of its conversation's bytes. Sizes are exact
+/// only for whole runs.
 const RUN_SHARE: u64 = 8;
 const MAX_RUNS: usize = 12;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) last_number: u64,
-    /// In a direct conversation, the guests who read it here and were not forgotten. Unless it has an account, it ends
-    /// with the last of them.
+    /// The guests who still read this direct conversation from this shard. A conversation between two guests
+    /// is removed when the last owner leaves the room.
     pub(crate) owners: BTreeSet<UserId>,
-    /// Oldest first. They end at `last_number`, and count erased messages too.
+    /// The conversation's messages, grouped into consecutive runs, oldest first. The last run ends at
+    /// `last_number`. Erased messages are still counted.
     pub(super) runs: VecDeque<Run>,
-    /// The newest message, then the newest of another author: it is the newest once the first is erased.
+    /// The latest message of each of the two most recent authors, newest first. The second entry takes over
+    /// if the first author's messages are erased.
     pub(super) newest: Vec<LastMessage>,
-    /// The numbers of the messages that were deleted one by one, in order. They still count in `runs`.
+    /// The sequence numbers of redacted messages, in ascending order. These messages are still counted in
+    /// `runs`.
     pub(super) redacted: Option<Arc<VecDeque<u64>>>,
 }
 
-/// Messages with consecutive numbers.
+/// Aggregate statistics for a run of consecutive messages in a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Run {
-    /// All its messages lie between these two.
+    /// A lower bound on the positions of the run's messages. `last` is the upper bound.
     pub(super) first: Position,
     pub(super) last: Position,
     pub(super) count: u64,
     pub(super) bytes: u64,
     pub(super) newest_ms: u64,
-    /// A Bloom filter.
+    /// A 64-bit Bloom filter of the authors of the run's messages.
     authors: u64,
 }
 
@@ -72,12 +77,13 @@ impl Run {
         self.authors |= next.authors;
     }
 
-    /// Size of `count` average messages.
+    /// Estimates the size in bytes of `count` messages, using the run's average message size.
     pub(super) fn bytes_of(&self, count: u64) -> u64 {
         share(self.bytes, count.min(self.count), self.count)
     }
 
-    /// Number of its messages up to a position, if they were evenly spread.
+    /// Estimates how many of the run's messages are at or before `position`, assuming they are evenly
+    /// distributed.
     pub(super) fn count_through(&self, position: Position) -> u64 {
         let reached = position.min(self.last).0.saturating_add(1).saturating_sub(self.first.0);
         share(self.count, reached, self.last.0 - self.first.0 + 1)
@@ -110,7 +116,7 @@ impl Summary {
         self.last_number + 1 - self.count()
     }
 
-    /// The record must have the next number.
+    /// Appends a message to the summary. `record` must have the conversation's next sequence number.
     pub(super) fn push(&mut self, record: &Record) {
         self.last_number = record.number;
         let full = self.bytes() / RUN_SHARE;
@@ -141,7 +147,7 @@ impl Summary {
         }
     }
 
-    /// Removes up to `count` messages.
+    /// Removes up to `count` of the oldest messages.
     pub(super) fn remove_oldest(&mut self, mut count: u64) {
         while let Some(run) = self.runs.pop_front_if(|run| run.count <= count) {
             count -= run.count;
@@ -166,12 +172,12 @@ impl Summary {
         }
     }
 
-    /// Number of the oldest messages that are known to be older than this.
+    /// Returns how many of the oldest messages are known to be older than `time_ms`.
     pub(super) fn count_older(&self, time_ms: u64) -> u64 {
         self.runs.iter().take_while(|run| run.newest_ms < time_ms).map(|run| run.count).sum()
     }
 
-    /// Number of the oldest messages that have no more than this size together.
+    /// Estimates how many of the oldest messages fit in `bytes`.
     pub(super) fn count_within(&self, mut bytes: u64) -> u64 {
         let mut count = 0;
         for run in &self.runs {
@@ -183,13 +189,15 @@ impl Summary {
         count
     }
 
-    /// Never false if the person has a message here.
+    /// Returns whether the conversation may contain messages from `person`. False positives are possible, but
+    /// false negatives are not.
     pub(super) fn may_have_messages_of(&self, person: PersonId) -> bool {
         let bits = filter_bits(person);
         self.runs.iter().any(|run| run.authors & bits == bits)
     }
 
-    /// Whether calculations with a summary from a snapshot are safe.
+    /// Returns whether a summary decoded from a snapshot at `position` is consistent, so that arithmetic on
+    /// it cannot overflow.
     pub(super) fn is_valid(&self, position: Position) -> bool {
         const MAX: u64 = 1 << 52;
         let is_valid = |run: &Run| {

@@ -9,11 +9,12 @@ pub enum CloseCode {
     ProtocolError = 1002,
     InvalidText = 1007,
     MessageTooBig = 1009,
-    /// The client reconnects at once, and reaches another node.
+    /// The client should reconnect immediately, and will reach another node.
     ServiceRestart = 1012,
     TryAgainLater = 1013,
     Reconnect = 4000,
-    /// The same attempt would fail again. Clients do not reconnect after 4500 to 4599.
+    /// The client was rejected, and a retry would fail too. Clients do not reconnect after codes 4500 to
+    /// 4599.
     Refused = 4500,
     Replaced = 4501,
     SignedOut = 4502,
@@ -25,17 +26,17 @@ impl From<CloseCode> for u16 {
     }
 }
 
-/// Why the server closes a connection. The test below lists every reason.
+/// The reason why the server closes a connection. Add new variants to this module's test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CloseReason {
     Quit,
-    /// The client has left, or the directory has ended its session, with this text.
+    /// The client disconnected or its session was closed. Contains the quit message.
     Ended(String),
     NodeStopping,
     Hibernating,
     Rebalanced,
     NodeFull,
-    /// The node's listeners refuse the client, with this text.
+    /// The node's admission control rejected the client. Contains the error message.
     NotAdmitted(String),
     LogUnavailable,
     ResumeDeferred,
@@ -45,26 +46,28 @@ pub enum CloseReason {
     RegistrationTimeout,
     PingTimeout,
     SessionGone,
-    /// The account has changed between the check of the credentials and the directory's answer.
+    /// The account changed after the credentials were verified, but before the sign-in was committed.
     AccountChanged,
     HttpRequest,
-    /// A WEBIRC came from this host.
+    /// A host that is not a trusted gateway sent WEBIRC. Contains the host.
     UntrustedGateway(String),
     InvalidWebIrc,
     PasswordRequired,
     AccountRequired,
     WrongPassword,
-    /// A ban with this reason matches the client.
+    /// The client matches a server ban. Contains the reason for the ban.
     Banned(String),
     TooManySessions,
     ResumedElsewhere,
     SignedOut,
     PasswordChanged,
-    /// A certificate, or the password of an account that the identity provider has taken over, is void.
+    /// The session's credentials were revoked: a certificate was removed, or the identity provider took over
+    /// a password account.
     CredentialsRemoved,
-    /// The session's account does not meet the rules about people of the identity provider any more.
+    /// The session's account no longer satisfies the sign-in rules for users of the identity provider.
     SignInEnded,
-    /// The same for an account to which a client signs in without a token of the provider.
+    /// The client signed in without an identity provider token, and its account does not satisfy the
+    /// provider's sign-in rules.
     ProviderRequired,
     AccountLocked,
 }
@@ -74,7 +77,7 @@ impl CloseReason {
         self.code_and_text().0
     }
 
-    /// The text of the ERROR line and of the close frame.
+    /// Returns the text for the ERROR line and the WebSocket close frame.
     pub fn text(&self) -> Cow<'_, str> {
         self.code_and_text().1
     }
@@ -150,21 +153,21 @@ mod tests {
     use super::CloseReason::*;
 
     #[test]
-    fn a_text_that_asks_the_client_back_has_a_code_that_lets_it_reconnect() {
-        let some = String::new;
+    fn texts_that_suggest_reconnecting_have_retryable_codes() {
+        let text = String::new;
         #[rustfmt::skip]
         let all = [
-            Quit, Ended(some()), NodeStopping, Rebalanced, NodeFull, NotAdmitted(some()), LogUnavailable,
+            Quit, Ended(text()), NodeStopping, Rebalanced, NodeFull, NotAdmitted(text()), LogUnavailable,
             ResumeDeferred, TooManyWrongPasswords, ExcessFlood, SendQueueExceeded, RegistrationTimeout,
-            PingTimeout, SessionGone, AccountChanged, HttpRequest, UntrustedGateway(some()), InvalidWebIrc,
-            PasswordRequired, AccountRequired, WrongPassword, Banned(some()), TooManySessions,
+            PingTimeout, SessionGone, AccountChanged, HttpRequest, UntrustedGateway(text()), InvalidWebIrc,
+            PasswordRequired, AccountRequired, WrongPassword, Banned(text()), TooManySessions,
             ResumedElsewhere, SignedOut, PasswordChanged, CredentialsRemoved,
             SignInEnded, ProviderRequired, AccountLocked, Hibernating,
         ];
         for reason in all {
             let (code, text) = (u16::from(reason.code()), reason.text().to_lowercase());
-            let asks_back = text.contains("reconnect") || text.contains("try again");
-            assert!(!(asks_back && (4500..4600).contains(&code)), "{code} contradicts {text:?}");
+            let suggests_reconnect = text.contains("reconnect") || text.contains("try again");
+            assert!(!(suggests_reconnect && (4500..4600).contains(&code)), "{code} contradicts {text:?}");
         }
     }
 }

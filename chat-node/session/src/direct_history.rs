@@ -1,5 +1,7 @@
-//! Direct conversations as a person reads them. The shards have them in parts: by the shard of each visit, and for each
-//! guest that somebody was before signing in.
+//! Assembles a user's direct message conversations from the channel shards.
+//!
+//! A conversation is stored in parts. Each time that a participant connects, the messages may go to another
+//! shard. Messages from before a participant signed in are stored under a guest ID.
 
 use std::collections::BTreeMap;
 
@@ -15,19 +17,19 @@ use chat_state::{
 
 use crate::replicas::Replicas;
 
-/// Somebody, as far as they can be told apart today.
+/// A participant of a direct conversation, resolved to the current account if there is one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Who<'a> {
-    /// By its name: below the feature level that has numbers, too.
+    /// An account, identified by name because older feature levels have no account numbers.
     Account(&'a str),
-    /// A guest, or an account that has no name any more.
+    /// A guest, or an account whose name no longer exists.
     Other(PersonId),
 }
 
-/// All direct messages between a reader and one other person.
+/// All direct messages between a user and one peer.
 #[derive(Default)]
 pub(crate) struct DirectHistory<'a> {
-    /// With the other person as each part names it.
+    /// The stored parts of the conversation, each with the peer's ID in that part.
     parts: Vec<(PersonId, Part<'a>)>,
 }
 
@@ -41,7 +43,7 @@ impl<'a> DirectHistory<'a> {
         self.newest().map(|(_, newest)| newest.time_ms)
     }
 
-    /// The other person's nick in the last message.
+    /// Returns the nick that the peer had in the latest message.
     fn last_nick(&self) -> Option<&'a str> {
         self.newest().map(|(peer, newest)| newest.nick_of(peer))
     }
@@ -52,7 +54,8 @@ impl<'a> DirectHistory<'a> {
 }
 
 impl Replicas {
-    /// The direct conversations of a user's person, by the folded nick under which they are listed, and with that nick.
+    /// Returns all direct conversations of `user`, each with the peer's display nick. The key is the
+    /// case-folded nick.
     pub(crate) fn direct_histories(&self, user: UserId) -> BTreeMap<String, (&str, DirectHistory<'_>)> {
         let mut listed: BTreeMap<String, (&str, DirectHistory<'_>)> = BTreeMap::new();
         for (who, history) in self.histories_by_person(user) {
@@ -65,22 +68,24 @@ impl Replicas {
         listed
     }
 
-    /// The conversation that a user means by this nick. None if nobody has the nick, and the user has written with
-    /// nobody who had it.
+    /// Returns the direct conversation between `user` and `nick`, along with the peer's display nick.
+    ///
+    /// Returns `None` if the nick is not in use and `user` has no conversation with a previous owner of the
+    /// nick.
     pub(crate) fn direct_history<'a>(
         &'a self,
         user: UserId,
         nick: &str,
     ) -> Option<(&'a str, DirectHistory<'a>)> {
         let holder = self.addressee(nick);
-        let holder_is = holder.map(|(holder, _)| self.who(PersonId::Guest(holder)));
+        let current_owner = holder.map(|(holder, _)| self.who(PersonId::Guest(holder)));
         let mut name = holder.map(|(_, holder)| &*holder.nick);
         let (mut found, mut by_earlier_nick) = (DirectHistory::default(), None);
         for (who, history) in self.histories_by_person(user) {
             let account = if let Who::Account(name) = who { Some(name) } else { None };
             let mut names = self.listed_nick(who, &history).into_iter().chain(account);
             let named = names.find(|name| casemap::same(name, nick));
-            if named.is_some() || Some(who) == holder_is {
+            if named.is_some() || Some(who) == current_owner {
                 name = name.or(named);
                 found.parts.extend(history.parts);
             } else if let Some(earlier) = history.last_nick().filter(|earlier| casemap::same(earlier, nick)) {
@@ -90,8 +95,10 @@ impl Replicas {
         name.map(|name| (name, found)).or(by_earlier_nick)
     }
 
-    /// The time of the newest message between two users' persons outside this shard, if it may be ahead of that
-    /// shard's clock; else 0.
+    /// Returns the time of the latest direct message between two participants in any shard except `shard`.
+    ///
+    /// Only times within `MAX_LEAD_MS` of `now_ms` count, since only those can be ahead of the clock of
+    /// `shard`. Returns 0 if there is no such message.
     pub(crate) fn follows_ms(&self, (one, other): (PersonId, PersonId), shard: ShardId, now_ms: u64) -> u64 {
         let others = self.channels().iter().filter(|found| found.shard() != shard);
         let newest = others.filter_map(|found| found.history_between(one, other).newest());
@@ -99,7 +106,7 @@ impl Replicas {
         times.filter(|time_ms| time_ms.abs_diff(now_ms) <= MAX_LEAD_MS).max().unwrap_or(0)
     }
 
-    /// The connected users who read the conversations of this person.
+    /// Returns the connected users who can read the direct messages of an account or guest.
     pub(crate) fn users_of_person(&self, person: PersonId) -> Vec<UserId> {
         match self.who(person) {
             Who::Account(name) => self.directory().users_of_account(name),
@@ -107,12 +114,12 @@ impl Replicas {
         }
     }
 
-    /// Whether a message of this person is one of the user's own.
+    /// Returns whether `person` (a message's author or recipient) is the same account or guest as `user`.
     pub(crate) fn is_person_of(&self, user: UserId, person: PersonId) -> bool {
         self.who(person) == self.who(PersonId::Guest(user))
     }
 
-    /// The account that a person is today.
+    /// Returns the account that `person` belongs to, or `None` for a guest who has not signed in.
     pub(crate) fn account_of_person(&self, person: PersonId) -> Option<AccountNumber> {
         match self.who(person) {
             Who::Account(name) => self.directory().account_number(name),
@@ -121,7 +128,7 @@ impl Replicas {
         }
     }
 
-    /// Whether history has a direct message from a user to a guest.
+    /// Returns whether the history contains a direct message from `user` to `guest`.
     pub(crate) fn has_written_to(&self, user: UserId, guest: UserId) -> bool {
         let (account, guest) = (self.directory().named_account_of(user), PersonId::Guest(guest));
         let mut own = [PersonId::Guest(user)]
@@ -139,7 +146,8 @@ impl Replicas {
                 for part in shard.direct_conversations(*id) {
                     let peer = self.who(part.peer);
                     let messages = match part.early_user.map(|user| self.home_shard(user)) {
-                        // Of the messages that the user has sent, only those count that its own shard has not copied.
+                        // The user's home shard has copies of sent messages. Skip those, and keep only the
+                        // uncopied rest.
                         Some(home) if home != shard.shard() => {
                             if part.messages.source() != shard.shard() {
                                 continue;
@@ -149,7 +157,7 @@ impl Replicas {
                         }
                         _ => part.messages,
                     };
-                    // Both sides lead to a conversation of a person with itself.
+                    // A conversation with oneself is found from both sides. Count it only once.
                     let is_repeated = peer == own && part.peer < *id;
                     if !is_repeated && messages.newest().is_some() {
                         histories.entry(peer).or_default().parts.push((part.peer, messages));
@@ -160,7 +168,8 @@ impl Replicas {
         histories
     }
 
-    /// Everything by which messages name the person of a user.
+    /// Returns all IDs under which the messages of `user` may be stored, including guest IDs from before it
+    /// signed in.
     fn ids_of(&self, user: UserId) -> Vec<PersonId> {
         let directory = self.directory();
         let Some(Account { name, .. }) = directory.account_of(user) else {
@@ -202,7 +211,7 @@ impl Replicas {
         })
     }
 
-    /// The nick by which somebody is reached, or else the last one.
+    /// Returns the nick to show for a conversation's peer: the current nick, or else the last known one.
     fn listed_nick<'a>(&'a self, who: Who<'a>, history: &DirectHistory<'a>) -> Option<&'a str> {
         let directory = self.directory();
         match who {

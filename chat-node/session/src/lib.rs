@@ -1,34 +1,32 @@
-//! The session layer: turns client lines into proposals or direct replies, and log entries into
-//! lines for each client.
+//! The session layer: turns client lines into proposals or direct replies, and log entries into lines for
+//! each client.
 //!
-//! [`Worker`] does everything that one worker thread does between its sockets and the log, without
-//! any I/O. The I/O layer feeds it lines, entries and ticks, and collects requests for the log and
-//! bytes for the sockets. The worker holds a replica of every shard; applying an entry delivers it.
+//! [`Worker`] contains the logic of one worker thread, from its sockets to the log, and performs no I/O. The
+//! I/O layer feeds it lines, entries and ticks, and collects requests for the log and bytes for the sockets.
+//! Each worker holds a replica of every shard, and delivers an entry's events as it applies the entry.
 //!
-//! Replies to NAMES, WHOIS or CHATHISTORY come from the worker's own replica. They need no other
-//! thread, and they agree with the events that the worker's clients were shown. Senders learn of
-//! their own messages as everybody else does, from the log: the echo is the acknowledgement.
+//! Replies to NAMES, WHOIS or CHATHISTORY come from the worker's own replica. They need no other thread, and
+//! are consistent with the events that the worker's clients have received. A sender receives its own message
+//! from the log like any other client, so the echo serves as the acknowledgement.
 //!
-//! The alternative to a replica per worker is one owner per shard that sends events to the workers.
-//! Each worker would then need a second model of the room, built from events, or a round trip for
-//! each read. A replica costs the time of `apply` and the memory of the state once per worker. That
-//! is acceptable: workers share the texts of messages, and a chat server spends its time on
-//! fan-out, not on `apply`.
+//! The alternative to a replica per worker is one owner per shard that sends events to the workers. Each
+//! worker would then need a second model of the room, built from events, or a round trip for each read. A
+//! replica costs the CPU time of `apply` and the memory of the state once per worker. That is acceptable,
+//! because workers share message texts, and a chat server spends its time on fan-out rather than on `apply`.
 //!
-//! A node that followed only a part of the room would need such a model. Events contain enough for
-//! it.
+//! A node that followed only part of the room would need that second model. Events contain enough data to
+//! build it.
 //!
-//! Imports run downwards in this list:
-//! - `background_jobs/mod.rs`: proposals that no client asks for.
+//! Modules import from those below them in this list:
+//! - `background_jobs/mod.rs`: proposals that no client requests.
 //! - `commands/mod.rs`: runs a client's lines in order.
 //! - `delivery/mod.rs`: turns events into lines.
-//! - `registration/mod.rs`, `resume/mod.rs`, `sign_in/mod.rs`: how a connection gets a session, continues
-//!   one, and signs in.
-//! - `request.rs` and `reply/mod.rs`: who asks, with the label of the replies; numerics, and the wording of
-//!   `reply/refusals.rs`.
-//! - `worker/mod.rs`: [`Worker`] and the data that it holds.
+//! - `registration/mod.rs`, `resume/mod.rs`, `sign_in/mod.rs`: opening a session, resuming a session, and
+//!   signing in.
+//! - `request.rs` and `reply/mod.rs`: the context of a command, and its replies, including error replies.
+//! - `worker/mod.rs`: [`Worker`] and its data.
 //! - `connection/mod.rs`, `lines/mod.rs`, `replicas.rs`, `direct_history.rs`, `close.rs`, `limits.rs`:
-//!   a connection's state and rate limit, lines with their tags, the room's state, close codes, fixed limits.
+//!   connection state, line encoding, the room's state, direct message history, close codes and fixed limits.
 
 mod background_jobs;
 mod close;

@@ -1,19 +1,19 @@
-//! Fixed limits that ISUPPORT announces. The others are settings of the room.
+//! Fixed limits that are announced in ISUPPORT. All other limits are room settings.
 
-/// MODES: maximum number of changes with a parameter in one line.
+/// Maximum number of mode changes with a parameter in one MODE command (ISUPPORT `MODES`).
 pub(crate) const MAX_MODES: usize = 4;
 
-/// CHATHISTORY: maximum number of messages in one reply.
+/// Maximum number of messages in one CHATHISTORY reply (ISUPPORT `CHATHISTORY`).
 pub(crate) const MAX_HISTORY: usize = 500;
 
-/// TARGMAX of the message commands.
+/// Maximum number of targets of a message command such as PRIVMSG (ISUPPORT `TARGMAX`).
 pub(crate) const MAX_TARGETS: usize = 4;
 
-/// Maximum number of nicks on the list of a connection.
+/// Maximum number of nicks on a connection's MONITOR list.
 pub(crate) const MAX_MONITORED: usize = 100;
 
-/// USERLEN: maximum length of a username in bytes.
+/// Maximum length of a username in bytes (ISUPPORT `USERLEN`).
 pub(crate) const USERNAME_LENGTH: usize = 18;
 
-/// NAMELEN: maximum length of a real name in bytes.
+/// Maximum length of a real name in bytes (ISUPPORT `NAMELEN`).
 pub(crate) const REAL_NAME_LENGTH: usize = 150;

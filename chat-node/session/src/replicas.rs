@@ -1,6 +1,7 @@
-//! A worker's copy of the room's state, and what commands look up in it.
+//! A worker's copy of the room's state, and the lookups that commands need.
 //!
-//! Entries change it in one place; everything else can only read it. Delivery gets the outcome of each proposal.
+//! The state changes only by applying log entries. Delivery receives the outcome of each proposal, and all
+//! other code has read-only access.
 
 use std::sync::Arc;
 
@@ -19,20 +20,20 @@ use chat_state::{
 
 use crate::types::Identity;
 
-/// One replica of every shard.
+/// A worker's copy of the room's state: one replica of every shard.
 pub(crate) struct Replicas {
     directory: Directory,
-    /// Shards 1..=S, in order.
+    /// The channel shards in order. Shard `n` is at index `n - 1`.
     channels: Vec<ChannelShard>,
 }
 
-/// The only way in which the replicas change.
+/// All methods that modify the replicas.
 impl Replicas {
     pub(crate) fn new(directory: Directory, channels: Vec<ChannelShard>) -> Self {
         Self { directory, channels }
     }
 
-    /// Begins an entry. [`Self::apply`] follows for each of its proposals, then [`Self::end`].
+    /// Starts applying a log entry. Call [`Self::apply`] for each of its proposals, then [`Self::end_entry`].
     pub(crate) fn begin(&mut self, shard: ShardId, entry: &Arc<Entry>) {
         match shard {
             ShardId::DIRECTORY => self.directory.begin(entry),
@@ -54,7 +55,8 @@ impl Replicas {
         }
     }
 
-    /// Changes no replicated state.
+    /// Frees the in-memory messages up to `through`, which are stored durably. The replicated state does not
+    /// change.
     pub(crate) fn drop_stored_messages(&mut self, shard: ShardId, through: Position) {
         self.channels[usize::from(shard.0) - 1].drop_stored_messages(through);
     }
@@ -73,17 +75,18 @@ impl Replicas {
         &self.channels[usize::from(shard.0) - 1]
     }
 
-    /// The number of channel shards.
+    /// Returns the number of channel shards.
     fn shards(&self) -> u16 {
         u16::try_from(self.channels.len()).expect("shards are numbered by u16")
     }
 
-    /// The feature level that every channel shard has reached.
+    /// Returns the lowest feature level among the channel shards.
     pub(crate) fn level(&self) -> FeatureLevel {
         self.channels.iter().map(ChannelShard::level).min().unwrap_or_default()
     }
 
-    /// Whether all shards have the feature level of multiline messages, redactions, search and preferences.
+    /// Returns whether the feature level of every shard allows multiline messages, redactions, search and
+    /// preferences.
     pub(crate) fn has_rich_messages(&self) -> bool {
         self.level().min(self.directory.level()) >= Message::RICH_SINCE
     }
@@ -102,7 +105,8 @@ impl Replicas {
         }
     }
 
-    /// Status of a position of `lineage` in the current history of a shard.
+    /// Returns whether a position from an earlier or current `lineage` (version of the log) is still part of
+    /// the shard's log.
     pub(crate) fn position_status(
         &self,
         shard: ShardId,
@@ -122,7 +126,8 @@ impl Replicas {
         }
     }
 
-    /// The lineage for the msgid of an event at this position.
+    /// Returns the lineage (version of the log) in which the event at `position` was written. It is part of
+    /// the event's msgid.
     pub(crate) fn lineage_at(&self, shard: ShardId, position: Position) -> Lineage {
         match shard {
             ShardId::DIRECTORY => self.directory.lineage_at(position),
@@ -130,7 +135,7 @@ impl Replicas {
         }
     }
 
-    /// The shard of a channel, by the name that a client wrote.
+    /// Returns the shard that stores the channel `name`. The name need not be case-folded.
     pub(crate) fn shard_of(&self, name: &str) -> ShardId {
         channel_shard(Folded::new(name).as_str(), self.shards())
     }
@@ -144,46 +149,47 @@ impl Replicas {
         self.shard(channel_shard(&name, self.shards())).channel_by_name(&name)
     }
 
-    /// The channels that a user is in.
+    /// Returns the IDs of the channels that `user` has joined.
     pub(crate) fn channels_of(&self, user: UserId) -> impl Iterator<Item = ChannelId> + '_ {
         self.channels.iter().flat_map(move |shard| shard.channels_of(user))
     }
 
-    /// The same, with their names.
+    /// Returns the IDs and names of the channels that `user` has joined.
     pub(crate) fn joined_channels(&self, user: UserId) -> Vec<ChannelRef> {
         let found = self.channels_of(user).filter_map(|channel| self.shard(channel.shard).channel(channel));
         found.map(ChannelRef::of).collect()
     }
 
-    /// The shard that stores a user's direct messages.
+    /// Returns the shard that stores the user's direct messages.
     pub(crate) fn home_shard(&self, user: UserId) -> ShardId {
         home_shard(user, self.shards())
     }
 
-    /// The user with this nick, unless it is closing.
+    /// Returns the user with this nick, unless that user is quitting.
     pub(crate) fn user_named(&self, nick: &str) -> Option<(UserId, &User)> {
         let id = self.directory.user_by_nick(Folded::new(nick).as_str())?;
         Some((id, self.directory.user(id)?))
     }
 
-    /// The same, or the mailbox of the account with this name.
+    /// Returns the user that receives messages sent to `nick`. For an offline account, this is its mailbox (a
+    /// placeholder user).
     pub(crate) fn addressee(&self, nick: &str) -> Option<(UserId, &User)> {
         let id = self.directory.addressee(Folded::new(nick).as_str())?;
         Some((id, self.directory.user(id)?))
     }
 
-    /// The user's nick, or the given one if the user has left.
-    pub(crate) fn nick_or(&self, user: UserId, otherwise: &str) -> String {
-        self.directory.user(user).map_or_else(|| otherwise.to_owned(), |user| user.nick.to_string())
+    /// Returns the user's nick, or `fallback` if the user has left.
+    pub(crate) fn nick_or(&self, user: UserId, fallback: &str) -> String {
+        self.directory.user(user).map_or_else(|| fallback.to_owned(), |user| user.nick.to_string())
     }
 
-    /// `nick!user@host` of a connection's user.
+    /// Returns the `nick!user@host` prefix of a connection's user.
     pub(crate) fn prefix_of(&self, identity: Identity) -> Option<Arc<str>> {
         self.directory.user(identity.user).map(|user| Arc::clone(&user.prefix))
     }
 }
 
-/// Id and name of an existing channel, without borrowing it.
+/// The ID and name of a channel. Unlike `&Channel`, it does not borrow the state.
 #[derive(Clone, Debug)]
 pub(crate) struct ChannelRef {
     pub(crate) id: chat_state::ids::ChannelId,

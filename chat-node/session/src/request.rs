@@ -1,4 +1,4 @@
-//! The handle through which a command runs, and through which a connection is answered.
+//! The context in which a client's command runs and its replies are sent.
 
 use chat_state::{command::Command, entry::Origin, ids::ShardId};
 
@@ -11,25 +11,28 @@ use crate::{
     worker::Worker,
 };
 
-/// A command of one connection: who asks, and the label that the replies carry. Lines for other connections go through
-/// `worker`, and so have no label.
+/// The context of one client command: the connection, its identity, and the IRCv3 label for the replies.
+///
+/// Lines for other connections are sent through `worker`, and therefore have no label.
 pub(crate) struct Request<'w, Who = Identity> {
     pub(crate) worker: &'w mut Worker,
     pub(crate) id: ConnectionId,
     pub(crate) identity: Who,
-    /// The command's number among the [`Labels`](crate::lines::label::Labels) of the connection.
+    /// The ID of the command's label in the connection's [`Labels`](crate::lines::label::Labels), if it has a
+    /// label.
     pub(crate) label: Option<u32>,
 }
 
-/// A client that may have no session yet.
+/// Marker for a [`Request`] whose client may not have a session yet.
 pub(crate) struct Anybody;
 
 impl Worker {
-    /// For lines that answer no command.
+    /// Returns a context for sending unlabelled lines, which are not replies to a command.
     pub(crate) fn to(&mut self, id: ConnectionId) -> Request<'_, Anybody> {
         self.answer(Asker { id, label: None })
     }
 
+    /// Returns a context for replying to a command, with the command's label.
     pub(crate) fn answer(&mut self, Asker { id, label }: Asker) -> Request<'_, Anybody> {
         Request { worker: self, id, identity: Anybody, label }
     }
@@ -44,24 +47,24 @@ impl<Who> Request<'_, Who> {
         self.worker.connections.get_mut(self.id)
     }
 
-    /// The client's nick for numerics.
+    /// Returns the client's nick as used in numeric replies.
     pub(crate) fn client_name(&self) -> String {
         self.worker.client_name(self.id)
     }
 
-    /// The same request, by a client that is known to have this session.
+    /// Returns this request with the client's `identity` attached.
     pub(crate) fn of<Known>(&mut self, identity: Known) -> Request<'_, Known> {
         Request { worker: self.worker, id: self.id, identity, label: self.label }
     }
 }
 
 impl Request<'_> {
-    /// For what the command causes without being answered by it.
+    /// Returns this request without its label, for side effects that are not part of the command's reply.
     pub(crate) fn unlabelled(&mut self) -> Request<'_> {
         Request { worker: self.worker, id: self.id, identity: self.identity, label: None }
     }
 
-    /// Proposes a command for the session and remembers it as pending.
+    /// Proposes a command to the log on behalf of the session, and records it as pending.
     pub(crate) fn propose(&mut self, shard: ShardId, command: Command, kind: PendingKind) {
         let (origin, label) = (self.next_origin(), self.label);
         self.connection_mut().pending.push_back(Pending { shard, request: origin.request, kind, label });

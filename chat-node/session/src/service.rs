@@ -1,8 +1,8 @@
-//! `NickServ` and `ChanServ`.
+//! The built-in IRC services, `NickServ` and `ChanServ`.
 
 use chat_protocol::casemap;
 
-/// A part of the server that answers to a nick, which nobody can have.
+/// A built-in IRC service. Its nick is reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Service {
     /// Manages accounts.
@@ -19,7 +19,7 @@ impl Service {
         }
     }
 
-    /// The service that a message is for, also as `nick@server`.
+    /// Returns the service that a message target refers to. Accepts both `nick` and `nick@server`.
     pub(crate) fn named(target: &str) -> Option<Self> {
         let nick = target.split_once('@').map_or(target, |(nick, _)| nick);
         [Self::NickServ, Self::ChanServ].into_iter().find(|service| casemap::same(service.name(), nick))

@@ -1,4 +1,5 @@
-//! Tokens that resume a session or sign in: 256 random bits in URL-safe Base64. The state stores only their SHA-256.
+//! Tokens for resuming a session or signing in: 256 random bits in URL-safe Base64. The state stores only
+//! their SHA-256 hash.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use chat_state::command::TokenHash;
@@ -22,7 +23,7 @@ impl Token {
         Self(URL_SAFE_NO_PAD.encode(bytes))
     }
 
-    /// A token that begins with the name of its account.
+    /// Generates a sign-in token of the form `<account>:<random>`.
     pub(crate) fn of_account(account: &str, random: &mut dyn Random) -> Self {
         Self(format!("{account}:{}", Self::new(random).0))
     }
@@ -36,12 +37,12 @@ impl Token {
     }
 }
 
-/// The hash of a token in the form that the client sent.
+/// Returns the SHA-256 hash of a token as sent by a client.
 pub(crate) fn hash(token: &str) -> TokenHash {
     TokenHash(Sha256::digest(token.as_bytes()).into())
 }
 
-/// The account that a token claims to sign in to.
+/// Returns the unverified account name at the start of a sign-in token, or an empty string if there is none.
 pub(crate) fn account(token: &str) -> &str {
     token.split_once(':').map_or("", |(account, _)| account)
 }

@@ -10,94 +10,94 @@ use contract::config::ConnectionLimits;
 
 use crate::sign_in::rules::SignInRules;
 
-/// The current time by two clocks, in milliseconds. Every input carries it.
+/// The current monotonic and wall-clock time. It is passed to the worker with every input.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now {
-    /// Never goes backwards; for timers.
+    /// Monotonic time in milliseconds, used for timers.
     pub monotonic_ms: u64,
-    /// Unix time; for timestamps that people see.
+    /// Unix time in milliseconds, used for user-visible timestamps.
     pub unix_ms: u64,
 }
 
 /// How a connection frames its lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Framing {
-    /// CR LF after each line.
+    /// Plain IRC: each line ends with CR LF.
     Tcp,
-    /// One unmasked text frame per line (RFC 6455).
+    /// One unmasked WebSocket text frame per line (RFC 6455).
     WebSocketText,
-    /// One unmasked binary frame per line.
+    /// One unmasked WebSocket binary frame per line.
     WebSocketBinary,
 }
 
-/// The client at the other end of a connection.
+/// Information about a connection's client and transport.
 #[derive(Clone, Debug)]
 pub struct ClientInfo {
-    /// The client's address, as a host.
+    /// The client's IP address, formatted as an IRC host.
     pub host: String,
     /// Whether the connection uses TLS.
     pub secure: bool,
     pub framing: Framing,
-    /// The certificate that the client has shown in the TLS handshake.
+    /// The fingerprint of the client's TLS certificate, if it presented one.
     pub certificate: Option<Fingerprint>,
-    /// Whether it is a gateway that may name the client behind it with WEBIRC.
+    /// Whether the client is a trusted gateway, which may pass on its user's address with WEBIRC.
     pub is_gateway: bool,
-    /// The node is full: it only accepts clients that resume a session.
+    /// Whether the client may only resume an existing session, because the node is full.
     pub must_resume: bool,
 }
 
-/// Source of random bytes; the simulation injects its own.
+/// A source of random bytes. The simulation injects a deterministic implementation.
 pub trait Random {
     fn fill(&mut self, bytes: &mut [u8]);
 }
 
-/// Properties of the node and the room that a worker needs.
+/// The node and room settings that a worker needs.
 #[derive(Clone, Debug)]
 pub struct SessionConfig {
-    /// Zero-based number of this worker; part of its request numbers.
+    /// The zero-based index of this worker. It is included in request IDs to make them unique within the
+    /// node.
     pub worker: u16,
     pub server_name: String,
     pub network: String,
-    /// `chat-node-0.3.0`, as shown by 002, 004 and VERSION.
+    /// The server version shown in numerics 002 and 004 and by VERSION, such as `chat-node-0.3.0`.
     pub version: String,
-    /// Start time of this node, for 003.
+    /// The node's start time, as shown in `RPL_CREATED` (003).
     pub created: String,
     /// Number of channel shards in the room.
     pub shards: u16,
-    /// The number of connections is up to the listeners, not to a worker.
+    /// Per-connection limits. The limit on the number of connections is enforced by the listeners instead.
     pub limits: ConnectionLimits,
-    /// Contact of those who run this server, for the command ADMIN.
+    /// The administrators' contact information, shown by the ADMIN command.
     pub contact: Option<String>,
-    /// Whether others see a host that hides the address of a user.
+    /// Whether users' IP addresses are replaced with a hidden host (cloak).
     pub hide_addresses: bool,
-    /// `host:port` that RECONNECT names on drain; `*` means the same address again.
+    /// The `host:port` sent in RECONNECT when the node drains. `*` tells clients to reuse the same address.
     pub reconnect_to: String,
-    /// Iterations of PBKDF2 for new passwords.
+    /// Number of PBKDF2 iterations for hashing new passwords.
     pub password_iterations: u32,
-    /// Address of the identity provider's configuration (OpenID Connect), if there is one. People sign in
-    /// with its tokens.
+    /// The discovery URL of the OpenID Connect provider whose tokens users can sign in with, if any.
     pub identity_provider: Option<String>,
-    /// The rules that admit its people, and name operators among them.
+    /// The rules that decide which users of the identity provider may sign in, and which become operators.
     pub sign_in_rules: SignInRules,
-    /// Whether people may register accounts.
+    /// Whether users may register accounts.
     pub account_registration: bool,
-    /// Whether only people with an account may connect.
+    /// Whether clients must sign in to an account to connect.
     pub account_required: bool,
-    /// Account whose password lets people in without an account of their own.
+    /// The account whose password serves as the shared server password for guests.
     pub guest_account: Option<String>,
-    /// Time for which a device stays signed in; 0 if none does.
+    /// How long a device stays signed in, in milliseconds. 0 disables the feature.
     pub stay_signed_in_ms: u64,
-    /// Whether direct messages wait for the owner of an account who is not here.
+    /// Whether direct messages to an offline account are stored for later delivery.
     pub offline_messages: bool,
     /// Accounts whose owners may become server operators.
     pub server_operators: Vec<String>,
-    /// Accounts whose owners become operators of declared channels, by the folded names of these.
+    /// The accounts that get operator status in each configured channel, keyed by case-folded channel name.
     pub channel_operators: BTreeMap<String, Vec<String>>,
-    /// Modes that declared channels always have, by their folded names.
+    /// The modes enforced on each configured channel, keyed by case-folded channel name.
     pub channel_modes: BTreeMap<String, DeclaredModes>,
 }
 
-/// Modes that a declared channel always has.
+/// The modes that the configuration enforces on a channel.
 #[derive(Clone, Debug, Default)]
 pub struct DeclaredModes {
     pub letters: String,
@@ -105,18 +105,18 @@ pub struct DeclaredModes {
     pub flood: Option<FloodLimit>,
 }
 
-/// TLS policy that is announced to clients with the capability `sts` (IRCv3 strict transport
-/// security).
+/// The IRCv3 strict transport security policy, announced in the `sts` capability.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StrictTransport {
     /// The TLS port, announced on connections without TLS.
     pub port: Option<u16>,
-    /// Seconds during which the client must use TLS only, announced on connections with TLS.
+    /// How long clients must use only TLS, in seconds. Announced on TLS connections.
     pub duration_s: Option<u64>,
 }
 
 impl StrictTransport {
-    /// The `sts` entry for the capability list. Only for TCP: browsers enforce HTTPS themselves.
+    /// Returns the `sts` entry for the capability list. WebSocket clients get none, since browsers enforce
+    /// HTTPS themselves.
     pub(crate) fn capability_value(self, client_info: &ClientInfo) -> Option<String> {
         match (client_info.framing, client_info.secure) {
             (Framing::Tcp, false) => self.port.map(|port| format!("sts=port={port}")),
@@ -126,29 +126,30 @@ impl StrictTransport {
     }
 }
 
-/// Counters since the worker started.
+/// A worker's metrics, counted since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Messages of this worker's clients that the log committed.
+    /// Number of messages from this worker's clients that were committed to the log.
     pub acknowledged: u64,
-    /// Message lines handed to recipients' connections.
+    /// Number of message lines queued for recipients.
     pub deliveries: u64,
     pub closed_flood: u64,
     pub closed_send_queue: u64,
     pub closed_timeout: u64,
-    /// Clients that were refused because the node was full.
+    /// Number of clients rejected because the node was full.
     pub closed_full: u64,
-    /// Requests that the log refused.
+    /// Number of requests that the log rejected.
     pub refused: u64,
-    /// Clients that resumed and had seen events which the log has lost.
+    /// Number of resumed clients that had seen events which the log later lost.
     pub resumed_after_loss: u64,
-    /// Events read for clients that resumed.
+    /// Number of events read to catch up resuming clients.
     pub events_read: u64,
-    /// Clients that left before they got their session.
+    /// Number of clients that disconnected before their session was opened.
     pub left_early: u64,
 }
 
-/// Number of a connection within its worker. It is reused after [`crate::Worker::forget`].
+/// Identifies a connection within its worker. The ID can be reused after
+/// [`crate::Worker::remove_connection`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u32);
 
@@ -160,10 +161,10 @@ pub(crate) struct Identity {
     pub(crate) generation: Generation,
 }
 
-/// Whether a line was handled.
+/// Whether a client's line was handled or must be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {
     Done,
-    /// The line has to run again later.
+    /// The line cannot be handled yet, and must be retried later.
     Wait,
 }

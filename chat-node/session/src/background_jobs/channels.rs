@@ -1,4 +1,4 @@
-//! Jobs that keep a channel shard in step with the settings and the directory.
+//! Jobs that keep a channel shard in sync with the settings and the directory shard.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::{
     worker::Worker,
 };
 
-/// Sets the modes, the keys and the limits on messages that the configuration wants in declared channels.
+/// Proposes the configured modes, key and flood limit for each configured channel where they are missing.
 pub(crate) fn set_declared_modes(worker: &Worker, shard: &ChannelShard, job_requests: &mut JobRequests<'_>) {
     if !worker.offers_accounts() {
         return;
@@ -36,7 +36,8 @@ pub(crate) fn set_declared_modes(worker: &Worker, shard: &ChannelShard, job_requ
     }
 }
 
-/// Drops incarnations from a shard that the directory no longer knows.
+/// Proposes to drop the node incarnations (process runs) that `shard` still tracks but the directory shard
+/// has removed.
 pub(crate) fn drop_ended_incarnations(
     worker: &Worker,
     shard: &ChannelShard,

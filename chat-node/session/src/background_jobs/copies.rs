@@ -1,4 +1,4 @@
-//! Copies direct messages to their senders' shards.
+//! Copies direct messages to their senders' shards. Only needed at older feature levels.
 
 use chat_state::{
     channels::{ChannelShard, CopyCursor},
@@ -19,18 +19,20 @@ impl BackgroundJobs {
             if self.scanned_to.get(&source.shard()) == Some(&source.position()) {
                 continue;
             }
-            let mut all = true;
+            let mut is_complete = true;
             for dest in source.copy_targets() {
-                all &= self.copy_between(worker, source, dest, &mut requests);
+                is_complete &= self.copy_between(worker, source, dest, &mut requests);
             }
-            if all {
+            if is_complete {
                 self.scanned_to.insert(source.shard(), source.position());
             }
         }
         requests
     }
 
-    /// Returns false if there are more messages than may be requested at a time.
+    /// Requests copies of the new direct messages from `source` to `dest`.
+    ///
+    /// Returns `false` if messages remain because [`MAX_COPIES_PER_RUN`] was reached.
     fn copy_between(
         &mut self,
         worker: &Worker,
@@ -45,12 +47,12 @@ impl BackgroundJobs {
             return true;
         }
         let mut upto = CopyCursor { lineage: source.lineage(), position: source.position() };
-        let mut all = true;
+        let mut is_complete = true;
         for (count, command) in source.pending_copies(dest, from).enumerate() {
             let ChannelCommand::Copy { position, .. } = &command else { continue };
             if count == MAX_COPIES_PER_RUN {
                 upto.position = Position(position.0 - 1);
-                all = false;
+                is_complete = false;
                 break;
             }
             let command = Command::Channel(command);
@@ -60,7 +62,7 @@ impl BackgroundJobs {
             ));
         }
         self.copied.insert(pair, upto);
-        all
+        is_complete
     }
 }
 

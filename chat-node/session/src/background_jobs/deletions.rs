@@ -1,4 +1,5 @@
-//! Jobs of the grace period: sets it, deletes what is due or confirmed, and makes space in a full disk or store.
+//! Jobs for delayed deletions: setting the grace period, running due or confirmed deletions, and freeing
+//! space when storage is full.
 
 use chat_state::{
     channels::ChannelShard,
@@ -23,19 +24,22 @@ use crate::{
     worker::Worker,
 };
 
-/// Time for which the log must be full before each removal of history: compaction may be enough, and the last
-/// removal takes a snapshot to show its effect.
+/// How long storage must stay full before each early removal of history.
+///
+/// Compaction may free enough space in the meantime, and the previous removal only takes effect with the next
+/// snapshot.
 const SHED_AFTER_MS: u64 = 5_000;
-/// The same in addition for each shard: a full store compacts one after the other.
+/// Extra delay per shard before the first early removal of history, since a full store compacts one shard at
+/// a time.
 const SHED_AFTER_PER_SHARD_MS: u64 = 2_000;
-/// Time within which the log must take a removal. It allows for clocks that differ.
+/// Time after which an uncommitted request to remove history expires. It includes a margin for clock skew.
 const SHED_WITHIN_MS: u64 = 30_000;
 
-/// The settings about deletions in a node's configuration.
+/// The deletion settings from a node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletionRules {
     pub grace_period_ms: u64,
-    /// Deletions that need not wait for their deadlines.
+    /// Deletions that an administrator has confirmed. They run without waiting for the grace period.
     pub confirmed: Vec<DeletionId>,
 }
 
@@ -45,16 +49,17 @@ impl Default for DeletionRules {
     }
 }
 
-/// A deletion that waits in one shard.
+/// A deletion in one shard that is waiting for its grace period to expire.
 struct Waiting {
     shard: ShardId,
     subject: Subject,
     kind: DeletionKind,
     name: String,
     deadline: Deadline,
-    /// How far the clock is ahead of the time by which the shard ages.
+    /// The size of a forward clock jump that the shard does not trust yet, and so does not count towards
+    /// deadlines.
     doubted_ms: u64,
-    /// The shard's time.
+    /// The shard's current time, in Unix milliseconds.
     time_ms: u64,
 }
 
@@ -64,7 +69,7 @@ impl Waiting {
     }
 
     fn due_ms(&self) -> u64 {
-        // A period that has begun after the jump is in the new time already.
+        // A grace period that started after the clock jump already includes the jump.
         let is_after_jump = self.deadline.since_ms > self.time_ms.saturating_sub(self.doubted_ms);
         self.deadline.due_ms.saturating_add(if is_after_jump { 0 } else { self.doubted_ms })
     }
@@ -109,7 +114,7 @@ impl Worker {
         all
     }
 
-    /// The deletions that wait, as administrators see them.
+    /// Returns the pending deletions to report to administrators, or `None` if there are none.
     pub fn pending_deletions(&self) -> Option<PendingDeletions> {
         let loses_nothing = |waiting: &Waiting| match waiting.subject {
             Subject::Channel(channel) => self.replicas.shard(channel.shard).registration(channel).is_some(),
@@ -118,7 +123,8 @@ impl Worker {
         let waiting = self.waiting_deletions().into_iter().filter(|waiting| !loses_nothing(waiting));
         let (history, others): (Vec<_>, Vec<_>) =
             waiting.partition(|found| found.subject == Subject::History);
-        // Each shard has got the lower limits at its own time. The id of the last confirms them all.
+        // Each shard received the lower limits at a different time. Confirming the latest ID confirms all
+        // shards.
         let history = history.into_iter().max_by_key(|waiting| waiting.deadline.since_ms);
         let listed = |waiting: Waiting| PendingDeletion {
             kind: waiting.kind,
@@ -133,29 +139,33 @@ impl Worker {
 #[derive(Default)]
 pub(super) struct Deletions {
     pub(super) rules: DeletionRules,
-    /// When history is next removed, while the disk or store is full.
+    /// The monotonic time of the next early removal of history. `None` unless storage is full.
     shed_at_ms: Option<u64>,
 }
 
 impl Deletions {
-    /// The command that gives a shard the configured period, if it has another. `revision` is that of the file, and
-    /// `newest` that of the settings in the log.
+    /// Returns the command that sets a shard's grace period to the configured value, or `None` if no update
+    /// is needed.
+    ///
+    /// `revision` is the revision of the configuration file. `latest_revision` is the revision of the room's
+    /// settings.
     pub(super) fn grace_period(
         &self,
-        present: GracePeriod,
+        current: GracePeriod,
         (kind, revision): (SettingsRevision, u64),
-        newest: u64,
+        latest_revision: u64,
     ) -> Option<Command> {
         let revision = match kind {
-            SettingsRevision::Explicit if revision < newest => return None,
+            SettingsRevision::Explicit if revision < latest_revision => return None,
             SettingsRevision::Explicit => revision,
-            SettingsRevision::Automatic => present.revision + 1,
+            SettingsRevision::Automatic => current.revision + 1,
         };
         let period = GracePeriod { revision, period_ms: self.rules.grace_period_ms };
-        (period.period_ms != present.period_ms && revision > present.revision)
+        (period.period_ms != current.period_ms && revision > current.revision)
             .then_some(Command::Common(CommonCommand::SetGracePeriod(period)))
     }
 
+    /// Proposes every deletion whose grace period has expired or that an administrator has confirmed.
     pub(super) fn delete(
         &self,
         worker: &Worker,
@@ -164,7 +174,8 @@ impl Deletions {
     ) {
         let now_ms = job_requests.now.unix_ms;
         for waiting in worker.waiting_deletions() {
-            // The entries may be right again, or unreadable, and the log has yet to follow.
+            // Skip the account if its configuration was restored or is unreadable. The log may not reflect
+            // that yet.
             if let Subject::Account(name) = &waiting.subject
                 && managed.has_entry(name) != Some(waiting.kind == DeletionKind::ReplacedAccount)
             {
@@ -183,7 +194,10 @@ impl Deletions {
         }
     }
 
-    /// Removes some of the messages that lowered limits will remove, if the log stays full. The oldest go first.
+    /// Frees space by removing old messages early if storage stays full.
+    ///
+    /// Only messages that exceed lowered history limits are removed, oldest first. They would be deleted
+    /// after the grace period anyway.
     pub(super) fn shed_history(
         &mut self,
         worker: &Worker,
@@ -205,7 +219,7 @@ impl Deletions {
         let Some((step, shard)) = shards.iter().filter_map(step_of).min() else { return };
         tracing::warn!(
             shard = shard.0,
-            "there is no space: removing the oldest messages beyond the lowered history limits before their deadline"
+            "storage is full: deleting the oldest messages that exceed the lowered history limits before the grace period expires"
         );
         let command =
             ChannelCommand::ShedHistory { through: step.through, until_ms: now.unix_ms + SHED_WITHIN_MS };

@@ -1,4 +1,4 @@
-//! Keeps the managed accounts in the log in step with the entries that this node has read.
+//! Keeps the managed accounts in the log in sync with the account files that this node has read.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +12,33 @@ use chat_state::{
 
 use crate::background_jobs::requests::{Job, JobRequests};
 
-/// Time after which every node has seen a changed Secret: twice what a kubelet needs by default.
+/// Time within which every node is expected to see a changed Secret: twice the kubelet's default delay.
 const SECRET_ARRIVES_WITHIN_MS: u64 = 180_000;
 
-/// The entries of the administrators by the name of the account, with `None` for one that cannot be read. Such an
-/// entry changes nothing.
+/// The credentials that administrators have configured, by account name.
+///
+/// `None` marks an unreadable entry, which leaves its account unchanged.
 pub type ManagedEntries = BTreeMap<String, Option<Credentials>>;
 
 #[derive(Default)]
 pub(super) struct ManagedAccounts {
-    /// The entries with their names, by folded name; none while their directory cannot be read.
+    /// The name and credentials of each configured account, by case-folded name. `None` while the account
+    /// files are unreadable.
     entries: Option<BTreeMap<String, (String, Option<Credentials>)>>,
-    /// The limit on nicks, and whether deletions waited, when the log first agreed with the entries. It is not
-    /// corrected again after that: another node may have read newer ones.
-    agreed_under: Option<(u16, bool)>,
-    /// Since when the log has locked accounts for which this node has entries.
+    /// The rules that applied when the log first matched `entries`, or `None` if it has not matched yet.
+    ///
+    /// The log is not corrected again under the same rules, because another node may have read newer entries.
+    synced_under: Option<SyncRules>,
+    /// The monotonic time since which accounts have been locked in the log although this node has credentials
+    /// for them.
     locked_despite_entries_ms: Option<u64>,
+}
+
+/// The room settings that affect how configured accounts are written to the log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct SyncRules {
+    max_nick_length: u16,
+    has_grace_period: bool,
 }
 
 impl ManagedAccounts {
@@ -39,18 +50,22 @@ impl ManagedAccounts {
         }
     }
 
-    /// Whether there is an entry for this folded name; none if that is unknown.
+    /// Returns whether an account with this case-folded name is configured, or `None` if the account files
+    /// are unreadable.
     pub(super) fn has_entry(&self, name: &str) -> Option<bool> {
         Some(self.entries.as_ref()?.contains_key(name))
     }
 
     pub(super) fn run(&mut self, directory: &Directory, leads: bool, job_requests: &mut JobRequests<'_>) {
-        let rules = (directory.settings().limits.nick_length, directory.level() >= deletions::SINCE);
-        let changes = if self.agreed_under == Some(rules) {
+        let rules = SyncRules {
+            max_nick_length: directory.settings().limits.nick_length,
+            has_grace_period: directory.level() >= deletions::SINCE,
+        };
+        let changes = if self.synced_under == Some(rules) {
             self.forgotten_locks(directory, leads, job_requests.now.monotonic_ms)
         } else {
             let changes = self.changes(directory);
-            self.agreed_under = changes.is_empty().then_some(rules);
+            self.synced_under = changes.is_empty().then_some(rules);
             changes
         };
         for (account, credentials) in changes {
@@ -60,11 +75,11 @@ impl ManagedAccounts {
         }
     }
 
-    /// The accounts to create or change, and those to lock.
+    /// Returns the accounts that must be created, updated or locked for the log to match the configuration.
     fn changes(&self, directory: &Directory) -> Vec<(String, Option<Credentials>)> {
         let Some(entries) = &self.entries else { return Vec::new() };
         let has_grace = directory.level() >= deletions::SINCE;
-        // The log would refuse a change of any other.
+        // The log would reject a change to an account with any other name.
         let is_valid = |name: &str| {
             name.len() <= usize::from(directory.settings().limits.nick_length)
                 || (has_grace && directory.is_or_was_managed(name))
@@ -74,7 +89,7 @@ impl ManagedAccounts {
         let missing = directory.accounts().filter(|account| {
             account.is_managed() && !entries.contains_key(Folded::new(&account.name).as_str())
         });
-        // Without a grace period, `None` would delete the account. Empty credentials lock it, too.
+        // Without a grace period, `None` would delete the account, so lock it with empty credentials instead.
         let lock = (!has_grace).then(Credentials::default);
         let unlocked = missing.filter(|account| {
             if has_grace {
@@ -90,7 +105,10 @@ impl ManagedAccounts {
             .collect()
     }
 
-    /// Accounts that another node has locked, and did not live to unlock. This node never saw their entries vanish.
+    /// Returns the locked accounts that are still configured on this node, and should therefore be unlocked.
+    ///
+    /// This happens if another node locked an account and stopped before it could unlock it. Only the leader
+    /// returns accounts, and only after [`SECRET_PROPAGATION_MS`].
     fn forgotten_locks(
         &mut self,
         directory: &Directory,

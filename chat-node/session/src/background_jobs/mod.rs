@@ -1,20 +1,18 @@
-//! Background jobs of a node: proposals that no client requests.
+//! A node's background jobs: proposals that no client requests.
 //!
-//! One of the node's workers runs them. All of them are idempotent and derived from the state, so
-//! refused or lost requests are simply repeated, and a restarted node continues where the last one
-//! stopped.
+//! One of the node's workers runs the jobs. They are idempotent and derived from the state. Rejected or lost
+//! requests are therefore simply retried, and a restarted node continues where it stopped.
 //!
-//! Every node registers itself, raises the settings and feature level of shards that are behind, and
-//! proposes the tolerance of its configuration file.
-//! Only the leader closes users who left, ends expired sessions, drops dead nodes, deletes what has
-//! waited for its grace period, and tells the shards of deleted accounts.
+//! Every node registers itself, updates the settings and feature level of outdated shards, and proposes the
+//! fault tolerance from its configuration file. Only the leader removes users who left, expires sessions,
+//! drops dead nodes, deletes data after its grace period, and notifies the shards of deleted accounts.
 //!
-//! Each request names the state that it was derived from, such as a generation or an incarnation.
-//! A late request therefore has no effect, and two leaders at a time do no harm.
+//! Each request identifies the state that it was derived from, such as a generation or an incarnation. A late
+//! request therefore has no effect, and two concurrent leaders do no harm.
 //!
-//! - The jobs: `channels.rs`, `users.rs`, `managed_accounts.rs`, `deletions.rs`, `timeouts.rs`, `copies.rs` of
-//!   direct messages at earlier feature levels, `provider_rights.rs`.
-//! - `requests.rs`: makes each request once, and again only if it had no effect.
+//! - The jobs are in `channels.rs`, `users.rs`, `managed_accounts.rs`, `deletions.rs`, `timeouts.rs`,
+//!   `provider_rights.rs` and `message_copies.rs` (only for older feature levels).
+//! - `requests.rs` deduplicates requests, and retries those that had no effect.
 
 mod channels;
 mod copies;
@@ -32,9 +30,9 @@ use std::{
 };
 
 use chat_state::{
-    channels::{ChannelShard, CopyCursor},
+    channels::CopyCursor,
     command::{ChannelCommand, Command, CommonCommand, DirectoryCommand},
-    deletions::SINCE as GRACE_SINCE,
+    deletions::{GracePeriod, SINCE as GRACE_SINCE},
     directory::{Directory, Tolerance},
     entry::Request,
     ids::{FeatureLevel, Generation, Incarnation, Index, MemberId, Position, SessionId, ShardId},
@@ -53,12 +51,16 @@ use crate::{
         requests::{Job, JobRequests, RETRY_AFTER_MS},
         users::{announce_away, close, end_accounts, erase_messages},
     },
+    replicas::Replicas,
     types::Now,
     worker::Worker,
 };
 
-/// Every shard gets an entry after this time without one: it ages by the time of its entries. From feature level 5 on
-/// it is swept as often, whatever else it gets.
+/// Default time after which an idle shard gets a log entry, since a shard's clock advances only with its
+/// entries.
+///
+/// From feature level 5, every shard also gets a `Sweep` command (which triggers a snapshot) at this
+/// interval, even if it is busy.
 const AGES_EVERY_MS: u64 = 60 * 60 * 1000;
 
 /// Whether the settings in this node's configuration file have a revision.
@@ -71,39 +73,79 @@ pub enum SettingsRevision {
     Automatic,
 }
 
+/// Generates the maintenance proposals of a node, such as applying settings and expiring sessions.
 pub struct BackgroundJobs {
     member: MemberId,
     nonce: u64,
     settings: Settings,
     revision: SettingsRevision,
-    /// The tolerance in this node's configuration file: revision and node failures. None if the nodes
-    /// do not replicate the log.
-    tolerance: Option<(u64, u16)>,
+    /// The configured fault tolerance. `None` if the nodes do not replicate the log themselves.
+    tolerance: Option<ConfiguredTolerance>,
     /// The maximum feature level to which this node raises the room.
     level: FeatureLevel,
     replay_budget: ReplayBudget,
     ages_every_ms: u64,
     leadership: Leadership,
-    /// Incarnations that have sent a heartbeat at least once.
+    /// The node incarnations (process runs) that have sent at least one heartbeat.
     ever_alive: BTreeSet<Incarnation>,
-    /// When this node first noticed each incarnation that sends no heartbeats.
+    /// The monotonic time at which each node incarnation was first seen to miss its heartbeats.
     unresponsive_since: BTreeMap<Incarnation, u64>,
     managed_accounts: ManagedAccounts,
     deletions: Deletions,
-    /// Whether the disk or the store has no space.
+    /// Whether the log's disk or store is out of space.
     is_full: bool,
-    /// When each job was last requested.
+    /// The monotonic time at which each job was last requested.
     requested_at: BTreeMap<Job, u64>,
-    /// When this node first saw each detached session as detached.
+    /// The monotonic time at which each session was first seen without a connection.
     detached: BTreeMap<(SessionId, Generation), u64>,
-    /// For each pair of shards: the position up to which copies of direct messages were requested.
+    /// How far the copying of direct messages has been requested, for each source and destination shard.
     copied: BTreeMap<(ShardId, ShardId), CopyCursor>,
-    /// The position of each shard at which all its direct messages had been requested. A shard that
-    /// is still there has nothing new.
+    /// The position up to which each shard was fully scanned for direct messages to copy. A shard that has
+    /// not advanced is skipped.
     scanned_to: BTreeMap<ShardId, Position>,
-    /// The last entry of each shard, and when this node first saw it.
+    /// The index of each shard's latest entry, and the monotonic time at which it was first seen.
     last_entries: BTreeMap<ShardId, (Index, u64)>,
+    /// The shards for which this node has yet to propose a `Sweep` command, which triggers a snapshot.
     wanted_sweeps: BTreeSet<ShardId>,
+}
+
+/// The fault tolerance in a node's configuration file.
+#[derive(Clone, Copy)]
+struct ConfiguredTolerance {
+    /// The revision of the configuration file, or 0 if it has none.
+    revision: u64,
+    node_failures: u16,
+}
+
+/// The state that the directory shard and the channel shards have in common.
+struct ShardSummary {
+    id: ShardId,
+    index: Index,
+    settings_revision: u64,
+    level: FeatureLevel,
+    grace_period: GracePeriod,
+}
+
+impl ShardSummary {
+    /// Returns a summary of every shard, starting with the directory shard.
+    fn all(replicas: &Replicas) -> impl Iterator<Item = Self> + '_ {
+        let directory = replicas.directory();
+        let directory = Self {
+            id: ShardId::DIRECTORY,
+            index: directory.index(),
+            settings_revision: directory.settings().revision,
+            level: directory.level(),
+            grace_period: directory.grace_period(),
+        };
+        let channels = replicas.channels().iter().map(|shard| Self {
+            id: shard.shard(),
+            index: shard.index(),
+            settings_revision: shard.settings().revision,
+            level: shard.level(),
+            grace_period: shard.grace_period(),
+        });
+        std::iter::once(directory).chain(channels)
+    }
 }
 
 impl BackgroundJobs {
@@ -132,40 +174,48 @@ impl BackgroundJobs {
         }
     }
 
-    /// Limits the feature level to which this node raises the room, so that older programs can
-    /// still take part.
+    /// Limits the feature level to which this node raises the room, so that nodes of older versions can still
+    /// join.
     pub fn with_max_level(mut self, level: FeatureLevel) -> Self {
         self.level = level.min(FeatureLevel::SUPPORTED);
         self
     }
 
-    /// Sweeps often enough for removed text to leave disks and stores within this time, instead of a day.
+    /// Sets the time within which deleted messages are purged from storage. The default is one day.
     pub fn purging_within(mut self, time: Duration) -> Self {
         self.ages_every_ms = u64::try_from(time.as_millis() / 24).unwrap_or(AGES_EVERY_MS);
         self
     }
 
-    /// The room gets this budget while this node leads.
+    /// Sets the size of the replay buffers (recent events kept for resuming clients). It applies to the room
+    /// while this node is the leader.
     pub fn with_replay_budget(mut self, budget: ReplayBudget) -> Self {
         self.replay_budget = budget;
         self
     }
 
-    /// Proposes this number of node failures to tolerate. `revision` is that of the configuration
-    /// file, or 0.
+    /// Sets the number of tolerated node failures that this node proposes.
+    ///
+    /// `revision` is the revision of the configuration file, or 0 if it has none.
     pub fn with_tolerance(mut self, revision: u64, node_failures: u16) -> Self {
-        self.tolerance = Some((revision, node_failures));
+        self.tolerance = Some(ConfiguredTolerance { revision, node_failures });
         self
     }
 
-    /// Replaces the settings that this node proposes. The tolerance stays, and gets their revision.
+    /// Replaces the settings that this node proposes. The configured fault tolerance is kept, and takes on
+    /// the new revision.
     pub fn set_settings(&mut self, settings: Settings, revision: SettingsRevision) {
-        self.tolerance = self.tolerance.map(|(_, node_failures)| (settings.revision, node_failures));
-        (self.settings, self.revision) = (settings, revision);
+        if let Some(tolerance) = &mut self.tolerance {
+            tolerance.revision = settings.revision;
+        }
+        self.settings = settings;
+        self.revision = revision;
     }
 
-    /// Sets the entries of the administrators; `None` if their directory cannot be read. They replace the accounts in
-    /// the log once: another node may have read newer ones since.
+    /// Sets the accounts that administrators have configured. Pass `None` if the account files cannot be
+    /// read.
+    ///
+    /// The log is updated to match only once, because another node may read a newer version later.
     pub fn manage_accounts(&mut self, entries: Option<ManagedEntries>) {
         self.managed_accounts = ManagedAccounts::new(entries);
     }
@@ -174,31 +224,32 @@ impl BackgroundJobs {
         self.deletions.rules = rules;
     }
 
-    /// These shards need a snapshot on this node, also without new entries.
+    /// Requests a snapshot of each shard on this node, even if the shard has no new entries.
     pub fn want_sweeps(&mut self, shards: impl IntoIterator<Item = ShardId>) {
         self.wanted_sweeps.extend(shards);
     }
 
-    /// Tells whether the log refuses requests for lack of space.
+    /// Sets whether the log is rejecting requests because its storage is full.
     pub fn set_full(&mut self, is_full: bool) {
         self.is_full = is_full;
     }
 
-    /// Updates what is known about the other nodes. Without a call, the node assumes that it is
-    /// alone.
+    /// Updates whether this node is the leader and which nodes are alive. Until the first call, the node
+    /// assumes that it is alone.
     pub fn set_leadership(&mut self, leadership: Leadership) {
         if let Some(alive) = &leadership.alive {
             self.ever_alive.extend(alive.iter());
         }
         if !leadership.leads {
-            // The next leader measures these times itself.
+            // The next leader starts its own timers.
             self.detached.clear();
             self.unresponsive_since.clear();
         }
         self.leadership = leadership;
     }
 
-    /// Runs the jobs that clients or nodes wait for. Called after every batch of entries.
+    /// Runs the latency-sensitive jobs, and returns their requests for the log. Called after every batch of
+    /// entries.
     pub fn run(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
         let mut job_requests = JobRequests {
             requested_at: &mut self.requested_at,
@@ -225,83 +276,36 @@ impl BackgroundJobs {
         self.copy_direct_messages(worker, requests)
     }
 
-    /// Runs the periodic jobs. Called about every second.
+    /// Runs all jobs, including the periodic ones, and returns their requests for the log. Called about once
+    /// per second.
     pub fn tick(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
         let mut requests = self.run(worker, now);
         let Some(incarnation) = worker.incarnation() else { return requests };
         let desired = self.desired_settings(worker.replicas.directory());
         let is_initialized = self.is_initialized(worker);
         let tolerance = self.proposed_tolerance(worker.replicas.directory(), incarnation);
-        self.requested_at.retain(|_, asked_ms| now.monotonic_ms.saturating_sub(*asked_ms) < RETRY_AFTER_MS);
+        self.requested_at.retain(|_, at_ms| now.monotonic_ms.saturating_sub(*at_ms) < RETRY_AFTER_MS);
+        // Moved out temporarily, so that the jobs can borrow `self` mutably.
+        let mut requested_at = std::mem::take(&mut self.requested_at);
+        let directory = worker.replicas.directory();
         let mut job_requests = JobRequests {
-            requested_at: &mut self.requested_at,
+            requested_at: &mut requested_at,
             now,
-            directory_position: worker.replicas.directory().position(),
+            directory_position: directory.position(),
             requests: Vec::new(),
         };
-        let directory = worker.replicas.directory();
-        let of_channels = |shard: &ChannelShard| {
-            (shard.shard(), shard.index(), shard.settings().revision, shard.level(), shard.grace_period())
-        };
-        let all = [(
-            ShardId::DIRECTORY,
-            directory.index(),
-            directory.settings().revision,
-            directory.level(),
-            directory.grace_period(),
-        )];
-        let all = all.into_iter().chain(worker.replicas.channels().iter().map(of_channels));
-        let supported = directory.nodes().map(|(_, node)| node.level).min().unwrap_or_default();
-        // A room that was restored or upgraded would delete at once what its new settings lack. Older nodes that have
-        // stopped hold the level down only until they are declared dead.
-        let (own, alive) = (incarnation, self.leadership.alive.as_ref());
-        let is_running =
-            |other: &Incarnation| *other == own || alive.is_some_and(|alive| alive.contains(other));
-        let will_rise =
-            directory.nodes().all(|(other, node)| node.level >= GRACE_SINCE || !is_running(&other));
-        let awaits_grace = |level: FeatureLevel| level < GRACE_SINCE && will_rise;
-        for (shard, index, revision, level, grace_period) in all {
-            // Once the directory has been raised, it admits no node with a lower level. The other
-            // shards must not get ahead of it.
-            let supported = if shard == ShardId::DIRECTORY { supported } else { directory.level() };
-            let configured = (self.revision, self.settings.revision);
-            if level >= GRACE_SINCE
-                && let Some(command) = self.deletions.grace_period(grace_period, configured, desired.revision)
-            {
-                job_requests.once(Job::GracePeriod(shard, desired.revision), shard, command);
-            }
-            if revision < desired.revision && !awaits_grace(level) {
+        // Hold back new settings until grace periods are enabled. Otherwise, a restored or upgraded room would
+        // immediately delete whatever is missing from them.
+        let will_get_grace_periods = self.running_nodes_support_grace_periods(directory, incarnation);
+        let awaits_grace = |level: FeatureLevel| level < GRACE_SINCE && will_get_grace_periods;
+        for shard in ShardSummary::all(&worker.replicas) {
+            self.update_grace_period(&shard, desired.revision, &mut job_requests);
+            if shard.settings_revision < desired.revision && !awaits_grace(shard.level) {
                 let command = Command::Common(CommonCommand::Settings(Arc::clone(&desired)));
-                job_requests.once(Job::Settings(shard, desired.revision), shard, command);
+                job_requests.once(Job::Settings(shard.id, desired.revision), shard.id, command);
             }
-            #[cfg(feature = "mutations")]
-            let supported =
-                match chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::LevelTooEarly) {
-                    true => FeatureLevel::SUPPORTED,
-                    false => supported,
-                };
-            if level < supported {
-                let command = Command::Common(CommonCommand::RaiseLevel(supported));
-                job_requests.once(Job::Level(shard), shard, command);
-            }
-            let last = self.last_entries.entry(shard).or_insert((index, now.monotonic_ms));
-            if last.0 != index {
-                *last = (index, now.monotonic_ms);
-            }
-            let is_idle = now.monotonic_ms.saturating_sub(last.1) >= self.ages_every_ms;
-            if self.leadership.leads && level < GRACE_SINCE && is_idle {
-                // Changes nothing but the time.
-                let command = Command::Common(CommonCommand::RaiseLevel(level));
-                job_requests.once(Job::Age(shard), shard, command);
-            } else if level >= GRACE_SINCE
-                // A wish that comes right after a sweep waits for its turn.
-                && !job_requests.requested_at.contains_key(&Job::Age(shard))
-                && (self.wanted_sweeps.remove(&shard)
-                    || (self.leadership.leads
-                        && (is_idle || worker.replicas.unswept_ms(shard) >= self.ages_every_ms)))
-            {
-                job_requests.once(Job::Age(shard), shard, Command::Common(CommonCommand::Sweep));
-            }
+            raise_feature_level(directory, &shard, &mut job_requests);
+            self.sweep_if_due(worker, &shard, &mut job_requests);
         }
         if worker.offers_accounts() && !awaits_grace(directory.level()) {
             self.managed_accounts.run(directory, self.leadership.leads, &mut job_requests);
@@ -310,41 +314,12 @@ impl BackgroundJobs {
         if let Some(command) = tolerance {
             job_requests.once(Job::Tolerance, ShardId::DIRECTORY, Command::Directory(command));
         }
-        // If a shard has never seen an incarnation, the end of any later one also ends it there. If
-        // an incarnation proposes nothing for a long time, the shard has to keep users who left.
-        let unannounced = |shard: &&ChannelShard| {
-            shard.producers().get(incarnation).is_none() || shard.needs_proposal_from(incarnation)
-        };
-        for shard in worker.replicas.channels().iter().filter(unannounced) {
-            let command = Command::Common(CommonCommand::RaiseLevel(shard.level()));
-            job_requests.once(Job::Announce(shard.shard()), shard.shard(), command);
-        }
+        announce_incarnation(worker, incarnation, &mut job_requests);
         if self.leadership.leads {
-            for user in worker.replicas.directory().ended_absences(now.unix_ms) {
-                let command = Command::Directory(DirectoryCommand::EndAbsence { user });
-                job_requests.once(Job::EndAbsence(user), ShardId::DIRECTORY, command);
-            }
-            for shard in worker.replicas.channels() {
-                drop_ended_incarnations(worker, shard, incarnation, &mut job_requests);
-                set_declared_modes(worker, shard, &mut job_requests);
-            }
-            set_replay_budget(worker, self.replay_budget, &mut job_requests);
-            erase_messages(worker, &mut job_requests);
-            follow_provider_rights(worker, &mut job_requests);
-            // A node that has just started may have the settings that bring everything back.
-            if is_initialized {
-                self.deletions.delete(worker, &self.managed_accounts, &mut job_requests);
-            }
-            // One shard each second, since a shard may have many registered channels.
-            let turn =
-                usize::try_from(now.unix_ms / 1000).unwrap_or_default() % worker.replicas.channels().len();
-            let shard = &worker.replicas.channels()[turn];
-            for channel in shard.abandoned_channels(worker.replicas.directory()) {
-                let command = Command::Channel(ChannelCommand::Abandon { channel });
-                job_requests.once(Job::Abandon(channel), shard.shard(), command);
-            }
+            self.run_leader_jobs(worker, incarnation, is_initialized, &mut job_requests);
         }
         requests.append(&mut job_requests.requests);
+        self.requested_at = requested_at;
         if self.leadership.leads {
             requests.append(&mut self.expire(worker, now));
             requests.append(&mut self.drop_dead_nodes(worker, incarnation, now));
@@ -352,13 +327,105 @@ impl BackgroundJobs {
         requests
     }
 
-    /// The log refused a background request: forgets which copies were requested.
+    /// Returns whether every running node supports the feature level that introduces grace periods.
+    ///
+    /// Stopped nodes are ignored, since they hold the level back only until they are declared dead.
+    fn running_nodes_support_grace_periods(&self, directory: &Directory, this_node: Incarnation) -> bool {
+        let alive = self.leadership.alive.as_ref();
+        let is_running =
+            |other: &Incarnation| *other == this_node || alive.is_some_and(|alive| alive.contains(other));
+        directory.nodes().all(|(other, node)| node.level >= GRACE_SINCE || !is_running(&other))
+    }
+
+    /// Proposes the configured deletion grace period if the shard has a different one.
+    fn update_grace_period(
+        &self,
+        shard: &ShardSummary,
+        desired_revision: u64,
+        job_requests: &mut JobRequests<'_>,
+    ) {
+        let configured = (self.revision, self.settings.revision);
+        if shard.level >= GRACE_SINCE
+            && let Some(command) =
+                self.deletions.grace_period(shard.grace_period, configured, desired_revision)
+        {
+            job_requests.once(Job::GracePeriod(shard.id, desired_revision), shard.id, command);
+        }
+    }
+
+    /// Proposes a `Sweep` command, which advances the shard's clock and triggers a snapshot, if one is due.
+    ///
+    /// At feature levels without that command, an idle shard gets a no-op entry instead.
+    fn sweep_if_due(&mut self, worker: &Worker, shard: &ShardSummary, job_requests: &mut JobRequests<'_>) {
+        let now_ms = job_requests.now.monotonic_ms;
+        let (last_index, seen_ms) = self.last_entries.entry(shard.id).or_insert((shard.index, now_ms));
+        if *last_index != shard.index {
+            *last_index = shard.index;
+            *seen_ms = now_ms;
+        }
+        let is_idle = now_ms.saturating_sub(*seen_ms) >= self.ages_every_ms;
+        if shard.level < GRACE_SINCE {
+            if self.leadership.leads && is_idle {
+                // A no-op that only advances the shard's clock.
+                let command = Command::Common(CommonCommand::RaiseLevel(shard.level));
+                job_requests.once(Job::Age(shard.id), shard.id, command);
+            }
+            return;
+        }
+        // A snapshot request that arrives right after a sweep stays queued for a later tick.
+        if job_requests.requested_at.contains_key(&Job::Age(shard.id)) {
+            return;
+        }
+        let is_requested = self.wanted_sweeps.remove(&shard.id);
+        let is_due =
+            self.leadership.leads && (is_idle || worker.replicas.unswept_ms(shard.id) >= self.ages_every_ms);
+        if is_requested || is_due {
+            job_requests.once(Job::Age(shard.id), shard.id, Command::Common(CommonCommand::Sweep));
+        }
+    }
+
+    /// Runs the periodic cleanup jobs that only the leader performs.
+    fn run_leader_jobs(
+        &self,
+        worker: &Worker,
+        incarnation: Incarnation,
+        is_initialized: bool,
+        job_requests: &mut JobRequests<'_>,
+    ) {
+        let now = job_requests.now;
+        let directory = worker.replicas.directory();
+        let shards = worker.replicas.channels();
+        for user in directory.ended_absences(now.unix_ms) {
+            let command = Command::Directory(DirectoryCommand::EndAbsence { user });
+            job_requests.once(Job::EndAbsence(user), ShardId::DIRECTORY, command);
+        }
+        for shard in shards {
+            drop_ended_incarnations(worker, shard, incarnation, job_requests);
+            set_declared_modes(worker, shard, job_requests);
+        }
+        set_replay_budget(worker, self.replay_budget, job_requests);
+        erase_messages(worker, job_requests);
+        follow_provider_rights(worker, job_requests);
+        // A node that has just started may have settings that cancel the pending deletions.
+        if is_initialized {
+            self.deletions.delete(worker, &self.managed_accounts, job_requests);
+        }
+        // Check only one shard per second, since a shard may have many registered channels.
+        let shard = &shards[usize::try_from(now.unix_ms / 1000).unwrap_or_default() % shards.len()];
+        for channel in shard.abandoned_channels(directory) {
+            let command = Command::Channel(ChannelCommand::Abandon { channel });
+            job_requests.once(Job::Abandon(channel), shard.shard(), command);
+        }
+    }
+
+    /// Handles a background request that the log rejected. Resets the progress of copying direct messages, so
+    /// that the copies are retried.
     pub fn refused(&mut self) {
         self.copied.clear();
         self.scanned_to.clear();
     }
 
-    /// Whether the node is registered and its settings are in effect in every shard.
+    /// Returns whether the node is registered and its settings are in effect in every shard.
     pub fn is_initialized(&self, worker: &Worker) -> bool {
         let desired = self.desired_settings(worker.replicas.directory()).revision;
         worker.incarnation().is_some()
@@ -369,22 +436,24 @@ impl BackgroundJobs {
             })
     }
 
-    /// The number of node failures that the room tolerates: the one in the log or, as long as its
-    /// feature level knows none, the one in this node's configuration file. None until the node is
-    /// registered, since it may not have read the newest one before.
+    /// Returns the number of node failures that the room tolerates.
+    ///
+    /// The value comes from the log, or from this node's configuration if the log has none yet. Returns
+    /// `None` until the node is registered, since its copy of the log may be stale before that.
     pub fn tolerated_failures(&self, worker: &Worker) -> Option<u16> {
         worker.incarnation()?;
-        let (_, configured) = self.tolerance?;
+        let configured = self.tolerance?.node_failures;
         Some(worker.replicas.directory().tolerance().map_or(configured, |tolerance| tolerance.node_failures))
     }
 
-    /// The command that replaces the room's tolerance by that of this node, if it has to be replaced.
+    /// Returns the command that sets the room's fault tolerance to this node's value, or `None` if no update
+    /// is needed.
     fn proposed_tolerance(
         &self,
         directory: &Directory,
         proposed_by: Incarnation,
     ) -> Option<DirectoryCommand> {
-        let (revision, node_failures) = self.tolerance?;
+        let ConfiguredTolerance { revision, node_failures } = self.tolerance?;
         let tolerance = Tolerance { revision, proposed_by, node_failures };
         (directory.level() >= Tolerance::SINCE
             && directory.tolerance().is_none_or(|present| tolerance.replaces(&present)))
@@ -405,6 +474,39 @@ impl BackgroundJobs {
             }
         };
         Arc::new(Settings { revision, ..self.settings.clone() })
+    }
+}
+
+/// Proposes to raise a shard to the highest feature level that all nodes support.
+fn raise_feature_level(directory: &Directory, shard: &ShardSummary, job_requests: &mut JobRequests<'_>) {
+    // Once the directory shard has been raised, it admits no node with a lower level. The channel shards must
+    // not get ahead of it.
+    let supported = if shard.id == ShardId::DIRECTORY {
+        directory.nodes().map(|(_, node)| node.level).min().unwrap_or_default()
+    } else {
+        directory.level()
+    };
+    #[cfg(feature = "mutations")]
+    let supported = match chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::LevelTooEarly) {
+        true => FeatureLevel::SUPPORTED,
+        false => supported,
+    };
+    if shard.level < supported {
+        let command = Command::Common(CommonCommand::RaiseLevel(supported));
+        job_requests.once(Job::Level(shard.id), shard.id, command);
+    }
+}
+
+/// Proposes a no-op to each channel shard that needs a proposal from this run of the node.
+///
+/// A shard that has never seen an incarnation treats it as stopped as soon as any later incarnation stops. A
+/// shard also has to remember departed users until every incarnation has proposed something since they left.
+fn announce_incarnation(worker: &Worker, incarnation: Incarnation, job_requests: &mut JobRequests<'_>) {
+    for shard in worker.replicas.channels() {
+        if shard.producers().get(incarnation).is_none() || shard.needs_proposal_from(incarnation) {
+            let command = Command::Common(CommonCommand::RaiseLevel(shard.level()));
+            job_requests.once(Job::Announce(shard.shard()), shard.shard(), command);
+        }
     }
 }
 

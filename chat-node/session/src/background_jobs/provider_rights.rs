@@ -1,4 +1,4 @@
-//! Keeps the operators whose right depends on the identity provider in step with the rules.
+//! Keeps operator rights that come from the identity provider in sync with the sign-in rules.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(crate) fn follow_provider_rights(worker: &Worker, job_requests: &mut JobRequ
         let command = DirectoryCommand::Provider(ProviderCommand::EndServerOperator { user });
         job_requests.once(Job::EndServerOperator(user), ShardId::DIRECTORY, Command::Directory(command));
     }
-    // Other rooms need not pay for a look at every member.
+    // Rooms without an identity provider skip the scan of all channel members.
     if worker.config.identity_provider.is_none() {
         return;
     }

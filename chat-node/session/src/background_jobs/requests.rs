@@ -1,4 +1,4 @@
-//! The requests of one run of the jobs. Each is made once, and again only if it has had no effect.
+//! Collects the requests of one run of the background jobs. A request is repeated only if it had no effect.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,10 @@ use chat_state::{
 
 use crate::types::Now;
 
-/// A job whose request has not been committed after this time is requested again.
+/// Time after which a job is requested again if its request has not been committed.
 pub(crate) const RETRY_AFTER_MS: u64 = 2_000;
 
+/// Identifies a background request, so that duplicates can be suppressed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Job {
     Register,
@@ -50,6 +51,7 @@ pub(crate) struct JobRequests<'a> {
 }
 
 impl JobRequests<'_> {
+    /// Queues `command` for `shard`, unless `job` was already requested within [`RETRY_AFTER_MS`].
     pub(crate) fn once(&mut self, job: Job, shard: ShardId, command: Command) {
         let now = self.now.monotonic_ms;
         match self.requested_at.get(&job) {

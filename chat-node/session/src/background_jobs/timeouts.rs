@@ -1,4 +1,4 @@
-//! Ends sessions that nobody resumes, and nodes that send no heartbeats.
+//! Expires sessions that are not resumed, and drops nodes that send no heartbeats.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,9 @@ use crate::{
 };
 
 impl BackgroundJobs {
-    /// Ends sessions that have been detached for longer than the resume window, measured by this
-    /// node's own clock.
+    /// Returns requests to expire the sessions that have been disconnected for longer than the resume window.
+    ///
+    /// The time is measured by this node's monotonic clock.
     pub(crate) fn expire(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
         let window_ms = worker.replicas.directory().settings().resume_window_ms;
         let mut since = BTreeMap::new();
@@ -44,7 +45,7 @@ impl BackgroundJobs {
         requests
     }
 
-    /// Drops incarnations that no longer send heartbeats.
+    /// Returns requests to drop the nodes that no longer send heartbeats.
     pub(crate) fn drop_dead_nodes(
         &mut self,
         worker: &Worker,
@@ -81,5 +82,5 @@ impl BackgroundJobs {
     }
 }
 
-/// A node that registered but has never sent a heartbeat is declared dead after this time.
+/// Time after which a registered node that has never sent a heartbeat is declared dead.
 const FIRST_HEARTBEAT_TIMEOUT_MS: u64 = 5_000;

@@ -1,4 +1,4 @@
-//! Jobs about users and accounts that have left.
+//! Cleanup jobs for users who have left and accounts that were deleted.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::{
     worker::Worker,
 };
 
-/// Each of them makes a shard go through its channels.
+/// Maximum number of deleted accounts handled per run. Each account makes every shard scan its channels.
 const ACCOUNTS_AT_A_TIME: usize = 16;
 
-/// Closes a user: every shard that the user could reach forgets it, then its nick is released.
+/// Removes a user who has quit from every shard that may know the user, and then releases the nick.
 pub(crate) fn close(worker: &Worker, user: UserId, closing: &Closing, job_requests: &mut JobRequests<'_>) {
     let mut forgotten = Vec::new();
     for shard in &closing.user.reach {
@@ -27,7 +27,8 @@ pub(crate) fn close(worker: &Worker, user: UserId, closing: &Closing, job_reques
                 let (prefix, reason) = (Arc::clone(&closing.user.prefix), closing.reason.clone());
                 let (directory, level) = (worker.replicas.directory(), worker.replicas.shard(*shard).level());
                 let command = match directory.account_of_closing(user) {
-                    // Its level follows the directory's in a moment.
+                    // Wait for the shard's feature level, which is about to catch up with the directory
+                    // shard's.
                     Some(_) if level < AccountNumber::SINCE => continue,
                     Some(account) => {
                         ChannelCommand::ForgetAs { account, user, closing: closing.at, prefix, reason }
@@ -47,7 +48,8 @@ pub(crate) fn close(worker: &Worker, user: UserId, closing: &Closing, job_reques
     }
 }
 
-/// Tells every shard of deleted accounts, then has the directory forget them.
+/// Notifies every channel shard of deleted accounts, and then removes those accounts from the directory
+/// shard.
 pub(crate) fn end_accounts(worker: &Worker, job_requests: &mut JobRequests<'_>) {
     for (account, ended) in worker.replicas.directory().ended_accounts().take(ACCOUNTS_AT_A_TIME) {
         let mut unaware =
@@ -63,7 +65,7 @@ pub(crate) fn end_accounts(worker: &Worker, job_requests: &mut JobRequests<'_>) 
     }
 }
 
-/// Marks users as away whose last present client has left.
+/// Marks users as away once their last active client has disconnected.
 pub(crate) fn announce_away(worker: &Worker, job_requests: &mut JobRequests<'_>) {
     for (user, session) in worker.replicas.directory().unannounced_away() {
         let command = Command::Directory(DirectoryCommand::AnnounceAway { user });
@@ -71,7 +73,8 @@ pub(crate) fn announce_away(worker: &Worker, job_requests: &mut JobRequests<'_>)
     }
 }
 
-/// Removes what the users of accounts wrote that were deleted before they had a number.
+/// Erases the messages of deleted accounts that predate account numbers. These messages are identified by
+/// user ID.
 pub(crate) fn erase_messages(worker: &Worker, job_requests: &mut JobRequests<'_>) {
     let users = worker.replicas.directory().to_erase();
     if users.is_empty() {

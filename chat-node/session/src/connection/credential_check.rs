@@ -1,76 +1,79 @@
-//! A sign-in that is under way: what is being verified, and how to answer.
+//! The state of a sign-in in progress: what is being verified, and how to reply.
 
 use chat_state::command::{PasswordKeys, SignedIn};
 
-/// How a client asked, which decides the form of the reply.
+/// The command that a client used to sign in or register. It determines the format of the reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Via {
-    /// AUTHENTICATE
+    /// SASL authentication with the AUTHENTICATE command.
     Sasl,
-    /// PASS
+    /// The PASS command.
     Pass,
-    /// REGISTER
+    /// The REGISTER command.
     Command,
-    /// A message to `NickServ`. The user then gets this nick.
+    /// A message to `NickServ`. `then_nick` is the nick to switch to after signing in.
     NickServ { then_nick: Option<String> },
 }
 
-/// The use of a hashed password.
+/// The operation for which a password or token is being checked or hashed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     SignIn(Via),
-    /// PASS with the password for everybody
+    /// Connecting as a guest by sending the shared server password with PASS.
     Enter,
     Register(Via),
     SetPassword,
-    /// A server operator gives this account a new one.
+    /// A server operator is setting a new password for the named account.
     ResetPassword(String),
-    /// OPER
+    /// Becoming a server operator with the OPER command.
     ServerOperator,
 }
 
-/// A password or token of this connection that is being verified. Its next lines wait.
+/// A password or token verification in progress. The connection's later lines wait until it finishes.
 #[derive(Debug)]
 pub(crate) struct CredentialCheck {
     pub(crate) number: u64,
     pub(crate) purpose: Purpose,
-    /// The account as the client named it.
+    /// The account name as sent by the client.
     pub(crate) account: String,
     pub(crate) label: Option<u32>,
-    /// Number of pending requests before the result.
+    /// Number of the connection's pending proposals when the result arrived. Used to detect whether handling
+    /// the result added any.
     pub(crate) pending: usize,
 }
 
-/// An exchange that has begun, and the part of the client's next message that has arrived.
+/// A SASL exchange in progress, including the partially received next message from the client.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) next: Step,
     pub(crate) received: String,
 }
 
-/// The message that the client has to send next.
+/// The SASL message that the server expects next from the client.
 #[derive(Debug)]
 pub(crate) enum Step {
     External,
     Device,
     Bearer,
-    /// The client acknowledges this error.
+    /// The client's acknowledgement that its token was rejected. Contains the error message.
     TokenRejected(String),
     Plain,
     ScramFirst,
     ScramFinal(Box<Scram>),
-    /// The client acknowledges the server's proof.
+    /// The client's acknowledgement of the server's SCRAM signature.
     ScramEnd(SignedIn),
 }
 
 #[derive(Debug)]
 pub(crate) struct Scram {
     pub(crate) account: String,
-    /// The header of the client's first message in Base64, which its last one has to repeat.
+    /// The Base64-encoded GS2 header of the client's first message. The client's final message must repeat
+    /// it.
     pub(crate) binding: String,
-    /// `client-first-message-bare`, then `server-first-message`.
+    /// The start of the SCRAM `AuthMessage`: `client-first-message-bare` followed by `server-first-message`.
     pub(crate) messages: String,
     pub(crate) nonce: String,
-    /// None if there is no such account. The client is not told before it has sent its proof.
+    /// The account's keys and sign-in data, or `None` if the account does not exist. This is not revealed
+    /// before the client sends its proof.
     pub(crate) known: Option<(PasswordKeys, SignedIn)>,
 }

@@ -1,6 +1,7 @@
-//! State of one connection: its phase, pending commands, and queued input and output.
+//! The state of one connection: its phase, pending commands, and queued input and output.
 //!
-//! - Its parts: `registration.rs`, `credential_check.rs`, `pending.rs`, `output.rs`, `reading.rs`, `rate_limit.rs`.
+//! - Parts of a connection: `registration.rs`, `credential_check.rs`, `pending.rs`, `output.rs`,
+//!   `history_read.rs`, `rate_limit.rs`.
 //! - `table.rs`: all connections of a worker.
 
 pub(crate) mod credential_check;
@@ -32,33 +33,34 @@ use crate::{
     worker::history_job::Found,
 };
 
-/// Phase of a connection, from registration to its end.
+/// The stage of a connection's lifecycle, from registration to close.
 pub(crate) enum Phase {
     Registering(Registration),
-    /// Registration is complete; the directory has yet to open the user.
+    /// Registration is complete, and the request to open a session is waiting to be committed.
     Opening {
         registration: Registration,
         request: u64,
         token: Option<Token>,
     },
-    /// The client asked to resume; the directory has yet to attach the session.
+    /// The client asked to resume a session, and the request to attach it is waiting to be committed.
     Attaching {
         registration: Registration,
         request: u64,
         token: Token,
         seen: Vec<ResumeCursor>,
     },
-    /// The session is attached, but this worker has yet to apply what the client saw on other
+    /// The session is attached, but this worker has not yet applied all events that the client saw on other
     /// nodes.
     CatchingUp {
         identity: Identity,
         token: Token,
         seen: Vec<ResumeCursor>,
         since: Now,
-        /// Directory position of the attach. An entry that this node proposes after it is ordered
-        /// after everything that the client saw.
+        /// The directory shard's position at which the session was attached.
+        ///
+        /// Any entry that this node proposes later is ordered after all events that the client has seen.
         attached_at: Position,
-        /// The client may not have received everything that the previous resume sent.
+        /// Whether the client may have missed some of the lines sent during its previous resume.
         unconfirmed: bool,
     },
     Ready(Identity),
@@ -68,45 +70,48 @@ pub(crate) enum Phase {
 pub(crate) struct Connection {
     pub(crate) client_info: ClientInfo,
     pub(crate) phase: Phase,
-    /// Capabilities that the client requested; some have no effect without others.
+    /// The capabilities that the client requested. Some take effect only in combination with other
+    /// capabilities.
     pub(crate) requested: Capabilities,
-    /// Capabilities in effect.
+    /// The capabilities that are in effect.
     pub(crate) capabilities: Capabilities,
     pub(crate) cap_version: CapVersion,
     /// How event lines are encoded for this connection.
     pub(crate) variant: Variant,
 
     pub(crate) output: Output,
-    /// In the order of their places.
+    /// Replies that are waiting for history to be read from storage, ordered by their offset in `output`.
     pub(crate) readings: Vec<Reading>,
-    /// Output that is set aside while a reading gets its reply.
+    /// Number of output bytes that are temporarily removed from `output` while a history reply is inserted
+    /// before them.
     pub(crate) held_bytes: usize,
     pub(crate) dirty: bool,
-    /// The ERROR line was written, which nothing may follow.
+    /// Whether the final ERROR line was written. No output may follow it.
     pub(crate) has_ended: bool,
 
-    /// Lines that wait to be run.
+    /// Received lines that have not been processed yet.
     pub(crate) input: VecDeque<Box<[u8]>>,
-    /// The client sends no further lines. Those that it has sent may not have been read yet.
+    /// Whether the client has closed its sending side. Lines that it sent earlier may still be unread.
     pub(crate) has_hung_up: bool,
-    /// Set when the client has left, and its commands are not finished.
+    /// The quit message, if the client has disconnected while its commands are still running.
     pub(crate) left_because: Option<String>,
     pub(crate) input_bytes: usize,
-    /// The I/O layer was told to stop reading.
+    /// Whether the I/O layer was told to stop reading from the socket.
     pub(crate) paused: bool,
-    /// The last line was postponed by the rate limit.
+    /// Whether the rate limit postponed the last line.
     pub(crate) throttled: bool,
     pub(crate) bucket: TokenBucket,
     pub(crate) arrival: Arrival,
 
-    /// The first nick of an account that the client asked for, and did not get, when it registered.
+    /// The first nick that was denied during registration because it belongs to an account.
     pub(crate) refused_nick: Option<Box<str>>,
-    /// Boxed, like the next: few connections have one.
+    /// The SASL exchange in progress. Boxed, like `credential_check`, because few connections have one.
     pub(crate) sasl: Option<Box<Exchange>>,
     pub(crate) credential_check: Option<Box<CredentialCheck>>,
     pub(crate) batch: Option<Box<OpenBatch>>,
     pub(crate) search: Option<Box<RunningSearch>>,
-    /// The answer of history to the REDACT that runs again next.
+    /// The result of looking up the message that a REDACT command refers to. The command uses it when it is
+    /// retried.
     pub(crate) original: Option<Box<Found>>,
 
     pub(crate) pending: VecDeque<Pending>,
@@ -115,20 +120,20 @@ pub(crate) struct Connection {
 
     pub(crate) connected_ms: u64,
     pub(crate) last_heard_ms: u64,
-    /// The session was opened here, and the client has written nothing since.
+    /// Whether the session was opened on this connection and the client has sent nothing since.
     pub(crate) is_new: bool,
-    /// The client closed its connection before it had read everything.
+    /// Whether the client closed the connection before reading all output.
     pub(crate) has_unread: bool,
-    /// When the last output was added.
+    /// The monotonic time at which output was last queued.
     pub(crate) last_told_ms: u64,
     pub(crate) ping_sent_ms: Option<u64>,
     pub(crate) token_confirmation: Option<TokenConfirmation>,
-    /// The session was detached until the client resumed it here, and the client has yet to confirm that it
-    /// received everything.
+    /// Whether the client resumed a detached session and has not yet confirmed that it received the missed
+    /// events.
     pub(crate) is_returning: bool,
-    /// The client was told to reconnect elsewhere.
+    /// Whether the client was told to reconnect to another node.
     pub(crate) is_drained: bool,
-    /// Number of the last broadcast that reached this connection, so that none reaches it twice.
+    /// The ID of the last broadcast sent to this connection. Prevents duplicate delivery of a broadcast.
     pub(crate) mark: u64,
 }
 
@@ -185,12 +190,12 @@ impl Connection {
         self.capabilities.contains(capability)
     }
 
-    /// Whether the client is sent its own messages of this kind.
+    /// Returns whether the client's own messages of this kind are echoed back to it.
     pub(crate) fn gets_echo(&self, kind: MessageKind) -> bool {
         self.has(Capability::EchoMessage) || kind == MessageKind::Redact
     }
 
-    /// User and session, once the connection is registered and has caught up.
+    /// Returns the connection's user and session, or `None` until it is registered and has caught up.
     pub(crate) fn identity(&self) -> Option<Identity> {
         match self.phase {
             Phase::Ready(identity) => Some(identity),
@@ -198,7 +203,7 @@ impl Connection {
         }
     }
 
-    /// User and session, also while the connection catches up.
+    /// Returns the connection's user and session, even if a resumed connection is still catching up.
     pub(crate) fn attached(&self) -> Option<Identity> {
         match &self.phase {
             Phase::Ready(identity) | Phase::CatchingUp { identity, .. } => Some(*identity),
@@ -206,18 +211,22 @@ impl Connection {
         }
     }
 
-    /// Whether the client can continue on another node without losing anything.
+    /// Returns whether the client can resume its session on another node without losing anything.
     pub(crate) fn can_move(&self) -> bool {
         self.has(Capability::Resume) && self.identity().is_some() && self.may_be_sent_away()
     }
 
-    /// Whether the client is still there and has not been sent away. One that has left would not repeat its commands,
-    /// and no other node would repeat a playback.
+    /// Returns whether the client may be told to reconnect to another node.
+    ///
+    /// This excludes a client that has hung up, since it would not resend its commands. It also excludes a
+    /// client that is waiting for history, since another node would not repeat the playback.
     pub(crate) fn may_be_sent_away(&self) -> bool {
         !self.is_closed() && !self.is_drained && !self.has_hung_up && self.readings.is_empty()
     }
 
-    /// Whether commands of the client wait or are under way. A sign-in is none: it has no effect without the client.
+    /// Returns whether the client has queued or running commands.
+    ///
+    /// A sign-in does not count, because it has no effect once the client is gone.
     pub(crate) fn has_commands(&self) -> bool {
         let is_command = |pending: &Pending| {
             !matches!(
@@ -225,31 +234,30 @@ impl Connection {
                 PendingKind::Quit | PendingKind::ConfirmToken | PendingKind::RememberDevice(_)
             )
         };
+        let is_sign_in =
+            |check: &CredentialCheck| matches!(check.purpose, Purpose::SignIn(_) | Purpose::Enter);
         !self.input.is_empty()
             || !self.readings.is_empty()
             || self.pending.iter().any(is_command)
-            || self
-                .credential_check
-                .as_ref()
-                .is_some_and(|check| !matches!(check.purpose, Purpose::SignIn(_) | Purpose::Enter))
+            || self.credential_check.as_deref().is_some_and(|check| !is_sign_in(check))
     }
 
     pub(crate) fn is_closed(&self) -> bool {
         matches!(self.phase, Phase::Closed)
     }
 
-    /// Records that the output grew. Returns whether the I/O layer has yet to be told.
+    /// Records that output was added. Returns `true` if the connection was not already marked as dirty.
     pub(crate) fn mark_dirty(&mut self, now: Now) -> bool {
         self.last_told_ms = now.monotonic_ms;
         !std::mem::replace(&mut self.dirty, true)
     }
 
-    /// Whether the connection has to be closed because more than `limit` bytes wait.
+    /// Returns whether the connection is open and has more than `limit` bytes of unsent output.
     pub(crate) fn is_too_slow(&self, limit: usize) -> bool {
         self.waiting_output() > limit && !self.is_closed()
     }
 
-    /// Number of bytes that wait for the socket.
+    /// Returns the number of bytes that have not been written to the socket yet.
     pub(crate) fn waiting_output(&self) -> usize {
         self.output.len() + self.held_bytes
     }

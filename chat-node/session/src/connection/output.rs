@@ -1,31 +1,39 @@
-//! Bytes that wait for sockets.
+//! Output buffers for sockets.
 //!
-//! The members of a channel usually get the same lines between two writes. Those are kept once, and each connection has
-//! only their range: no allocation and no copy for a receiver. A connection that gets anything else takes a copy.
+//! The members of a channel usually receive the same lines between two socket writes. These lines are stored
+//! once, and each connection holds only a byte range, so a recipient costs no allocation or copy. A
+//! connection that receives anything else switches to a private copy.
 
 use std::ops::Range;
 
 use crate::lines::encode::Variant;
 
-/// One slow reader keeps all shared lines in memory, so from this size on everybody takes a copy of what they still need.
+/// Total size of the shared buffers at which every connection copies out its unsent bytes.
+///
+/// Without this limit, one slow reader would keep all shared lines in memory.
 const MAX_SHARED_BYTES: usize = 256 * 1024;
-/// A shared buffer up to this size is used again, while it is still in the CPU's cache.
+/// Maximum capacity of a shared buffer that is reused rather than freed. A buffer this small is likely still
+/// in the CPU cache.
 const MAX_KEPT_BYTES: usize = 32 * 1024;
-/// Unused bytes at the start of a shared buffer. TLS copies lines to 5 bytes after the start of a page, and some CPUs of AMD
-/// take several times as long for that if the source is at the start of a page.
+/// Number of unused bytes at the start of a shared buffer, so that the data is not page-aligned.
+///
+/// TLS copies lines to an offset of 5 bytes within a page. On some AMD CPUs, that copy is several times
+/// slower if the source is page-aligned.
 const PADDING_BYTES: usize = 64;
-/// Bytes that were sent stay in a connection's buffer up to this size, since removing them moves the others.
+/// Maximum number of already sent bytes left in a connection's buffer. Removal is deferred because it moves
+/// the unsent bytes.
 const MAX_SENT_BYTES: usize = 64 * 1024;
 
-/// The lines of a worker's broadcasts. The next broadcast removes them if no [`Output`] refers to them.
+/// Encoded broadcast lines that a worker's connections share. The next broadcast clears them if no [`Output`]
+/// refers to them.
 #[derive(Default)]
 pub(crate) struct SharedLines {
     buffers: Vec<(Variant, Vec<u8>)>,
-    /// Number of outputs that refer to them.
+    /// Number of [`Output`]s that refer to these buffers.
     users: usize,
 }
 
-/// Consecutive bytes of [`SharedLines`].
+/// A byte range within one buffer of [`SharedLines`].
 #[derive(Clone, Copy)]
 pub(crate) struct Span {
     buffer: u8,
@@ -33,11 +41,11 @@ pub(crate) struct Span {
     end: u32,
 }
 
-/// The bytes that wait for one socket.
+/// The unsent bytes of one connection.
 pub(crate) struct Output(Place);
 
 enum Place {
-    /// Never empty.
+    /// A non-empty range of the shared broadcast buffers.
     Shared(Span),
     Own {
         bytes: Vec<u8>,
@@ -46,7 +54,9 @@ enum Place {
 }
 
 impl SharedLines {
-    /// Adds what `write` appends. The span is valid until the next [`Self::make_space`].
+    /// Calls `write` to append a line to the buffer for `variant`, and returns the line's span.
+    ///
+    /// The span is valid until the next call to [`Self::make_space`].
     pub(crate) fn add(&mut self, variant: Variant, write: impl FnOnce(&mut Vec<u8>)) -> Span {
         let at = self.buffers.iter().position(|(other, _)| *other == variant).unwrap_or_else(|| {
             self.buffers.push((variant, vec![0; PADDING_BYTES]));
@@ -62,7 +72,7 @@ impl SharedLines {
         }
     }
 
-    /// Makes space for the next broadcast. `outputs` are those of all connections.
+    /// Frees shared buffers before the next broadcast. `outputs` must include the output of every connection.
     pub(crate) fn make_space<'a>(&mut self, outputs: impl Iterator<Item = &'a mut Output>) {
         if self.users > 0 && self.bytes() >= MAX_SHARED_BYTES {
             for output in outputs {
@@ -96,7 +106,7 @@ fn offset(bytes: usize) -> u32 {
 }
 
 impl Output {
-    /// An idle connection keeps no buffer.
+    /// An empty output. It allocates nothing, so idle connections hold no buffer.
     pub(crate) const EMPTY: Self = Self(Place::Own { bytes: Vec::new(), sent: 0 });
 
     pub(crate) fn len(&self) -> usize {
@@ -113,7 +123,7 @@ impl Output {
         }
     }
 
-    /// Appends a line of a broadcast.
+    /// Appends a broadcast line, without copying it if possible.
     #[inline]
     pub(crate) fn push(&mut self, line: Span, shared: &mut SharedLines) {
         match &mut self.0 {
@@ -128,7 +138,7 @@ impl Output {
         }
     }
 
-    /// A buffer to append to, of this connection alone.
+    /// Returns the connection's private buffer for appending. Any shared bytes are copied into it first.
     pub(crate) fn own(&mut self, shared: &mut SharedLines) -> &mut Vec<u8> {
         if let Place::Shared(span) = self.0 {
             self.0 = Place::Own { bytes: shared.get(span).to_vec(), sent: 0 };
@@ -145,7 +155,7 @@ impl Output {
         bytes.split_off(bytes.len() - later)
     }
 
-    /// Removes the first bytes.
+    /// Removes the first `count` bytes, which were written to the socket.
     pub(crate) fn consume(&mut self, count: usize, shared: &mut SharedLines) {
         debug_assert!(count <= self.len());
         if count == self.len() {
@@ -184,9 +194,9 @@ mod tests {
     }
 
     proptest! {
-        /// Lines are huge, so that few steps reach the bounds. The last reader never reads.
+        /// The lines are huge so that a few steps reach the size limits. The last reader never reads.
         #[test]
-        fn everybody_gets_exactly_their_bytes_in_bounded_memory(
+        fn each_reader_gets_exactly_its_bytes_in_bounded_memory(
             steps in prop::collection::vec((0..8, 0..READERS - 1, any::<u8>(), 1_usize..4), 0..60),
         ) {
             const LINE_BYTES: usize = 20_000;

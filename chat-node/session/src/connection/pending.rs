@@ -1,4 +1,4 @@
-//! Commands of a connection that wait for the log.
+//! A connection's commands that are waiting to be committed to the log.
 
 use std::collections::VecDeque;
 
@@ -6,31 +6,32 @@ use chat_state::ids::ShardId;
 
 use crate::{connection::credential_check::Via, token::Token, types::ConnectionId};
 
-/// A proposal of this session that is in flight in the log.
+/// A session's proposal that has been sent to the log but not applied yet.
 pub(crate) struct Pending {
     pub(crate) shard: ShardId,
     pub(crate) request: u32,
     pub(crate) kind: PendingKind,
-    /// The number of the command's label, if it has one.
+    /// The ID of the command's IRCv3 label, if it has one.
     pub(crate) label: Option<u32>,
 }
 
-/// Why the confirmation of a new resume token has yet to be proposed.
+/// The state of a new resume token whose confirmation has not been proposed yet.
 ///
-/// A client forgets its previous token when a command after its PONG is answered. Until the confirmation is committed,
-/// an abandoned attempt with that token can still replace the new one, so those commands wait.
+/// A client discards its previous token once it gets a reply to a command sent after its PONG. Such commands
+/// wait until the confirmation is committed. Before that, an abandoned resume attempt with the previous token
+/// could still replace the new token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TokenConfirmation {
-    /// The token was sent before a PING, so a PONG confirms it.
+    /// The token was sent, followed by a PING. The client's PONG will confirm receipt.
     AwaitsPong,
-    /// The proposal had no effect. The connection's next tick repeats it.
+    /// The confirmation had no effect in the log. It is retried on the connection's next tick.
     Refused,
 }
 
-/// Channels of one JOIN, with their keys.
+/// The channels of one JOIN command, each with its optional key.
 pub(crate) type JoinTargets = VecDeque<(String, Option<String>)>;
 
-/// The requested command, as far as a reply needs it.
+/// The kind of a pending command, with the details needed for its reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PendingKind {
     Message {
@@ -39,7 +40,7 @@ pub(crate) enum PendingKind {
         id: Option<u64>,
         away: Option<String>,
     },
-    /// `rest` are the channels to join next, with their keys.
+    /// A JOIN of the channel `name`. `rest` holds the remaining channels of the same command.
     Join {
         name: String,
         rest: JoinTargets,
@@ -72,17 +73,17 @@ pub(crate) enum PendingKind {
     Quit,
     SignIn(Via),
     Register(Via),
-    /// Of the own account, or of this one.
+    /// A password change. `of` is the target account, or `None` for the client's own account.
     SetPassword {
         of: Option<String>,
     },
-    /// A change by a message to `NickServ`, which says when it is done.
+    /// A change of an account setting through `NickServ`, which confirms it with a notice.
     AccountSetting,
     Announce,
     MarkRead {
         target: String,
     },
-    /// A change of a channel's registration, and the answer when it has taken effect.
+    /// A change to the registration of channel `name`. `done` is the notice to send on success.
     Registration {
         name: String,
         done: String,
@@ -92,7 +93,8 @@ pub(crate) enum PendingKind {
     },
     RememberDevice(Token),
     SignOut,
-    /// The message that needs it runs again afterwards.
+    /// Creates a mailbox (a placeholder user) for an offline recipient. The message command is retried
+    /// afterwards.
     OpenMailbox,
     ServerOperator,
     Kill {
@@ -105,14 +107,14 @@ pub(crate) enum PendingKind {
         target: String,
         msgid: String,
     },
-    /// `subject` is the nick, mask or conversation.
+    /// A change of a user preference. `subject` is the affected nick, mask or conversation.
     Preference {
         verb: &'static str,
         subject: String,
     },
 }
 
-/// The connection that requested a proposal, if this worker serves it, and the pending command.
+/// The local connection that submitted a proposal, along with its pending command.
 pub(crate) struct Requester {
     pub(crate) id: ConnectionId,
     pub(crate) pending: Option<Pending>,
@@ -124,7 +126,7 @@ impl Requester {
     }
 }
 
-/// The connection that a reply is for, and the label of the command that it answers.
+/// The destination of a reply: a connection, and the label of the command being replied to.
 #[derive(Clone, Copy)]
 pub(crate) struct Asker {
     pub(crate) id: ConnectionId,
@@ -132,7 +134,8 @@ pub(crate) struct Asker {
 }
 
 impl Asker {
-    /// One of several connections that get a line: for the one that asked, it is the reply.
+    /// Returns the reply target for connection `id`. It has a label only if `id` is the connection of
+    /// `requester`.
     pub(crate) fn among(id: ConnectionId, own: Option<Self>) -> Self {
         own.filter(|own| own.id == id).unwrap_or(Self { id, label: None })
     }

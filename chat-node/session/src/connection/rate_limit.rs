@@ -1,11 +1,13 @@
-//! The limit on the rate of a connection's commands.
+//! Per-connection rate limiting of commands.
 
 use contract::config::ConnectionLimits;
 
 use crate::types::Now;
 
-/// The commands with which a client returns to its channels after it has registered. They do not
-/// count towards the rate limit: with fifty channels, the client would wait half a minute.
+/// An extra command budget that lets a newly registered client rejoin its channels.
+///
+/// These commands bypass the normal rate limit, under which rejoining fifty channels would take half a
+/// minute.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Arrival {
     left: u16,
@@ -14,9 +16,9 @@ pub(crate) struct Arrival {
 }
 
 impl Arrival {
-    /// Four commands for each of a hundred channels.
+    /// Total number of commands in the budget: four commands for each of 100 channels.
     const COMMANDS: u16 = 400;
-    /// Spreads the work over time, since others are served by the same worker.
+    /// Maximum number of commands per tick, so that one client does not delay the worker's other clients.
     const PER_TICK: u16 = 20;
 
     pub(crate) fn begin() -> Self {
@@ -25,7 +27,8 @@ impl Arrival {
 
     pub(crate) fn take(&mut self, tick: u64) -> bool {
         if self.tick != tick {
-            (self.tick, self.left_in_tick) = (tick, Self::PER_TICK);
+            self.tick = tick;
+            self.left_in_tick = Self::PER_TICK;
         }
         let may_run = self.left > 0 && self.left_in_tick > 0;
         if may_run {
@@ -41,10 +44,10 @@ impl Arrival {
     }
 }
 
-/// Token bucket for the rate limit, in thousandths of a command.
+/// A token bucket that limits the rate of a connection's commands.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TokenBucket {
-    /// Below zero after a [charge](Self::charge).
+    /// The available tokens, in thousandths of a command. Can be negative after [`Self::charge`].
     milli: i64,
     filled_ms: u64,
 }
@@ -54,7 +57,7 @@ impl TokenBucket {
         Self { milli: i64::from(limits.command_burst) * 1000, filled_ms: now.monotonic_ms }
     }
 
-    /// Takes the tokens of one command. Returns false if there are not enough.
+    /// Takes the tokens for one command. Returns `false` if there are not enough.
     pub(crate) fn take(&mut self, limits: &ConnectionLimits, now: Now) -> bool {
         let elapsed = now.monotonic_ms.saturating_sub(self.filled_ms);
         let gained = elapsed.saturating_mul(u64::from(limits.commands_per_second));
@@ -67,12 +70,13 @@ impl TokenBucket {
         enough
     }
 
-    /// Counts a command that has run as so many more. Later ones wait for the tokens.
+    /// Deducts the cost of `commands` extra commands after an expensive command has run. Later commands wait
+    /// for the refill.
     pub(crate) fn charge(&mut self, commands: usize) {
         self.milli = self.milli.saturating_sub_unsigned(commands as u64 * 1000);
     }
 
-    /// Returns the tokens of a command that could not run yet.
+    /// Puts back the tokens of a command that could not run yet.
     pub(crate) fn refund(&mut self) {
         self.milli += 1000;
     }
@@ -83,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_then_a_steady_rate() {
+    fn allows_a_burst_then_a_steady_rate() {
         let limits =
             ConnectionLimits { command_burst: 2, commands_per_second: 5, ..ConnectionLimits::default() };
         let at = |monotonic_ms| Now { monotonic_ms, unix_ms: 0 };

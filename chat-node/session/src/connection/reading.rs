@@ -1,31 +1,35 @@
-//! A reply that waits for history from a disk or store.
+//! Replies that are waiting for history to be read from a disk or store.
 
 use chat_state::ids::UserId;
 
-/// Its connection runs no further line meanwhile, and later output waits behind it.
+/// A history read in progress. Until it finishes, the connection runs no further commands and later output is
+/// held back.
 #[derive(Debug)]
 pub(crate) struct Reading {
     pub(crate) number: u64,
-    /// Its place in the connection's output: the number of unsent bytes before it.
+    /// The offset in the connection's unsent output at which the reply will be inserted.
     pub(crate) at: usize,
     pub(crate) label: Option<String>,
     pub(crate) reply: HistoryReply,
 }
 
-/// The use of the answers to some queries.
+/// The reply to build from the results of a history read.
 #[derive(Debug)]
 pub(crate) enum HistoryReply {
-    /// One query. `context` names the request in a refusal.
+    /// One page of a conversation's history. `context` holds the parameters that identify the request in a
+    /// FAIL reply.
     Page { name: String, keep: Keep, context: [String; 2] },
-    /// A query for the last message of each channel in `asked`.
+    /// A CHATHISTORY TARGETS reply. The last message of each channel in `asked` is read, and merged with the
+    /// `known` times.
     Targets { known: Vec<(u64, String)>, asked: Vec<String>, from_ms: u64, to_ms: u64, limit: usize },
-    /// A query for each conversation, of which the messages that `recipient` has missed are sent.
+    /// A playback of the messages that `recipient` missed, with one query per conversation in `names`.
     Playback { names: Vec<String>, recipient: UserId },
-    /// One query, for the message that a REDACT names. Nothing is sent: the line runs again.
+    /// A lookup of the message that a REDACT command refers to. No reply is sent, and the command is retried
+    /// with the result.
     Original,
 }
 
-/// The part of a page that the client needs most if not everything fits.
+/// Which messages of a history page to keep if the whole page is too large to send.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Keep {
     Oldest,

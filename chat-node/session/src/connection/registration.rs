@@ -1,4 +1,4 @@
-//! The data that a client has sent before it has a session.
+//! The data that a client sends during registration, before it has a session.
 
 use chat_state::{
     command::SignedIn,
@@ -7,7 +7,7 @@ use chat_state::{
 
 use crate::types::Now;
 
-/// The last position of a stream that the client says it saw.
+/// The last position in a shard that a resuming client claims to have seen.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ResumeCursor {
     pub(crate) shard: ShardId,
@@ -19,17 +19,18 @@ pub(crate) struct ResumeCursor {
 #[derive(Clone, Debug)]
 pub(crate) struct Registration {
     pub(crate) since_ms: u64,
-    /// Somebody has to choose another nick, which takes longer than what a program does alone.
+    /// Whether the client was asked to pick another nick. This extends the registration timeout, since it may
+    /// need user input.
     pub(crate) is_choosing_nick: bool,
     pub(crate) nick: Option<String>,
     pub(crate) username: Option<String>,
     pub(crate) real_name: String,
-    /// CAP LS or CAP REQ was received, CAP END was not.
+    /// Whether capability negotiation is in progress: CAP LS or CAP REQ was received, but not CAP END.
     pub(crate) negotiating: bool,
     pub(crate) resume: Option<Resume>,
     pub(crate) pass: Option<String>,
     pub(crate) away: Option<String>,
-    /// The client knows the password for everybody.
+    /// The sign-in to the guest account, if the client supplied the shared server password.
     pub(crate) let_in: Option<SignedIn>,
     pub(crate) signed_in: Option<SignedIn>,
 }

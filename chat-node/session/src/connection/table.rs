@@ -1,4 +1,4 @@
-//! The connections of a worker, by number, session, user and channel.
+//! A worker's connections, indexed by ID, session, user and channel.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,11 @@ use crate::{
     types::{ConnectionId, Identity},
 };
 
-/// The log assigns the keys, so no client can make them collide.
+/// A hash map with a fast, fixed-seed hasher. This is safe because the log assigns the keys, so clients
+/// cannot force collisions.
 type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>;
 
-const FORGOTTEN: &str = "the I/O layer has not forgotten the connection";
+const FORGOTTEN: &str = "the I/O layer has not removed the connection";
 
 #[derive(Default)]
 pub(crate) struct Connections {
@@ -21,7 +22,8 @@ pub(crate) struct Connections {
     by_session: HashMap<SessionId, ConnectionId>,
     by_user: HashMap<UserId, Vec<ConnectionId>>,
     by_channel: HashMap<ChannelId, Vec<ConnectionId>>,
-    /// Connections that have to see the QUIT of a user whom some shards have already forgotten.
+    /// The connections that must receive each quitting user's QUIT, collected as channel shards remove the
+    /// user.
     quit_watchers: BTreeMap<UserId, Vec<ConnectionId>>,
     broadcasts: u64,
 }
@@ -37,14 +39,14 @@ impl Connections {
         ConnectionId(u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 connections"))
     }
 
-    /// Removes a connection that is bound to no session any more. Its number may be used again.
+    /// Removes a connection, which must already be unbound from its session. Its ID may be reused.
     pub(crate) fn remove(&mut self, id: ConnectionId) {
         if self.slots[id.0 as usize].take().is_some() {
             self.free.push(id);
         }
     }
 
-    /// All connections with their numbers. Every `step`th slot from `first` on.
+    /// Iterates over the connections in every `step`th slot, starting at slot `first`.
     pub(crate) fn every(
         &self,
         first: usize,
@@ -68,7 +70,7 @@ impl Connections {
         self.find_mut(id).expect(FORGOTTEN)
     }
 
-    /// The connection, unless the I/O layer has forgotten it.
+    /// Returns the connection, or `None` if it has been removed.
     pub(crate) fn find(&self, id: ConnectionId) -> Option<&Connection> {
         self.slots[id.0 as usize].as_deref()
     }
@@ -77,13 +79,13 @@ impl Connections {
         self.slots[id.0 as usize].as_deref_mut()
     }
 
-    /// Assigns a connection to its session and user.
+    /// Associates a connection with its session and user.
     pub(crate) fn bind(&mut self, id: ConnectionId, identity: Identity) {
         self.by_session.insert(identity.session, id);
         self.by_user.entry(identity.user).or_default().push(id);
     }
 
-    /// Removes a connection from everything that is sent to its session, user and channels.
+    /// Removes a connection from the session, user and channel indexes, so that it receives no more events.
     pub(crate) fn unbind(
         &mut self,
         id: ConnectionId,
@@ -110,12 +112,12 @@ impl Connections {
         self.by_user.get(&user).map_or(&[], Vec::as_slice)
     }
 
-    /// The connections of a channel's members.
+    /// Returns the connections of a channel's members.
     pub(crate) fn of_channel(&self, channel: ChannelId) -> &[ConnectionId] {
         self.by_channel.get(&channel).map_or(&[], Vec::as_slice)
     }
 
-    /// Sends a channel's events to the connection from now on.
+    /// Subscribes a connection to a channel's events.
     pub(crate) fn subscribe(&mut self, id: ConnectionId, channel: ChannelId) {
         let subscribed = self.by_channel.entry(channel).or_default();
         if !subscribed.contains(&id) {
@@ -123,21 +125,21 @@ impl Connections {
         }
     }
 
-    /// Sends a channel's events to all connections of a user who joined it.
+    /// Subscribes all connections of a user to a channel's events.
     pub(crate) fn subscribe_user(&mut self, user: UserId, channel: ChannelId) {
         if let Some(connections) = self.by_user.get(&user) {
             self.by_channel.entry(channel).or_default().extend(connections);
         }
     }
 
-    /// Stops sending a channel's events to the user's connections.
+    /// Unsubscribes all connections of a user from a channel's events.
     pub(crate) fn unsubscribe_user(&mut self, user: UserId, channel: ChannelId) {
         if let Some(leaving) = self.by_user.get(&user) {
             retain(&mut self.by_channel, &channel, |id| !leaving.contains(id));
         }
     }
 
-    /// These connections, and the members of the channel, have to see the QUIT of a user.
+    /// Records that `watchers` must receive the QUIT of `user`.
     pub(crate) fn watch_quit(&mut self, user: UserId, watchers: impl IntoIterator<Item = ConnectionId>) {
         let all = self.quit_watchers.entry(user).or_default();
         all.extend(watchers);
@@ -149,14 +151,14 @@ impl Connections {
         self.quit_watchers.remove(&user).unwrap_or_default()
     }
 
-    /// A number for a broadcast, with which connections are marked that have received it.
+    /// Returns a new broadcast ID. Each recipient is marked with the ID to prevent duplicate delivery.
     pub(crate) fn next_broadcast(&mut self) -> u64 {
         self.broadcasts += 1;
         self.broadcasts
     }
 }
 
-/// Keeps some of the connections under a key, and no empty list.
+/// Retains the connections under `key` for which `keep` returns `true`. Removes the key if none remain.
 fn retain<K: Eq + std::hash::Hash>(
     lists: &mut HashMap<K, Vec<ConnectionId>>,
     key: &K,

@@ -1,4 +1,4 @@
-//! Events of the directory about accounts and their credentials.
+//! Handles directory shard events about accounts and their credentials.
 
 use std::sync::Arc;
 
@@ -18,21 +18,22 @@ use crate::{
     worker::Worker,
 };
 
-/// Replies about accounts whose users stay without a client.
+/// The notice that confirms always-on mode, in which a user stays in its channels while disconnected.
 const ALWAYS_ON: &str = "From now on, you stay in your channels when you disconnect, for up to 30 days.";
 const NOT_ALWAYS_ON: &str = "From now on, you leave your channels when you disconnect.";
 
 impl Worker {
-    /// `ours`: this node proposed the command.
+    /// Notifies the affected clients of an account event. `is_from_this_node` is whether this node submitted
+    /// the proposal.
     pub(super) fn handle_account_event(
         &mut self,
         shard: ShardId,
         proposal: &Proposal,
         event: &Arc<Event>,
         requester: Option<&Requester>,
-        ours: bool,
+        is_from_this_node: bool,
     ) {
-        let own = requester.map(Requester::asker);
+        let reply_target = requester.map(Requester::asker);
         match &event.kind {
             EventKind::AccountChanged { user, prefix, account } => {
                 if let Some(account) = account {
@@ -51,7 +52,7 @@ impl Worker {
                     }
                 }
             }
-            EventKind::AccountRegistered { account, request } if ours => {
+            EventKind::AccountRegistered { account, request } if is_from_this_node => {
                 self.early_account_done(*request, Ok(account));
             }
             EventKind::DevicesChanged => {
@@ -78,16 +79,20 @@ impl Worker {
                 }
             }
             EventKind::AlwaysOnChanged { is_on, .. } => {
-                if let Some(own) = own {
-                    self.answer(own).notice_from_service(if *is_on { ALWAYS_ON } else { NOT_ALWAYS_ON });
+                if let Some(reply_target) = reply_target {
+                    self.answer(reply_target).notice_from_service(if *is_on {
+                        ALWAYS_ON
+                    } else {
+                        NOT_ALWAYS_ON
+                    });
                 }
             }
             EventKind::CertificateChanged { account, signs_in } => {
                 self.close_ended_sessions(account, &CloseReason::CredentialsRemoved);
-                if let Some(own) = own {
+                if let Some(reply_target) = reply_target {
                     let when = if *signs_in { "from now on" } else { "no longer" };
                     let text = format!("This certificate signs you in as {account} {when}.");
-                    self.answer(own).notice_from_service(&text);
+                    self.answer(reply_target).notice_from_service(&text);
                 }
             }
             EventKind::PasswordChanged { account } => {
@@ -102,7 +107,10 @@ impl Worker {
         }
     }
 
-    /// At feature levels without a grace period, a locked account keeps its sessions, and only lacks credentials.
+    /// Closes this worker's connections of `account` if the account is locked.
+    ///
+    /// This is needed at feature levels without a grace period, where locking removes only the credentials
+    /// and keeps the sessions.
     fn disconnect_if_locked(&mut self, account: &str) {
         if !self.replicas.directory().is_locked(account) {
             return;

@@ -1,7 +1,8 @@
-//! The audience of lines about members: that somebody came, left, or changed their name or status.
+//! Selects the recipients of presence updates: joins, parts, quits, and changes of nick or status.
 //!
-//! In a large channel, that is everybody about everybody: 10,000 people who come at once would cost 50 million lines,
-//! and nobody would get in. There, these lines are left out while too many are due.
+//! The cost is quadratic in the size of a channel. If 10,000 users joined at once, sending the 50 million
+//! lines would block everyone. In large channels, presence updates are therefore dropped when they exceed a
+//! rate limit.
 
 use chat_state::{
     ids::{ChannelId, UserId},
@@ -11,7 +12,10 @@ use chat_state::{
 use crate::{types::ConnectionId, worker::Worker};
 
 impl Worker {
-    /// The connections of a channel's members that are told what happens to a user: all, or only its own.
+    /// Returns the connections in `channel` that receive a presence update (such as JOIN) about `user`.
+    ///
+    /// Normally all members receive it. In a large channel, only the user's own connections do while the rate
+    /// limit is exceeded.
     pub(crate) fn told_in_channel(&mut self, channel: ChannelId, user: UserId) -> Vec<ConnectionId> {
         let members = self.connections.of_channel(channel);
         let is_large = self
@@ -26,8 +30,10 @@ impl Worker {
         }
     }
 
-    /// The user's own connections, and those of everyone who shares a channel with the user and is told of it.
-    /// Contains duplicates.
+    /// Returns the connections that receive a presence update (such as NICK) about `user`, across all of the
+    /// user's channels.
+    ///
+    /// The result includes the user's own connections, and may contain duplicates.
     pub(crate) fn told_in_all_channels(&mut self, user: UserId) -> Vec<ConnectionId> {
         let mut found = self.connections.of_user(user).to_vec();
         let channels: Vec<ChannelId> = self.replicas.channels_of(user).collect();

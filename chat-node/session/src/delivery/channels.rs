@@ -1,4 +1,4 @@
-//! Events of channel shards: members, modes and messages.
+//! Handles channel shard events: membership changes, modes and messages.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -27,74 +27,74 @@ impl Worker {
         event: &Arc<Event>,
         requester: Option<&Requester>,
     ) {
-        let own = requester.map(Requester::asker);
-        // A closing user keeps its last prefix.
-        let live = event.actor.and_then(|actor| self.replicas.directory().prefix(actor)).cloned();
-        let prefix_or = |stored: &Arc<str>| live.clone().unwrap_or_else(|| Arc::clone(stored));
+        let reply_target = requester.map(Requester::asker);
         match &event.kind {
             EventKind::Joined { channel, name, prefix, real_name, .. } => {
                 let Some(actor) = event.actor else { return };
-                let newcomers = self.connections.of_user(actor).to_vec();
+                let joiner_connections = self.connections.of_user(actor).to_vec();
                 self.connections.subscribe_user(actor, *channel);
-                let prefix = prefix_or(prefix);
+                let prefix = self.current_prefix(event, prefix);
                 let seen = self.replicas.directory_cursor(event, self.replicas.directory().position());
                 let body = Body::Join { prefix: &prefix, name, real_name, seen };
-                let told = self.told_in_channel(*channel, actor);
-                self.send_to_all(shard, event, &told, own, &body);
-                self.send_away_notify(shard, event, told, actor);
+                let recipients = self.told_in_channel(*channel, actor);
+                self.send_to_all(shard, event, &recipients, reply_target, &body);
+                self.send_away_notify(shard, event, recipients, actor);
                 let known = ChannelRef { id: *channel, name: Arc::clone(name) };
-                for id in newcomers {
-                    self.answer(Asker::among(id, own)).send_topic_and_names(&known);
+                for id in joiner_connections {
+                    self.answer(Asker::among(id, reply_target)).send_topic_and_names(&known);
                 }
-                if own.is_some() {
+                if reply_target.is_some() {
                     self.claim_rank(actor, &known);
                 }
             }
             EventKind::Parted { channel, name, prefix, reason } => {
-                let prefix = prefix_or(prefix);
+                let prefix = self.current_prefix(event, prefix);
                 let body = Body::Part { prefix: &prefix, name, reason: reason.as_deref() };
                 let Some(actor) = event.actor else { return };
-                let told = self.told_in_channel(*channel, actor);
-                self.send_to_all(shard, event, &told, own, &body);
+                let recipients = self.told_in_channel(*channel, actor);
+                self.send_to_all(shard, event, &recipients, reply_target, &body);
                 self.connections.unsubscribe_user(actor, *channel);
             }
             EventKind::Kicked { channel, name, prefix, target, target_nick, reason } => {
-                let (prefix, nick) = (prefix_or(prefix), self.replicas.nick_or(*target, target_nick));
+                let (prefix, nick) =
+                    (self.current_prefix(event, prefix), self.replicas.nick_or(*target, target_nick));
                 let body = Body::Kick { prefix: &prefix, name, nick: &nick, reason };
-                self.send_to_channel(shard, event, *channel, own, &body);
+                self.send_to_channel(shard, event, *channel, reply_target, &body);
                 self.connections.unsubscribe_user(*target, *channel);
             }
             EventKind::TopicChanged { channel, name, prefix, topic } => {
-                let prefix = prefix_or(prefix);
+                let prefix = self.current_prefix(event, prefix);
                 self.send_to_channel(
                     shard,
                     event,
                     *channel,
-                    own,
+                    reply_target,
                     &Body::Topic { prefix: &prefix, name, topic },
                 );
             }
             EventKind::ModeChanged { channel, name, prefix, changes } => {
-                let (prefix, changes) = (prefix_or(prefix), self.replicas.with_current_nicks(changes));
+                let (prefix, changes) =
+                    (self.current_prefix(event, prefix), self.replicas.with_current_nicks(changes));
                 let body = Body::Mode { prefix: &prefix, name, changes: &changes };
-                self.send_to_channel(shard, event, *channel, own, &body);
+                self.send_to_channel(shard, event, *channel, reply_target, &body);
             }
             EventKind::Invited { channel, name, prefix, target, target_nick } => {
-                let (prefix, nick) = (prefix_or(prefix), self.replicas.nick_or(*target, target_nick));
+                let (prefix, nick) =
+                    (self.current_prefix(event, prefix), self.replicas.nick_or(*target, target_nick));
                 let mut recipients = self.connections.of_user(*target).to_vec();
                 let members = self.connections.of_channel(*channel).iter();
                 recipients
                     .extend(members.filter(|id| self.connections.get(**id).has(Capability::InviteNotify)));
                 let body = Body::Invite { prefix: &prefix, nick: &nick, name };
-                self.broadcast(shard, event, &recipients, own.map(|own| own.id), &body);
-                if let Some(own) = own {
-                    self.answer(own).numeric_words(numeric::RPL_INVITING, &[&nick, name]);
+                self.broadcast(shard, event, &recipients, reply_target.map(|target| target.id), &body);
+                if let Some(reply_target) = reply_target {
+                    self.answer(reply_target).numeric_words(numeric::RPL_INVITING, &[&nick, name]);
                     let user = self.replicas.directory().user(*target);
                     if let Some(away) = user.and_then(User::absence).map(str::to_owned) {
-                        self.answer(own).numeric_text(numeric::RPL_AWAY, &[&nick], &away);
+                        self.answer(reply_target).numeric_text(numeric::RPL_AWAY, &[&nick], &away);
                     }
-                    if let Some(identity) = self.connections.get(own.id).identity() {
-                        self.to(own.id).of(identity).leave_invitation(*target, name);
+                    if let Some(identity) = self.connections.get(reply_target.id).identity() {
+                        self.to(reply_target.id).of(identity).leave_invitation(*target, name);
                     }
                 }
             }
@@ -103,6 +103,15 @@ impl Worker {
         }
     }
 
+    /// Returns the current `nick!user@host` of the event's actor, or `stored` if the actor is gone.
+    ///
+    /// A user who is quitting keeps its last prefix.
+    fn current_prefix(&self, event: &Event, stored: &Arc<str>) -> Arc<str> {
+        let current = event.actor.and_then(|actor| self.replicas.directory().prefix(actor));
+        Arc::clone(current.unwrap_or(stored))
+    }
+
+    /// Sends a message event to its recipients, and echoes it to the sender.
     pub(super) fn deliver_message(
         &mut self,
         shard: ShardId,
@@ -115,19 +124,18 @@ impl Worker {
         if message.kind == MessageKind::Redact {
             receivers.extend(self.other_readers(event));
         }
-        // In a room of many nodes, most of them have no reader.
+        // In a room with many nodes, most nodes have no recipient.
         if receivers.is_empty() && sender.is_none() {
             return;
         }
-        let live = event.actor.and_then(|actor| self.replicas.directory().prefix(actor)).cloned();
-        let prefix = live.as_ref().unwrap_or(&message.prefix);
+        let prefix = self.current_prefix(event, &message.prefix);
         let shown = match target {
             Target::Channel { at_least: None, .. } => Cow::Borrowed(&**name),
             Target::Channel { at_least, .. } => [status(*at_least), name].concat().into(),
             Target::User { user } => self.replicas.nick_or(*user, &message.to_nick).into(),
         };
         let body = Body::Message {
-            prefix,
+            prefix: &prefix,
             kind: message.kind,
             target: &shown,
             text: &message.text,
@@ -137,8 +145,8 @@ impl Worker {
         let skip = if to_self { None } else { sender };
         let sent = self.broadcast(shard, event, &receivers, skip, &body);
         self.counters.deliveries += sent;
-        // This also applies if the session has moved to another connection since: what that
-        // connection had missed was sent to it before this line.
+        // Echo even if the session has since moved to another connection. That connection has already
+        // received the events that it missed.
         if let Some(id) = sender.filter(|id| self.connections.get(*id).gets_echo(message.kind)) {
             let id_tag = message.id.filter(|_| self.connections.get(id).has(Capability::MessageId));
             self.send_to_requester(
@@ -183,7 +191,9 @@ impl Worker {
         }
     }
 
-    /// The connections of all users of the two accounts of a direct message. They may have read it in history.
+    /// Returns the connections of all users of a direct message's sender and recipient accounts.
+    ///
+    /// Any of these users may have read the message from history.
     fn other_readers(&self, event: &Event) -> Vec<ConnectionId> {
         let EventKind::Message { target: Target::User { .. }, message, .. } = &event.kind else {
             return Vec::new();
@@ -204,8 +214,9 @@ impl Worker {
         member.is_some_and(|member| member.is_at_least(Some(rank)))
     }
 
-    /// Removes the user from these channels. Their members see its QUIT once the directory releases
-    /// the nick.
+    /// Unsubscribes a quitting user from `channels`, and records which members must receive its QUIT.
+    ///
+    /// The QUIT is sent once the directory shard releases the nick.
     fn on_user_forgotten(&mut self, user: UserId, channels: &[ChannelId]) {
         let mut watchers = Vec::new();
         for channel in channels {
@@ -215,7 +226,7 @@ impl Worker {
         self.connections.watch_quit(user, watchers);
     }
 
-    /// away-notify: tells the other members that the user who joined is away.
+    /// Sends AWAY to the other members if the user who just joined is away (IRCv3 `away-notify`).
     fn send_away_notify(
         &mut self,
         shard: ShardId,
@@ -231,7 +242,7 @@ impl Worker {
         self.broadcast(shard, event, &receivers, None, &Body::Away { prefix: &prefix, message: Some(&away) });
     }
 
-    /// Announces the topics that the settings changed.
+    /// Sends TOPIC to the members of each channel whose topic was changed by new room settings.
     pub(crate) fn declared_topics(
         &mut self,
         shard: ShardId,

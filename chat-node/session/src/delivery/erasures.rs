@@ -1,4 +1,4 @@
-//! Tells clients which conversations have lost messages by an erasure, so that they load those again.
+//! Notifies clients of conversations in which messages were erased, so that they can reload the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,9 @@ use chat_state::{
 use crate::{types::ConnectionId, worker::Worker};
 
 impl Worker {
-    /// With `only`, the one connection that has missed the event.
+    /// Notifies clients that a deleted account's messages were erased from their conversations.
+    ///
+    /// If `only` is set, only that connection is notified.
     pub(super) fn announce_erasure(&mut self, kind: &EventKind, only: Option<(ConnectionId, UserId)>) {
         let EventKind::MessagesErased { channels, readers } = kind else { return };
         let mut notes = BTreeSet::new();
@@ -39,7 +41,7 @@ impl Worker {
         }
     }
 
-    /// For a client that has resumed after these positions.
+    /// Notifies a resumed client of the message erasures that happened after the positions in `seen`.
     pub(crate) fn announce_missed_erasures(
         &mut self,
         id: ConnectionId,

@@ -1,5 +1,5 @@
-//! Broadcasts an event to many connections: encodes its line once per variant, and appends it to
-//! each output once.
+//! Broadcasts an event to many connections. The line is encoded once per [`Variant`] (framing and
+//! capabilities), and each connection receives it once.
 
 use chat_protocol::MsgId;
 use chat_state::{
@@ -23,37 +23,38 @@ use crate::{
 };
 
 impl Worker {
-    /// Sends the event to all connections of the channel's members. The requester gets it as its
-    /// reply.
+    /// Sends an event to all members of a channel. The requester, if any, receives it as the reply to its
+    /// command.
     pub(crate) fn send_to_channel(
         &mut self,
         shard: ShardId,
         event: &Event,
         channel: ChannelId,
-        own: Option<Asker>,
+        requester: Option<Asker>,
         body: &Body<'_>,
     ) {
         let receivers = self.connections.of_channel(channel).to_vec();
-        self.send_to_all(shard, event, &receivers, own, body);
+        self.send_to_all(shard, event, &receivers, requester, body);
     }
 
-    /// Sends the event to these connections, and to the requester as its reply.
+    /// Sends an event to `receivers`. The requester, if any, receives it as the reply to its command.
     pub(crate) fn send_to_all(
         &mut self,
         shard: ShardId,
         event: &Event,
         receivers: &[ConnectionId],
-        own: Option<Asker>,
+        requester: Option<Asker>,
         body: &Body<'_>,
     ) {
-        self.broadcast(shard, event, receivers, own.map(|own| own.id), body);
-        if let Some(own) = own {
-            self.send_to_requester(shard, event, own, body, None);
+        self.broadcast(shard, event, receivers, requester.map(|requester| requester.id), body);
+        if let Some(requester) = requester {
+            self.send_to_requester(shard, event, requester, body, None);
         }
     }
 
-    /// Encodes the line once per variant and appends it to each recipient's output once. Returns
-    /// the number of recipients.
+    /// Sends an event's line once to each of `receivers` except `skip`, and returns the number of recipients.
+    ///
+    /// The line is encoded only once for each combination of framing and capabilities.
     pub(crate) fn broadcast(
         &mut self,
         shard: ShardId,
@@ -65,8 +66,9 @@ impl Worker {
         if receivers.iter().all(|id| Some(*id) == skip) {
             return 0;
         }
-        let (mark, meta, required_capability) =
-            (self.connections.next_broadcast(), self.replicas.meta(shard, event), body.required_capability());
+        let mark = self.connections.next_broadcast();
+        let meta = self.replicas.meta(shard, event);
+        let required_capability = body.required_capability();
         self.shared_lines.make_space(self.connections.outputs());
         let mut encoded: SmallVec<[(Variant, Span); 8]> = SmallVec::new();
         let (mut reached, mut too_slow) = (0, Vec::new());
@@ -103,7 +105,8 @@ impl Worker {
         reached
     }
 
-    /// Sends the requester's own copy: with its label, and with the id it gave.
+    /// Sends an event to the client that caused it, tagged with the command's label and the client-chosen
+    /// message ID.
     pub(crate) fn send_to_requester(
         &mut self,
         shard: ShardId,
@@ -112,35 +115,29 @@ impl Worker {
         body: &Body<'_>,
         id_tag: Option<u64>,
     ) {
-        let meta = self.replicas.meta(shard, event);
         let Some(connection) = self.connections.find_mut(id) else { return };
         if body.required_capability().is_some_and(|capability| !connection.has(capability)) {
             return;
         }
         let (tag, variant) = (label.and_then(|label| connection.labels.tag(label)), connection.variant);
-        if connection.has_ended {
-            return;
-        }
-        frame_with(connection.framing(), connection.output.own(&mut self.shared_lines), |out| {
-            body.write(
-                meta,
-                variant,
-                RecipientTags { tag: tag.as_ref(), id: id_tag, conversation: None },
-                out,
-            );
+        self.send_with(id, |replicas, framing, out| {
+            let meta = replicas.meta(shard, event);
+            let tags = RecipientTags { tag: tag.as_ref(), id: id_tag, conversation: None };
+            frame_with(framing, out, |out| body.write(meta, variant, tags, out));
         });
-        self.mark_dirty(id);
     }
 }
 
 impl Replicas {
-    /// The data for the tags of an event's line. Unless it has an attribution, its sender's account is the present one.
+    /// Returns the values for the IRCv3 tags of an event's line, such as `time`, `msgid` and `account`.
+    ///
+    /// The account is the one recorded in the message, or else the sender's current account.
     pub(crate) fn meta<'a>(&'a self, shard: ShardId, event: &'a Event) -> Meta<'a> {
         let lineage = self.lineage_at(shard, event.position);
         self.meta_with(event, msgid(shard, lineage, event.position))
     }
 
-    /// The same for a msgid that another shard gave the event.
+    /// Returns the values for the IRCv3 tags of an event's line, using a `msgid` that another shard assigned.
     pub(crate) fn meta_with<'a>(&'a self, event: &'a Event, msgid: MsgId) -> Meta<'a> {
         if let EventKind::Message { message, .. } = &event.kind
             && let Some(Attribution { author, is_bot, .. }) = &message.attribution
@@ -158,10 +155,11 @@ impl Replicas {
         }
     }
 
-    /// The directory position that a JOIN has to name for resumes if it is sent at `directory_at`.
-    /// Nicks may have changed between the position that its proposer had seen and `directory_at`,
-    /// and clients that shared no channel with those users were not told. `None` if the position of
-    /// the JOIN itself is sufficient.
+    /// Returns the directory shard position to attach to a JOIN line, from which the client can later resume.
+    ///
+    /// `directory_at` is the position at the time of sending. Nicks may have changed since the JOIN was
+    /// proposed, and the client was not notified of users with whom it shared no channel. Returns `None` if
+    /// the position of the JOIN itself is sufficient.
     pub(crate) fn directory_cursor(&self, event: &Event, directory_at: Position) -> Option<MsgId> {
         let is_ahead = directory_at > event.directory_position
             && names_changed(self.directory(), event.directory_position, directory_at);

@@ -1,9 +1,9 @@
-//! Delivery of committed entries: applies them and sends lines to every affected connection of this
-//! worker.
+//! Delivery of committed entries: applies each entry, and sends lines to this worker's affected connections.
 //!
-//! `sessions.rs`, `users.rs` and `accounts.rs` have the events of the directory, `channels.rs` and `erasures.rs`
-//! those of channel shards. `audience.rs` decides who hears of members, and `fan_out.rs` sends one line to many
-//! connections.
+//! - `sessions.rs`, `users.rs` and `accounts.rs` handle events of the directory shard.
+//! - `channels.rs` and `erasures.rs` handle events of channel shards.
+//! - `audience.rs` selects the recipients of presence updates.
+//! - `fan_out.rs` sends one line to many connections.
 
 mod accounts;
 pub(crate) mod audience;
@@ -39,7 +39,7 @@ use crate::{
 };
 
 impl Worker {
-    /// Applies an entry that is due, proposal by proposal, and handles the outcome of each.
+    /// Applies the proposals of a committed entry in order, and sends the resulting lines to clients.
     pub(crate) fn deliver(&mut self, shard: ShardId, entry: &Arc<Entry>) {
         self.replicas.begin(shard, entry);
         for proposal in &entry.proposals {
@@ -60,33 +60,36 @@ impl Worker {
     }
 
     fn handle_outcome(&mut self, shard: ShardId, proposal: &Proposal, outcome: Outcome) {
-        // The request may still be pending: a NICK that waits for the release of its nick is.
+        // A duplicate must not complete the request, which may still be pending (a NICK that waits for its
+        // nick to be released).
         if matches!(outcome, Outcome::Repeated) {
             return;
         }
         let mut requester = self.requester(shard, proposal);
-        let ours = self.incarnation == Some(proposal.producer.incarnation);
-        if ours && matches!(outcome, Outcome::Refused(Refusal::UnknownNode)) {
+        let is_from_this_node = self.incarnation == Some(proposal.producer.incarnation);
+        if is_from_this_node && matches!(outcome, Outcome::Refused(Refusal::UnknownNode)) {
             self.mark_declared_dead();
         }
-        let waits = self.park_nick_request(proposal, &outcome, &mut requester, ours);
+        let is_parked = self.park_nick_request(proposal, &outcome, &mut requester, is_from_this_node);
         match outcome {
             Outcome::Repeated => {}
-            Outcome::Refused(_) if waits => return,
+            Outcome::Refused(_) if is_parked => return,
             Outcome::Applied(event) => {
-                self.handle_event(shard, proposal, &event, requester.as_ref(), ours);
+                self.handle_event(shard, proposal, &event, requester.as_ref(), is_from_this_node);
             }
             Outcome::Refused(refusal) => match (&requester, &proposal.command) {
                 (Some(requester), _) => self.reply_refusal(requester, shard, &refusal),
                 (None, Command::Directory(DirectoryCommand::Attach(attach)))
-                    if ours && self.is_own_request(attach.request) =>
+                    if is_from_this_node && self.is_own_request(attach.request) =>
                 {
                     self.attach_refused(attach.request);
                 }
-                (None, Command::Directory(DirectoryCommand::RegisterBeforeOpen { request, .. })) if ours => {
+                (None, Command::Directory(DirectoryCommand::RegisterBeforeOpen { request, .. }))
+                    if is_from_this_node =>
+                {
                     self.early_account_done(*request, Err(Some(&refusal)));
                 }
-                (None, Command::Directory(command)) if ours => {
+                (None, Command::Directory(command)) if is_from_this_node => {
                     if let Some(open) = command.opens().filter(|open| self.is_own_request(open.request)) {
                         self.open_refused(open.request, &refusal);
                     }
@@ -111,7 +114,8 @@ impl Worker {
         Some(Requester { id, pending: connection.pending.remove(at) })
     }
 
-    /// One of the replies to a labelled command was sent.
+    /// Records that one request of a labelled command has finished. Ends the labelled response after the last
+    /// one.
     pub(crate) fn complete_label(&mut self, id: ConnectionId, label: u32) {
         let Some(connection) = self.connections.find_mut(id) else { return };
         let mut lines = Vec::new();
@@ -121,7 +125,7 @@ impl Worker {
         }
     }
 
-    /// A pending command was answered: lines queued behind it may run.
+    /// Finishes a pending command after its reply was sent, and lets the connection's queued lines run.
     pub(crate) fn complete_request(&mut self, requester: Requester) {
         let Requester { id, pending } = requester;
         let label = pending.as_ref().and_then(|pending| pending.label);
@@ -145,11 +149,11 @@ impl Worker {
         }
     }
 
-    /// Tells clients that monitor a nick when the event changes who has it.
+    /// Sends MONITOR notifications if the event brings a nick online or takes it offline.
     fn notify_of_presence(&mut self, kind: &EventKind) {
         match kind {
             EventKind::Opened { nick, .. } => self.notify_monitors(nick),
-            // A mailbox has become an ordinary user.
+            // A mailbox (the placeholder for an offline account) has become a connected user.
             EventKind::SessionOpened { user, absent_since_ms: Some(0), .. } => {
                 self.notify_monitors(&self.replicas.nick_or(*user, ""));
             }
@@ -170,7 +174,7 @@ impl Worker {
         proposal: &Proposal,
         event: &Arc<Event>,
         requester: Option<&Requester>,
-        ours: bool,
+        is_from_this_node: bool,
     ) {
         self.recent.note(event, self.replicas.directory());
         match &event.kind {
@@ -192,7 +196,7 @@ impl Worker {
             | EventKind::Attached { .. }
             | EventKind::Closing { .. }
             | EventKind::SessionClosed { .. }
-            | EventKind::NickReleased { .. } => self.handle_session_event(shard, event, ours),
+            | EventKind::NickReleased { .. } => self.handle_session_event(shard, event, is_from_this_node),
             EventKind::NickChanged { .. }
             | EventKind::AwayChanged { .. }
             | EventKind::RealNameChanged { .. }
@@ -211,11 +215,12 @@ impl Worker {
             | EventKind::DevicesChanged
             | EventKind::AccountLocked { .. }
             | EventKind::SignedOut { .. } => {
-                self.handle_account_event(shard, proposal, event, requester, ours);
+                self.handle_account_event(shard, proposal, event, requester, is_from_this_node);
             }
             EventKind::Announced { prefix, text } => {
-                let everybody: Vec<ConnectionId> = self.connections.every(0, 1).map(|(id, _)| id).collect();
-                self.broadcast(shard, event, &everybody, None, &Body::Announcement { prefix, text });
+                let all_connections: Vec<ConnectionId> =
+                    self.connections.every(0, 1).map(|(id, _)| id).collect();
+                self.broadcast(shard, event, &all_connections, None, &Body::Announcement { prefix, text });
             }
             EventKind::RegistrationChanged { .. } => {
                 if let Some(requester @ Requester { pending: Some(pending), .. }) = requester
@@ -235,7 +240,7 @@ impl Worker {
             EventKind::Message { .. } => self.deliver_message(shard, event, requester),
             EventKind::PreferencesChanged => self.preferences_changed(proposal, requester),
             EventKind::MessagesErased { .. } => self.announce_erasure(&event.kind, None),
-            // Clients have shown what was there.
+            // Clients have already displayed the removed messages.
             EventKind::Erased | EventKind::DeletionsChanged => {}
             EventKind::LevelRaised { .. }
             | EventKind::LineageBegun { .. }
@@ -254,7 +259,7 @@ impl Worker {
 }
 
 impl Replicas {
-    /// Replaces nicks that have changed since the mode change was requested.
+    /// Returns the mode changes with each member's nick updated to the current one.
     fn with_current_nicks(&self, changes: &[ModeChange]) -> Vec<ModeChange> {
         let mut changes = changes.to_vec();
         for change in &mut changes {

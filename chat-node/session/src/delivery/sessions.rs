@@ -1,4 +1,4 @@
-//! Events of the directory about sessions: they open, move to another connection, and end.
+//! Handles directory shard events about sessions: opening, moving to another connection, and closing.
 
 use std::sync::Arc;
 
@@ -12,20 +12,28 @@ use chat_state::{
 use crate::{close::CloseReason, lines::Body, worker::Worker};
 
 impl Worker {
-    /// `ours`: this node proposed the command.
-    pub(super) fn handle_session_event(&mut self, shard: ShardId, event: &Arc<Event>, ours: bool) {
+    /// Updates this worker's connections after a session event. `is_from_this_node` is whether this node
+    /// submitted the proposal.
+    pub(super) fn handle_session_event(
+        &mut self,
+        shard: ShardId,
+        event: &Arc<Event>,
+        is_from_this_node: bool,
+    ) {
         match &event.kind {
-            EventKind::Opened { user, session, request, .. } if ours && self.is_own_request(*request) => {
+            EventKind::Opened { user, session, request, .. }
+                if is_from_this_node && self.is_own_request(*request) =>
+            {
                 self.opened(*request, *user, *session);
             }
             EventKind::SessionOpened { user, session, request, absent_since_ms }
-                if ours && self.is_own_request(*request) =>
+                if is_from_this_node && self.is_own_request(*request) =>
             {
                 self.joined_user(*request, *user, *session, *absent_since_ms);
             }
             EventKind::Attached { user, session, generation, request } => {
                 self.replaced(*session, *generation);
-                if ours && self.is_own_request(*request) {
+                if is_from_this_node && self.is_own_request(*request) {
                     let directory = self.replicas.directory();
                     let is_locked =
                         directory.account_of(*user).is_some_and(|found| directory.is_locked(&found.name));
@@ -55,7 +63,7 @@ impl Worker {
         }
     }
 
-    /// The directory ended a session: closes its connection on this worker.
+    /// Closes the connection of a session that has been closed in the log, if this worker serves it.
     fn session_ended(&mut self, session: SessionId, reason: &str) {
         let Some(id) = self.connections.of_session(session) else { return };
         self.unbind(id);

@@ -1,4 +1,4 @@
-//! Events of the directory about a user: nick, away status, real name, modes and read markers.
+//! Handles directory shard events about a user: nick, away status, real name, modes and read markers.
 
 use std::sync::Arc;
 
@@ -18,24 +18,24 @@ impl Worker {
         shard: ShardId,
         proposal: &Proposal,
         event: &Arc<Event>,
-        own: Option<Asker>,
+        requester: Option<Asker>,
     ) {
         match &event.kind {
             EventKind::NickChanged { user, prefix, nick } => {
                 let receivers = self.told_in_all_channels(*user);
-                self.send_to_all(shard, event, &receivers, own, &Body::Nick { prefix, nick });
+                self.send_to_all(shard, event, &receivers, requester, &Body::Nick { prefix, nick });
             }
             EventKind::AwayChanged { user, prefix, message } => {
                 let body = Body::Away { prefix, message: message.as_deref() };
-                self.away_changed(own, proposal);
+                self.away_changed(requester, proposal);
                 // The requester gets the numeric instead.
                 let receivers = self.told_of_details(*user);
-                self.broadcast(shard, event, &receivers, own.map(|own| own.id), &body);
+                self.broadcast(shard, event, &receivers, requester.map(|requester| requester.id), &body);
             }
-            EventKind::Noted => self.away_changed(own, proposal),
+            EventKind::Noted => self.away_changed(requester, proposal),
             EventKind::RealNameChanged { user, prefix, real_name } => {
                 let receivers = self.told_of_details(*user);
-                self.send_to_all(shard, event, &receivers, own, &Body::SetName { prefix, real_name });
+                self.send_to_all(shard, event, &receivers, requester, &Body::SetName { prefix, real_name });
             }
             EventKind::UserModesChanged { user, modes } => {
                 if modes.invisible {
@@ -43,43 +43,45 @@ impl Worker {
                 } else {
                     self.invisible.remove(user);
                 }
-                self.user_modes_changed(own, proposal);
+                self.user_modes_changed(requester, proposal);
             }
             EventKind::ServerOperatorChanged { user, is_operator } => {
                 if let Command::Directory(DirectoryCommand::Provider(ProviderCommand::EndServerOperator {
                     ..
                 })) = proposal.command
                 {
-                    let told = self.connections.of_user(*user).to_vec();
-                    told.into_iter().for_each(|id| self.send_user_modes(Asker::among(id, None), "-o"));
-                }
-                if let Some(own) = own {
-                    if *is_operator {
-                        self.answer(own).numeric(numeric::RPL_YOUREOPER, &[]);
+                    for id in self.connections.of_user(*user).to_vec() {
+                        self.send_user_modes(Asker::among(id, None), "-o");
                     }
-                    self.send_user_modes(own, if *is_operator { "+o" } else { "-o" });
+                }
+                if let Some(requester) = requester {
+                    if *is_operator {
+                        self.answer(requester).numeric(numeric::RPL_YOUREOPER, &[]);
+                    }
+                    self.send_user_modes(requester, if *is_operator { "+o" } else { "-o" });
                 }
             }
-            EventKind::ReadMarked { user, target } => self.read_marked(*user, target, own),
+            EventKind::ReadMarked { user, target } => self.read_marked(*user, target, requester),
             _ => {}
         }
     }
 
-    fn away_changed(&mut self, own: Option<Asker>, proposal: &Proposal) {
-        let (Some(own), Command::Directory(DirectoryCommand::Away { message })) = (own, &proposal.command)
+    fn away_changed(&mut self, requester: Option<Asker>, proposal: &Proposal) {
+        let (Some(requester), Command::Directory(DirectoryCommand::Away { message })) =
+            (requester, &proposal.command)
         else {
             return;
         };
         if message.is_some() {
-            self.answer(own).numeric(numeric::RPL_NOWAWAY, &[]);
+            self.answer(requester).numeric(numeric::RPL_NOWAWAY, &[]);
         } else {
-            self.answer(own).numeric(numeric::RPL_UNAWAY, &[]);
+            self.answer(requester).numeric(numeric::RPL_UNAWAY, &[]);
         }
     }
 
-    fn user_modes_changed(&mut self, own: Option<Asker>, proposal: &Proposal) {
-        let (Some(own), Command::Directory(DirectoryCommand::UserModes { set, clear })) =
-            (own, &proposal.command)
+    fn user_modes_changed(&mut self, requester: Option<Asker>, proposal: &Proposal) {
+        let (Some(requester), Command::Directory(DirectoryCommand::UserModes { set, clear })) =
+            (requester, &proposal.command)
         else {
             return;
         };
@@ -94,13 +96,13 @@ impl Worker {
                 text.push_str(&letters);
             }
         }
-        self.send_user_modes(own, &text);
+        self.send_user_modes(requester, &text);
     }
 
-    /// Tells a client that its own modes have changed.
-    pub(crate) fn send_user_modes(&mut self, own: Asker, changes: &str) {
-        let nick = self.client_name(own.id);
-        self.answer(own).reply(|_, out| {
+    /// Sends a MODE line that notifies a client of changes to its user modes.
+    pub(crate) fn send_user_modes(&mut self, target: Asker, changes: &str) {
+        let nick = self.client_name(target.id);
+        self.answer(target).reply(|_, out| {
             LineWriter::begin(out).command(Source::Server(&nick), "MODE").param(&nick).trailing(changes);
         });
     }

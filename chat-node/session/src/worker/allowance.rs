@@ -1,12 +1,12 @@
-//! How many lines about members a worker can afford in large channels.
+//! Rate limiting of presence updates (JOIN, PART, NICK and similar lines) in large channels.
 
-/// Lines per millisecond that a worker has for this in large channels.
+/// Number of presence update lines per millisecond that a worker may send in large channels.
 const LINES_PER_MS: u64 = 200;
 
-/// The most lines that it saves up while there is nothing to say.
+/// Capacity of the token bucket: the number of lines that accumulate in one idle second.
 const MAX_SAVED: u64 = 1_000 * LINES_PER_MS;
 
-/// Lines about members that the worker may still send in large channels.
+/// A token bucket that limits how many presence update lines (such as JOIN) a worker sends in large channels.
 #[derive(Debug)]
 pub(crate) struct Allowance {
     lines: u64,
@@ -22,7 +22,8 @@ impl Default for Allowance {
 impl Allowance {
     pub(crate) fn take(&mut self, lines: u64, now_ms: u64) -> bool {
         let saved = self.lines + now_ms.saturating_sub(self.at_ms).saturating_mul(LINES_PER_MS);
-        (self.lines, self.at_ms) = (saved.min(MAX_SAVED), now_ms);
+        self.lines = saved.min(MAX_SAVED);
+        self.at_ms = now_ms;
         let is_enough = lines <= self.lines;
         if is_enough {
             self.lines -= lines;

@@ -1,5 +1,7 @@
-//! Bounds a worker's memory. When too many messages wait for a snapshot, or the node is out of memory, senders wait for a
-//! while; then they are refused.
+//! Backpressure that bounds a worker's memory use.
+//!
+//! Senders are delayed when too many messages are waiting for a snapshot, or when the node is out of memory.
+//! If that lasts too long, their messages are rejected.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +13,8 @@ use contract::status::OUT_OF_MEMORY;
 
 use crate::worker::Worker;
 
-/// How long a shard may have a backlog before its senders are refused. A snapshot takes less time, even under load.
+/// How long senders are delayed by a shard's backlog before their messages are rejected. A snapshot takes
+/// less time, even under load.
 const MAX_WAIT_MS: u64 = 5_000;
 
 const CANNOT_STORE: &str = "this node cannot store history fast enough, or not at all: an administrator should check its disk or store";
@@ -21,9 +24,9 @@ const CANNOT_STORE: &str = "this node cannot store history fast enough, or not a
 pub enum MemoryPressure {
     #[default]
     Low,
-    /// Nothing but the chat itself may take more.
+    /// Memory is low. The node accepts no new connections and disconnects slow readers.
     High,
-    /// Not even that.
+    /// Memory is nearly exhausted. New messages are delayed, and eventually rejected.
     Critical,
 }
 
@@ -31,19 +34,21 @@ pub enum MemoryPressure {
 pub(crate) struct Backlog {
     limit_bytes: Option<u64>,
     pressure: MemoryPressure,
-    /// The shards whose senders have to wait, and the time at which that started for each.
+    /// The shards whose senders are being delayed, each with the monotonic time at which the delay started.
     waiting_since_ms: BTreeMap<ShardId, u64>,
 }
 
 impl Worker {
-    /// Sets the size of a shard's tail from which on it takes no messages from this worker.
+    /// Sets the maximum size of a shard's tail (messages held only in memory). At this size, new messages are
+    /// delayed.
     pub fn limit_tails(&mut self, bytes: u64) {
         self.backlog.limit_bytes = Some(bytes);
     }
 
-    /// A durable snapshot at this position has put the shard's messages into segments.
+    /// Frees a shard's in-memory messages up to `through`, after a durable snapshot has stored them in
+    /// history segments.
     pub fn history_stored(&mut self, shard: ShardId, lineage: Lineage, through: Position) {
-        // A snapshot of another history says nothing about the messages of this one.
+        // A snapshot from a diverged lineage of the log does not contain this replica's messages.
         if matches!(self.replicas.position_status(shard, lineage, through), PositionStatus::Current(_)) {
             self.replicas.drop_stored_messages(shard, through);
         }
@@ -57,27 +62,28 @@ impl Worker {
         self.backlog.pressure = pressure;
     }
 
-    /// Closes the connections with the most waiting output, until the others have at most so much together.
-    pub fn disconnect_slowest_readers(&mut self, mut bytes: usize) {
+    /// Closes the connections with the most unsent output, until the remaining output totals at most
+    /// `budget_bytes`.
+    pub fn disconnect_slowest_readers(&mut self, mut budget_bytes: usize) {
         let open = self.connections.every(0, 1).filter(|(_, connection)| !connection.is_closed());
-        let waiting = open.map(|(id, connection)| (connection.waiting_output(), id));
-        let mut waiting: Vec<_> = waiting.filter(|(bytes, _)| *bytes > 0).collect();
-        waiting.sort_unstable_by_key(|(bytes, _)| *bytes);
-        for (waiting, id) in waiting {
-            if let Some(left) = bytes.checked_sub(waiting) {
-                bytes = left;
+        let unsent = open.map(|(id, connection)| (connection.waiting_output(), id));
+        let mut unsent: Vec<_> = unsent.filter(|(bytes, _)| *bytes > 0).collect();
+        unsent.sort_unstable_by_key(|(bytes, _)| *bytes);
+        for (bytes, id) in unsent {
+            if let Some(left) = budget_bytes.checked_sub(bytes) {
+                budget_bytes = left;
             } else {
                 self.close_slow_reader(id);
             }
         }
     }
 
-    /// Returns why senders are refused, if those of any shard are.
+    /// Returns the error message if any shard is rejecting messages because of overload.
     pub fn overload(&self) -> Option<&'static str> {
         self.backlog.waiting_since_ms.keys().find_map(|shard| self.overload_of(*shard))
     }
 
-    /// Returns why this shard's senders are refused, if they have waited for too long.
+    /// Returns the error message if `shard` is rejecting messages because its backlog has lasted too long.
     pub(crate) fn overload_of(&self, shard: ShardId) -> Option<&'static str> {
         let since_ms = self.backlog.waiting_since_ms.get(&shard)?;
         (self.now.monotonic_ms >= since_ms + MAX_WAIT_MS)
@@ -88,14 +94,16 @@ impl Worker {
         (self.backlog.pressure == MemoryPressure::Critical).then_some(OUT_OF_MEMORY)
     }
 
-    /// Whether messages to this shard have to wait.
+    /// Returns whether new messages to `shard` must be delayed, because memory is exhausted or a snapshot is
+    /// overdue.
     pub(crate) fn has_backlog(&self, shard: ShardId) -> bool {
         let is_full = |limit| self.replicas.shard(shard).new_tail_bytes() >= limit;
         self.lack_of_memory().is_some() || self.backlog.limit_bytes.is_some_and(is_full)
     }
 
-    /// Notes which shards have a backlog. Each has its own timer, because shards take turns at being full when the
-    /// node is busy.
+    /// Updates the timers that track how long each shard has had a backlog.
+    ///
+    /// Each shard has its own timer, because on a busy node different shards are full at different times.
     pub(crate) fn tick_backlog(&mut self) {
         // Replaying the log at startup fills the tails, but no sender waits before the node has registered.
         if self.incarnation().is_none() {

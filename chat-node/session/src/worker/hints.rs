@@ -1,7 +1,8 @@
-//! Finds the nodes whose clients read what a request causes.
+//! Computes delivery hints: the nodes that must be woken because their clients are affected by a request.
 //!
-//! Only messages and read markers leave nodes out. Any other request wakes all, and a node that wakes reads all shards.
-//! So a client that joins, signs in or resumes finds everything on its node that was acknowledged before.
+//! Only messages and read markers wake a subset of the nodes. Any other request wakes all nodes, and a woken
+//! node reads all shards. A client that joins, signs in or resumes therefore sees everything that was
+//! acknowledged earlier.
 
 use chat_state::{
     command::{ChannelCommand, Command, DirectoryCommand, Target},
@@ -12,11 +13,12 @@ use chat_state::{
 
 use crate::{replicas::Replicas, worker::Worker};
 
-/// More readers are on nearly all nodes, so looking them up would cost more than it saves.
+/// Maximum number of recipients whose nodes are looked up. More recipients span nearly all nodes, so the
+/// lookup would not pay off.
 const MAX_READERS: usize = 16;
 
 impl Worker {
-    /// The nodes that have a reader of one of these requests, as far as this replica knows, and this node.
+    /// Returns the nodes to wake for `requests`: this node, and every node known to serve a recipient.
     pub fn hint_for(&self, requests: &[Request]) -> Hint {
         let Some(own) = self.incarnation else { return Hint::All };
         let mut hint = Hint::Nodes(vec![own]);
@@ -35,7 +37,8 @@ impl Worker {
 }
 
 impl Replicas {
-    /// Returns `None` if the request may concern any node.
+    /// Adds the nodes that serve the request's recipients to `hint`. Returns `None` if all nodes must be
+    /// woken.
     fn add_readers(&self, request: &Request, hint: &mut Hint) -> Option<()> {
         let sender = request.origin?.user;
         match &request.command {
@@ -52,7 +55,10 @@ impl Replicas {
         }
     }
 
-    /// All users of an account can ask for its direct messages and read markers.
+    /// Adds the nodes that serve `user` or any other user of the same account to `hint`.
+    ///
+    /// All users of an account can request its direct messages and read markers. Returns `None` if there are
+    /// too many users.
     fn add_person(&self, user: UserId, hint: &mut Hint) -> Option<()> {
         if let Some(account) = self.directory().account_of(user) {
             self.add_users(self.directory().users_of_account(&account.name).into_iter(), hint)?;

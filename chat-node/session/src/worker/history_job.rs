@@ -1,10 +1,10 @@
-//! Reads of history that need segments, and searches. The I/O layer runs them on other threads.
+//! History reads that need stored segments, and searches. The I/O layer runs them on other threads.
 
 use chat_state::channels::history::{Matches, Query, Record, Search};
 
 use crate::types::ConnectionId;
 
-/// The messages of a query, or why they cannot be read.
+/// The messages that a history query returned, or an error message.
 pub(crate) type Found = Result<Vec<Record>, String>;
 
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub struct HistoryJob {
     pub(crate) queries: Vec<Query>,
 }
 
-/// The result of a [`HistoryJob`], for [`Worker::history_read`](crate::Worker::history_read).
+/// The result of a [`HistoryJob`]. Pass it to [`Worker::history_read`](crate::Worker::history_read).
 #[derive(Debug)]
 pub struct ReadHistory {
     pub(crate) connection: ConnectionId,
@@ -23,10 +23,11 @@ pub struct ReadHistory {
 }
 
 impl HistoryJob {
-    /// `answer` is called for the queries that need a segment. The client sees its errors.
-    pub fn run(self, mut answer: impl FnMut(&Query) -> Result<Vec<Record>, String>) -> ReadHistory {
+    /// Runs the queries, calling `read` for each one that cannot be served from memory. Errors from `read`
+    /// are shown to the client.
+    pub fn run(self, mut read: impl FnMut(&Query) -> Result<Vec<Record>, String>) -> ReadHistory {
         let found =
-            self.queries.iter().map(|query| query.answer_from_memory().map_or_else(|| answer(query), Ok));
+            self.queries.iter().map(|query| query.answer_from_memory().map_or_else(|| read(query), Ok));
         ReadHistory { connection: self.connection, number: self.number, found: found.collect() }
     }
 }
@@ -38,7 +39,7 @@ pub struct SearchJob {
     pub(crate) search: Search,
 }
 
-/// The result of a [`SearchJob`], for [`Worker::searched`](crate::Worker::searched).
+/// The result of a [`SearchJob`]. Pass it to [`Worker::searched`](crate::Worker::searched).
 #[derive(Debug)]
 pub struct Searched {
     pub(crate) connection: ConnectionId,
@@ -47,8 +48,8 @@ pub struct Searched {
 }
 
 impl SearchJob {
-    /// The client sees the error of `answer`.
-    pub fn run(self, answer: impl FnOnce(&Search) -> Result<Matches, String>) -> Searched {
-        Searched { connection: self.connection, number: self.number, matches: answer(&self.search) }
+    /// Runs the search by calling `execute`. An error from `execute` is shown to the client.
+    pub fn run(self, execute: impl FnOnce(&Search) -> Result<Matches, String>) -> Searched {
+        Searched { connection: self.connection, number: self.number, matches: execute(&self.search) }
     }
 }

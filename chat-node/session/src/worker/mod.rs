@@ -1,9 +1,10 @@
-//! The core of a worker thread without its I/O: a replica of every shard, and the connections it
-//! serves.
+//! The I/O-free core of a worker thread: a replica of every shard, and the connections that it serves.
 //!
-//! - Entries: `reorder_buffer.rs` orders them across shards; `monitors.rs` and `recent.rs` follow people.
-//! - Crowds: `newcomers.rs` paces registrations, `allowance.rs` lines about members.
-//! - For the I/O layer: `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs`, `backlog.rs`.
+//! - `reorder_buffer.rs` orders entries across shards.
+//! - `monitors.rs` and `user_activity.rs` track users for MONITOR, WHOIS and WHOWAS.
+//! - `accept_queue.rs` rate-limits new connections, and `presence_budget.rs` rate-limits presence updates.
+//! - `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs` and `backlog.rs` form the
+//!   interface to the I/O layer.
 
 pub(crate) mod allowance;
 pub(crate) mod backlog;
@@ -34,23 +35,24 @@ use crate::{
     replicas::Replicas,
     resume::Resumes,
     sign_in::SignIns,
-    types::{ClientInfo, ConnectionId, Counters, Now, Random, SessionConfig},
+    types::{ClientInfo, ConnectionId, Counters, Framing, Now, Random, SessionConfig},
     worker::{
         allowance::Allowance, backlog::Backlog, monitors::Monitors, outbox::Outbox, passwords::PasswordJob,
         recent::Recent, reorder_buffer::ReorderBuffer, token_job::TokenJob,
     },
 };
 
-/// Why a node has to end.
+/// The reason why a node must shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// The room declared this node dead: none of its proposals has an effect any more.
+    /// The room declared this node dead, so its proposals no longer have any effect.
     DeclaredDead,
-    /// The log may contain entries that this program cannot read.
+    /// The room's feature level is higher than this binary supports, so the log may contain unreadable
+    /// entries.
     UnsupportedLevel(FeatureLevel),
 }
 
-/// The core of a worker thread, without any I/O of its own.
+/// The core of a worker thread: its connections and its copy of the room's state. It performs no I/O.
 pub struct Worker {
     pub(crate) config: SessionConfig,
     pub(crate) random: Box<dyn Random>,
@@ -58,7 +60,7 @@ pub struct Worker {
 
     pub(crate) replicas: Replicas,
     pub(crate) reorder_buffer: ReorderBuffer,
-    /// This node's current incarnation, once the log has committed its registration.
+    /// The ID of this run of the node. `None` until the log has committed the node's registration.
     pub(crate) incarnation: Option<Incarnation>,
     nonce: u64,
     pub(crate) stop_reason: Option<StopReason>,
@@ -69,16 +71,16 @@ pub struct Worker {
     pub(crate) registrations: Registrations,
     pub(crate) resumes: Resumes,
     pub(crate) sign_ins: SignIns,
-    /// Users with mode `i`, for LUSERS.
+    /// The users with mode `+i` (invisible), counted by LUSERS.
     pub(crate) invisible: BTreeSet<UserId>,
-    /// Highest number of users since the node started, for LUSERS.
+    /// The highest number of users since the node started, reported by LUSERS.
     pub(crate) max_users: usize,
     pub(crate) recent: Recent,
 
     pub(crate) outbox: Outbox,
-    /// Connections whose next queued line may run.
+    /// Connections whose next queued line is ready to run.
     pub(crate) runnable: Vec<ConnectionId>,
-    /// Connections whose next line waits for the rate limit.
+    /// Connections whose next line is delayed by the rate limit.
     pub(crate) throttled: Vec<ConnectionId>,
     pub(crate) ticks: u64,
     pub(crate) read_only: Option<String>,
@@ -88,8 +90,10 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// `nonce` identifies this start of the node: the worker learns its incarnation from the
-    /// registration that carries it.
+    /// Creates a worker from the state of the directory shard and the channel shards.
+    ///
+    /// `nonce` identifies this run of the node. The worker uses it to recognize the node's own registration
+    /// in the log.
     pub fn new(
         config: SessionConfig,
         nonce: u64,
@@ -130,14 +134,14 @@ impl Worker {
         }
     }
 
-    /// Continues with another configuration for the same shards. The worker's number, its time of creation and its
-    /// connections stay.
+    /// Replaces the configuration, which must have the same number of shards. The worker's index, start time
+    /// and connections are kept.
     pub fn reconfigure(&mut self, config: SessionConfig) {
         let created = std::mem::take(&mut self.config.created);
         self.config = SessionConfig { worker: self.config.worker, created, ..config };
     }
 
-    /// Adds a connection whose socket was accepted.
+    /// Adds a newly accepted connection, and returns its ID.
     pub fn connect(&mut self, client_info: ClientInfo, now: Now) -> ConnectionId {
         self.now = now;
         let bucket = TokenBucket::full(&self.config.limits, now);
@@ -148,10 +152,12 @@ impl Worker {
         id
     }
 
-    /// The client will send nothing more. `reason` appears in the QUIT of a session that cannot be resumed.
+    /// Handles the end of a client's input. Returns `true` if the connection can be closed immediately.
     ///
-    /// Commands that the client sent before are finished, since a program may send its message and leave at
-    /// once. Returns false if there are any: [`Self::take_closing`] returns the connection when they are done.
+    /// Commands that were already received still run, since a script may send a message and exit right away.
+    /// In that case this returns `false`, and [`Self::take_closing`] yields the connection once they finish.
+    ///
+    /// `reason` is the QUIT message if the session cannot be resumed.
     pub fn disconnect(&mut self, id: ConnectionId, reason: &str, now: Now) -> bool {
         self.now = now;
         let connection = self.connections.get_mut(id);
@@ -165,22 +171,23 @@ impl Worker {
         false
     }
 
-    /// The client will send nothing more, but some of its lines may not have been read yet.
+    /// Records that the client has closed its sending side. Some of its lines may still be unread.
     pub fn hung_up(&mut self, id: ConnectionId) {
         self.connections.get_mut(id).has_hung_up = true;
     }
 
-    /// The client has closed its connection, or is about to, and will not read what is written now.
+    /// Records that the client is closing its connection and will not read any further output.
     pub fn left_unread(&mut self, id: ConnectionId) {
         self.connections.get_mut(id).has_unread = true;
     }
 
-    /// Connections whose clients got a new session since the last call.
+    /// Returns the connections that opened a new session since the last call.
     pub fn take_opened(&mut self) -> Vec<ConnectionId> {
         mem::take(&mut self.outbox.opened)
     }
 
-    /// Takes back the request for a session, if it has not been handed to the log: nobody waits for it.
+    /// Cancels a disconnected client's request to open or resume a session, unless it was already passed to
+    /// the log.
     fn withdraw(&mut self, id: ConnectionId) {
         #[cfg(feature = "mutations")]
         if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::GoneAreServed) {
@@ -203,8 +210,7 @@ impl Worker {
         }
     }
 
-    /// Handles an entry that the log committed. Each shard's entries must arrive in order and
-    /// without gaps.
+    /// Handles a committed log entry. Each shard's entries must arrive in order and without gaps.
     pub fn committed(&mut self, shard: ShardId, entry: &Arc<Entry>, now: Now) {
         self.now = now;
         self.reorder_buffer.push(shard, Arc::clone(entry));
@@ -216,7 +222,7 @@ impl Worker {
         self.run_waiting();
     }
 
-    /// The log refused a request of this worker: it had no effect and never will.
+    /// Handles a request that the log rejected. The request had no effect and never will.
     pub fn refused(&mut self, origin: Option<Origin>, command: &Command, reason: &str, now: Now) {
         self.now = now;
         self.counters.refused += 1;
@@ -224,35 +230,35 @@ impl Worker {
         self.run_waiting();
     }
 
-    /// The log does not know whether it accepted a request of this worker, and may not know for a
-    /// long time.
+    /// Handles a request whose outcome is unknown. The log may not learn for a long time whether it was
+    /// committed.
     pub fn in_doubt(&mut self, origin: Option<Origin>, command: &Command, now: Now) {
         self.now = now;
         self.fail_request(origin, command, None);
         self.run_waiting();
     }
 
-    /// Sets why the log refuses requests at the moment, or `None` if it accepts them.
+    /// Sets the reason why the log currently rejects requests, or `None` if it accepts them.
     pub fn set_read_only(&mut self, reason: Option<String>) {
         self.read_only = reason;
     }
 
-    /// Requests for the log since the last call, in the order in which they must reach it.
+    /// Returns the requests queued since the last call. They must be submitted to the log in this order.
     pub fn take_requests(&mut self) -> Vec<(ShardId, Request)> {
         mem::take(&mut self.outbox.requests)
     }
 
-    /// Tokens to verify. The results go to [`Self::token_verified`].
+    /// Returns the queued identity provider tokens to verify. Pass the results to [`Self::token_verified`].
     pub fn take_token_jobs(&mut self) -> Vec<TokenJob> {
         mem::take(&mut self.outbox.token_jobs)
     }
 
-    /// Passwords to hash on another thread. The results go to [`Self::password_hashed`].
+    /// Returns the queued passwords to hash on another thread. Pass the results to [`Self::password_hashed`].
     pub fn take_password_jobs(&mut self) -> Vec<PasswordJob> {
         mem::take(&mut self.outbox.password_jobs)
     }
 
-    /// Connections whose output grew since the last call, each once.
+    /// Returns the connections that got new output since the last call, without duplicates.
     pub fn take_dirty(&mut self) -> Vec<ConnectionId> {
         let dirty = mem::take(&mut self.outbox.dirty);
         for id in &dirty {
@@ -263,44 +269,48 @@ impl Worker {
         dirty
     }
 
-    /// Bytes for the socket, in the connection's framing.
+    /// Returns the bytes that are ready to be written to the connection's socket, already framed.
     pub fn output(&self, id: ConnectionId) -> &[u8] {
         let connection = self.connections.get(id);
         let end = connection.readings.first().map_or(connection.output.len(), |reading| reading.at);
         &connection.output.bytes(&self.shared_lines)[..end]
     }
 
-    /// The socket accepted this many bytes of [`Self::output`].
+    /// Removes the first `written` bytes of [`Self::output`] after they were written to the socket.
     pub fn consume(&mut self, id: ConnectionId, written: usize) {
         let connection = self.connections.get_mut(id);
         connection.output.consume(written, &mut self.shared_lines);
         connection.readings.iter_mut().for_each(|reading| reading.at -= written);
     }
 
-    /// Connections that are to end. The caller writes the remaining output within bounded time,
-    /// closes the socket and calls [`Self::forget`].
+    /// Returns the connections that must be closed.
+    ///
+    /// For each one, the caller flushes the remaining output with a timeout, closes the socket, and calls
+    /// [`Self::remove_connection`].
     pub fn take_closing(&mut self) -> Vec<(ConnectionId, CloseReason)> {
         mem::take(&mut self.outbox.closing)
     }
 
-    /// Connections whose gateway has named the client, with its address. The caller counts them, and
-    /// refuses those that are too many.
+    /// Returns the connections for which a gateway has sent the real client address with WEBIRC.
+    ///
+    /// The caller counts the connections of each address, and rejects those over the limit.
     pub fn take_named_clients(&mut self) -> Vec<(ConnectionId, IpAddr)> {
         mem::take(&mut self.outbox.named_clients)
     }
 
-    /// The client has shown a certificate in the TLS handshake, and that it has its key.
+    /// Records the fingerprint of the client certificate, after the TLS handshake has proved that the client
+    /// holds its key.
     pub fn set_certificate(&mut self, id: ConnectionId, certificate: Fingerprint) {
         self.connections.get_mut(id).client_info.certificate = Some(certificate);
     }
 
-    /// Refuses a client that is still registering.
+    /// Rejects a client that is still registering, and closes its connection with `reason`.
     pub fn refuse(&mut self, id: ConnectionId, reason: &str, now: Now) {
         self.now = now;
         self.close(id, CloseReason::NotAdmitted(reason.to_owned()));
     }
 
-    /// The socket of a closing or disconnected connection is closed: its number may be used again.
+    /// Removes a connection after its socket was closed. The ID may then be reused.
     pub fn forget(&mut self, id: ConnectionId) {
         if self.connections.find(id).is_some() {
             self.detach(id, "Connection closed");
@@ -310,17 +320,18 @@ impl Worker {
         }
     }
 
-    /// Whether the client has yet to say who it is.
+    /// Returns whether the client has not completed IRC registration yet.
     pub fn is_registering(&self, id: ConnectionId) -> bool {
         matches!(self.connections.get(id).phase, Phase::Registering(_))
     }
 
-    /// Whether the socket may be read. If not, wait for [`Self::take_resumed_reading`].
+    /// Returns whether the caller may read from the socket. If not, it must wait for
+    /// [`Self::take_resumed_reading`] to return the connection.
     pub fn wants_input(&self, id: ConnectionId) -> bool {
         !self.connections.get(id).paused
     }
 
-    /// Connections whose sockets may be read again.
+    /// Returns the paused connections whose sockets may be read again.
     pub fn take_resumed_reading(&mut self) -> Vec<ConnectionId> {
         mem::take(&mut self.outbox.resumed)
     }
@@ -337,22 +348,23 @@ impl Worker {
         self.counters
     }
 
-    /// Entries that wait for another shard; for the node's status.
+    /// Returns the number of committed entries that are waiting for another shard to catch up. Reported in
+    /// the node's status.
     pub fn buffered_entries(&self) -> usize {
         self.reorder_buffer.len()
     }
 
-    /// The feature level that every channel shard has reached.
+    /// Returns the lowest feature level among the channel shards.
     pub fn level(&self) -> FeatureLevel {
         self.replicas.level()
     }
 
-    /// This node's current incarnation, once registered.
+    /// Returns the ID of this run of the node, or `None` until the node is registered in the log.
     pub fn incarnation(&self) -> Option<Incarnation> {
         self.incarnation
     }
 
-    /// Why this node has to end, if it does.
+    /// Returns why this node must shut down, or `None` if it can keep running.
     pub fn stop_reason(&self) -> Option<StopReason> {
         self.stop_reason
     }
@@ -371,6 +383,25 @@ impl Worker {
         ));
     }
 
+    /// Calls `write` to append framed lines to a connection's output, and schedules a socket write.
+    ///
+    /// Does nothing if the final ERROR line was already sent. `write` receives the replicas, because it cannot
+    /// borrow them from the worker during this call.
+    pub(crate) fn send_with(
+        &mut self,
+        id: ConnectionId,
+        write: impl FnOnce(&Replicas, Framing, &mut Vec<u8>),
+    ) {
+        let connection = self.connections.get_mut(id);
+        if connection.has_ended {
+            return;
+        }
+        let framing = connection.framing();
+        write(&self.replicas, framing, connection.output.own(&mut self.shared_lines));
+        self.mark_dirty(id);
+    }
+
+    /// Schedules a socket write, and closes the connection if its send queue exceeds the limit.
     pub(crate) fn mark_dirty(&mut self, id: ConnectionId) {
         let connection = self.connections.get_mut(id);
         if connection.mark_dirty(self.now) {
@@ -390,13 +421,13 @@ impl Worker {
         let connection = self.connections.get_mut(id);
         if connection.paused {
             connection.paused = false;
-            // Only now can an answer arrive.
+            // Restart the ping timeout, since a PONG could not be read while the connection was paused.
             connection.ping_sent_ms = connection.ping_sent_ms.map(|_| self.now.monotonic_ms);
             self.outbox.resumed.push(id);
         }
     }
 
-    /// Closes a connection from this side: detaches the session, sends ERROR, ends the connection.
+    /// Closes a connection from the server side: detaches its session and sends ERROR.
     pub(crate) fn close(&mut self, id: ConnectionId, reason: CloseReason) {
         if self.connections.get(id).is_closed() {
             return;
@@ -405,8 +436,8 @@ impl Worker {
         self.finish(id, reason);
     }
 
-    /// Sends ERROR and hands the connection to the I/O layer. Its session must have been dealt
-    /// with.
+    /// Sends ERROR and queues the connection for closing by the I/O layer. Its session must already be
+    /// detached or closed.
     pub(crate) fn finish(&mut self, id: ConnectionId, reason: CloseReason) {
         let connection = self.connections.get_mut(id);
         connection.phase = Phase::Closed;

@@ -1,4 +1,4 @@
-//! Which connections are told when somebody comes or goes.
+//! MONITOR lists, which track the connections to notify when a nick comes online or goes offline.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -6,10 +6,10 @@ use chat_protocol::Folded;
 
 use crate::types::ConnectionId;
 
-/// The lists of all connections. A list ends with its connection.
+/// The MONITOR lists of all connections. A list is removed when its connection closes.
 #[derive(Debug, Default)]
 pub(crate) struct Monitors {
-    /// By folded nick, with the nick as the client wrote it.
+    /// The nicks that each connection monitors. Maps the case-folded nick to the client's spelling.
     of: HashMap<ConnectionId, BTreeMap<String, String>>,
     pub(crate) watchers: HashMap<String, Vec<ConnectionId>>,
 }

@@ -1,8 +1,8 @@
-//! Connections whose clients have yet to log in. They begin at a bounded rate, so that a crowd that connects at
-//! once does not delay the people who chat.
+//! A queue that admits new connections at a bounded rate, so that a connection storm does not delay existing
+//! clients.
 //!
-//! Those that began are finished before the next begin. Otherwise, all of a crowd would still be in their TLS
-//! handshake when the time for it is over, and would start again.
+//! Admitted connections are served before more are admitted. Otherwise, all connections of a storm would
+//! still be in their TLS handshake when it times out, and would start over.
 
 use std::collections::VecDeque;
 
@@ -11,29 +11,39 @@ use chat_state::known_bugs::{Mutation, is_active};
 
 use crate::types::ConnectionId;
 
-/// Connections that begin in one interval: 1,000 per second.
+/// Maximum number of connections admitted per interval, which amounts to 1,000 per second.
 const BEGIN_AT_ONCE: usize = 20;
 const INTERVAL_MS: u64 = 20;
-/// When somebody has waited for longer, those who came last begin first: the others may have given up, and
-/// would be served in vain.
+/// Waiting time of the oldest connection at which the queue switches from FIFO to LIFO.
+///
+/// Clients that have waited this long may have given up, so serving them could be wasted work.
 const OLDEST_FIRST_MS: u64 = 1_000;
-/// For so long after a crowd, the node asks none of its clients to move: they would join the next one.
+/// Time after a connection storm during which the node asks no clients to move to other nodes. Moving them
+/// would feed another storm.
 const CALM_AFTER_MS: u64 = 5_000;
 
-/// `T` is a connection that has not begun.
+/// A queue that admits new connections at a bounded rate. `T` is a connection that is waiting to be admitted.
 #[derive(Debug)]
 pub struct Newcomers<T> {
-    /// Not begun, with the time at which they were accepted, in this order.
+    /// The connections waiting to be admitted, oldest first, each with the time at which it was accepted.
     arrivals: VecDeque<(u64, T)>,
-    /// Begun, and may be read.
+    /// Admitted connections whose sockets are ready to be read.
     readable: VecDeque<ConnectionId>,
-    /// The current interval, and how many connections began in it.
+    /// The time at which the current rate-limiting interval ends.
     interval_ends_ms: u64,
+    /// Number of connections admitted in the current interval.
     begun: usize,
-    /// When more connections waited than may begin at once.
+    /// The last time at which more connections were waiting than one interval admits.
     crowd_ms: Option<u64>,
-    /// Since when there is a queue, and how many connections began meanwhile.
-    queue: Option<(u64, u64)>,
+    /// Statistics for estimating the admission rate. `None` once the queue has drained.
+    busy_period: Option<BusyPeriod>,
+}
+
+/// A period during which the queue has been continuously non-empty.
+#[derive(Clone, Copy, Debug)]
+struct BusyPeriod {
+    since_ms: u64,
+    admitted: u64,
 }
 
 impl<T> Default for Newcomers<T> {
@@ -44,7 +54,7 @@ impl<T> Default for Newcomers<T> {
             interval_ends_ms: 0,
             begun: 0,
             crowd_ms: None,
-            queue: None,
+            busy_period: None,
         }
     }
 }
@@ -58,25 +68,26 @@ impl<T> Newcomers<T> {
         self.readable.push_back(id);
     }
 
-    /// Number of connections that have not begun.
+    /// Returns the number of connections waiting to be admitted.
     pub fn waiting(&self) -> u32 {
         u32::try_from(self.arrivals.len()).unwrap_or(u32::MAX)
     }
 
-    /// How long a client that arrives now would wait, at the rate at which the others have begun.
+    /// Estimates how long a new connection would wait, based on the observed admission rate.
     pub fn wait_ms(&self, now_ms: u64) -> u64 {
         let waiting = self.arrivals.len() as u64;
         let at_best = waiting * INTERVAL_MS / BEGIN_AT_ONCE as u64;
-        match self.queue {
-            Some((since_ms, begun)) if now_ms >= since_ms + 1_000 => {
-                at_best.max(waiting * (now_ms - since_ms) / begun)
+        match self.busy_period {
+            Some(BusyPeriod { since_ms, admitted }) if now_ms >= since_ms + 1_000 => {
+                at_best.max(waiting * (now_ms - since_ms) / admitted)
             }
             // The rate is not known yet.
             _ => at_best,
         }
     }
 
-    /// When the worker has something to do for them.
+    /// Returns the time at which a connection can next be admitted or read: 0 if immediately, `None` if there
+    /// is no work.
     pub fn next_work_ms(&self) -> Option<u64> {
         if !self.readable.is_empty() {
             return Some(0);
@@ -85,10 +96,11 @@ impl<T> Newcomers<T> {
         (!self.arrivals.is_empty()).then_some(may_begin)
     }
 
-    /// The next connection that begins, if one may begin now.
+    /// Removes and returns the next connection to admit, or `None` if none may be admitted yet.
     pub fn next_arrival(&mut self, now_ms: u64) -> Option<T> {
         if now_ms >= self.interval_ends_ms {
-            (self.interval_ends_ms, self.begun) = (now_ms + INTERVAL_MS, 0);
+            self.interval_ends_ms = now_ms + INTERVAL_MS;
+            self.begun = 0;
         }
         if self.arrivals.len() > BEGIN_AT_ONCE {
             self.crowd_ms = Some(now_ms);
@@ -105,12 +117,13 @@ impl<T> Newcomers<T> {
             self.arrivals.pop_front()
         };
         self.begun += 1;
-        let (since_ms, begun) = self.queue.unwrap_or((now_ms, 0));
-        self.queue = (!self.arrivals.is_empty()).then_some((since_ms, begun + 1));
+        let mut period = self.busy_period.unwrap_or(BusyPeriod { since_ms: now_ms, admitted: 0 });
+        period.admitted += 1;
+        self.busy_period = (!self.arrivals.is_empty()).then_some(period);
         next.map(|(_, newcomer)| newcomer)
     }
 
-    /// Whether a crowd is connecting, or has just done so.
+    /// Returns whether a connection storm is in progress or ended within the last [`STORM_COOLDOWN_MS`].
     pub fn is_crowd(&self, now_ms: u64) -> bool {
         #[cfg(feature = "mutations")]
         if is_active(Mutation::CrowdIsMoved) {
@@ -119,7 +132,7 @@ impl<T> Newcomers<T> {
         self.crowd_ms.is_some_and(|at| now_ms < at + CALM_AFTER_MS)
     }
 
-    /// The next connection to read.
+    /// Removes and returns the next admitted connection that is ready to be read.
     pub fn next_readable(&mut self) -> Option<ConnectionId> {
         self.readable.pop_front()
     }
@@ -140,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_begins_at_a_bounded_rate() {
+    fn connections_are_admitted_at_a_bounded_rate() {
         let mut newcomers = crowd(50);
         assert_eq!((newcomers.next_work_ms(), begin(&mut newcomers, 1_000).len()), (Some(0), 20));
         assert_eq!((newcomers.next_work_ms(), begin(&mut newcomers, 1_019).len()), (Some(1_020), 0));
@@ -152,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_second_those_who_came_last_begin_first() {
+    fn switches_to_lifo_after_one_second() {
         let mut newcomers = crowd(10_000);
         newcomers.arrive(7_777_777, 1_999);
         assert_eq!(begin(&mut newcomers, 1_999)[0], 0);
@@ -161,11 +174,11 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_follows_from_the_rate() {
+    fn estimated_wait_follows_the_admission_rate() {
         let mut newcomers = crowd(10_020);
         begin(&mut newcomers, 1_000);
         assert_eq!(newcomers.wait_ms(1_500), 10_000);
-        // A turn took two seconds.
+        // One iteration of the event loop took two seconds.
         assert_eq!(newcomers.wait_ms(3_000), 1_000_000);
         begin(&mut newcomers, 3_000);
         assert_eq!(newcomers.wait_ms(3_000), 499_000);
@@ -175,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_began_come_before_the_next() {
+    fn admitted_connections_are_read_before_more_are_admitted() {
         let mut newcomers = crowd(2);
         newcomers.is_readable(ConnectionId(7));
         assert_eq!((newcomers.next_work_ms(), begin(&mut newcomers, 1_000).len()), (Some(0), 0));

@@ -1,4 +1,4 @@
-//! Output of a worker for the I/O layer.
+//! The work that a worker queues for the I/O layer.
 
 use std::net::IpAddr;
 
@@ -16,20 +16,20 @@ use crate::{
 
 #[derive(Default)]
 pub(crate) struct Outbox {
-    /// Requests for the log, in the order in which they must reach it.
+    /// Requests for the log, in the order in which they must be submitted.
     pub(crate) requests: Vec<(ShardId, Request)>,
     pub(crate) history_jobs: Vec<HistoryJob>,
     pub(crate) search_jobs: Vec<SearchJob>,
     pub(crate) last_history_job: u64,
-    /// Connections whose output grew.
+    /// Connections that have new output.
     pub(crate) dirty: Vec<ConnectionId>,
-    /// Connections whose clients got a new session.
+    /// Connections that have opened a new session.
     pub(crate) opened: Vec<ConnectionId>,
-    /// Connections that are to end.
+    /// Connections that the I/O layer must close.
     pub(crate) closing: Vec<(ConnectionId, CloseReason)>,
-    /// Connections whose sockets may be read again.
+    /// Paused connections whose sockets may be read again.
     pub(crate) resumed: Vec<ConnectionId>,
-    /// Connections whose clients were named by a gateway.
+    /// Connections for which a gateway has sent the real client address with WEBIRC.
     pub(crate) named_clients: Vec<(ConnectionId, IpAddr)>,
     pub(crate) password_jobs: Vec<PasswordJob>,
     pub(crate) token_jobs: Vec<TokenJob>,

@@ -1,4 +1,4 @@
-//! Passwords: hashing and verifying them as in SCRAM-SHA-256 (RFC 5802, RFC 7677).
+//! Password hashing and verification as in SCRAM-SHA-256 (RFC 5802, RFC 7677).
 
 use std::{fmt, num::NonZeroU32};
 
@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use crate::types::ConnectionId;
 
-/// A password to hash. That takes tens of milliseconds, so the I/O layer runs it on another thread.
+/// A password to hash. Hashing takes tens of milliseconds, so the I/O layer runs it on another thread.
 pub struct PasswordJob {
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
@@ -17,7 +17,7 @@ pub struct PasswordJob {
     pub(crate) iterations: u32,
 }
 
-/// The result of a [`PasswordJob`], for [`Worker::password_hashed`](crate::Worker::password_hashed).
+/// The result of a [`PasswordJob`]. Pass it to [`Worker::password_hashed`](crate::Worker::password_hashed).
 #[derive(Debug)]
 pub struct HashedPassword {
     pub(crate) connection: ConnectionId,
@@ -38,8 +38,10 @@ impl fmt::Debug for PasswordJob {
     }
 }
 
-/// Hashes a password. Clients may send the same characters in different ways, so that they are normalized
-/// first (RFC 4013). A password with characters that this forbids stays as it is.
+/// Derives the SCRAM-SHA-256 keys from a password.
+///
+/// The password is first normalized with SASLprep (RFC 4013), since clients may encode the same characters
+/// differently. A password that SASLprep rejects is used unchanged.
 pub fn password_keys(password: &str, salt: [u8; 16], iterations: u32) -> PasswordKeys {
     let password = stringprep::saslprep(password).unwrap_or_else(|_| password.into());
     let mut salted = [0; 32];
@@ -54,14 +56,15 @@ pub fn password_keys(password: &str, salt: [u8; 16], iterations: u32) -> Passwor
     }
 }
 
-/// Verifies a client's proof for the messages of an exchange. Returns the server's signature.
-pub(crate) fn verify_proof(keys: &PasswordKeys, messages: &str, proof: &[u8]) -> Option<[u8; 32]> {
-    let mut client_key = mac(&keys.stored_key, messages.as_bytes());
+/// Verifies a SCRAM client proof against `auth_message`. Returns the server signature, or `None` if the proof
+/// is wrong.
+pub(crate) fn verify_proof(keys: &PasswordKeys, auth_message: &str, proof: &[u8]) -> Option<[u8; 32]> {
+    let mut client_key = mac(&keys.stored_key, auth_message.as_bytes());
     if proof.len() != client_key.len() {
         return None;
     }
     client_key.iter_mut().zip(proof).for_each(|(byte, proof)| *byte ^= proof);
-    (sha256(&client_key) == keys.stored_key).then(|| mac(&keys.server_key, messages.as_bytes()))
+    (sha256(&client_key) == keys.stored_key).then(|| mac(&keys.server_key, auth_message.as_bytes()))
 }
 
 fn mac(key: &[u8], text: &[u8]) -> [u8; 32] {
@@ -73,7 +76,7 @@ fn sha256(bytes: &[u8]) -> [u8; 32] {
     Sha256::digest(bytes).into()
 }
 
-/// A salt that is always the same for this text.
+/// Derives a deterministic salt from `text`: the first 16 bytes of its SHA-256 hash.
 pub fn derived_salt(text: &[u8]) -> [u8; 16] {
     let [salt @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _] = sha256(text);
     salt
@@ -86,19 +89,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_characters_are_the_same_password() {
+    fn passwords_are_unicode_normalized() {
         let hash = |password: &str| password_keys(password, [1; 16], 1).stored_key;
         assert_eq!(
             hash("Gr\u{fc}\u{df}e"),
             hash("Gru\u{308}\u{df}e"),
-            "one character, or a letter and its dots"
+            "precomposed and decomposed forms must match"
         );
         assert_ne!(hash("Gr\u{fc}\u{df}e"), hash("Grusse"));
     }
 
     /// The example of RFC 7677 section 3.
     #[test]
-    fn the_example_of_the_specification() {
+    fn matches_the_rfc_7677_example() {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap().try_into().unwrap();
         let keys = password_keys("pencil", salt, 4096);
         let messages = "n=user,r=rOprNGfwEbeRWgbNEkqO,\

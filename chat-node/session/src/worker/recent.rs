@@ -1,5 +1,7 @@
-//! Idle times and former real names, for WHOIS and WHOWAS. A worker collects them from the events that it applies, so
-//! it knows nothing from before its first snapshot.
+//! Idle times and former real names, for WHOIS and WHOWAS.
+//!
+//! A worker collects them from the events that it applies, so it has no data from before the snapshot that it
+//! started from.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -13,9 +15,12 @@ use chat_state::{
 pub(crate) struct Recent {
     known_since_ms: u64,
     last_wrote_ms: HashMap<UserId, u64>,
-    /// The real names of users who are closing.
+    /// The real names of users who are quitting, kept until their nicks are released.
     closing: HashMap<UserId, String>,
-    /// Real names of former nick owners, by the position of the event, while the replay buffer keeps it.
+    /// The real names of former nick owners for WHOWAS, keyed by the position of the event that freed the
+    /// nick.
+    ///
+    /// An entry is kept as long as the replay buffer holds its event.
     real_names: BTreeMap<Position, String>,
 }
 
@@ -30,7 +35,7 @@ impl Recent {
         }
     }
 
-    /// `directory` has applied the event, if it is one of its own.
+    /// Updates idle times and real names from an event. `directory` must already reflect the event.
     pub(crate) fn note(&mut self, event: &Event, directory: &Directory) {
         let real_name = match &event.kind {
             EventKind::Message { message, .. } if message.kind == MessageKind::Privmsg => {
@@ -58,7 +63,8 @@ impl Recent {
         }
     }
 
-    /// When the user was last active, at the latest.
+    /// Returns the time of the user's last PRIVMSG. If none is known, returns the later of the user's connect
+    /// time and the start of tracking.
     pub(crate) fn idle_since_ms(&self, id: UserId, user: &User) -> u64 {
         self.last_wrote_ms.get(&id).copied().unwrap_or(self.known_since_ms.max(user.opened_at_ms))
     }

@@ -1,10 +1,10 @@
-//! Order across shards. An entry of a channel shard waits until the directory has reached the
-//! position that its proposers had seen. A directory entry that releases a nick waits until every
-//! shard has forgotten the user.
+//! Orders entries across shards.
 //!
-//! The two waits cannot deadlock: a release is proposed after the entries that forget the user are
-//! in their logs, and these entries refer to no later directory position than their own proposers
-//! had seen.
+//! An entry of a channel shard waits until the directory shard has reached the position that its proposers
+//! had seen. A directory entry that releases a nick waits until every shard has removed the user.
+//!
+//! The two waits cannot deadlock. A release is proposed only after the entries that remove the user are in
+//! their logs. Those entries refer to no later directory position than their own proposers had seen.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,7 +17,7 @@ use chat_state::{
     ids::{Position, ShardId},
 };
 
-/// Committed entries that may not be delivered yet, in order for each shard.
+/// Holds committed entries until the entries in other shards that they depend on have been applied.
 #[derive(Debug, Default)]
 pub(crate) struct ReorderBuffer {
     waiting: BTreeMap<ShardId, VecDeque<Arc<Entry>>>,
@@ -28,8 +28,8 @@ impl ReorderBuffer {
         self.waiting.entry(shard).or_default().push_back(entry);
     }
 
-    /// Removes and returns the next entry that may be delivered. `position` returns the current
-    /// position of a shard.
+    /// Removes and returns the next entry whose dependencies have been applied. `position` returns a shard's
+    /// current position.
     pub(crate) fn pop(&mut self, position: impl Fn(ShardId) -> Position) -> Option<(ShardId, Arc<Entry>)> {
         let ready = self.waiting.iter().find_map(|(shard, queue)| {
             let entry = queue.front()?;
@@ -43,7 +43,7 @@ impl ReorderBuffer {
         Some((ready, entry))
     }
 
-    /// Number of buffered entries.
+    /// Returns the number of buffered entries.
     pub(crate) fn len(&self) -> usize {
         self.waiting.values().map(VecDeque::len).sum()
     }

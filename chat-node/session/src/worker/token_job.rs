@@ -1,4 +1,4 @@
-//! Tokens of an identity provider on their way to the I/O layer, and back.
+//! Jobs that ask the I/O layer to verify identity provider tokens, and their results.
 
 use std::fmt;
 
@@ -6,33 +6,37 @@ use chat_state::command::{Attestation, IdentityHash, NameSource};
 
 use crate::types::ConnectionId;
 
-/// A token to verify. The I/O layer does so, since it may have to fetch the provider's keys.
+/// An identity provider token to verify. The I/O layer does this, since it may have to fetch the provider's
+/// keys.
 pub struct TokenJob {
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
     pub(crate) token: String,
 }
 
-/// Somebody whom the identity provider knows.
+/// A user who was authenticated by the identity provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Person {
-    /// The claim `sub`, for the node's log.
+    /// The token's `sub` claim, used for logging.
     pub subject: String,
-    /// At least one. The first of these, then of the former ones, that has an account decides which it is.
+    /// The user's hashed identities. Never empty.
+    ///
+    /// The first one that is linked to an account selects that account. `former_identities` is searched next.
     pub identities: Vec<IdentityHash>,
-    /// Identities under earlier addresses of the provider.
+    /// The user's hashed identities under previous URLs of the identity provider.
     pub former_identities: Vec<IdentityHash>,
-    /// Name of the account that the person gets at the first sign-in, a valid nick; or why there is none.
+    /// The name (a valid nick) for the account created at the first sign-in, or an error message if no name
+    /// is usable.
     pub account: Result<(String, NameSource), String>,
     pub attestation: Attestation,
 }
 
-/// The result of a [`TokenJob`], for [`super::Worker::token_verified`].
+/// The result of a [`TokenJob`]. Pass it to [`super::Worker::token_verified`].
 #[derive(Debug)]
 pub struct VerifiedToken {
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
-    /// Or why the token is worth nothing, for the person who sent it.
+    /// The authenticated user, or an error message that tells the client why the token was rejected.
     pub(crate) result: Result<Person, String>,
 }
 

@@ -219,7 +219,7 @@ impl Deletions {
         let Some((step, shard)) = shards.iter().filter_map(step_of).min() else { return };
         tracing::warn!(
             shard = shard.0,
-            "storage is full: deleting the oldest messages that exceed the lowered history limits before the grace period expires"
+            "storage is full: removing the oldest messages that exceed the lowered history limits before the grace period expires"
         );
         let command =
             ChannelCommand::ShedHistory { through: step.through, until_ms: now.unix_ms + SHED_WITHIN_MS };

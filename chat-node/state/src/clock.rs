@@ -1,7 +1,9 @@
-//! The clock of a shard. Each entry has the time of the node that wrote it, and a clock may be wrong.
+//! Protects a shard against clock jumps. Each entry is timestamped by the node that wrote it, and that node's
+//! clock may be wrong.
 //!
-//! History, and whatever else ends after a time, must not end because a clock has jumped. So the shard ages by a clock
-//! of its own, which follows a jump only when the log's time has gone on for a day.
+//! History and other data with a lifetime must not expire because a clock jumped forward. Expiry therefore
+//! uses a separate *aging clock*: the log time minus any unconfirmed jump. A jump is confirmed once the log
+//! time has advanced normally for another day.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,29 +12,34 @@ use crate::ids::FeatureLevel;
 const HOUR_MS: u64 = 60 * 60 * 1000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// Jump of the log's time that is doubted. A room that was off for this long looks the same.
+/// Forward steps of the log time that are larger than this are treated as possible clock errors. Restarting a
+/// room after this much downtime looks the same.
 const DOUBTED_MS: u64 = DAY_MS;
-/// Time for which the log's time must go on before a jump is believed.
+/// How long the log time must advance normally after a clock jump before the jump is accepted as correct.
 const BELIEVED_AFTER_MS: u64 = DAY_MS;
-/// Most that two successive entries prove. The nodes write at least one entry an hour as long as a jump is doubted.
+/// Maximum time that a single log entry counts towards confirming a clock jump. While a jump is unconfirmed,
+/// the nodes write at least one entry per hour.
 const PROVED_BY_ENTRY_MS: u64 = 2 * HOUR_MS;
-/// Time that the clocks of nodes may differ. The log's time goes back only if it is further ahead.
+/// Tolerated clock skew between nodes. The log time is only corrected backwards if it is ahead by more than
+/// this.
 const TOLERATED_MS: u64 = HOUR_MS;
 
-/// A jump of the log's time that may be the error of a clock.
+/// Tracks a forward jump in the log's timestamps that may have been caused by a wrong clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DoubtedJump {
-    /// Time by which the log's time may be ahead; 0 if nothing is doubted.
+    /// Size of the unconfirmed clock jump in milliseconds, or 0 if there is no such jump.
     ahead_ms: u64,
-    /// Time for which the log's time has gone on since.
+    /// Log time that has elapsed since the jump, in milliseconds.
     proved_ms: u64,
 }
 
 impl DoubtedJump {
     pub(crate) const SINCE: FeatureLevel = FeatureLevel(4);
 
-    /// Time of an entry that a node has stamped, after an entry at `last_ms`. Goes back only after a doubted jump, to a
-    /// time that was possible without it.
+    /// Returns the log time for a new entry with the timestamp `stamped_ms`, and updates the jump tracking.
+    ///
+    /// `last_ms` is the log time of the previous entry. The log time only moves backwards to undo an
+    /// unconfirmed jump, and only to a time that would have been plausible without the jump.
     pub(crate) fn advance(&mut self, last_ms: u64, stamped_ms: u64) -> u64 {
         if stamped_ms < last_ms {
             let is_corrected = stamped_ms.saturating_add(TOLERATED_MS) >= self.age_ms(last_ms)
@@ -40,8 +47,8 @@ impl DoubtedJump {
             if self.ahead_ms == 0 || !is_corrected {
                 return last_ms;
             }
-            let left = self.ahead_ms.saturating_sub(last_ms - stamped_ms);
-            *self = Self { ahead_ms: if left > DOUBTED_MS { left } else { 0 }, proved_ms: 0 };
+            let remaining = self.ahead_ms.saturating_sub(last_ms - stamped_ms);
+            *self = Self { ahead_ms: if remaining > DOUBTED_MS { remaining } else { 0 }, proved_ms: 0 };
             return stamped_ms;
         }
         #[cfg(feature = "mutations")]
@@ -49,7 +56,7 @@ impl DoubtedJump {
             return stamped_ms;
         }
         let step = stamped_ms - last_ms;
-        // The first entry of a shard follows nothing.
+        // The first entry of a shard has no predecessor, so it is never a jump.
         if step > DOUBTED_MS && last_ms > 0 {
             *self = Self { ahead_ms: self.ahead_ms.saturating_add(step), proved_ms: 0 };
         } else if self.is_doubted() {
@@ -61,7 +68,7 @@ impl DoubtedJump {
         stamped_ms
     }
 
-    /// The time by which the shard ages when the log's time is `time_ms`.
+    /// Returns `time_ms` minus the unconfirmed jump. This corrected time is used for expiry.
     pub(crate) fn age_ms(self, time_ms: u64) -> u64 {
         time_ms.saturating_sub(self.ahead_ms)
     }
@@ -75,7 +82,8 @@ impl DoubtedJump {
 mod tests {
     use super::*;
 
-    /// Applies entries with these times, and returns the log's time and the shard's age after each.
+    /// Applies entries with the given timestamps. Returns the log time and the corrected time after each
+    /// entry.
     fn times(stamped: &[u64]) -> Vec<(u64, u64)> {
         let (mut jump, mut time_ms) = (DoubtedJump::default(), 0);
         let mut advance = |stamped_ms: &u64| {
@@ -120,7 +128,7 @@ mod tests {
     #[test]
     fn a_clock_in_the_past_changes_nothing() {
         assert_eq!(times(&[NOW, 0, NOW - 9 * DAY_MS]), [(NOW, NOW); 3]);
-        // Not after a doubted jump either.
+        // The same holds after an unconfirmed jump.
         let on = NOW + 8 * DAY_MS;
         assert_eq!(times(&[NOW, on, NOW - DAY_MS]), [(NOW, NOW), (on, NOW), (on, NOW)]);
     }

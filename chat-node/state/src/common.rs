@@ -26,18 +26,22 @@ pub(crate) struct CommonState {
     pub(crate) position: Position,
     pub(crate) index: Index,
     pub(crate) time_ms: u64,
-    /// Each lineage, by the position after which it began.
+    /// The log's lineages, keyed by the last event position before each one started. A new lineage starts
+    /// when entries may have been lost.
     pub(crate) lineages: BTreeMap<Position, Lineage>,
     pub(crate) settings: Arc<Settings>,
     pub(crate) level: FeatureLevel,
     pub(crate) producers: Producers,
-    /// Part of the state from feature level [`DoubtedJump::SINCE`] on, behind everything else.
+    /// A forward clock jump that is not confirmed yet. Snapshots encode it separately, from feature level
+    /// [`UnconfirmedJump::SINCE`] on.
     #[serde(skip)]
     pub(crate) doubted_jump: DoubtedJump,
-    /// The same from feature level [`deletions::SINCE`] on.
+    /// State for deletions that wait for a grace period. Snapshots encode it separately, from feature level
+    /// [`deletions::SINCE`] on.
     #[serde(skip)]
     pub(crate) grace: Grace,
-    /// The same from feature level [`ReplayBudget::SINCE`] on.
+    /// Limit on the number of events in the room's replay buffers. Snapshots encode it separately, from
+    /// feature level [`ReplayBudget::SINCE`] on.
     #[serde(skip)]
     pub(crate) replay_budget: ReplayBudget,
 }
@@ -75,8 +79,10 @@ impl CommonState {
         };
     }
 
-    /// The time by which the shard ages: for whatever ends some time after it began. It never goes back, and does not
-    /// follow a clock that has just jumped.
+    /// Returns the current Unix time in milliseconds for expiry decisions.
+    ///
+    /// This is the log time minus any unconfirmed clock jump, so a wrong clock does not expire data early. It
+    /// never goes backwards.
     pub(crate) fn age_ms(&self) -> u64 {
         self.doubted_jump.age_ms(self.time_ms)
     }
@@ -105,8 +111,9 @@ impl CommonState {
         self.lineages.range(..=before).next_back().map_or_else(|| self.lineage(), |(_, lineage)| *lineage)
     }
 
-    /// Applies the proposal if it begins a lineage; otherwise returns `None`. Such a proposal has
-    /// no place in the stream of a node.
+    /// Applies a `BeginLineage` proposal, or returns `None` for any other command.
+    ///
+    /// This command has no sequence number, so it bypasses the per-node duplicate detection.
     pub(crate) fn apply_lineage(&mut self, proposal: &Proposal) -> Option<Result<EventKind, Outcome>> {
         let Command::Common(CommonCommand::BeginLineage(lineage)) = proposal.command else { return None };
         if proposal.producer.incarnation != Incarnation(0) {
@@ -119,17 +126,18 @@ impl CommonState {
         Some(Ok(EventKind::LineageBegun { lineage }))
     }
 
-    /// See [`ChannelShard::position_status`].
+    /// Returns whether `position`, numbered under `lineage`, is still part of this shard's log. See
+    /// [`PositionStatus`] for the cases.
     pub(crate) fn position_status(&self, lineage: Lineage, position: Position) -> PositionStatus {
         let Some((begun, _)) = self.lineages.iter().find(|(_, known)| **known == lineage) else {
             let next = self.lineages.iter().find(|(_, known)| **known > lineage);
             return next.map_or(PositionStatus::Future, |(begun, _)| PositionStatus::Replaced(*begun));
         };
-        let left = self.lineages.range((Bound::Excluded(*begun), Bound::Unbounded)).next();
-        match left {
-            Some((left, _)) if position > *left => PositionStatus::Lost(*left),
-            // This includes positions before the lineage began. A client sends one if it lost
-            // everything that it had seen of the lineage.
+        let successor = self.lineages.range((Bound::Excluded(*begun), Bound::Unbounded)).next();
+        match successor {
+            Some((end, _)) if position > *end => PositionStatus::Lost(*end),
+            // This includes positions from before the lineage started. A client sends such a position if all
+            // events that it had seen of the lineage were lost.
             _ => PositionStatus::Current(position),
         }
     }
@@ -139,7 +147,10 @@ impl CommonState {
         self.lineages.insert(self.position, lineage);
     }
 
-    /// Any settings of the new room replace the present ones, since its revisions begin again.
+    /// Prepares a restored state to continue in the log of a new room, after `index`.
+    ///
+    /// Resets the settings revisions to 0. The new room's revisions start over, so any of its settings must
+    /// replace the restored ones.
     pub(crate) fn move_to_new_log(&mut self, index: Index, lineage: Lineage) {
         self.index = index;
         self.begin_lineage(lineage);
@@ -147,12 +158,16 @@ impl CommonState {
         self.grace.period.revision = 0;
     }
 
-    /// `is_empty` says whether the shard has nothing that history limits concern.
+    /// Replaces the settings if `settings` has a higher revision.
+    ///
+    /// Lowered history limits take effect only after the grace period. `is_empty` is whether the shard has no
+    /// data that history limits apply to.
     pub(crate) fn apply_settings(&mut self, settings: &Arc<Settings>, is_empty: bool) -> Result<(), Refusal> {
         if settings.revision <= self.settings.revision {
             return Err(Refusal::NoChange);
         }
-        // The first settings of a new room lower nothing. A restored room has revision 0 as well.
+        // The first settings of a new room do not count as lowering the limits. A restored room also has
+        // revision 0, but is not empty.
         if self.settings.revision > 0 || !is_empty {
             self.hold_history_limits(settings);
         }
@@ -165,9 +180,10 @@ impl CommonState {
         if is_same { Err(Refusal::NoChange) } else { Ok(EventKind::Noted) }
     }
 
-    /// Raises the feature level, also to one that this program does not support.
-    /// [`EventKind::LevelRaised`] then makes this node stop. The node must not stop before that,
-    /// because a raise above the level of any node is refused.
+    /// Raises the feature level, even to a level that this binary does not support.
+    ///
+    /// In that case, the resulting [`EventKind::LevelRaised`] stops the node. The node must not stop earlier,
+    /// because the directory rejects a level that any registered node does not support.
     pub(crate) fn raise_level(&mut self, level: FeatureLevel) -> Result<EventKind, Refusal> {
         if level <= self.level {
             return Err(Refusal::NoChange);
@@ -180,12 +196,11 @@ impl CommonState {
     }
 }
 
-/// Generates the methods that both state machines share. The queries are answered from the common
-/// state and the replay buffer.
+/// Generates `apply` and the accessors that the directory and the channel shards have in common.
 macro_rules! common_queries {
     ($machine:ty) => {
         impl $machine {
-            /// Applies an entry. Calls `outcome` once for each proposal, in order.
+            /// Applies a log entry. Calls `outcome` with the result of each proposal, in order.
             pub fn apply(&mut self, entry: &Entry, mut outcome: impl FnMut(&Proposal, Outcome)) {
                 self.begin(entry);
                 for proposal in &entry.proposals {
@@ -195,27 +210,31 @@ macro_rules! common_queries {
                 self.end();
             }
 
-            /// Position of the last event.
+            /// Returns the position of the latest event.
             pub fn position(&self) -> Position {
                 self.state.common.position
             }
 
-            /// Number of the last entry applied.
+            /// Returns the log index of the last applied entry.
             pub fn index(&self) -> Index {
                 self.state.common.index
             }
 
-            /// Time of the last entry. Goes back only if a clock was ahead by more than a day, and is right again.
+            /// Returns the time of the last applied entry, in Unix milliseconds.
+            ///
+            /// It only goes backwards when a clock that was more than a day ahead is corrected.
             pub fn time_ms(&self) -> u64 {
                 self.state.common.time_ms
             }
 
-            /// How far the log's time has jumped ahead, as long as that may be the error of a clock; else 0.
+            /// Returns the size in milliseconds of a forward clock jump that may still be a clock error, or 0
+            /// if there is none.
             pub fn doubted_jump_ms(&self) -> u64 {
                 self.time_ms() - self.age_ms()
             }
 
-            /// See [`CommonState::age_ms`].
+            /// Returns the current Unix time in milliseconds for expiry decisions: the log time minus any
+            /// unconfirmed clock jump.
             pub fn age_ms(&self) -> u64 {
                 self.state.common.age_ms()
             }
@@ -228,12 +247,14 @@ macro_rules! common_queries {
                 self.state.common.grace.period
             }
 
-            /// The history limits that are in force: those of the settings, unless they were lowered recently.
+            /// Returns the effective history limits. Recently lowered limits only take effect after the grace
+            /// period.
             pub fn history_limits(&self) -> HistoryLimits {
                 self.state.common.history_limits()
             }
 
-            /// Time between the last [`CommonCommand::Sweep`] and the last entry.
+            /// Returns the log time in milliseconds since the last [`CommonCommand::Sweep`], the periodic
+            /// command that triggers a snapshot.
             pub fn unswept_ms(&self) -> u64 {
                 self.time_ms().abs_diff(self.state.common.grace.swept_ms)
             }
@@ -246,7 +267,8 @@ macro_rules! common_queries {
                 self.state.common.level
             }
 
-            /// Status of a position of `lineage` in the current history.
+            /// Returns whether `position`, numbered under `lineage`, is still part of this shard's log. See
+            /// [`PositionStatus`] for the cases.
             pub fn position_status(&self, lineage: Lineage, position: Position) -> PositionStatus {
                 self.state.common.position_status(lineage, position)
             }
@@ -255,14 +277,14 @@ macro_rules! common_queries {
                 self.state.common.lineage()
             }
 
-            /// The lineage under which the event at `position` was numbered. Both are part of its
-            /// msgid.
+            /// Returns the log lineage in which the event at `position` was created. The event's IRC `msgid`
+            /// contains both values.
             pub fn lineage_at(&self, position: Position) -> Lineage {
                 self.state.common.lineage_at(position)
             }
 
-            /// Numbers the following events under `lineage`. Must be called at the same position on
-            /// every replica.
+            /// Starts a new log lineage for all subsequent events. Every replica must call this at the same
+            /// position.
             pub fn begin_lineage(&mut self, lineage: Lineage) {
                 self.state.common.begin_lineage(lineage);
             }

@@ -1,19 +1,24 @@
-//! Deletions that wait for a grace period, so that a wrong configuration that is corrected in time deletes nothing.
+//! Deletions that wait for a grace period, so that a configuration mistake deletes nothing if it is corrected
+//! in time.
 //!
-//! This file has what all shards share: deadlines, the period, and history limits that were lowered. Accounts are in
-//! `directory/managed_accounts.rs`, channels in `channels/declared.rs`. Nothing is deleted by time alone: a background
-//! job proposes [`CommonCommand::Delete`](crate::command::CommonCommand::Delete).
+//! This file contains the parts that all shards share: deadlines, the grace period and lowered history
+//! limits. Accounts are handled in `directory/managed_accounts.rs`, and channels in `channels/declared.rs`.
+//! An expired deadline deletes nothing by itself: a background job must propose
+//! [`CommonCommand::Delete`](crate::command::CommonCommand::Delete).
 
 pub use chat_entry::deletions::{Deletion, GracePeriod, INITIAL_GRACE_PERIOD_MS, SINCE, Subject};
 use serde::{Deserialize, Serialize};
 
 use crate::{common::CommonState, event::EventKind, outcome::Refusal, settings::Settings};
 
-/// Start and end of a grace period, in the log's time. It ends when the shard has aged that far, so neither a jump of a
-/// clock nor the day after a long pause shortens it.
+/// Start and end of the grace period of a pending deletion, in Unix milliseconds.
+///
+/// The end is compared with a clock that ignores unconfirmed jumps. A clock jump therefore does not shorten
+/// the period, and no period ends on the first day after a long downtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deadline {
-    /// It identifies the deletion: a late command does not concern a later deletion of the same thing.
+    /// Start of the grace period. It also identifies the deletion, so that a delayed command cannot match a
+    /// later deletion of the same object.
     pub since_ms: u64,
     pub due_ms: u64,
 }
@@ -23,7 +28,8 @@ impl Deadline {
         age_ms >= self.due_ms || self.due_ms == self.since_ms
     }
 
-    /// A shorter period may be a typo, so it does not apply to deletions that wait already.
+    /// Extends the grace period to `period_ms`, but never shortens it. A shorter period may be a typo, so it
+    /// must not affect pending deletions.
     pub(crate) fn extend(&mut self, period_ms: u64) {
         self.due_ms = self.due_ms.max(self.since_ms.saturating_add(period_ms));
     }
@@ -33,7 +39,7 @@ impl Deadline {
 pub struct HistoryLimits {
     pub max_age_ms: u64,
     pub max_messages: u32,
-    /// Of one shard.
+    /// Maximum size of the history of one shard, in bytes.
     pub max_bytes: u64,
 }
 
@@ -46,7 +52,7 @@ impl HistoryLimits {
         }
     }
 
-    /// The higher of each limit.
+    /// Returns the field-wise maximum of `self` and `other`.
     pub fn highest(self, other: Self) -> Self {
         Self {
             max_age_ms: self.max_age_ms.max(other.max_age_ms),
@@ -55,37 +61,43 @@ impl HistoryLimits {
         }
     }
 
-    /// Whether these limits keep every message that the others keep.
+    /// Returns whether every limit in `self` is at least as high as in `other`.
     fn covers(self, other: Self) -> bool {
         self.highest(other) == self
     }
 }
 
-/// History limits that stay in force although the settings have lower ones.
+/// Previous history limits that remain in effect during the grace period after the configured limits were
+/// lowered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldLimits {
     pub limits: HistoryLimits,
     pub deadline: Deadline,
 }
 
-/// Part of each shard's state from feature level [`SINCE`] on.
+/// Per-shard state for deletions that wait for a grace period. Stored from feature level [`SINCE`] on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Grace {
     pub(crate) period: GracePeriod,
     pub(crate) held: Option<HeldLimits>,
-    /// Time of the last sweep, or of the rise to this level.
+    /// Log time of the last `Sweep` command, which triggers a periodic snapshot. Initially the time at which
+    /// the feature level reached [`SINCE`].
     pub(crate) swept_ms: u64,
 }
 
 impl CommonState {
-    /// The deadline of a deletion that begins to wait now; none at feature levels that delete at once.
+    /// Returns the deadline for a deletion whose grace period starts now. Returns `None` at feature levels
+    /// that delete immediately.
     pub(crate) fn new_deadline(&self) -> Option<Deadline> {
         let since_ms = self.time_ms;
         let due_ms = since_ms.saturating_add(self.grace.period.period_ms);
         (self.level >= SINCE).then_some(Deadline { since_ms, due_ms })
     }
 
-    /// The caller extends its own deadlines.
+    /// Replaces the grace period if `period` has a higher revision, and extends the deadline for lowered
+    /// history limits.
+    ///
+    /// The caller must extend the deadlines of pending account or channel deletions.
     pub(crate) fn set_grace_period(&mut self, period: GracePeriod) -> Result<EventKind, Refusal> {
         if period.revision <= self.grace.period.revision {
             return Err(Refusal::NoChange);
@@ -97,13 +109,20 @@ impl CommonState {
         Ok(EventKind::DeletionsChanged)
     }
 
-    /// Refuses the deletion unless its subject has this deadline, and may go now.
-    pub(crate) fn check_deletion(&self, deletion: &Deletion, found: Option<Deadline>) -> Result<(), Refusal> {
-        let may_go = |deadline: Deadline| {
+    /// Checks that `deletion` may be carried out now. `pending` is the deadline of the object to delete, if
+    /// it has one.
+    ///
+    /// The deletion must match that deadline, and must be either due or confirmed by an administrator.
+    pub(crate) fn check_deletion(
+        &self,
+        deletion: &Deletion,
+        pending: Option<Deadline>,
+    ) -> Result<(), Refusal> {
+        let may_delete = |deadline: Deadline| {
             deadline.since_ms == deletion.since_ms
                 && (deletion.is_confirmed || deadline.is_due(self.age_ms()))
         };
-        if found.is_some_and(may_go) { Ok(()) } else { Err(Refusal::NoChange) }
+        if pending.is_some_and(may_delete) { Ok(()) } else { Err(Refusal::NoChange) }
     }
 
     pub(crate) fn sweep(&mut self) -> Refusal {
@@ -111,13 +130,14 @@ impl CommonState {
         Refusal::NoChange
     }
 
-    /// The limits that are in force.
+    /// Returns the effective history limits. Recently lowered limits only take effect after the grace period.
     pub(crate) fn history_limits(&self) -> HistoryLimits {
         let wanted = HistoryLimits::of(&self.settings);
         self.grace.held.map_or(wanted, |held| held.limits.highest(wanted))
     }
 
-    /// Keeps the present limits in force if the next settings lower one. Each lowering restarts the period.
+    /// Keeps the current history limits in effect for a grace period if the `next` settings lower any of
+    /// them. Lowering a limit again restarts the period.
     pub(crate) fn hold_history_limits(&mut self, next: &Settings) {
         let wanted = HistoryLimits::of(next);
         if !wanted.covers(HistoryLimits::of(&self.settings))
@@ -130,7 +150,7 @@ impl CommonState {
         self.grace.held.take_if(|held| wanted.covers(held.limits));
     }
 
-    /// Lets the limits of the settings take effect.
+    /// Ends the grace period for lowered history limits, so that the configured limits take effect.
     pub(crate) fn release_history_limits(&mut self, deletion: &Deletion) -> Result<EventKind, Refusal> {
         self.check_deletion(deletion, self.grace.held.map(|held| held.deadline))?;
         self.grace.held = None;

@@ -1,4 +1,4 @@
-//! Events: the numbered results of `apply`, with enough data to tell clients what happened.
+//! Events: the numbered state changes that `apply` produces, with the data needed to notify clients.
 
 use std::sync::Arc;
 
@@ -12,20 +12,24 @@ use crate::{
     },
 };
 
-/// One event of a shard.
+/// A state change in a shard, produced by applying a proposal.
 ///
-/// Events are kept for the resume window, so they carry the prefix that their actor had at that
-/// point. Lines for connected clients are rendered from the receiver's own directory instead.
+/// Events are retained for clients that resume, so they include the actor's `nick!user@host` prefix at the
+/// time of the event. Lines for connected clients take the prefix from the receiver's replica of the
+/// directory instead.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event {
-    /// Number of the event in its shard: 1..n without gaps.
+    /// Sequence number of the event within its shard. Starts at 1 and has no gaps.
     pub position: Position,
-    /// Unix time in milliseconds; never goes back within a shard. A message may be up to
-    /// [`MAX_LEAD_MS`](crate::channels::MAX_LEAD_MS) ahead of that, so that its conversation has no two of the same time.
+    /// Time of the event, in Unix milliseconds. It does not decrease within a shard, except when a clock jump
+    /// is corrected.
+    ///
+    /// A message may be up to [`MAX_LEAD_MS`](crate::channels::MAX_LEAD_MS) ahead of the log time, so that
+    /// timestamps are unique within its conversation.
     pub time_ms: u64,
-    /// Directory position that must be delivered before this event.
+    /// Position in the directory shard up to which events must be delivered before this event.
     pub directory_position: Position,
-    /// The user who caused the event; none for background jobs.
+    /// The user who caused the event, or `None` if a background job caused it.
     pub actor: Option<UserId>,
     pub kind: EventKind,
 }
@@ -92,13 +96,13 @@ pub enum EventKind {
     TokenConfirmed {
         session: SessionId,
     },
-    /// A session ended, and its user has others.
+    /// A session was closed, but its user remains in the room.
     SessionClosed {
         user: UserId,
         session: SessionId,
     },
-    /// The user's last session ended. Its nick is still taken, and the shards in `reach` have yet
-    /// to forget it.
+    /// The user's last session was closed. The nick stays reserved until all shards in `reach` have removed
+    /// the user.
     Closing {
         user: UserId,
         sessions: Vec<SessionId>,
@@ -106,8 +110,10 @@ pub enum EventKind {
         reason: String,
         reach: Vec<ShardId>,
     },
-    /// The nick is free. This event is the QUIT; it is delivered only after the events in
-    /// `forgotten`.
+    /// The nick of a departed user was released. Clients see this event as the user's QUIT.
+    ///
+    /// It is delivered only after the shard events listed in `forgotten`, which removed the user from its
+    /// channels.
     NickReleased {
         user: UserId,
         prefix: Arc<str>,
@@ -118,11 +124,12 @@ pub enum EventKind {
     // Channel shards. `prefix` is that of the actor at the time.
     Joined {
         channel: ChannelId,
-        /// As the creator typed it.
+        /// Name of the channel, spelled as its creator typed it.
         name: Arc<str>,
         prefix: Arc<str>,
         real_name: String,
-        /// Whether this join created the channel. The member is then an operator, and `+nt` is set.
+        /// Whether this join created the channel. If so, the user becomes a channel operator and `+nt` is
+        /// set.
         created: bool,
     },
     Parted {
@@ -160,16 +167,16 @@ pub enum EventKind {
     },
     Message {
         target: Target,
-        /// Name of the channel; empty for direct messages.
+        /// Name of the channel. Empty for direct messages.
         #[serde(deserialize_with = "crate::shared_text::deserialize")]
         name: Arc<str>,
         message: Arc<Message>,
-        /// Number in its conversation, 1..n; 0 for STATUSMSG and most TAGMSG, which are not in any
-        /// history.
+        /// Sequence number of the message within its conversation, starting at 1. It is 0 for STATUSMSG and
+        /// most TAGMSG, which are not stored in history.
         number: u64,
         session: SessionId,
     },
-    /// The shard forgot the user, which left these channels for good.
+    /// The shard removed a departed user from its state, including from the listed channels.
     Forgotten {
         user: UserId,
         channels: Vec<ChannelId>,
@@ -188,15 +195,16 @@ pub enum EventKind {
     ToleranceChanged {
         node_failures: u16,
     },
-    /// A client of an account got a further session of its user.
+    /// An additional session was opened for an existing signed-in user.
     SessionOpened {
         user: UserId,
         session: SessionId,
         request: u64,
-        /// Since when the user had no client, if it had none.
+        /// Time since which the user had been without a session, or `None` if the user already had a session.
+        /// It is 0 if the user was a mailbox, the placeholder for an offline account.
         absent_since_ms: Option<u64>,
     },
-    /// The user signed in, or is not signed in any more.
+    /// The user signed in to an account, or was signed out if `account` is `None`.
     AccountChanged {
         user: UserId,
         prefix: Arc<str>,
@@ -205,7 +213,7 @@ pub enum EventKind {
     PasswordChanged {
         account: String,
     },
-    /// The account is gone. These users were signed in.
+    /// An account was deleted. `users` lists the users who were signed in to it.
     AccountDeleted {
         account: String,
         users: Vec<UserId>,
@@ -218,11 +226,11 @@ pub enum EventKind {
         mask: String,
         is_banned: bool,
     },
-    /// A channel was registered, or is not registered any more, or its access list has changed.
+    /// A channel was registered or unregistered, or its access list changed.
     RegistrationChanged {
         channel: ChannelId,
     },
-    /// Of interest to this user alone.
+    /// The user's read marker for `target` was updated. Only that user is notified.
     ReadMarked {
         user: UserId,
         target: String,
@@ -231,62 +239,67 @@ pub enum EventKind {
         account: String,
         is_on: bool,
     },
-    /// A certificate signs in to this account from now on, or not any more.
+    /// A TLS client certificate was added to or removed from an account.
     CertificateChanged {
         account: String,
         signs_in: bool,
     },
-    /// Messages of deleted accounts are removed: from a channel shard, or, says the directory, from all. In a
-    /// replay buffer, this also takes the place of an erased message.
+    /// Messages of deleted accounts were erased.
+    ///
+    /// In a channel shard, the event covers that shard. In the directory, it confirms that all shards are
+    /// done. Replay buffers also use it as the placeholder for an erased message.
     Erased,
-    /// For everybody who is connected.
+    /// A server operator sent an announcement to all connected users.
     Announced {
         prefix: Arc<str>,
         text: String,
     },
-    /// A token signs in to an account from now on, or not any more.
+    /// A device token was added to or removed from an account.
     DevicesChanged,
-    /// The owner of an account has signed out everywhere. These sessions have ended.
+    /// The owner of an account signed out on all devices, which closed the listed sessions.
     SignedOut {
         sessions: Vec<SessionId>,
     },
     MailboxOpened {
         user: UserId,
     },
-    /// A client without a session has registered an account.
+    /// An account was registered by a client that has no session yet.
     AccountRegistered {
         account: String,
         request: u64,
     },
-    /// The identity provider has said something new about the owner of an account.
+    /// New claims from the identity provider about an account's owner were recorded.
     Attested,
-    /// The administrators' entry of an account is gone. These sessions have ended.
+    /// A managed account was locked because administrators removed it from the configuration. The listed
+    /// sessions were closed.
     AccountLocked {
         account: String,
         sessions: Vec<SessionId>,
     },
 
     // Every shard.
-    /// The grace period has changed, or something that waited for it was deleted. No client is told.
+    /// The grace period changed, or a pending deletion was carried out. Clients are not notified.
     DeletionsChanged,
-    /// The state has changed in a way that no other client is told of.
+    /// The state changed in a way that other clients are not notified of.
     Noted,
 
     // Channel shards.
-    /// The messages of an account are gone from these channels, and from the direct conversations of these people,
-    /// who knew it by this nick.
+    /// An account's messages were erased from the listed channels and from its direct conversations.
+    ///
+    /// `readers` lists the other party of each direct conversation, with the nick under which that party knew
+    /// the account.
     MessagesErased {
         channels: Vec<ChannelId>,
         readers: Vec<(PersonId, Arc<str>)>,
     },
 
     // Directory.
-    /// Those of the actor's person.
+    /// The preferences of the acting user changed.
     PreferencesChanged,
 }
 
 impl Event {
-    /// The sender, if this is a message.
+    /// Returns the sender if this event is a message.
     pub fn author(&self) -> Option<PersonId> {
         let EventKind::Message { message, .. } = &self.kind else { return None };
         Some(PersonId::of(self.actor?, message.author().map(|account| account.number)))
@@ -294,7 +307,10 @@ impl Event {
 }
 
 impl EventKind {
-    /// The user whose change everybody sees who shares a channel with it, if the event is such a change.
+    /// Returns the affected user if this event is a QUIT or a change of nick, away status, real name or
+    /// account.
+    ///
+    /// These events are shown to everyone who shares a channel with that user.
     pub fn changes_user(&self) -> Option<UserId> {
         match self {
             Self::NickChanged { user, .. }

@@ -1,20 +1,19 @@
-//! State machines of a chat service. They are pure, without I/O, clock or randomness: everything
-//! that `apply` reads is in the log.
+//! The state machines of the chat service. They are pure: `apply` does no I/O, reads no clock and uses no
+//! randomness. All its input comes from the log.
 //!
 //! A room has one [`directory::Directory`] (shard 0: users, sessions, nodes) and S
-//! [`channels::ChannelShard`]s (shards 1..=S: channels, messages, history). Each applies the
-//! [`entry::Entry`]s of its own log in order and reports the outcome of every proposal. Equal
-//! states have equal bytes ([`snapshot`]). [`replay::replay`] finds the events that a client
-//! missed.
+//! [`channels::ChannelShard`]s (shards 1..=S: channels, messages, history). Each state machine applies the
+//! [`entry::Entry`]s of its own log in order and reports the outcome of every proposal. Equal states encode
+//! to equal bytes ([`snapshot`]). [`replay::replay`] finds the events that a client missed.
 //!
-//! States contain ordered maps only: the order of a hash map, and with it the bytes, could differ
-//! between nodes.
+//! The state contains only ordered maps. The iteration order of a hash map could differ between nodes, and so
+//! could the encoded bytes.
 //!
 //! - Input: the modules that are re-exported from `chat-entry`. Output: `event.rs`, `outcome.rs`.
-//! - The machines: `directory/mod.rs`, `channels/mod.rs`, and what they share: `common.rs`, `producers.rs`,
-//!   `clock.rs`, `deletions.rs`, `names.rs`.
-//! - Resume: `replay.rs`, `replay_buffer.rs`, `nick_history.rs`.
-//! - To save memory: `small_map.rs`.
+//! - The state machines: `directory/mod.rs`, `channels/mod.rs`.
+//! - Code that both share: `common.rs`, `producers.rs`, `clock.rs`, `deletions.rs`, `names.rs`.
+//! - Session resume: `replay.rs`, `replay_buffer.rs`, `nick_history.rs`.
+//! - A memory-efficient map: `small_map.rs`.
 
 pub mod channels;
 mod clock;

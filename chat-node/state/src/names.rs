@@ -1,28 +1,30 @@
-//! Checks and folding of names for `apply`. They and the masks decide what `apply` does, so
-//! changing them requires a new feature level.
+//! Validation and case folding of names. These functions and the mask matching determine the result of
+//! `apply`, so changing them requires a new feature level.
 
 pub(crate) use chat_protocol::{
     mask::{Mask, glob},
     name::{is_channel, is_key, is_nick},
 };
 
-/// Maximum length of a user name, host or real name. Sessions advertise less.
+/// Maximum length of a user name, host or real name, in bytes. The limits advertised to clients are lower.
 pub(crate) const MAX_USER_FIELD_BYTES: usize = 255;
 
-/// ASCII case folding (`CASEMAPPING=ascii`).
+/// Returns `name` in ASCII lowercase, for case-insensitive comparison (`CASEMAPPING=ascii`).
 pub(crate) fn folded(name: &str) -> String {
     name.to_ascii_lowercase()
 }
 
-/// Whether `part` can be a part of `nick!user@host`: nothing in it ends the part or the line early.
+/// Returns whether `part` is a valid component of a `nick!user@host` prefix. It must be non-empty, within the
+/// length limit, and free of separators and control characters.
 pub(crate) fn is_prefix_part(part: &str) -> bool {
     !part.is_empty()
         && part.len() <= MAX_USER_FIELD_BYTES
         && !part.chars().any(|c| c.is_control() || c == ' ' || c == '!' || c == '@')
 }
 
-/// The longest beginning of `text` that fits. Sessions truncate first; this covers settings that
-/// changed in between.
-pub(crate) fn cut(text: &str, limit: u16) -> &str {
-    chat_protocol::name::cut(text, usize::from(limit))
+/// Truncates `text` to at most `max_bytes` bytes.
+///
+/// The session layer already truncates text before proposing it, but the limit may have changed since then.
+pub(crate) fn cut(text: &str, max_bytes: u16) -> &str {
+    chat_protocol::name::cut(text, usize::from(max_bytes))
 }

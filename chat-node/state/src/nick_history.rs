@@ -1,4 +1,4 @@
-//! The prefix (`nick!user@host`) that each user had at each point of a replay.
+//! Looks up the prefix (`nick!user@host`) that a user had at a given point of a replay.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,17 +12,17 @@ use crate::{
     replay_buffer::{Concern, Found},
 };
 
-/// The prefixes that ended in the directory's replay buffer, by a nick change or because the user
-/// left.
+/// The former `nick!user@host` prefixes of users who changed their nick or quit, taken from the directory's
+/// replay buffer.
 ///
-/// An event carries the prefix that its proposer knew. If the event is shown after a later nick
-/// change, it must not carry the old nick any more, although it was proposed before the change. The
-/// same holds after a change that was evicted.
+/// An event stores the prefix that was known when it was proposed. If it is replayed after a nick change, it
+/// must show the new nick, even though it was proposed before the change. This also applies if the nick
+/// change was evicted from the buffer.
 #[derive(Clone, Debug, Default)]
 pub struct NickHistory(BTreeMap<UserId, Vec<(Position, Arc<str>)>>);
 
 impl NickHistory {
-    /// The prefixes that ended after `position`.
+    /// Collects the prefixes that were replaced or released after the directory event at `position`.
     pub fn since(directory: &Directory, position: Position) -> Self {
         let mut nick_history = Self::default();
         let changes = BTreeSet::from([Concern::Acquaintances]);
@@ -36,8 +36,8 @@ impl NickHistory {
         nick_history
     }
 
-    /// `nick!user@host` of a user after the directory's event at `at`; none if its nick was
-    /// released before.
+    /// Returns the user's `nick!user@host` as of the directory event at position `at`. Returns `None` if the
+    /// user had already quit.
     pub fn prefix(&self, directory: &Directory, user: UserId, at: Position) -> Option<Arc<str>> {
         let ends = self.0.get(&user).map_or(&[][..], Vec::as_slice);
         let next = ends.partition_point(|(position, _)| *position <= at);

@@ -4,107 +4,112 @@ use std::sync::Arc;
 
 use crate::{command::FloodLimit, event::Event, ids::Position};
 
-/// Result of a proposal. Each proposal has exactly one, in order.
+/// The result of applying a proposal. Every proposal has exactly one outcome, and outcomes are reported in
+/// log order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     Applied(Arc<Event>),
     Refused(Refusal),
-    /// A duplicate in the node's own stream. The first copy had the outcome.
+    /// The proposal is a retry of one that was already processed, and was ignored. The outcome was reported
+    /// for the first copy.
     Repeated,
 }
 
-/// Reason why a proposal had no effect. The session turns it into a numeric or a FAIL.
+/// The reason why a proposal was rejected. The session layer reports it to the client as an IRC numeric or a
+/// `FAIL` reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    // Rules of the log.
-    /// The node skipped a sequence number; it must resend from `expected`.
+    // Log-level checks.
+    /// The node skipped a sequence number and must resend its proposals starting at `expected`.
     Gap {
         expected: u64,
     },
-    /// The node's incarnation has ended for this shard; the node must register again.
+    /// The shard does not accept proposals from this run (incarnation) of the node. The node must register
+    /// again.
     UnknownNode,
-    /// The session has a later generation, or has ended.
+    /// The session was closed, or has since been resumed on another connection.
     StaleSession,
-    /// The shard has forgotten the user, or cannot rule that out.
+    /// The user has quit and was removed from this shard, or the shard cannot rule that out.
     UnknownUser,
-    /// The command is invalid, or invalid for this shard.
+    /// The command is invalid, or was sent to the wrong kind of shard.
     Malformed,
-    /// Nothing would change: for example a late expiry, a revision that is already in force, or a
-    /// mode that is already set.
+    /// The command would change nothing, for example because it sets a mode that is already set. Outdated
+    /// expiries and settings revisions also get this result.
     NoChange,
 
     // Directory.
     NickInUse,
     InvalidNick,
-    /// No session has this token, or the token is not valid on this connection.
+    /// The resume token is unknown, or is not valid on this connection.
     InvalidToken,
-    /// The nick belongs to an account in which the user is not signed in.
+    /// The nick belongs to an account that the user is not signed in to.
     NickOwned,
-    /// The account exists already.
+    /// An account with this name already exists.
     AccountExists,
-    /// The account is gone, or its password has changed since it was verified.
+    /// The account was deleted or its credentials changed after the sign-in was verified.
     SignInOutdated,
     NotSignedIn,
-    /// The user is signed in to another account, and its past would move with it.
+    /// The user is already signed in to a different account. Switching is not allowed, because the user's
+    /// history would move to the new account.
     OtherAccount,
     NoSuchAccount,
-    /// Only administrators may change this account.
+    /// The account is managed by administrators, so users cannot change it.
     AccountManaged,
     NotServerOperator,
     BannedFromServer {
         reason: String,
     },
 
-    // Channels, with the numeric that reports each refusal.
-    /// 403
+    // Channels. Each comment gives the IRC numeric that reports the rejection.
+    /// The channel does not exist (`ERR_NOSUCHCHANNEL`, 403).
     NoSuchChannel,
-    /// 401
+    /// No user has this nick (`ERR_NOSUCHNICK`, 401).
     NoSuchNick,
-    /// 404
+    /// The user may not send to the channel (`ERR_CANNOTSENDTOCHAN`, 404).
     CannotSend,
-    /// 404, because the message is CTCP
+    /// The channel does not allow CTCP messages (`ERR_CANNOTSENDTOCHAN`, 404).
     NoCtcp,
-    /// 404, because the user has written too much
+    /// The user exceeded the channel's flood limit (`ERR_CANNOTSENDTOCHAN`, 404).
     TooFast(FloodLimit),
-    /// 477
+    /// The user must be signed in to an account (`ERR_NEEDREGGEDNICK`, 477).
     NeedsAccount,
-    /// 405
+    /// The user has joined the maximum number of channels (`ERR_TOOMANYCHANNELS`, 405).
     TooManyChannels,
-    /// 441
+    /// The target user is not in the channel (`ERR_USERNOTINCHANNEL`, 441).
     UserNotInChannel,
-    /// 442
+    /// The requesting user is not in the channel (`ERR_NOTONCHANNEL`, 442).
     NotOnChannel,
-    /// 443
+    /// The invited user is already in the channel (`ERR_USERONCHANNEL`, 443).
     UserOnChannel,
-    /// 471
+    /// The channel has reached its member limit (`ERR_CHANNELISFULL`, 471).
     ChannelFull,
-    /// 473
+    /// The channel is invite-only (`ERR_INVITEONLYCHAN`, 473).
     InviteOnly,
-    /// 474
+    /// The user is banned from the channel (`ERR_BANNEDFROMCHAN`, 474).
     Banned,
-    /// 475
+    /// The channel key is missing or wrong (`ERR_BADCHANNELKEY`, 475).
     BadKey,
-    /// 478
+    /// A list, such as a channel's ban list, has reached its maximum size (`ERR_BANLISTFULL`, 478).
     ListFull,
-    /// 482
+    /// The user is not a channel operator (`ERR_CHANOPRIVSNEEDED`, 482).
     NotOperator,
-    /// 482, because the other member has a higher rank
+    /// The target member has a higher rank than the requesting user (`ERR_CHANOPRIVSNEEDED`, 482).
     HigherRank,
-    /// 479 / 476
+    /// The channel name is invalid (`ERR_BADCHANMASK`, 476).
     BadChannelName,
-    /// JOIN of a channel that the user is already in. The client gets no reply.
+    /// The user sent JOIN for a channel that it is already in. The client gets no reply.
     AlreadyJoined,
 
-    // Messages with an id.
-    /// The message is already stored, at this position.
+    // Messages with a client-assigned ID.
+    /// A message with this ID was already stored, at `position`.
     Duplicate {
         position: Position,
     },
-    /// The id is below the window within which duplicates are recognised.
+    /// The message ID is too old to be checked for duplicates.
     DuplicateWindow,
-    /// The id was already used for another message.
+    /// The message ID was already used for a different message.
     IdReused,
 
-    /// The message to delete is not in history any more.
+    /// The message to delete is no longer in the history.
     NoSuchMessage,
 }

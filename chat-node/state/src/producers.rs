@@ -1,4 +1,4 @@
-//! Ordered streams of proposals from the nodes to a shard.
+//! Orders and deduplicates the proposals that each node sends to a shard.
 
 use std::collections::BTreeMap;
 
@@ -10,30 +10,29 @@ use crate::{
     outcome::{Outcome, Refusal},
 };
 
-/// The nodes that propose to a shard. A proposal is either the next of its node's stream, a
-/// duplicate, or refused.
+/// Tracks the last sequence number of each node that proposes to a shard, to detect duplicates and gaps.
 ///
-/// A node numbers its proposals to a shard 1, 2, 3 … If a result is unknown, the node retries under
-/// the same number. So a retry can neither overtake earlier proposals nor be applied twice.
+/// A node numbers its proposals to a shard 1, 2, 3 … If the result of a proposal is unknown, the node retries
+/// with the same number. A retry can therefore neither overtake earlier proposals nor be applied twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Producers {
     open: BTreeMap<Incarnation, Producer>,
-    /// Incarnations up to this one that are not open have ended, whether they ever proposed here or
-    /// not.
+    /// The highest node incarnation (process run) that was dropped. All incarnations up to this one are
+    /// rejected unless they are in `active`, even if they never proposed to this shard.
     dropped_through: Incarnation,
 }
 
-/// An incarnation of a node, as far as this shard knows it from its proposals.
+/// A shard's record of the proposals from one incarnation (process run) of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Producer {
     pub last_sequence: u64,
-    /// Highest directory position that the node claimed to have seen.
+    /// Highest position of the directory shard that the node has reported in a proposal.
     pub directory_seen: Position,
 }
 
 impl Producers {
-    /// Accepts the stamp if it is the next of its stream. Adds a node that has not proposed here
-    /// before.
+    /// Accepts a proposal if its sequence number is the next one expected from its node. An unknown node is
+    /// added with its first proposal.
     pub(crate) fn admit(&mut self, stamp: Stamp, directory_position: Position) -> Result<(), Outcome> {
         if !self.open.contains_key(&stamp.incarnation) {
             if self.is_ended(stamp.incarnation) {
@@ -53,8 +52,8 @@ impl Producers {
         Ok(())
     }
 
-    /// Like [`Self::admit`], but for the shard that registers the nodes: a node that is not
-    /// registered is unknown.
+    /// Like [`Self::admit`], but rejects nodes that are not registered. Used by the directory shard, where
+    /// nodes register explicitly.
     pub(crate) fn admit_registered(
         &mut self,
         stamp: Stamp,
@@ -71,21 +70,22 @@ impl Producers {
         self.open.insert(incarnation, Producer { last_sequence: 0, directory_seen: Position(0) });
     }
 
-    /// Ends an incarnation. Returns false if it had ended before.
+    /// Stops accepting proposals from a node incarnation. Returns `false` if it was already dropped.
     pub(crate) fn drop_node(&mut self, incarnation: Incarnation) -> bool {
-        let over = self.is_ended(incarnation) && !self.open.contains_key(&incarnation);
+        let was_dropped = self.is_ended(incarnation) && !self.open.contains_key(&incarnation);
         self.open.remove(&incarnation);
         self.dropped_through = self.dropped_through.max(incarnation);
-        !over
+        !was_dropped
     }
 
-    /// Whether an incarnation that is not open has ended, so that it cannot be added. 0 is no node.
+    /// Returns whether `incarnation` is too old to be added as a new producer. Incarnation 0 identifies no
+    /// node and is never added.
     fn is_ended(&self, incarnation: Incarnation) -> bool {
         incarnation <= self.dropped_through || incarnation == Incarnation(0)
     }
 
-    /// The lowest directory position that an open node claimed to have seen: every open node has
-    /// seen it.
+    /// Returns the highest position of the directory shard that all active nodes have reported seeing, or 0
+    /// if no node is active.
     pub fn min_directory_seen(&self) -> Position {
         self.open.values().map(|producer| producer.directory_seen).min().unwrap_or(Position(0))
     }

@@ -14,20 +14,23 @@ use crate::{
     replay_buffer::{Concern, Found},
 };
 
-/// Channels with more members are large: what is said about their members costs a line for each of the others.
+/// Member count above which a channel is considered large. Every join, part or quit in a channel costs one
+/// line per member.
 pub const LARGE_CHANNEL: usize = 1_000;
-/// If clearly more people came to or left a large channel, a replay does not show them.
+/// Approximate limit on the joins and parts that are replayed for a large channel. Above the limit, they are
+/// all omitted.
 const MAX_SHOWN_IN_LARGE: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Replay {
     pub gaps: Vec<Gap>,
-    /// In the order in which the client is to be shown them.
+    /// The missed events, in the order in which they must be sent to the client.
     pub events: Vec<Replayed>,
-    /// Users that were forgotten in a shared channel and whose nick is not released yet: their QUIT
-    /// is still to come.
+    /// Users who shared a channel with the client and have disconnected, but whose QUIT has not been sent
+    /// yet. The QUIT follows when their nick is released.
     pub pending_quits: BTreeSet<UserId>,
-    /// Number of events that were read: those that concern the user, whether they are shown or not.
+    /// Number of events that were read from the replay buffers, including those that are not shown to the
+    /// client.
     pub read: usize,
 }
 
@@ -35,54 +38,54 @@ pub struct Replay {
 pub struct Replayed {
     pub shard: ShardId,
     pub event: Arc<Event>,
-    /// Directory position that the client has reached when it is shown this event. The names in the
-    /// line are those at that position.
+    /// Position in the directory shard that the client has reached at this event. The event is rendered with
+    /// the nicks as of that position.
     pub directory_at: Position,
 }
 
-/// Events that the client missed and that were evicted from the replay buffer.
+/// Missed events that cannot be replayed because they were evicted from the replay buffer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Gap {
-    /// In a channel that the user was in when the replay begins; it may have left since. `oldest`
-    /// is the position of the oldest event in the shard's replay buffer.
+    /// Events are missing from a channel that the user was in at the start of the replay. The user may have
+    /// left since.
+    ///
+    /// `oldest` is the position of the oldest event in the shard's replay buffer.
     Channel { channel: ChannelId, name: Arc<str>, oldest: Position },
-    /// Direct messages, invitations, or the event by which the user left a channel. In the
-    /// directory, the user's own nick change.
+    /// Events addressed to the user are missing: direct messages, invitations, or the user's own departure
+    /// from a channel. In the directory shard, the user's own nick change is missing.
     Direct { shard: ShardId, oldest: Position },
 }
 
-/// The events that `user` missed after the positions in `seen`. The client has seen nothing of a
-/// shard that `seen` does not name. Every state machine must have been applied up to its position
-/// in `seen`.
+/// Returns the events that `user` missed after the positions in `seen`.
+///
+/// A shard that is missing from `seen` is replayed from its start. Every state machine must have been applied
+/// up to its position in `seen`.
 ///
 /// Events that are still in the replay buffers are replayed exactly:
-/// - Channel events, direct messages with own echoes, TAGMSG and STATUSMSG are shown if the user
-///   was a member (of the required rank) at that position. This is found by going back from the
+/// - Channel events, direct messages with their echoes, TAGMSG and STATUSMSG are shown if the user was a
+///   member (of the required rank) at that position. Past membership is derived by undoing changes to the
 ///   current membership.
 /// - Changes of nick, away status, real name and account are shown if the two users shared a channel at that
-///   point of the merged order. A QUIT (`NickReleased`) is shown if they shared one when a shard
-///   forgot the user who left.
-/// - A gap in a channel is reported only if an event of *that channel* was evicted, not because the
-///   window moved past a quiet client. The QUIT of a member counts as such an event if it was
-///   evicted and the client had passed only the `Forgotten` event before it, which clients do not
-///   see.
-/// - Who came to or left a large channel is not shown if they were many.
+///   point of the merged order. A QUIT (`NickReleased`) is shown if they shared a channel when a shard
+///   removed the departed user (`Forgotten`).
+/// - A gap in a channel is reported only if an event of *that channel* was evicted. An idle client gets no
+///   gap just because the buffer has moved on. An evicted QUIT of a member counts as such an event if the
+///   client had only passed the preceding `Forgotten` event, which clients do not see.
+/// - Joins and parts in a large channel are omitted if there are too many.
 ///
-/// Where the answer is not known any more, these rules apply:
-/// - A node may deliver a nick change before a JOIN whose proposer had not seen the change yet.
-///   Such a change counts as after the JOIN, unless the client names the change or a later
-///   directory position. With such a JOIN, the client is told a position to name
-///   ([`names_changed`]).
-/// - A QUIT whose `Forgotten` event was evicted is shown. If the QUIT itself was evicted, it is
-///   known only for the last 1,024 users who left.
-/// - A gap in a channel that has ended since is reported as long as the event by which the user
-///   left the channel is in the replay buffer. After that, the leave itself is reported as missing.
-/// - A gap is not reported if it held only an invitation in a shard where the user never acted, or
-///   only own messages to a channel from outside.
+/// Where the exact information is no longer available, these rules apply:
+/// - A node may deliver a nick change before a JOIN whose proposer had not seen the change yet. The change is
+///   ordered after the JOIN, unless the client reports the change's directory position or a later one. The
+///   client receives the position to report together with such a JOIN ([`may_have_user_changes`]).
+/// - A QUIT whose `Forgotten` event was evicted is shown. An evicted QUIT is detected only for the last 1,024
+///   users who left.
+/// - A gap in a channel that no longer exists is reported as long as the user's departure from the channel is
+///   in the replay buffer. After that, the departure itself is reported as missing.
+/// - A gap is not reported if it contained only an invitation in a shard where the user never acted, or only
+///   the user's own messages to a channel that it was not in.
 ///
-/// The streams are merged by time, but within the order of the log: an event comes after the
-/// directory events that its proposer had seen, and a `NickReleased` after the `Forgotten` events
-/// that it names.
+/// Events of different shards are merged by time, subject to causal order. An event comes after the directory
+/// events that its proposer had seen. A `NickReleased` comes after the `Forgotten` events that it lists.
 pub fn replay<'a>(
     user: UserId,
     directory: &'a Directory,
@@ -98,8 +101,8 @@ pub fn replay<'a>(
         read
     };
     let events = view.merge();
-    // Report this gap only if the client would not recognise itself in the replayed lines. A client
-    // that was disconnected for long and missed nothing gets no gap.
+    // Report this gap only if the replay contains the user's own events, since the client would not recognise
+    // its nick in them. A client that was disconnected for a long time and missed nothing gets no gap.
     if view.is_own_change_evicted(directory)
         && events.iter().any(|replayed| replayed.event.actor == Some(user))
     {
@@ -109,7 +112,7 @@ pub fn replay<'a>(
     Replay { gaps: gaps.into_iter().collect(), events, pending_quits: view.pending_quits, read }
 }
 
-/// The gaps that [`replay`] reports.
+/// Returns only the gaps that [`replay`] would report.
 pub fn gaps<'a>(
     user: UserId,
     directory: &'a Directory,
@@ -123,31 +126,35 @@ pub fn gaps<'a>(
     gaps.into_iter().collect()
 }
 
-/// Whether others saw a change of a user between two directory positions, or may have seen one that
-/// was evicted.
+/// Returns whether any user changed visibly (nick, away status, QUIT, …) between the directory positions
+/// `after` and `up_to`.
+///
+/// Also returns `true` if events after `after` were evicted, since they may have included such a change.
 pub fn names_changed(directory: &Directory, after: Position, up_to: Position) -> bool {
     let replay_buffer = directory.replay_buffer();
     after.0 + 1 < replay_buffer.oldest().0 || replay_buffer.has_change(after, up_to)
 }
 
-/// Whether so many people came and went in a large channel that a replay leaves them out.
+/// Returns whether `channel` is large and had too many joins and parts after `after` to replay them.
 fn is_busy(shard: &ChannelShard, channel: ChannelId, after: Position) -> bool {
     let is_large = shard.channel(channel).is_some_and(|channel| channel.members.len() > LARGE_CHANNEL);
     is_large && shard.replay_buffer().has_more_than(MAX_SHOWN_IN_LARGE, after, Concern::Members(channel))
 }
 
-/// Whether a name change or the QUIT of a user who left the channel may have been evicted.
-fn is_leaver_change_evicted(directory: &Directory, user: UserId, shown: Position) -> bool {
-    last_evicted_change_of(directory, user).is_none_or(|last_evicted_change| last_evicted_change > shown)
+/// Returns whether a nick change or the QUIT of `user`, a former channel member, may have been evicted after
+/// the directory position `seen`.
+fn is_leaver_change_evicted(directory: &Directory, user: UserId, seen: Position) -> bool {
+    last_evicted_change_of(directory, user).is_none_or(|last_evicted_change| last_evicted_change > seen)
 }
 
-/// The newest name change of a user that was evicted; none if the user is gone.
+/// Returns the position of the user's latest profile change (such as a nick change) that was evicted from the
+/// replay buffer. Returns `None` if the user no longer exists.
 fn last_evicted_change_of(directory: &Directory, user: UserId) -> Option<Position> {
     let known = directory.user(user).or_else(|| directory.closing_user(user).map(|closing| &closing.user));
     known.map(|user| user.last_evicted_change)
 }
 
-/// The user's membership of a channel at the current point of the replay.
+/// The resuming user's membership of a channel at the current point of the replay.
 #[derive(Clone, Copy)]
 struct ReplayMember(Member);
 
@@ -158,7 +165,7 @@ impl ReplayMember {
     }
 }
 
-/// The beginning or the end of a membership.
+/// A point at which a user joined or left a channel.
 struct Change {
     position: Position,
     is_in: bool,
@@ -167,28 +174,29 @@ struct Change {
 struct ShardView<'a> {
     shard: &'a ChannelShard,
     after: Position,
-    /// The events after that position that concern the user or a channel that it was in.
+    /// The events after position `after` that affect the resuming user or one of its channels.
     events: Vec<Found<'a>>,
-    /// Position that the replay has reached: that before the next of these events.
+    /// Current position of the replay in this shard: the position just before the next event to replay.
     cursor: Position,
-    /// Memberships of the users that the directory's events name, in order.
+    /// Joins and parts of other users by user and channel, oldest first. Only covers users who appear in the
+    /// missed directory events.
     changes: BTreeMap<(UserId, ChannelId), Vec<Change>>,
 }
 
-/// The user's view at the current point of the replay.
+/// The state of a replay in progress for one resuming user.
 struct View<'a> {
     user: UserId,
-    /// Directory position from which the replay begins.
+    /// Position in the directory shard after which the replay starts.
     directory_seen: Position,
-    /// The directory's events after that position that may have to be shown.
+    /// The missed events of the directory shard that may have to be shown to the user.
     changes: Vec<Found<'a>>,
     shards: BTreeMap<ShardId, ShardView<'a>>,
     membership: BTreeMap<ChannelId, ReplayMember>,
-    /// Users that were forgotten in a shared channel and whose QUIT is still to come.
+    /// Users who have disconnected from a shared channel and whose QUIT has not been replayed yet.
     pending_quits: BTreeSet<UserId>,
 }
 
-/// The memberships that an event begins (`true`) or ends (`false`).
+/// Returns the joins and departures in `event` as `(user, channel, is_join)` tuples.
 fn membership_changes(event: &Event) -> Vec<(UserId, ChannelId, bool)> {
     match (&event.kind, event.actor) {
         (EventKind::Joined { channel, .. }, Some(actor)) => vec![(actor, *channel, true)],
@@ -202,7 +210,8 @@ fn membership_changes(event: &Event) -> Vec<(UserId, ChannelId, bool)> {
 }
 
 impl<'a> View<'a> {
-    /// The view of a client that has seen this much, and the gaps since then.
+    /// Creates the replay state for a client that has seen the positions in `seen`. Also returns the gaps
+    /// caused by evicted events.
     fn before_replay(
         user: UserId,
         directory: &'a Directory,
@@ -211,12 +220,12 @@ impl<'a> View<'a> {
     ) -> (Self, BTreeSet<Gap>) {
         let shards: Vec<&ChannelShard> = shards.into_iter().collect();
         let seen_of = |shard: ShardId| seen.get(&shard).copied().unwrap_or_default();
-        // The client missed no directory events from before the user was opened, and none that precede
-        // an event that it has seen: if they had been for this user, it would have seen them too.
-        let behind_seen = shards
+        // Skip directory events from before the user was created. Also skip those that precede a shard event
+        // that the client has seen: it would have received any that were relevant.
+        let implied_seen = shards
             .iter()
             .filter_map(|shard| shard.replay_buffer().directory_position(seen_of(shard.shard())));
-        let directory_seen = behind_seen.fold(seen_of(ShardId::DIRECTORY).max(Position(user.0)), Ord::max);
+        let directory_seen = implied_seen.fold(seen_of(ShardId::DIRECTORY).max(Position(user.0)), Ord::max);
         let concerned = BTreeSet::from([Concern::Acquaintances, Concern::User(user)]);
         let mut view = Self {
             user,
@@ -237,14 +246,18 @@ impl<'a> View<'a> {
         (view, gaps)
     }
 
-    /// Whether a change of the user's own name is missing in the replay.
+    /// Returns whether the client missed a change to its own user, such as a nick change, that has since been
+    /// evicted.
     fn is_own_change_evicted(&self, directory: &Directory) -> bool {
         last_evicted_change_of(directory, self.user).is_some_and(|last| last > self.directory_seen)
     }
 
-    /// Goes back from the current membership to that after the event at `after`. `changed` are the users whom
-    /// the directory's events name.
-    fn rewind(&mut self, shard: &'a ChannelShard, after: Position, changed: &BTreeSet<UserId>) {
+    /// Reconstructs the user's channel memberships in `shard` as of position `after`, by undoing later
+    /// events.
+    ///
+    /// Also records the joins and parts of `changed_users`, the users who appear in the missed directory
+    /// events.
+    fn rewind(&mut self, shard: &'a ChannelShard, after: Position, changed_users: &BTreeSet<UserId>) {
         for id in shard.channels_of(self.user) {
             if let Some(member) = shard.channel(id).and_then(|channel| channel.member(self.user)) {
                 self.membership.insert(id, ReplayMember(*member));
@@ -271,7 +284,7 @@ impl<'a> View<'a> {
                     } else if let Some(member) = shard.departed(event.position) {
                         self.membership.insert(channel, ReplayMember(*member));
                     }
-                } else if changed.contains(&who) {
+                } else if changed_users.contains(&who) {
                     changes
                         .entry((who, channel))
                         .or_default()
@@ -287,13 +300,13 @@ impl<'a> View<'a> {
         self.shards.insert(shard.shard(), ShardView { shard, after, events, cursor, changes });
     }
 
-    /// Finds the gaps, among them those of the channels that the user was in when the replay
-    /// begins.
+    /// Adds a gap to `gaps` for each of the user's channels in this shard that has evicted events. Adds
+    /// another if events addressed to the user were evicted.
     fn find_gaps(&self, directory: &Directory, view: &ShardView<'_>, gaps: &mut BTreeSet<Gap>) {
         let ShardView { shard, after, .. } = *view;
         let directory_seen = self.directory_seen;
         let oldest = shard.replay_buffer().oldest();
-        let oldest_name = directory.replay_buffer().oldest();
+        let oldest_in_directory = directory.replay_buffer().oldest();
         let quits: Vec<&Forgotten> =
             directory.evicted_releases(directory_seen).filter_map(|user| shard.forgotten(user)).collect();
         for (id, ReplayMember(own)) in self.membership.iter().filter(|(id, _)| id.shard == shard.shard()) {
@@ -309,14 +322,13 @@ impl<'a> View<'a> {
                 shard.channel(*id).is_some_and(|channel| channel.members.iter().any(is_name_evicted))
                     || view.leavers(*id).any(|user| is_leaver_change_evicted(directory, user, shown))
             };
-            // The `Forgotten` event came before the replay, and the QUIT that followed it was
+            // The member was removed (`Forgotten`) before the replay starts, and the QUIT that followed was
             // evicted.
             let is_quit_evicted =
                 |left: &&Forgotten| left.channels.contains(id) && (own.joined..=after).contains(&left.at);
             let quits_evicted = || quits.iter().any(is_quit_evicted);
-            if events_evicted
-                || (directory_seen.0 + 1 < oldest_name.0 && (names_evicted() || quits_evicted()))
-            {
+            let directory_events_evicted = directory_seen.0 + 1 < oldest_in_directory.0;
+            if events_evicted || (directory_events_evicted && (names_evicted() || quits_evicted())) {
                 let name = view.name_of(*id).expect("the channel exists, or the replay buffer has the leave");
                 gaps.insert(Gap::Channel { channel: *id, name, oldest });
             }
@@ -326,15 +338,16 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Applies a mode change to the user's own rank, or reverts it if `back` is set.
-    fn apply_mode_change(&mut self, event: &Event, back: bool) {
+    /// Applies the rank changes in a `ModeChanged` event to the resuming user's membership, or reverts them
+    /// if `undo` is set.
+    fn apply_mode_change(&mut self, event: &Event, undo: bool) {
         let EventKind::ModeChanged { channel, changes, .. } = &event.kind else { return };
         let Some(membership) = self.membership.get_mut(channel) else { return };
         let own = changes.iter().filter_map(|change| match change {
             ModeChange::Member { prefix, user, set, .. } if *user == self.user => Some((*prefix, *set)),
             _ => None,
         });
-        if back {
+        if undo {
             let mut own: Vec<_> = own.collect();
             own.reverse();
             for (prefix, set) in own {
@@ -347,8 +360,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Adds the closing users that were forgotten before the replay begins and whose nick is not
-    /// released yet.
+    /// Adds to `pending_quits` the users who left a shared channel before the replay starts and whose nick is
+    /// not released yet.
     fn add_forgotten_before(&mut self, directory: &Directory) {
         for (user, closing) in directory.closing() {
             let forgotten = closing
@@ -377,14 +390,14 @@ impl<'a> View<'a> {
             let directory_at = changes.peek().map_or(Position(u64::MAX), |found| found.event.position);
             let heads = streams.iter_mut().enumerate().filter_map(|(n, (shard, events))| {
                 let Found { event, directory_position } = events.peek()?;
-                // The directory events that its proposer had seen come first.
+                // The directory events that the proposer of this event had seen come first.
                 let waits = *directory_position >= directory_at;
                 Some(((waits, event.time_ms, *shard), Some(n)))
             });
             let directory_head = changes.peek().map(|Found { event, .. }| {
                 ((self.waits_for_shards(event), event.time_ms, ShardId::DIRECTORY), None)
             });
-            // If every event waits for another one, the oldest comes next.
+            // If every event is waiting for another one, the oldest comes next.
             let Some((_, next)) = heads.chain(directory_head).min_by_key(|(order, _)| *order) else {
                 return shown;
             };
@@ -395,7 +408,7 @@ impl<'a> View<'a> {
             let Found { event, directory_position } = found.expect("the event was peeked");
             passed = passed.max(match next {
                 None => event.position,
-                // Those that still wait for this event have not been passed.
+                // Directory events that are still waiting for this event have not been passed yet.
                 Some(_) => directory_position.min(Position(directory_at.0 - 1)),
             });
             let visible = match next {
@@ -422,7 +435,7 @@ impl<'a> View<'a> {
         })
     }
 
-    /// Applies the next event of a channel shard, and returns whether the user is shown it.
+    /// Advances the replay past an event of a channel shard. Returns whether the event is shown to the user.
     fn shows(&mut self, event: &Event) -> bool {
         let own = event.actor == Some(self.user);
         match &event.kind {
@@ -477,7 +490,7 @@ impl<'a> View<'a> {
     fn shows_directory(&mut self, event: &Event) -> bool {
         match &event.kind {
             EventKind::UserModesChanged { user, .. } => *user == self.user,
-            // It had no channel.
+            // A mailbox is never in a channel.
             EventKind::NickReleased { prefix, .. } if is_mailbox(prefix) => false,
             EventKind::NickReleased { user, forgotten, .. } => {
                 self.pending_quits.remove(user)
@@ -493,12 +506,15 @@ impl<'a> View<'a> {
         })
     }
 
-    /// Whether the two users shared a channel when `other` was forgotten, if that was before the
-    /// replay begins. True if it is not known any more.
+    /// Returns whether `other` shared a channel with the resuming user when it was removed from `shard` at
+    /// position `at`.
+    ///
+    /// Returns `false` if the removal is part of the replay itself, and `true` if the removal event was
+    /// evicted.
     fn shared_before_replay(&self, other: UserId, shard: ShardId, at: Position) -> bool {
         let Some(view) = self.shards.get(&shard) else { return false };
         if at > view.after && at >= view.shard.replay_buffer().oldest() {
-            // The replay has covered it.
+            // The `Forgotten` event is part of the replay, which has already handled it.
             return false;
         }
         match view.shard.replay_buffer().get(at).map(|event| &event.kind) {
@@ -511,7 +527,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether the user was in the channel at a position before the replay.
+    /// Returns whether the resuming user was in `channel` at position `at`, which precedes the replay.
     fn was_in(&self, shard: &ChannelShard, channel: ChannelId, at: Position) -> bool {
         let own = shard.replay_buffer().concerning(at, &BTreeSet::from([Concern::User(self.user)]));
         let next_change = own
@@ -525,13 +541,13 @@ impl<'a> View<'a> {
     }
 }
 
-/// The position before the next event, or the shard's present one.
+/// Returns the position just before `next`, or the shard's latest position if there is no next event.
 fn before_next(next: Option<&Found<'_>>, shard: &ChannelShard) -> Position {
     next.map_or(shard.position(), |next| Position(next.event.position.0 - 1))
 }
 
 impl ShardView<'_> {
-    /// The users who left a channel since the replay begins.
+    /// Returns the users who left `channel` during the replayed period.
     fn leavers(&self, channel: ChannelId) -> impl Iterator<Item = UserId> + '_ {
         self.events
             .iter()
@@ -540,7 +556,8 @@ impl ShardView<'_> {
             .map(|(user, ..)| user)
     }
 
-    /// The name of a channel that exists, or that a user left since the replay begins.
+    /// Returns the name of `channel`. If the channel no longer exists, takes the name from a replayed PART or
+    /// KICK.
     fn name_of(&self, channel: ChannelId) -> Option<Arc<str>> {
         let present = self.shard.channel(channel).map(|channel| &channel.name);
         let left = || {
@@ -553,7 +570,7 @@ impl ShardView<'_> {
         present.or_else(left).cloned()
     }
 
-    /// Whether another user was a member at the current point of the replay.
+    /// Returns whether `user` was a member of `channel` at the current point of the replay.
     fn was_member(&self, user: UserId, channel: ChannelId) -> bool {
         let changes = self.changes.get(&(user, channel)).map_or(&[][..], Vec::as_slice);
         let next = changes.partition_point(|change| change.position <= self.cursor);

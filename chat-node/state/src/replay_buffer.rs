@@ -1,7 +1,7 @@
-//! The replay buffer: the latest events of a shard, kept for clients that resume. Cheap to clone.
+//! The replay buffer: the latest events of a shard, retained for clients that resume. It is cheap to clone.
 //!
-//! An index finds the events that concern a client. After the loss of a node, thousands of clients resume at
-//! once; reading all that was said meanwhile for each of them would take minutes.
+//! An index finds the events that are relevant to a client. After a node fails, thousands of clients resume
+//! at once, and scanning all recent events for each of them would take minutes.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -18,73 +18,77 @@ use crate::{
     snapshot::RestoreError,
 };
 
-/// Maximum number of events in a shard's replay buffer, whatever the resume window says.
+/// Maximum number of events in a shard's replay buffer, regardless of the resume window.
 pub const MAX_REPLAY_EVENTS: usize = 65_536;
-/// A buffer with larger events has fewer.
+/// Average number of bytes allowed per event. A buffer's byte limit is this value times its event limit, so
+/// it holds fewer events if they are large.
 const BYTES_PER_EVENT: usize = 512;
 
-/// Returns the maximum number of events that a shard keeps, in a room with this many channel shards.
-fn share_of_budget(budget: ReplayBudget, shard: ShardId, shards: u16) -> usize {
-    let parts = if shard == ShardId::DIRECTORY { 2 } else { shards.clamp(1, 16) };
+/// Returns the maximum number of events in the replay buffer of `shard`, in a room with `shard_count` channel
+/// shards.
+fn share_of_budget(budget: ReplayBudget, shard: ShardId, shard_count: u16) -> usize {
+    let parts = if shard == ShardId::DIRECTORY { 2 } else { shard_count.clamp(1, 16) };
     (budget.0 as usize / usize::from(parts)).min(MAX_REPLAY_EVENTS)
 }
 
-/// The events that a buffer keeps.
+/// The age and size limits above which a replay buffer evicts events.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplayLimits {
     now_ms: u64,
     pub(crate) window_ms: u64,
-    /// How far an event may be ahead of the log's time without being one of a wrong clock.
+    /// How far an event's timestamp may be ahead of the log time, in milliseconds, before it is attributed to
+    /// a wrong clock.
     pub(crate) lead_ms: u64,
     events: usize,
 }
 
 impl ReplayLimits {
-    /// `shards` is the number of the room's channel shards; it does not matter for the directory.
-    pub(crate) fn of(common: &CommonState, shards: u16) -> Self {
+    /// Returns the current limits for a shard. `shard_count` is the number of channel shards in the room, and
+    /// is ignored for the directory shard.
+    pub(crate) fn of(common: &CommonState, shard_count: u16) -> Self {
         let (now_ms, window_ms) = (common.time_ms, common.settings.resume_window_ms);
-        let share = share_of_budget(common.replay_budget, common.shard, shards);
+        let share = share_of_budget(common.replay_budget, common.shard, shard_count);
         let events = if common.level >= ReplayBudget::SINCE { share } else { MAX_REPLAY_EVENTS };
         Self { now_ms, window_ms, lead_ms: 0, events }
     }
 }
 
-/// Events per block. A clone copies one pointer per block, and the next push copies at most one
-/// block.
+/// Number of events per block. Cloning the buffer copies one pointer per block, and the next push copies at
+/// most one block.
 const BLOCK: usize = 256;
-/// Events of the largest index.
+/// Maximum number of events that one index covers.
 const MAX_INDEXED: usize = 64 * BLOCK;
 
-/// Whom an event concerns.
+/// A group of clients that an event is relevant to. It is the key of the replay buffer's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Concern {
-    /// The members of this channel.
+    /// The members of this channel, for all channel events except joins, parts and quits.
     Channel(ChannelId),
-    /// The same, but the event only says who came or left.
+    /// The members of this channel, for joins, parts and quits.
     Members(ChannelId),
-    /// This user, as the one who acted or in another way.
+    /// This user, as the actor or the target of the event.
     User(UserId),
-    /// Everybody who shares a channel with the user of whom the event is: a change of nick, away status, real
-    /// name or account, or the QUIT.
+    /// Everyone who shares a channel with the affected user. Used for QUITs and for changes of nick, away
+    /// status, real name or account.
     Acquaintances,
-    /// Everybody who may have seen messages that are erased now.
+    /// Everyone who may have seen messages that have since been erased.
     Erasures,
 }
 
-/// An event that concerns a client.
+/// An event returned by a lookup in the replay buffer.
 #[derive(Clone, Copy, Debug)]
 pub struct Found<'a> {
     pub event: &'a Arc<Event>,
-    /// See [`ReplayBuffer::directory_position`].
+    /// The highest position of the directory shard that this event or any earlier event depends on.
     pub directory_position: Position,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Block {
     events: Vec<Arc<Event>>,
-    /// For each event, the highest directory position of all events up to it.
+    /// For each event, the running maximum of `Event::directory_position` up to and including that event.
     directory_positions: Vec<Position>,
-    /// Whether an event changed what others see of a user.
+    /// Whether the block contains a QUIT or a change of nick, away status, real name or account.
     has_changes: bool,
 }
 
@@ -106,22 +110,22 @@ impl Block {
         self.events.push(event);
     }
 
-    /// That of its last event.
+    /// Returns the highest directory position that any event up to the end of this block depends on.
     fn directory_position(&self) -> Option<Position> {
         self.directory_positions.last().copied()
     }
 }
 
-/// Finds events by whom they concern. It covers one or more whole blocks.
+/// An inverted index from audiences to events. It covers one or more complete blocks.
 #[derive(Debug)]
 struct Index {
-    /// Position of the first event.
+    /// Position of the first indexed event.
     first: Position,
-    /// Number of events.
+    /// Number of indexed events.
     len: usize,
-    /// In order, each with the end of its part of `events`.
+    /// The audiences in sorted order, each with the end of its range in `offsets`.
     concerns: Vec<(Concern, u32)>,
-    /// Their distances from the first one, in order for each concern.
+    /// Event positions as offsets from `first`, grouped by audience and ascending within each group.
     events: Vec<u16>,
 }
 
@@ -131,7 +135,8 @@ impl Index {
         for (nth, event) in (0..).zip(&block.events) {
             concerns(event, |concern| entries.push((concern, nth)));
         }
-        // The events of each concern stay in order, and a block with few concerns takes few passes.
+        // The sort is stable, so each audience's events stay in order. It needs few passes if the block has
+        // few audiences.
         entries.sort_by_key(|(concern, _)| *concern);
         entries.dedup();
         let mut index = Self::empty(block.events[0].position, block.events.len(), entries.len());
@@ -139,12 +144,13 @@ impl Index {
         index
     }
 
-    /// Of this and the events that follow.
+    /// Returns an index that combines this index with `next`, which must cover the events that directly
+    /// follow.
     fn with(&self, next: &Self) -> Self {
-        let shift = u16::try_from(self.len).expect("indexes have less than MAX_INDEXED events");
+        let shift = u16::try_from(self.len).expect("only small indexes are merged");
         let mut index = Self::empty(self.first, self.len + next.len, self.events.len() + next.events.len());
         let mut parts: Vec<_> = self.parts(0).chain(next.parts(shift)).collect();
-        // Two sorted halves: this merges them.
+        // Both halves are already sorted, so this only merges them.
         parts.sort_by_key(|(concern, ..)| *concern);
         for (concern, events, shift) in parts {
             index.add(concern, events.iter().map(|nth| nth + shift));
@@ -157,11 +163,11 @@ impl Index {
         Self { first, len, concerns: Vec::new(), events: Vec::with_capacity(entries) }
     }
 
-    /// Concerns must be added in order.
-    fn add(&mut self, concern: Concern, events: impl IntoIterator<Item = u16>) {
+    /// Appends event offsets for an audience. Audiences must be added in ascending order.
+    fn add(&mut self, audience: Concern, events: impl IntoIterator<Item = u16>) {
         self.events.extend(events);
-        self.concerns.pop_if(|(last, _)| *last == concern);
-        self.concerns.push((concern, u32::try_from(self.events.len()).expect("an event has few concerns")));
+        self.concerns.pop_if(|(last, _)| *last == audience);
+        self.concerns.push((audience, u32::try_from(self.events.len()).expect("an event has few audiences")));
     }
 
     fn parts(&self, shift: u16) -> impl Iterator<Item = (Concern, &[u16], u16)> {
@@ -181,15 +187,15 @@ impl Index {
         Position(self.first.0 + u64::from(nth))
     }
 
-    /// The events after `position` with this concern.
-    fn find(&self, position: Position, concern: Concern) -> &[u16] {
-        let at = self.concerns.binary_search_by_key(&concern, |(other, _)| *other);
+    /// Returns the offsets of the events after `position` that are relevant to `audience`.
+    fn find(&self, position: Position, audience: Concern) -> &[u16] {
+        let at = self.concerns.binary_search_by_key(&audience, |(other, _)| *other);
         let events = at.map_or(&[][..], |at| self.part(at));
         &events[events.partition_point(|nth| self.position(*nth) <= position)..]
     }
 }
 
-/// Calls a function with everybody whom an event concerns.
+/// Calls `call` for each audience that `event` is relevant to.
 fn concerns(event: &Event, mut call: impl FnMut(Concern)) {
     if let Some(actor) = event.actor {
         call(Concern::User(actor));
@@ -224,15 +230,16 @@ fn concerns(event: &Event, mut call: impl FnMut(Concern)) {
 
 #[derive(Clone, Debug)]
 pub struct ReplayBuffer {
-    /// All blocks but the last hold [`BLOCK`] events.
+    /// The events, in blocks. Every block except the last holds [`EVENTS_PER_BLOCK`] events.
     blocks: VecDeque<Arc<Block>>,
-    /// Of all blocks but the last. Those of the same size are merged, so that few have to be searched.
+    /// Indexes that cover all blocks except the last. Indexes of equal size are merged, so that a lookup
+    /// searches only a few.
     indexes: VecDeque<Arc<Index>>,
-    /// Slots of the first block whose events were evicted.
+    /// Number of evicted events at the start of the first block.
     skipped: usize,
     len: usize,
     bytes: usize,
-    /// Position of the oldest event; in an empty buffer, of the next event.
+    /// Position of the oldest event, or of the next event if the buffer is empty.
     oldest: Position,
 }
 
@@ -241,15 +248,15 @@ impl ReplayBuffer {
         Self { blocks: VecDeque::new(), indexes: VecDeque::new(), skipped: 0, len: 0, bytes: 0, oldest }
     }
 
-    /// Restores the buffer from a snapshot. `events` are those from `oldest` to `newest`, without
-    /// gaps.
+    /// Rebuilds the buffer from a snapshot. `events` must cover the positions from `oldest` to `newest`
+    /// without gaps.
     pub(crate) fn refill(
         oldest: Position,
         events: Vec<Arc<Event>>,
         newest: Position,
     ) -> Result<Self, RestoreError> {
         if oldest == Position(0) {
-            return Err(RestoreError::Contradiction("the replay buffer begins before the first event"));
+            return Err(RestoreError::Contradiction("the replay buffer starts before the first event"));
         }
         let mut replay_buffer = Self::starting_at(oldest);
         for event in events {
@@ -266,12 +273,12 @@ impl ReplayBuffer {
         Ok(replay_buffer)
     }
 
-    /// Position of the next event.
+    /// Returns the position that the next pushed event must have.
     fn next(&self) -> Position {
         Position(self.oldest.0.saturating_add(self.len as u64))
     }
 
-    /// Adds an event, whose position must follow that of the last one.
+    /// Appends an event. Its position must directly follow that of the previous event.
     pub(crate) fn push(&mut self, event: Arc<Event>) {
         debug_assert_eq!(event.position, self.next(), "positions have no gaps");
         self.bytes += weight(&event);
@@ -286,7 +293,7 @@ impl ReplayBuffer {
         }
     }
 
-    /// Indexes the last block, which is full.
+    /// Adds the last block, which must be full, to the indexes.
     fn index_last(&mut self) {
         let Some(block) = self.blocks.back() else { return };
         let mut index = Index::of(block);
@@ -298,11 +305,12 @@ impl ReplayBuffer {
         self.indexes.push_back(Arc::new(index));
     }
 
-    /// Evicts the oldest event if the buffer is over a limit. Call this until it returns none.
+    /// Evicts and returns the oldest event if it has expired or the buffer exceeds a size limit. Call this
+    /// repeatedly until it returns `None`.
     pub(crate) fn pop_expired(&mut self, limits: ReplayLimits) -> Option<Arc<Event>> {
         let ReplayLimits { now_ms, window_ms, lead_ms, events } = limits;
         let time_ms = self.get(self.oldest)?.time_ms;
-        // An event from the future has the time of a clock that was wrong.
+        // An event far in the future was timestamped by a wrong clock, and also counts as expired.
         let is_recent = time_ms.abs_diff(time_ms.clamp(now_ms, now_ms.saturating_add(lead_ms))) <= window_ms;
         if is_recent && self.len <= events && self.bytes <= events * BYTES_PER_EVENT {
             return None;
@@ -325,7 +333,7 @@ impl ReplayBuffer {
         Some(event)
     }
 
-    /// Replaces these events by ones that say nothing.
+    /// Replaces all events that match `is_erased` with empty placeholder events.
     pub(crate) fn erase(&mut self, is_erased: impl Fn(&Event) -> bool) {
         let found = self.after(Position(0)).filter(|event| is_erased(event));
         for position in found.map(|event| event.position).collect::<Vec<_>>() {
@@ -333,7 +341,8 @@ impl ReplayBuffer {
         }
     }
 
-    /// The same for the event at this position, if it is still here.
+    /// Replaces the event at `position` with an empty placeholder event. Does nothing if the event is not in
+    /// the buffer.
     pub(crate) fn erase_at(&mut self, position: Position) {
         if self.get(position).is_none() {
             return;
@@ -345,7 +354,7 @@ impl ReplayBuffer {
         *event = Arc::new(blank);
     }
 
-    /// Position of the oldest event; in an empty buffer, of the next event.
+    /// Returns the position of the oldest event, or of the next event if the buffer is empty.
     pub fn oldest(&self) -> Position {
         self.oldest
     }
@@ -354,7 +363,8 @@ impl ReplayBuffer {
         self.len
     }
 
-    /// The [`weight`] of its events, which is more than their encoded size.
+    /// Returns the estimated total size of the buffered events, in bytes. The estimate exceeds their encoded
+    /// size.
     pub(crate) fn weight(&self) -> usize {
         self.bytes
     }
@@ -372,15 +382,17 @@ impl ReplayBuffer {
         self.blocks.get(slot / BLOCK)?.events.get(slot % BLOCK)
     }
 
-    /// The directory position that somebody has reached who has seen everything up to this event: the highest one
-    /// that had to be delivered before an event up to it.
+    /// Returns the highest position of the directory shard that any event up to `position` depends on.
+    ///
+    /// A client that has seen those events has also reached that directory position. Returns `None` if
+    /// `position` is not in the buffer.
     pub fn directory_position(&self, position: Position) -> Option<Position> {
         self.get(position)?;
         let slot = self.slot_after(position) - 1;
         Some(self.blocks[slot / BLOCK].directory_positions[slot % BLOCK])
     }
 
-    /// The events after `position`, oldest first. Iterating from the back gives the newest first.
+    /// Returns the buffered events after `position`, oldest first.
     pub fn after(&self, position: Position) -> impl DoubleEndedIterator<Item = &Arc<Event>> {
         (self.slot_after(position)..self.skipped + self.len)
             .map(|slot| &self.blocks[slot / BLOCK].events[slot % BLOCK])
@@ -391,7 +403,8 @@ impl ReplayBuffer {
         self.skipped + usize::try_from(offset).unwrap_or(usize::MAX).min(self.len)
     }
 
-    /// Whether an event after `after` and up to `up_to` changed what others see of a user.
+    /// Returns whether a user quit or changed visibly (nick, away status, real name, account) after position
+    /// `after`, up to and including `up_to`.
     pub fn has_change(&self, after: Position, up_to: Position) -> bool {
         let (mut slot, end) = (self.slot_after(after), self.slot_after(up_to));
         while slot < end {
@@ -405,17 +418,18 @@ impl ReplayBuffer {
         false
     }
 
-    /// The events after `position` that concern any of these, oldest first. Reads little else.
-    pub fn concerning(&self, position: Position, concerned: &BTreeSet<Concern>) -> Vec<Found<'_>> {
+    /// Returns the events after `position` that are relevant to any of `audiences`, oldest first. Uses the
+    /// indexes to avoid a full scan.
+    pub fn concerning(&self, position: Position, audiences: &BTreeSet<Concern>) -> Vec<Found<'_>> {
         let mut positions = BTreeSet::new();
         for index in self.indexes_after(position) {
-            let found = concerned.iter().flat_map(|concern| index.find(position, *concern));
+            let found = audiences.iter().flat_map(|concern| index.find(position, *concern));
             positions.extend(found.map(|nth| index.position(*nth)));
         }
         // The last block has no index.
         for event in self.blocks.back().into_iter().flat_map(|block| &block.events) {
             concerns(event, |concern| {
-                if concerned.contains(&concern) {
+                if audiences.contains(&concern) {
                     positions.insert(event.position);
                 }
             });
@@ -432,20 +446,22 @@ impl ReplayBuffer {
         found.collect()
     }
 
-    /// Whether more events after `position` have this concern, without reading them. The newest are not counted,
-    /// up to [`BLOCK`] of them.
-    pub fn has_more_than(&self, limit: usize, position: Position, concern: Concern) -> bool {
+    /// Returns whether more than `limit` events after `position` are relevant to `audience`.
+    ///
+    /// Only the indexes are consulted, so up to [`EVENTS_PER_BLOCK`] of the latest events are not counted.
+    pub fn has_more_than(&self, limit: usize, position: Position, audience: Concern) -> bool {
         let position = position.max(Position(self.oldest.0.saturating_sub(1)));
-        let found = self.indexes_after(position).map(|index| index.find(position, concern).len());
+        let found = self.indexes_after(position).map(|index| index.find(position, audience).len());
         found.sum::<usize>() > limit
     }
 
-    /// The indexes with events after `position`.
+    /// Returns the indexes that cover events after `position`, latest first.
     fn indexes_after(&self, position: Position) -> impl Iterator<Item = &Arc<Index>> {
         self.indexes.iter().rev().take_while(move |index| index.end().0 > position.0 + 1)
     }
 
-    /// Like [`Self::after`], but fails with the position of the oldest event if some were evicted.
+    /// Returns all events after `position`, oldest first. If some of them were evicted, returns the oldest
+    /// buffered position as the error.
     pub fn since(
         &self,
         position: Position,
@@ -454,11 +470,12 @@ impl ReplayBuffer {
     }
 }
 
-/// Estimated size of an event in bytes: its text and a fixed share for the rest. Part of the state
-/// machine, because it decides which events are evicted.
+/// Returns the estimated size of an event in bytes: its text plus a fixed overhead.
+///
+/// The estimate decides which events are evicted, so it must be the same on all replicas.
 pub(crate) fn weight(event: &Event) -> usize {
-    const FRAME: usize = 160;
-    FRAME
+    const OVERHEAD_BYTES: usize = 160;
+    OVERHEAD_BYTES
         + match &event.kind {
             EventKind::Message { message, .. } => {
                 message.text.len() + message.tags.len() + message.prefix.len() + message.to_nick.len()
@@ -491,7 +508,7 @@ mod tests {
         ChannelId { shard: ShardId(1), created: Position(n), nth: 0 }
     }
 
-    /// Events of seven users and five channels that follow no simple pattern.
+    /// Returns a pseudo-random event at position `n`, involving one of seven users and five channels.
     fn event(n: u64) -> Arc<Event> {
         let random = |below: u64, seed: u64| {
             n.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(23 + seed as u32) % below

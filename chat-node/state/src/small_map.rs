@@ -1,10 +1,11 @@
-//! A map for the few entries that each person has in each shard. A B-tree takes the memory of eleven from its first on.
+//! A memory-efficient map for the few entries that each user has in each shard. A `BTreeMap` allocates space
+//! for eleven entries on the first insert.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Sorted by key, and encoded like a [`BTreeMap`]. Without values it is encoded like a set.
+/// A map stored as a vector sorted by key. It serializes like a [`BTreeMap`], or like a set if `V` is `()`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SmallMap<K, V = ()>(Vec<(K, V)>);
 

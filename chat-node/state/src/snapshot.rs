@@ -1,5 +1,5 @@
-//! Encoding of snapshots. Equal states have equal bytes. The first byte is the version, the second
-//! the type of the content.
+//! Encoding of snapshots. Equal states encode to equal bytes. The first byte is the format version, and the
+//! second is the content type.
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -10,7 +10,7 @@ use crate::{
 
 const VERSION: u8 = 3;
 
-/// Type of the encoded content.
+/// The kind of data in a snapshot, stored in its second byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Content {
@@ -25,7 +25,7 @@ pub enum RestoreError {
     Empty,
     #[error("the snapshot has format {found}, but this binary reads format {VERSION}: start a newer version")]
     Version { found: u8 },
-    #[error("the snapshot has content of kind {found}, but kind {wanted} is needed")]
+    #[error("the snapshot has content type {found}, but type {wanted} was expected")]
     Content { found: u8, wanted: u8 },
     #[error("the snapshot cannot be read ({0}): remove it and let the node get the state from another node")]
     Unreadable(postcard::Error),
@@ -35,47 +35,51 @@ pub enum RestoreError {
     )]
     Level { found: u16 },
     #[error(
-        "no history chunk has message {position} of shard {shard}: restore the snapshot together with its chunks"
+        "no history chunk contains message {position} of shard {shard}: restore the snapshot together with its chunks"
     )]
     MissingMessage { shard: ShardId, position: Position },
     #[error("the snapshot is inconsistent ({0}): remove it and let the node get the state from another node")]
     Contradiction(&'static str),
 }
 
-/// With `expected_bytes`, a large buffer is not copied as it grows.
+/// Encodes `value` with a snapshot header. Preallocates `expected_bytes` to avoid reallocating a large
+/// buffer.
 pub(crate) fn encode(content: Content, value: &impl Serialize, expected_bytes: usize) -> Vec<u8> {
     let mut start = Vec::with_capacity(expected_bytes);
     start.extend([VERSION, content as u8]);
     postcard::to_extend(value, start).expect("writing to memory does not fail")
 }
 
-/// Appends what a later feature level added to a state. Programs that do not know the level do not
-/// read it, so this needs no new version.
+/// Appends state that a later feature level introduced to an encoded snapshot.
+///
+/// This needs no new format version, because binaries that do not support the level never read the snapshot.
 pub(crate) fn encode_added(bytes: &mut Vec<u8>, value: &impl Serialize) {
     *bytes = postcard::to_extend(value, std::mem::take(bytes)).expect("writing to memory does not fail");
 }
 
-/// Decodes what [`encode_added`] appended, if the state's level has it. What a still later level appended stays in
-/// `added`.
+/// Decodes the next value that [`encode_extension`] appended, and advances `remaining` past it.
+///
+/// Returns the default value if `is_present` is false, which means that the snapshot's feature level predates
+/// the value.
 pub(crate) fn take_added<T: DeserializeOwned + Default>(
-    has_it: bool,
-    added: &mut &[u8],
+    is_present: bool,
+    remaining: &mut &[u8],
 ) -> Result<T, RestoreError> {
-    if !has_it {
+    if !is_present {
         return Ok(T::default());
     }
-    let (taken, rest) = postcard::take_from_bytes(added).map_err(RestoreError::Unreadable)?;
-    *added = rest;
+    let (taken, rest) = postcard::take_from_bytes(remaining).map_err(RestoreError::Unreadable)?;
+    *remaining = rest;
     Ok(taken)
 }
 
-/// Decodes content that begins with the [`CommonState`] of a shard. Also returns the bytes that
-/// [`encode_added`] appended.
+/// Decodes a snapshot that starts with a shard's [`CommonState`]. Also returns the trailing bytes that
+/// [`encode_extension`] appended.
 pub(crate) fn decode_state<T: DeserializeOwned>(
     wanted: Content,
     bytes: &[u8],
 ) -> Result<(T, &[u8]), RestoreError> {
-    // Check the level first: the rest may contain data of a level that this program does not know.
+    // Check the feature level first: the rest may contain data that this binary cannot decode.
     let (common, _): (CommonState, _) =
         postcard::take_from_bytes(content(wanted, bytes)?).map_err(RestoreError::Unreadable)?;
     if common.level > FeatureLevel::SUPPORTED {

@@ -1,4 +1,4 @@
-//! Users of accounts who stay in their channels while they have no client, and for how long.
+//! Absent users: users of always-on accounts, who stay in their channels while they have no session.
 
 use crate::{
     directory::{Directory, apply::Effect},
@@ -7,12 +7,14 @@ use crate::{
     outcome::Refusal,
 };
 
-/// A user without a client ends after this time: 30 days.
+/// How long an always-on user can be without a session before it is closed: 30 days.
 pub(super) const MAX_ABSENCE_MS: u64 = 30 * 86_400_000;
 
 impl Directory {
-    /// Whether the user stays without a client. Only with the nick of its account: somebody else could
-    /// take any other one.
+    /// Returns whether the user stays in the room after its last session closes.
+    ///
+    /// The account must be always-on, and the user must have the account's nick. Any other nick could be
+    /// claimed by another user.
     pub(super) fn may_be_absent(&self, user: UserId) -> bool {
         let (Some(account), Some(user)) = (self.account_of(user), self.user(user)) else { return false };
         account.is_always_on && folded(&account.name) == folded(&user.nick)
@@ -23,12 +25,14 @@ impl Directory {
         self.accounts.absent_since.insert(user, now_ms);
     }
 
-    /// A client has come. Returns since when there was none.
+    /// Marks the user as connected again. Returns the time since which it had no session, or `None` if it was
+    /// not absent.
     pub(super) fn return_from_absence(&mut self, user: UserId) -> Option<u64> {
         self.accounts.absent_since.remove(&user)
     }
 
-    /// Users without a client who have been absent for too long, or whose account is gone.
+    /// Returns the users without a session that are due to be closed, for example because they timed out or
+    /// their account was deleted.
     pub fn ended_absences(&self, now_ms: u64) -> impl Iterator<Item = UserId> + '_ {
         let now_ms = self.state.common.doubted_jump.age_ms(now_ms);
         let absent = self.accounts.absent_since.iter();

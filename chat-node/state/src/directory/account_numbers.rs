@@ -1,4 +1,5 @@
-//! The numbers by which channel shards know accounts, and the deleted accounts of which they have yet to learn.
+//! Account numbers, by which channel shards identify accounts. Also tracks deleted accounts until all channel
+//! shards have processed the deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,25 +14,29 @@ use crate::{
     outcome::Refusal,
 };
 
-/// A deleted account that was registered longer ago than this cannot be mistaken for a new one.
+/// Time window in milliseconds within which a new registration could get the same timestamp as a deleted
+/// account. See [`AccountNumbers::unique_registration_time_ms`].
 const SAME_MOMENT_MS: u64 = 1_000;
 
-/// Part of the state from feature level [`AccountNumber::SINCE`] on, and empty before.
+/// Maps account names to account numbers, which are never reused. Empty below feature level
+/// [`AccountNumber::SINCE`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct AccountNumbers {
     last: AccountNumber,
-    /// By folded name.
+    /// The number of each account, keyed by case-folded account name.
     numbers: BTreeMap<String, AccountNumber>,
     names: BTreeMap<AccountNumber, String>,
-    /// The accounts of closing users.
+    /// The account that each closing user was signed in to. A closing user has quit, but its nick is not
+    /// released yet.
     closing: BTreeMap<UserId, AccountNumber>,
     closing_by_account: BTreeSet<(AccountNumber, UserId)>,
     ended: BTreeMap<AccountNumber, EndedAccount>,
-    /// The latest registration of an account that has given up its name.
+    /// The latest registration time of any account that was deleted or lost its name, in Unix milliseconds.
     latest_freed_ms: u64,
 }
 
-/// The users of an account whose messages are to be erased, and the nicks of those who are here.
+/// Identifies the messages to erase along with an account: all of the account's user IDs, and the nicks of
+/// its current users.
 pub(super) struct Erased {
     pub(super) users: BTreeSet<UserId>,
     pub(super) nicks: Vec<String>,
@@ -48,7 +53,8 @@ impl AccountNumbers {
         self.names.insert(number, name.to_owned());
     }
 
-    /// Frees the name of an account. Returns its number, if accounts have numbers.
+    /// Removes the mapping between an account's name and its number. Returns the number, or `None` if
+    /// accounts are not numbered yet.
     pub(super) fn take(&mut self, account: &Account) -> Option<AccountNumber> {
         let number = self.numbers.remove(&folded(&account.name))?;
         self.names.remove(&number);
@@ -56,7 +62,10 @@ impl AccountNumbers {
         Some(number)
     }
 
-    /// The account is gone for good. `erased` are its users, if its messages go too.
+    /// Records the permanent deletion of an account, for the channel shards to process.
+    ///
+    /// `had_name` is the period during which the account owned `name`. `erased` is set if its messages must
+    /// also be erased.
     pub(super) fn end(
         &mut self,
         number: AccountNumber,
@@ -65,7 +74,9 @@ impl AccountNumbers {
         erased: Option<Erased>,
     ) {
         let closing: Vec<UserId> = self.closing_users(number).collect();
-        closing.iter().for_each(|user| self.user_closed(*user));
+        for user in &closing {
+            self.user_closed(*user);
+        }
         let (users, nicks) = erased.map(|erased| (erased.users, erased.nicks)).unzip();
         let erased = users.map(|users| users.into_iter().chain(closing).collect());
         self.ended.insert(
@@ -74,7 +85,8 @@ impl AccountNumbers {
         );
     }
 
-    /// Returns false if accounts have no numbers yet.
+    /// Records that a closing user was signed in to the account `name`. Returns `false` if accounts are not
+    /// numbered yet.
     pub(super) fn user_closes(&mut self, user: UserId, name: &str) -> bool {
         let Some(number) = self.numbers.get(name) else { return false };
         self.closing.insert(user, *number);
@@ -94,28 +106,34 @@ impl AccountNumbers {
             .map(|(_, user)| *user)
     }
 
-    /// The time of a new registration. Registered channels tell the owners of a name apart by it.
+    /// Returns the registration timestamp for a new account, adjusted to differ from that of a just-deleted
+    /// account.
+    ///
+    /// Registered channels use the timestamp to distinguish successive owners of an account name.
     pub(super) fn registration_ms(&self, now_ms: u64) -> u64 {
-        let is_taken = self.last.0 > 0
+        let may_collide = self.last.0 > 0
             && (now_ms..now_ms.saturating_add(SAME_MOMENT_MS)).contains(&self.latest_freed_ms);
-        if is_taken { self.latest_freed_ms + 1 } else { now_ms }
+        if may_collide { self.latest_freed_ms + 1 } else { now_ms }
     }
 }
 
 impl Directory {
-    /// Called once, when the level has risen to [`AccountNumber::SINCE`].
+    /// Assigns a number to every existing account. Called once, when the feature level reaches
+    /// [`AccountNumber::SINCE`].
     pub(super) fn number_accounts(&mut self) {
         for name in self.accounts.accounts.keys() {
             self.accounts.numbers.assign(name);
         }
     }
 
-    /// None below feature level [`AccountNumber::SINCE`].
+    /// Returns the number of the account `name`. Returns `None` if there is no such account, or below feature
+    /// level [`AccountNumber::SINCE`].
     pub fn account_number(&self, name: &str) -> Option<AccountNumber> {
         self.accounts.numbers.numbers.get(&folded(name)).copied()
     }
 
-    /// The account in which a user is signed in; none below feature level [`AccountNumber::SINCE`].
+    /// Returns the number and name of the account that `user` is signed in to. Returns `None` for guests, and
+    /// below feature level [`AccountNumber::SINCE`].
     pub fn named_account_of(&self, user: UserId) -> Option<NamedAccount> {
         let name = self.accounts.of(user)?;
         let number = *self.accounts.numbers.numbers.get(name)?;
@@ -126,7 +144,8 @@ impl Directory {
         self.accounts.accounts.get(self.accounts.numbers.names.get(&number)?).map(|account| &**account)
     }
 
-    /// The account in which a closing user was signed in.
+    /// Returns the account that a closing user was signed in to. A closing user has quit, but its nick is not
+    /// released yet.
     pub fn account_of_closing(&self, user: UserId) -> Option<AccountNumber> {
         self.accounts.numbers.closing.get(&user).copied()
     }
@@ -135,8 +154,10 @@ impl Directory {
         self.accounts.numbers.closing_users(account)
     }
 
-    /// The period in which exceptions with the name of this account were made for another one, if channels may still
-    /// have such exceptions.
+    /// Returns the period during which this account's name belonged to other accounts.
+    ///
+    /// Ban and invite exceptions for the name that were added in this period do not apply to this account.
+    /// Returns `None` if no channel can still have such exceptions.
     pub fn inherited_period(&self, account: &NamedAccount) -> Option<Period> {
         let name = folded(&account.name);
         let ended = self.accounts.numbers.ended.values().filter(|ended| ended.name == name);
@@ -146,16 +167,17 @@ impl Directory {
             .reduce(Period::with)
     }
 
-    /// The number of the account that has given up this folded name for the grace period, and when it had the name.
+    /// Returns the number of the account that lost the case-folded `name` and is pending deletion, and the
+    /// period during which it owned the name.
     pub(super) fn set_aside_period(&self, name: &str) -> Option<(AccountNumber, Period)> {
         let aside = self.accounts.set_aside.get(name)?;
         let number = aside.number()?;
-        let is_interloper = self.account_number(name).is_some_and(|owner| owner < number);
-        let from_ms = if is_interloper { aside.account.registered_at_ms } else { 0 };
+        let current_owner_is_older = self.account_number(name).is_some_and(|owner| owner < number);
+        let from_ms = if current_owner_is_older { aside.account.registered_at_ms } else { 0 };
         Some((number, Period { from_ms, until_ms: aside.deadline.since_ms }))
     }
 
-    /// The deleted accounts of which some channel shard may not know yet.
+    /// Returns the deleted accounts whose deletion may not have reached all channel shards yet.
     pub fn ended_accounts(&self) -> impl Iterator<Item = (AccountNumber, &EndedAccount)> {
         self.accounts.numbers.ended.iter().map(|(number, ended)| (*number, ended))
     }

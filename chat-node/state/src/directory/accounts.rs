@@ -1,4 +1,4 @@
-//! Accounts: nicks that belong to somebody, and the users who are signed in.
+//! Accounts, which reserve a nick for their owner, and the users who are signed in to them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,69 +34,77 @@ use crate::{
 /// Maximum number of accounts in a room.
 const MAX_ACCOUNTS: usize = 1_000_000;
 
-/// Part of the state from feature level [`Accounts::SINCE`] on.
+/// All accounts of a room, with their credentials and signed-in users. Stored from feature level
+/// [`Accounts::SINCE`] on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Accounts {
-    /// By folded name.
+    /// The accounts, keyed by case-folded name.
     pub(super) accounts: BTreeMap<String, Arc<Account>>,
     signed_in: BTreeMap<UserId, UserSignIn>,
     pub(super) server_operators: BTreeSet<UserId>,
-    /// Since when users without a client are absent; 0 if they may not be any more.
+    /// For each user without a session, the time at which its last session closed. A value of 0 marks the
+    /// user to be closed as soon as possible.
+    ///
+    /// For mailboxes, the value is chosen so that they expire at the intended time.
     pub(super) absent_since: BTreeMap<UserId, u64>,
     pub(super) read_markers: ReadMarkers,
     pub(super) former_users: FormerUsers,
-    /// The account to which each certificate signs in, by its folded name.
+    /// Maps the fingerprint of each TLS client certificate to the case-folded name of its account.
     pub(super) certificates: BTreeMap<Fingerprint, String>,
     pub(super) identities: Identities,
-    /// Users of accounts that were deleted without a number, whose messages are to be removed from history.
+    /// Users whose messages must still be erased from history. Only used for accounts that were deleted
+    /// before accounts had numbers.
     to_erase: BTreeSet<UserId>,
-    /// Of a later feature level, and so encoded after everything else.
+    /// The sign-in tokens of each account's devices. Snapshots encode them separately, because a later
+    /// feature level added them.
     #[serde(skip)]
     pub(super) devices: Devices,
     #[serde(skip)]
     pub(super) attestations: Attestations,
-    /// The same.
+    /// Accounts that are pending deletion. Snapshots encode them separately, because a later feature level
+    /// added them.
     #[serde(skip)]
     pub(super) set_aside: SetAsideAccounts,
     #[serde(skip)]
     pub(super) numbers: AccountNumbers,
-    /// The users of each account. Derived from `signed_in`.
+    /// Index from case-folded account name to its signed-in users. Derived from `signed_in`.
     #[serde(skip)]
     users: BTreeMap<String, BTreeSet<UserId>>,
 }
 
-/// A user is signed in.
+/// Records which account a user is signed in to, and since when.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct UserSignIn {
-    /// Folded name of the account.
+    /// Case-folded name of the account.
     account: String,
-    /// Directory position of the sign-in.
+    /// Position of the sign-in event in the directory shard.
     at: Position,
 }
 
-/// The nick with the name of an account is for its users only.
+/// A user account. The nick that matches its name is reserved for users who are signed in to it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Account {
-    /// As it was registered.
+    /// The account name, spelled as it was registered.
     pub name: Arc<str>,
-    /// None if only certificates or the identity provider sign in to the account.
+    /// The keys derived from the password. `None` if the account only signs in with certificates or through
+    /// the identity provider.
     pub password: Option<PasswordKeys>,
-    /// Directory position of the entry that set the password, or removed it.
+    /// Position of the event in the directory shard that last set or removed the password.
     pub password_set_at: Position,
     pub registered_at_ms: u64,
     pub kind: AccountKind,
-    /// Whether its user stays when the last client has left.
+    /// Whether the account's user stays in its channels after its last client disconnects.
     pub is_always_on: bool,
 }
 
-/// The party that vouches for the owner of an account.
+/// How an account was created, which determines who vouches for its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccountKind {
-    /// Nobody: its owner was the first to register it.
+    /// Registered by a user on a first-come basis. The owner's identity is not verified.
     Registered,
-    /// The administrators, who manage the account: people cannot change it.
+    /// Created and managed by administrators. Users cannot change the account.
     Managed,
-    /// The identity provider.
+    /// Linked to a user of the external identity provider.
     Identified,
 }
 
@@ -105,7 +113,8 @@ impl Account {
         self.kind == AccountKind::Managed
     }
 
-    /// Whether the configuration can give the account rights. Anybody could have registered others.
+    /// Returns whether the configuration can grant privileges to this account. Self-registered accounts are
+    /// excluded, because anyone could have registered the name.
     pub fn can_have_rights(&self) -> bool {
         self.kind != AccountKind::Registered
     }
@@ -116,20 +125,20 @@ impl Account {
 }
 
 impl Accounts {
-    /// The lowest feature level at which the log and the state may contain accounts.
+    /// The lowest feature level that supports accounts.
     pub const SINCE: FeatureLevel = FeatureLevel(3);
 
-    /// The account that a user is signed in to.
+    /// Returns the case-folded name of the account that `user` is signed in to.
     pub(super) fn of(&self, user: UserId) -> Option<&str> {
         self.signed_in.get(&user).map(|signed_in| &*signed_in.account)
     }
 
-    /// The users who are signed in to the account of this folded name.
+    /// Returns the users who are signed in to the account with the case-folded `name`.
     fn users_of(&self, name: &str) -> impl Iterator<Item = UserId> {
         self.users.get(name).into_iter().flatten().copied()
     }
 
-    /// Called after a restore.
+    /// Rebuilds the index from accounts to their signed-in users. Called after restoring a snapshot.
     pub(super) fn index_sign_ins(&mut self) {
         for (user, signed_in) in &self.signed_in {
             self.users.entry(signed_in.account.clone()).or_default().insert(*user);
@@ -149,7 +158,7 @@ impl Accounts {
         }
     }
 
-    /// The user is closing.
+    /// Removes the sign-in, server operator status and other per-user state of a user that is closing.
     pub(super) fn forget_user(&mut self, user: UserId, now_ms: u64, max_age_ms: u64) {
         if let Some(UserSignIn { account, .. }) = self.signed_in.get(&user)
             && !self.numbers.user_closes(user, account)
@@ -163,23 +172,31 @@ impl Accounts {
         self.read_markers.forget_user(user);
     }
 
-    /// Without an end, a mailbox stays until its owner comes.
-    pub(super) fn add_mailbox(&mut self, user: UserId, account: String, at: Position, ends_ms: Option<u64>) {
+    /// Signs in a mailbox, the placeholder user that receives an offline account's direct messages.
+    ///
+    /// The mailbox expires at `expires_at_ms`. With `None`, it stays until the account's owner connects.
+    pub(super) fn add_mailbox(
+        &mut self,
+        user: UserId,
+        account: String,
+        at: Position,
+        expires_at_ms: Option<u64>,
+    ) {
         self.insert_sign_in(user, account, at);
-        self.absent_since
-            .insert(user, ends_ms.map_or(u64::MAX, |ends_ms| ends_ms.saturating_sub(MAX_ABSENCE_MS)));
+        let since_ms = expires_at_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(MAX_ABSENCE_MS));
+        self.absent_since.insert(user, since_ms);
     }
 
     pub(super) fn renew_sign_in(&mut self, user: UserId, at: Position) {
         self.signed_in.entry(user).and_modify(|signed_in| signed_in.at = at);
     }
 
-    /// Has a background job close this user, which has no session.
+    /// Marks a user that has no session to be closed by a background job.
     pub(super) fn end_soon(&mut self, user: UserId) {
         self.absent_since.insert(user, 0);
     }
 
-    /// The users of an account may not be absent any more.
+    /// Marks all users of the account `name` that have no session to be closed by a background job.
     fn end_absences_of(&mut self, name: &str) {
         for (user, since_ms) in &mut self.absent_since {
             if self.signed_in.get(user).is_some_and(|signed_in| signed_in.account == name) {
@@ -188,15 +205,18 @@ impl Accounts {
         }
     }
 
-    /// Whether a user of this account may have the nick.
+    /// Returns whether a user signed in to `account` may use `nick`, which is the case unless another account
+    /// owns the nick. `account` is `None` for guests.
     pub(super) fn allows(&self, nick: &str, account: Option<&str>) -> bool {
         let nick = folded(nick);
         !self.accounts.contains_key(&nick) || account == Some(&nick)
     }
 
-    /// The folded name of the account that somebody may sign in to who is signed in to `present`. An
-    /// identity may have none yet.
-    fn verified(&self, signed_in: &SignedIn, present: Option<&str>) -> Result<String, Refusal> {
+    /// Checks that a sign-in is still valid, and returns the case-folded name of its account.
+    ///
+    /// `current_account` is the account that the user is already signed in to, if any. For a new user of the
+    /// identity provider, the returned account may not exist yet.
+    fn verified(&self, signed_in: &SignedIn, current_account: Option<&str>) -> Result<String, Refusal> {
         let name = folded(&signed_in.account);
         let account = self.accounts.get(&name);
         match &signed_in.proof {
@@ -213,24 +233,29 @@ impl Accounts {
             {
                 Ok(name)
             }
-            Proof::Attested(person) => self.account_for(&person.identity, name, present),
-            Proof::Identity(identity) => self.account_for(identity, name, present),
+            Proof::Attested(person) => self.account_for(&person.identity, name, current_account),
+            Proof::Identity(identity) => self.account_for(identity, name, current_account),
         }
     }
 
-    /// The folded name of an identity's account, or `name` if it may get that one.
+    /// Returns the case-folded name of the account that is linked to `identity`.
+    ///
+    /// If no account is linked yet, returns `name`, provided that the identity may create or claim that
+    /// account.
     fn account_for(
         &self,
         identity: &IdentityHash,
         name: String,
-        present: Option<&str>,
+        current_account: Option<&str>,
     ) -> Result<String, Refusal> {
         match (self.identities.account_of(identity), self.accounts.get(&name)) {
             (Some(account), _) => Ok(account.to_owned()),
             (None, None) if self.accounts.len() >= MAX_ACCOUNTS => Err(Refusal::ListFull),
             (None, None) => Ok(name),
-            // Somebody registered the account with a password and has proved to know it.
-            (None, Some(account)) if account.kind == AccountKind::Registered && present == Some(&name) => {
+            // The account was registered with a password, and the user has proved that they know it.
+            (None, Some(account))
+                if account.kind == AccountKind::Registered && current_account == Some(&name) =>
+            {
                 Ok(name)
             }
             (None, Some(_)) => Err(Refusal::AccountExists),
@@ -262,18 +287,19 @@ impl Accounts {
 }
 
 impl Directory {
-    /// The users of this account who left before accounts had numbers.
+    /// Returns the users of this account who quit before accounts had numbers.
     pub fn former_users<'a>(&'a self, account: &str) -> impl Iterator<Item = UserId> + use<'a> {
         self.accounts.former_users.of(&folded(account))
     }
 
-    /// The account in which a user was signed in that has left.
+    /// Returns the account that `user` was signed in to when it quit. Only covers users who quit before
+    /// accounts had numbers.
     pub fn account_of_former(&self, user: UserId) -> Option<&Account> {
         let name = self.accounts.former_users.account_of(user)?;
         self.accounts.accounts.get(name).map(|account| &**account)
     }
 
-    /// The users who are signed in to an account.
+    /// Returns the users who are signed in to `account`.
     pub fn users_of_account(&self, account: &str) -> Vec<UserId> {
         self.accounts.users_of(&folded(account)).collect()
     }
@@ -286,13 +312,14 @@ impl Directory {
         self.accounts.accounts.values().map(|account| &**account)
     }
 
-    /// The account in which a user is signed in.
+    /// Returns the account that `user` is signed in to, or `None` for a guest.
     pub fn account_of(&self, user: UserId) -> Option<&Account> {
         self.accounts.accounts.get(self.accounts.of(user)?).map(|account| &**account)
     }
 
-    /// Whether the user signed in to its account with what signs in today: somebody may have left the
-    /// connection open, and known only an earlier password.
+    /// Returns whether the user signed in after the account's last password change.
+    ///
+    /// A client that only knew an earlier password may still be connected.
     pub fn has_current_sign_in(&self, user: UserId) -> bool {
         let signed_in = self.accounts.signed_in.get(&user);
         let changed_at = self.account_of(user).map(|account| account.password_set_at);
@@ -352,7 +379,7 @@ impl Directory {
         if self.identify(signed_in, &account) == Owner::First {
             self.sign_out_others(&account, Some(session))?;
         }
-        // A user who is signed in already makes an event as well: the client waits for the reply.
+        // Emit an event even if the user is already signed in, because the client is waiting for a reply.
         Ok(self.set_account(user, account))
     }
 
@@ -365,7 +392,10 @@ impl Directory {
         (Some(user), EventKind::AccountChanged { user, prefix, account: name.map(|name| name.to_string()) })
     }
 
-    /// Opens a user, or a further session of one who is signed in.
+    /// Opens a session for a new client, which is signed in if `signed_in` is set.
+    ///
+    /// If a user of the same account already has the requested nick, adds the session to that user. Otherwise
+    /// creates a new user.
     pub(super) fn open_as(
         &mut self,
         node: Incarnation,
@@ -395,7 +425,8 @@ impl Directory {
         Ok((user, kind))
     }
 
-    /// The folded name of the account that somebody may sign in to, as this user or as a new one.
+    /// Checks that a sign-in is still valid, and returns the case-folded name of its account. `user` is
+    /// `None` if the client has no user yet.
     pub(super) fn verified(&self, signed_in: &SignedIn, user: Option<UserId>) -> Result<String, Refusal> {
         let present = user.and_then(|user| self.accounts.of(user));
         let name = self.accounts.verified(signed_in, present)?;
@@ -407,8 +438,11 @@ impl Directory {
         }
     }
 
-    /// Gives an identity its account, if it has none. An account that existed loses its password, since
-    /// somebody else may know it.
+    /// Links the identity of an identity provider sign-in to `account`, creating the account if necessary.
+    /// Returns how the account's owner changed.
+    ///
+    /// A newly linked account loses its password, because someone else may know it. Other kinds of sign-in
+    /// change nothing.
     fn identify(&mut self, signed_in: &SignedIn, account: &str) -> Owner {
         let identity = match &signed_in.proof {
             Proof::Identity(identity) => *identity,
@@ -434,7 +468,7 @@ impl Directory {
         owner
     }
 
-    /// The account of an identity, if it has one yet.
+    /// Returns the account that is linked to this identity of the identity provider, if any.
     pub fn account_of_identity(&self, identity: &IdentityHash) -> Option<&Account> {
         let name = self.accounts.identities.account_of(identity)?;
         self.accounts.accounts.get(name).map(|account| &**account)
@@ -448,10 +482,10 @@ impl Directory {
 
     pub(super) fn delete_account(&mut self, user: UserId, with_messages: bool) -> Result<Effect, Refusal> {
         let account = self.own_account(user)?;
-        let present = self.users_of_account(&account);
+        let current_users = self.users_of_account(&account);
         let erased = with_messages.then(|| Erased {
-            nicks: present.iter().filter_map(|user| Some(self.user(*user)?.nick.clone())).collect(),
-            users: self.former_users(&account).chain(present).collect(),
+            nicks: current_users.iter().filter_map(|user| Some(self.user(*user)?.nick.clone())).collect(),
+            users: self.former_users(&account).chain(current_users).collect(),
         });
         let users = self.accounts.delete_erasing(&folded(&account), erased);
         Ok((Some(user), EventKind::AccountDeleted { account, users }))
@@ -468,7 +502,7 @@ impl Directory {
         Ok((Some(user), kind))
     }
 
-    /// Users of deleted accounts whose messages are to be removed from history.
+    /// Returns the users of deleted accounts whose messages must still be erased from history.
     pub fn to_erase(&self) -> &BTreeSet<UserId> {
         &self.accounts.to_erase
     }
@@ -483,7 +517,8 @@ impl Directory {
         }
     }
 
-    /// The name of the account that a user is signed in to and may change.
+    /// Returns the name of the account that `user` is signed in to. Fails if the user is a guest, or if only
+    /// administrators may change the account.
     pub(super) fn own_account(&self, user: UserId) -> Result<String, Refusal> {
         let account = self.account_of(user).ok_or(Refusal::NotSignedIn)?;
         if account.is_managed() { Err(Refusal::AccountManaged) } else { Ok(account.name.to_string()) }
@@ -520,7 +555,7 @@ impl Directory {
     fn change_password(&mut self, name: &str, password: &PasswordKeys, by: Origin) -> Result<(), Refusal> {
         let kind = self.account(name).map_or(AccountKind::Registered, |account| account.kind);
         self.save_account(name, Some(password), kind);
-        // Whoever knew the earlier password could add one.
+        // Anyone who knew the old password could have added a certificate.
         if self.level() >= AccountNumber::SINCE {
             let key = folded(name);
             self.accounts.certificates.retain(|_, of| *of != key);
@@ -529,22 +564,22 @@ impl Directory {
     }
 
     pub(super) fn save_account(&mut self, name: &str, password: Option<&PasswordKeys>, kind: AccountKind) {
-        let present = self.account(name);
+        let existing = self.account(name);
         let account = Account {
-            name: present.map_or_else(|| name.into(), |account| Arc::clone(&account.name)),
+            name: existing.map_or_else(|| name.into(), |account| Arc::clone(&account.name)),
             password: password.cloned(),
             password_set_at: self.state.common.next_position(),
-            registered_at_ms: present
+            registered_at_ms: existing
                 .map_or(self.accounts.numbers.registration_ms(self.time_ms()), |account| {
                     account.registered_at_ms
                 }),
             kind,
-            is_always_on: present.is_some_and(|account| account.is_always_on),
+            is_always_on: existing.is_some_and(|account| account.is_always_on),
         };
-        if present.is_none() && self.level() >= AccountNumber::SINCE {
+        if existing.is_none() && self.level() >= AccountNumber::SINCE {
             self.accounts.numbers.assign(&folded(name));
         }
-        // A device may have signed in with the earlier password.
+        // Revoke the device tokens, which may have been obtained with the old password.
         self.accounts.devices.forget_account(&folded(name));
         self.accounts.accounts.insert(folded(name), Arc::new(account));
     }

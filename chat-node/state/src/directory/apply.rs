@@ -1,4 +1,5 @@
-//! Applies entries to the directory: every proposal gets an outcome, and every event a position.
+//! Applies log entries to the directory shard. Every proposal gets an outcome, and every event gets a
+//! position.
 
 use std::sync::Arc;
 
@@ -13,17 +14,19 @@ use crate::{
     replay_buffer::ReplayLimits,
 };
 
-/// Effect of a proposal: the acting user, if any, and the event.
+/// The result of a successful command: the acting user, if any, and the event to emit.
 pub(super) type Effect = (Option<UserId>, EventKind);
 
 impl Directory {
-    /// Begins an entry, for callers that inspect the state between its proposals. Call
-    /// [`Self::apply_one`] for each of them in order, then [`Self::end`].
+    /// Starts applying a log entry. Call [`Self::apply_one`] for each of its proposals in order, then
+    /// [`Self::end`].
+    ///
+    /// Use this instead of [`Self::apply`] to inspect the state between proposals.
     pub fn begin(&mut self, entry: &Entry) {
         self.state.common.begin(entry);
     }
 
-    /// Ends the current entry.
+    /// Finishes applying the current log entry, and evicts expired events from the replay buffer.
     pub fn end(&mut self) {
         let limits = ReplayLimits::of(&self.state.common, 1);
         while let Some(event) = self.replay_buffer.pop_expired(limits) {
@@ -55,7 +58,7 @@ impl Directory {
             };
         }
         let effect = match &proposal.command {
-            // A registration has no place in a stream: it creates the stream.
+            // A registration has no sequence number, because it creates the node's proposal stream.
             Command::Directory(DirectoryCommand::RegisterNode { member, nonce, level }) => {
                 match self.register_node(*member, *nonce, *level) {
                     Ok(effect) => Ok(effect),
@@ -85,111 +88,117 @@ impl Directory {
     }
 
     fn execute(&mut self, proposal: &Proposal, command: &Command) -> Result<Effect, Refusal> {
-        let node = proposal.producer.incarnation;
         if command.since() > self.level() {
             return Err(Refusal::Malformed);
         }
         match command {
             Command::Common(command) => self.common(command),
             Command::Channel(_) => Err(Refusal::Malformed),
-            Command::Directory(command) => match command {
-                DirectoryCommand::RegisterNode { .. } => Err(Refusal::Malformed),
-                DirectoryCommand::Open(open) => self.open(node, open, None, None),
-                DirectoryCommand::Attach(attach) => self.attach(node, attach),
-                DirectoryCommand::Detach { session, generation, reason } => {
-                    self.detach(*session, *generation, reason, true)
-                }
-                DirectoryCommand::SendAway { session, generation, reason } => {
-                    self.detach(*session, *generation, reason, false)
-                }
-                DirectoryCommand::ConfirmToken { session, generation } => {
-                    self.confirm_token(*session, *generation)
-                }
-                DirectoryCommand::Close { session, generation, reason } => {
-                    self.close(*session, *generation, reason)
-                }
-                DirectoryCommand::Expire { session, generation } => self.expire(*session, *generation),
-                DirectoryCommand::ReleaseNick { user, forgotten } => self.release_nick(*user, forgotten),
-                DirectoryCommand::SetTolerance { revision, node_failures } => {
-                    self.set_tolerance(node, *revision, *node_failures)
-                }
-                DirectoryCommand::Nick { nick } => self.nick(self.requesting_user(proposal)?, nick),
-                DirectoryCommand::Away { message } => {
-                    let Origin { user, session, .. } = self.requester(proposal)?;
-                    self.away(user, session, message.as_deref())
-                }
-                DirectoryCommand::RealName { real_name } => {
-                    self.real_name(self.requesting_user(proposal)?, real_name)
-                }
-                DirectoryCommand::UserModes { set, clear } => {
-                    self.user_modes(self.requesting_user(proposal)?, *set, *clear)
-                }
-                DirectoryCommand::Reach { shards } => self.reach(self.requesting_user(proposal)?, shards),
-                DirectoryCommand::OpenAs { signed_in, host_key, open } => {
-                    self.open_as(node, open, signed_in.as_ref(), host_key.as_ref())
-                }
-                DirectoryCommand::RegisterAccount { password } => {
-                    self.register_account(self.requesting_user(proposal)?, password)
-                }
-                DirectoryCommand::SignIn(signed_in) => self.sign_in(self.requester(proposal)?, signed_in),
-                DirectoryCommand::SetPassword { password } => {
-                    self.set_password(self.requester(proposal)?, password)
-                }
-                DirectoryCommand::DeleteAccount { with_messages } => {
-                    self.delete_account(self.requesting_user(proposal)?, *with_messages)
-                }
-                DirectoryCommand::Announce { text } => self.announce(self.requesting_user(proposal)?, text),
-                DirectoryCommand::Erased { users } => self.erased(users),
-                DirectoryCommand::ManageAccount { account, credentials } => {
-                    self.manage_account(account, credentials.as_ref())
-                }
-                DirectoryCommand::ServerOperator { is_operator } => {
-                    self.set_server_operator(self.requesting_user(proposal)?, *is_operator)
-                }
-                DirectoryCommand::BanFromServer { mask, seconds, reason } => {
-                    self.ban_from_server(self.requesting_user(proposal)?, mask, *seconds, reason)
-                }
-                DirectoryCommand::SetAlwaysOn { is_on } => {
-                    self.set_always_on(self.requesting_user(proposal)?, *is_on)
-                }
-                DirectoryCommand::ModerateAccount { account, password } => {
-                    self.moderate_account(self.requester(proposal)?, account, password.as_ref())
-                }
-                DirectoryCommand::MarkRead { target, at_ms } => {
-                    self.mark_read(self.requesting_user(proposal)?, target, *at_ms)
-                }
-                DirectoryCommand::SetCertificate { certificate, signs_in } => {
-                    self.set_certificate(self.requester(proposal)?, *certificate, *signs_in)
-                }
-                DirectoryCommand::RememberDevice { signed_in, token, most } => {
-                    self.remember_device(self.requesting_user(proposal)?, signed_in, *token, *most)
-                }
-                DirectoryCommand::ForgetDevice { account, token } => {
-                    self.forget_device(self.requesting_user(proposal)?, account, token)
-                }
-                DirectoryCommand::SignOutEverywhere => {
-                    self.sign_out_everywhere(self.requesting_user(proposal)?)
-                }
-                DirectoryCommand::OpenMailbox { account, shards } => {
-                    self.open_mailbox(self.requesting_user(proposal)?, account, *shards)
-                }
-                DirectoryCommand::RegisterBeforeOpen { request, account, password } => {
-                    self.register_before_open(*request, account, password)
-                }
-                DirectoryCommand::Provider(command) => self.provider_command(proposal, command),
-                DirectoryCommand::ForgetAccount { account } => self.forget_account(*account),
-                DirectoryCommand::AnnounceAway { user } => self.announce_away(*user),
-                DirectoryCommand::SetPreference { preference, is_set } => {
-                    self.set_preference(self.requesting_user(proposal)?, preference, *is_set)
-                }
-                DirectoryCommand::EndAbsence { user } => self.end_absence(*user),
-                DirectoryCommand::UnbanFromServer { mask } => {
-                    self.unban_from_server(self.requesting_user(proposal)?, mask)
-                }
-                DirectoryCommand::Kill { user, reason } => {
-                    self.kill(self.requesting_user(proposal)?, *user, reason)
-                }
-            },
+            Command::Directory(command) => self.execute_directory_command(proposal, command),
+        }
+    }
+
+    fn execute_directory_command(
+        &mut self,
+        proposal: &Proposal,
+        command: &DirectoryCommand,
+    ) -> Result<Effect, Refusal> {
+        let node = proposal.producer.incarnation;
+        match command {
+            DirectoryCommand::RegisterNode { .. } => Err(Refusal::Malformed),
+            DirectoryCommand::Open(open) => self.open(node, open, None, None),
+            DirectoryCommand::Attach(attach) => self.attach(node, attach),
+            DirectoryCommand::Detach { session, generation, reason } => {
+                self.detach(*session, *generation, reason, true)
+            }
+            DirectoryCommand::SendAway { session, generation, reason } => {
+                self.detach(*session, *generation, reason, false)
+            }
+            DirectoryCommand::ConfirmToken { session, generation } => {
+                self.confirm_token(*session, *generation)
+            }
+            DirectoryCommand::Close { session, generation, reason } => {
+                self.close(*session, *generation, reason)
+            }
+            DirectoryCommand::Expire { session, generation } => self.expire(*session, *generation),
+            DirectoryCommand::ReleaseNick { user, forgotten } => self.release_nick(*user, forgotten),
+            DirectoryCommand::SetTolerance { revision, node_failures } => {
+                self.set_tolerance(node, *revision, *node_failures)
+            }
+            DirectoryCommand::Nick { nick } => self.nick(self.requesting_user(proposal)?, nick),
+            DirectoryCommand::Away { message } => {
+                let Origin { user, session, .. } = self.requester(proposal)?;
+                self.away(user, session, message.as_deref())
+            }
+            DirectoryCommand::RealName { real_name } => {
+                self.real_name(self.requesting_user(proposal)?, real_name)
+            }
+            DirectoryCommand::UserModes { set, clear } => {
+                self.user_modes(self.requesting_user(proposal)?, *set, *clear)
+            }
+            DirectoryCommand::Reach { shards } => self.reach(self.requesting_user(proposal)?, shards),
+            DirectoryCommand::OpenAs { signed_in, host_key, open } => {
+                self.open_as(node, open, signed_in.as_ref(), host_key.as_ref())
+            }
+            DirectoryCommand::RegisterAccount { password } => {
+                self.register_account(self.requesting_user(proposal)?, password)
+            }
+            DirectoryCommand::SignIn(signed_in) => self.sign_in(self.requester(proposal)?, signed_in),
+            DirectoryCommand::SetPassword { password } => {
+                self.set_password(self.requester(proposal)?, password)
+            }
+            DirectoryCommand::DeleteAccount { with_messages } => {
+                self.delete_account(self.requesting_user(proposal)?, *with_messages)
+            }
+            DirectoryCommand::Announce { text } => self.announce(self.requesting_user(proposal)?, text),
+            DirectoryCommand::Erased { users } => self.erased(users),
+            DirectoryCommand::ManageAccount { account, credentials } => {
+                self.manage_account(account, credentials.as_ref())
+            }
+            DirectoryCommand::ServerOperator { is_operator } => {
+                self.set_server_operator(self.requesting_user(proposal)?, *is_operator)
+            }
+            DirectoryCommand::BanFromServer { mask, seconds, reason } => {
+                self.ban_from_server(self.requesting_user(proposal)?, mask, *seconds, reason)
+            }
+            DirectoryCommand::SetAlwaysOn { is_on } => {
+                self.set_always_on(self.requesting_user(proposal)?, *is_on)
+            }
+            DirectoryCommand::ModerateAccount { account, password } => {
+                self.moderate_account(self.requester(proposal)?, account, password.as_ref())
+            }
+            DirectoryCommand::MarkRead { target, at_ms } => {
+                self.mark_read(self.requesting_user(proposal)?, target, *at_ms)
+            }
+            DirectoryCommand::SetCertificate { certificate, signs_in } => {
+                self.set_certificate(self.requester(proposal)?, *certificate, *signs_in)
+            }
+            DirectoryCommand::RememberDevice { signed_in, token, most } => {
+                self.remember_device(self.requesting_user(proposal)?, signed_in, *token, *most)
+            }
+            DirectoryCommand::ForgetDevice { account, token } => {
+                self.forget_device(self.requesting_user(proposal)?, account, token)
+            }
+            DirectoryCommand::SignOutEverywhere => self.sign_out_everywhere(self.requesting_user(proposal)?),
+            DirectoryCommand::OpenMailbox { account, shards } => {
+                self.open_mailbox(self.requesting_user(proposal)?, account, *shards)
+            }
+            DirectoryCommand::RegisterBeforeOpen { request, account, password } => {
+                self.register_before_open(*request, account, password)
+            }
+            DirectoryCommand::Provider(command) => self.provider_command(proposal, command),
+            DirectoryCommand::ForgetAccount { account } => self.forget_account(*account),
+            DirectoryCommand::AnnounceAway { user } => self.announce_away(*user),
+            DirectoryCommand::SetPreference { preference, is_set } => {
+                self.set_preference(self.requesting_user(proposal)?, preference, *is_set)
+            }
+            DirectoryCommand::EndAbsence { user } => self.end_absence(*user),
+            DirectoryCommand::UnbanFromServer { mask } => {
+                self.unban_from_server(self.requesting_user(proposal)?, mask)
+            }
+            DirectoryCommand::Kill { user, reason } => {
+                self.kill(self.requesting_user(proposal)?, *user, reason)
+            }
         }
     }
 
@@ -197,15 +206,16 @@ impl Directory {
         self.requester(proposal).map(|origin| origin.user)
     }
 
-    /// The session that makes a proposal, if it is still attached to that node.
+    /// Returns the user and session that made `proposal`. Fails if the session is no longer attached to the
+    /// proposing node, or has been resumed since.
     fn requester(&self, proposal: &Proposal) -> Result<Origin, Refusal> {
         let origin = proposal.origin.ok_or(Refusal::Malformed)?;
         let session = self.session(origin.session).ok_or(Refusal::StaleSession)?;
         if session.user != origin.user {
             return Err(Refusal::Malformed);
         }
-        let here = session.incarnation == Some(proposal.producer.incarnation);
-        if session.generation != origin.generation || !here {
+        let is_on_proposing_node = session.incarnation == Some(proposal.producer.incarnation);
+        if session.generation != origin.generation || !is_on_proposing_node {
             return Err(Refusal::StaleSession);
         }
         Ok(origin)
@@ -248,7 +258,7 @@ impl Directory {
             },
             CommonCommand::Sweep => return Err(self.state.common.sweep()),
             CommonCommand::SetReplayBudget(budget) => self.state.common.set_replay_budget(*budget)?,
-            // Handled by `apply_lineage`.
+            // Handled by `apply_begin_lineage`.
             CommonCommand::BeginLineage(_) => return Err(Refusal::Malformed),
         };
         Ok((None, kind))

@@ -1,5 +1,6 @@
-//! The latest statement of the identity provider about the owner of each of its accounts, and the server operators
-//! whose right depends on that. The nodes compare it with the rules of their configuration.
+//! The latest claims (attestations) of the identity provider about each account's owner, and the server
+//! operators whose status depends on those claims. Nodes check the claims against the rules in their
+//! configuration.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,28 +16,33 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Part of the state from feature level [`Attestation::SINCE`] on.
+/// The identity provider's latest claims about account owners. Stored from feature level
+/// [`Attestation::SINCE`] on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Attestations {
-    /// By the folded name of the account. One whose owner has not signed in at this level has none.
+    /// The claims for each account, keyed by case-folded name. An account has no entry until its owner signs
+    /// in at a feature level that records claims.
     accounts: BTreeMap<String, Arc<AttestedAccount>>,
-    /// The account by whose right each of these users is a server operator.
+    /// Users who are server operators because of the identity provider's claims, each with the account that
+    /// grants the status.
     pub(super) server_operators: BTreeMap<UserId, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct AttestedAccount {
     pub attestation: Attestation,
-    /// Age of the directory when the token was shown.
+    /// When a token with these claims was last presented, in Unix milliseconds, excluding unconfirmed clock
+    /// jumps.
     shown_at_ms: u64,
-    /// Whether the account was created with a name from an email address.
+    /// Whether the account's name was derived from an email address.
     pub is_named_by_address: bool,
-    /// Position at which the administrators gave the account to another identity; 0 if they never have.
+    /// Position in the directory shard at which administrators last linked the account to a different
+    /// identity, or 0 if they never did.
     linked_at: Position,
 }
 
 impl Attestations {
-    /// Returns what it has removed.
+    /// Removes and returns the identity provider's claims for `account`.
     pub(super) fn forget_account(&mut self, account: &str) -> Option<Arc<AttestedAccount>> {
         self.accounts.remove(account)
     }
@@ -46,13 +52,14 @@ impl Attestations {
     }
 }
 
-/// The change of an account's owner that a sign-in makes.
+/// How a sign-in through the identity provider changes the owner of an account.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Owner {
     Same,
-    /// The account is new, or was registered with a password.
+    /// The account is linked to an identity for the first time. It is either new or was registered with a
+    /// password.
     First,
-    /// The account belonged to another identity.
+    /// The account was previously linked to a different identity.
     Replaced,
 }
 
@@ -61,22 +68,24 @@ impl Directory {
         self.accounts.attestations.accounts.get(&folded(account)).map(|attested| &**attested)
     }
 
-    /// Time since the owner of the account has shown that token.
+    /// Returns the time in milliseconds since the account's owner last presented a token with these claims.
     pub fn attestation_age_ms(&self, attested: &AttestedAccount, now_ms: u64) -> u64 {
         self.state.common.doubted_jump.age_ms(now_ms).saturating_sub(attested.shown_at_ms)
     }
 
-    /// Whether the session began before the administrators gave the account to its present owner.
+    /// Returns whether `session` was opened before administrators linked `account` to its current owner.
     pub fn is_of_former_owner(&self, account: &str, session: SessionId) -> bool {
         self.attested(account).is_some_and(|attested| session.0 < attested.linked_at.0)
     }
 
-    /// The server operators by the right of an account of the identity provider, with its name.
+    /// Returns the users who are server operators because of the identity provider's claims, each with the
+    /// name of the account that grants the status.
     pub fn provider_operators(&self) -> &BTreeMap<UserId, String> {
         &self.accounts.attestations.server_operators
     }
 
-    /// Records the sign-in of a person to the account of this folded name.
+    /// Records the claims and alias identities from a sign-in through the identity provider. `account` is the
+    /// case-folded account name.
     pub(super) fn attest_sign_in(&mut self, account: &str, person: &AttestedPerson, owner: Owner) {
         for alias in &person.aliases {
             if self.accounts.identities.account_of(alias).is_none() {

@@ -1,5 +1,5 @@
-//! Away status. From feature level [`AccountNumber::SINCE`] on each session has its own, and a user is away while all
-//! its sessions are.
+//! Away status. From feature level [`AccountNumber::SINCE`] on, each session has its own status, and a user
+//! is away while all of its sessions are away.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,19 +13,23 @@ use crate::{
     outcome::Refusal,
 };
 
-/// The message of a client that is there without its person, as in the background of a phone. It makes nobody away,
-/// and keeps nobody from being away.
+/// The special away message of a client that is connected but unattended, such as a phone app in the
+/// background.
+///
+/// Such a session neither makes its user away nor prevents the user from being away.
 pub const IN_BACKGROUND: &str = "*";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct AwaySessions {
     messages: BTreeMap<SessionId, String>,
-    /// Users who have become away by the end of this session. That event could not say so.
+    /// Users who became away when their last active session closed, each with that session. The change still
+    /// has to be announced in a separate event.
     unannounced: BTreeMap<UserId, SessionId>,
 }
 
 impl Directory {
-    /// Called once, when the level has risen.
+    /// Copies each user's away message to all of its sessions. Called once, when the feature level reaches
+    /// [`AccountNumber::SINCE`].
     pub(super) fn spread_away_to_sessions(&mut self) {
         for user in self.state.users.values() {
             let Some(message) = &user.away else { continue };
@@ -49,15 +53,16 @@ impl Directory {
             Some(message) => self.away.messages.insert(session, message),
             None => self.away.messages.remove(&session),
         };
-        let due = self.away_due(user).map(|due| text.unwrap_or(due));
-        if self.user(user).is_some_and(|found| found.away == due) {
+        let effective = self.away_due(user).map(|effective| text.unwrap_or(effective));
+        if self.user(user).is_some_and(|found| found.away == effective) {
             self.away.unannounced.remove(&user);
             return Ok((Some(user), EventKind::Noted));
         }
-        self.set_away(user, due)
+        self.set_away(user, effective)
     }
 
-    /// The status that follows from a user's sessions.
+    /// Returns the away message that results from the user's sessions, or `None` if the user should not be
+    /// away.
     fn away_due(&self, user: UserId) -> Option<String> {
         let found = self.user(user)?;
         let messages = found.sessions.iter().map(|session| self.away.messages.get(session));
@@ -77,7 +82,8 @@ impl Directory {
         Ok((Some(user), EventKind::AwayChanged { user, prefix, message }))
     }
 
-    /// The user does not have this session any more.
+    /// Removes the away status of a closed session. If that leaves the user away, queues the change to be
+    /// announced.
     pub(super) fn end_away(&mut self, user: UserId, session: SessionId) {
         self.away.messages.remove(&session);
         if self.user(user).is_some_and(|found| found.away.is_none()) && self.away_due(user).is_some() {
@@ -87,7 +93,8 @@ impl Directory {
         }
     }
 
-    /// The users who do not count as away yet, with their last present session, which has ended.
+    /// Returns the users whose change to away has not been announced yet, each with the session whose closing
+    /// caused the change.
     pub fn unannounced_away(&self) -> impl Iterator<Item = (UserId, SessionId)> + '_ {
         self.away.unannounced.iter().map(|(user, session)| (*user, *session))
     }

@@ -1,4 +1,4 @@
-//! The TLS certificates that sign in to accounts.
+//! TLS client certificates that can sign in to accounts.
 
 use crate::{
     command::Fingerprint,
@@ -9,16 +9,16 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Maximum number of certificates that sign in to one account.
+/// Maximum number of TLS client certificates per account.
 const MAX_CERTIFICATES: usize = 20;
 
 impl Directory {
-    /// The account to which a certificate signs in.
+    /// Returns the account that this TLS client certificate signs in to.
     pub fn account_of_certificate(&self, certificate: &Fingerprint) -> Option<&Account> {
         self.accounts.accounts.get(self.accounts.certificates.get(certificate)?).map(|account| &**account)
     }
 
-    /// The certificates that sign in to an account.
+    /// Returns the fingerprints of the TLS client certificates that can sign in to `account`.
     pub fn certificates_of(&self, account: &str) -> impl Iterator<Item = &Fingerprint> {
         let account = folded(account);
         self.accounts.certificates.iter().filter(move |(_, of)| **of == account).map(|(found, _)| found)
@@ -38,7 +38,7 @@ impl Directory {
             self.accounts.certificates.insert(certificate, folded(&account));
         } else if self.accounts.certificates.get(&certificate) == Some(&folded(&account)) {
             self.accounts.certificates.remove(&certificate);
-            // The holder of its key may have a device that is signed in.
+            // Revoke the device tokens, which may have been obtained with this certificate.
             self.accounts.devices.forget_account(&folded(&account));
             self.sign_out_others(&account, Some(session))?;
         } else {

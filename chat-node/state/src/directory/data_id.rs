@@ -1,4 +1,5 @@
-//! The ID of a room's data, which tells a store that has lost everything from one that has lost its latest writes.
+//! The ID of a room's data. It distinguishes a store that has lost all data from a store that has lost only
+//! its latest writes.
 
 use std::fmt;
 
@@ -7,7 +8,8 @@ use sha2::{Digest, Sha256};
 
 use crate::{directory::Directory, ids::FeatureLevel};
 
-/// Drawn once for a log. It stays through failovers and restores, while an empty log gets another one.
+/// A random ID that identifies a room's data. It survives failovers and restores, whereas an empty log gets a
+/// new ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataId(u32);
 
@@ -22,12 +24,15 @@ impl fmt::Display for DataId {
 }
 
 impl Directory {
-    /// `None` below feature level [`DataId::SINCE`].
+    /// Returns the ID of the room's data, or `None` below feature level [`DataId::SINCE`].
     pub fn data_id(&self) -> Option<DataId> {
         self.data_id
     }
 
-    /// Called when the level has risen. The randomness is that of the nodes' registrations.
+    /// Generates the data ID if the feature level supports it and there is none yet. Called whenever the
+    /// level is raised.
+    ///
+    /// The ID is a hash of the log time and the random nonces with which the nodes registered.
     pub(super) fn draw_data_id(&mut self) {
         if self.level() < DataId::SINCE || self.data_id.is_some() {
             return;

@@ -1,5 +1,4 @@
-//! Detached sessions (without a connection), and the limits on how many of them an address may
-//! have.
+//! Detached sessions, which have lost their connection, and the per-address limit on their number.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -11,28 +10,29 @@ use crate::{
     settings::Bounds,
 };
 
-/// From this feature level on, all addresses of an IPv6 network of 64 bits count as one, as they do
-/// in the limit on connections.
+/// The feature level from which all addresses in an IPv6 /64 count as one address, as they do for the
+/// connection limit.
 const BY_NETWORK: FeatureLevel = FeatureLevel(3);
 
-/// One address may use at most one in this many of the free slots. So an address gets fewer slots
-/// the fuller the room is, and some are always left for the next address.
+/// One address may use at most 1/64 of the free slots for detached sessions.
+///
+/// The per-address limit thus shrinks as the slots fill up, which leaves slots for other addresses.
 const SHARE: usize = 64;
 
-/// The detached sessions, with indexes by session and by address.
+/// The sessions that have lost their connection, with a count per client address.
 ///
-/// Over the limits, a session ends with its connection. A session that is already detached is never
-/// ended in favour of another one: its client was promised the resume window, and an address with
-/// many such sessions would push out those of others.
+/// If the limits are reached, a session is closed when it loses its connection. An already detached session
+/// is never evicted to make room: its client was promised the resume window, and one address could otherwise
+/// evict the sessions of others.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Detached {
     level: FeatureLevel,
-    /// The address of each session, as the limit counts it.
+    /// The address that each detached session is counted against.
     sessions: BTreeMap<SessionId, Counted>,
     by_address: BTreeMap<Counted, usize>,
 }
 
-/// The unit of the limit per address: an address or a network, or the host of a user who has none.
+/// The key for the per-address limit: an IP address or IPv6 network, or else the user's host string.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Counted {
     Address(IpAddr),
@@ -40,7 +40,8 @@ enum Counted {
 }
 
 impl Detached {
-    /// The detached sessions of a directory. Its feature level decides how they are counted.
+    /// Builds the index of detached sessions from the directory's state. The feature level determines how
+    /// addresses are grouped.
     pub(super) fn of(state: &State, hosts: &HiddenHosts) -> Self {
         let mut detached = Self { level: state.common.level, ..Self::default() };
         for (id, session) in state.sessions.iter().filter(|(_, session)| session.is_detached()) {
@@ -58,18 +59,18 @@ impl Detached {
     }
 
     pub(super) fn insert(&mut self, session: SessionId, host: &str) {
-        let counted = self.counted(host);
-        if self.sessions.insert(session, counted.clone()).is_none() {
-            *self.by_address.entry(counted).or_default() += 1;
+        let key = self.counted(host);
+        if self.sessions.insert(session, key.clone()).is_none() {
+            *self.by_address.entry(key).or_default() += 1;
         }
     }
 
     pub(super) fn remove(&mut self, session: SessionId) {
-        let Some(counted) = self.sessions.remove(&session) else { return };
-        if let Some(count) = self.by_address.get_mut(&counted) {
+        let Some(key) = self.sessions.remove(&session) else { return };
+        if let Some(count) = self.by_address.get_mut(&key) {
             *count -= 1;
             if *count == 0 {
-                self.by_address.remove(&counted);
+                self.by_address.remove(&key);
             }
         }
     }
@@ -82,19 +83,21 @@ impl Detached {
         self.sessions.keys().copied()
     }
 
-    /// Whether another session of this host may be detached.
+    /// Returns whether the limits allow one more detached session from `host`.
     pub(super) fn has_capacity(&self, host: &str, bounds: &Bounds) -> bool {
-        let left = (bounds.detached_sessions as usize).saturating_sub(self.len());
+        let free_slots = (bounds.detached_sessions as usize).saturating_sub(self.len());
         if is_loopback(host) {
-            return left > 0;
+            return free_slots > 0;
         }
-        let most = left.div_ceil(SHARE).min(bounds.detached_per_address as usize);
-        self.by_address.get(&self.counted(host)).copied().unwrap_or_default() < most
+        let limit = free_slots.div_ceil(SHARE).min(bounds.detached_per_address as usize);
+        self.by_address.get(&self.counted(host)).copied().unwrap_or_default() < limit
     }
 }
 
-/// Loopback is exempt from the limit per address, as it is for connections: the clients of a proxy
-/// or tests are behind it.
+/// Returns whether `host` is a loopback address.
+///
+/// Loopback is exempt from the per-address limit, as it is for connections, because all clients of a local
+/// proxy or a test share that address.
 fn is_loopback(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_loopback())
 }
@@ -131,7 +134,7 @@ mod tests {
         assert!(detached.has_capacity("2001:db8:0:1:ffff::2", &bounds));
     }
 
-    /// Whatever a few addresses use, another address still gets a slot.
+    /// However many sessions a few addresses detach, another address still gets a slot.
     #[test]
     fn a_few_addresses_cannot_take_all_detached_sessions() {
         let bounds = bounds(128, 1_000);

@@ -1,4 +1,4 @@
-//! Devices that stay signed in: the tokens that sign in to each account, and signing out.
+//! Device tokens, which keep a device signed in to an account, and signing out.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,8 +13,9 @@ use crate::{
     outcome::Refusal,
 };
 
-/// By the folded name of the account, oldest first. Part of the state from feature level
-/// [`DEVICES_SINCE`](crate::command::DirectoryCommand::DEVICES_SINCE) on.
+/// The remembered devices of each account, oldest first, keyed by case-folded account name.
+///
+/// Stored from feature level [`DEVICES_SINCE`](crate::command::DirectoryCommand::DEVICES_SINCE) on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Devices(BTreeMap<String, DevicesOfAccount>);
 
@@ -27,12 +28,13 @@ pub(super) struct Device {
 }
 
 impl Devices {
-    /// When the device with this token signed in.
+    /// Returns the time at which the device with this token signed in to `account`, or `None` if the token is
+    /// unknown.
     pub(super) fn signed_in_at_ms(&self, account: &str, token: &TokenHash) -> Option<u64> {
         Some(self.0.get(account)?.iter().find(|device| device.token == *token)?.signed_in_at_ms)
     }
 
-    /// Returns what it has removed.
+    /// Removes and returns all devices of `account`.
     pub(super) fn forget_account(&mut self, account: &str) -> DevicesOfAccount {
         self.0.remove(account).unwrap_or_default()
     }
@@ -43,7 +45,8 @@ impl Devices {
 }
 
 impl Directory {
-    /// Time since the device with this token signed in to the account; none if the token is void.
+    /// Returns the time in milliseconds since the device with this token signed in to `account`, or `None` if
+    /// the token is not valid.
     pub fn device_age_ms(&self, account: &str, token: &TokenHash, now_ms: u64) -> Option<u64> {
         let signed_in_at_ms = self.accounts.devices.signed_in_at_ms(&folded(account), token)?;
         Some(self.state.common.doubted_jump.age_ms(now_ms).saturating_sub(signed_in_at_ms))
@@ -54,16 +57,16 @@ impl Directory {
         by: UserId,
         signed_in: &SignedIn,
         token: TokenHash,
-        most: u16,
+        max_devices: u16,
     ) -> Result<Effect, Refusal> {
         let account = self.verified(signed_in, Some(by))?;
-        if most == 0 || self.account(&account).is_none() {
+        if max_devices == 0 || self.account(&account).is_none() {
             return Err(Refusal::Malformed);
         }
         let device = Device { token, signed_in_at_ms: self.age_ms() };
         let devices = Arc::make_mut(self.accounts.devices.0.entry(account).or_default());
         devices.push(device);
-        devices.drain(..devices.len().saturating_sub(most.into()));
+        devices.drain(..devices.len().saturating_sub(max_devices.into()));
         Ok((Some(by), EventKind::DevicesChanged))
     }
 
@@ -85,17 +88,25 @@ impl Directory {
         Ok((Some(by), EventKind::SignedOut { sessions: self.end_sessions_of(&account, None)? }))
     }
 
-    /// Something does not sign in to the account any more. Its sessions may have come that way, except the one that
-    /// has made the change.
-    pub(super) fn sign_out_others(&mut self, account: &str, own: Option<SessionId>) -> Result<(), Refusal> {
+    /// Closes all sessions of `account` except `except`, because they may have signed in with a credential
+    /// that was just revoked.
+    ///
+    /// Does nothing below feature level [`AccountNumber::SINCE`].
+    pub(super) fn sign_out_others(
+        &mut self,
+        account: &str,
+        except: Option<SessionId>,
+    ) -> Result<(), Refusal> {
         if self.level() >= AccountNumber::SINCE {
-            self.end_sessions_of(account, own)?;
+            self.end_sessions_of(account, except)?;
         }
         Ok(())
     }
 
-    /// An event closes one user at most. So the users are left without sessions, and a background job closes those
-    /// that do not stay.
+    /// Closes all sessions of `account` except `except`, and returns their IDs.
+    ///
+    /// The users are not closed here, because one event can close at most one user. A background job closes
+    /// them later, unless they are always-on.
     pub(super) fn end_sessions_of(
         &mut self,
         account: &str,

@@ -1,4 +1,5 @@
-//! The users that an account had before it had a number. Their messages name only them.
+//! The past users of each account, from before accounts had numbers. Their messages identify only the user,
+//! not the account.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,27 +7,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::UserId;
 
-/// Maximum number of former users of an account. Over it, the oldest are dropped.
+/// Maximum number of former users that are remembered per account. The oldest are dropped first.
 const MAX_PER_ACCOUNT: usize = 100;
 
-/// Users with the time of their end, oldest first.
+/// The former users of one account, each with the time at which it quit, oldest first.
 pub(super) type Visits = VecDeque<(UserId, u64)>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct FormerUsers {
-    /// By the folded name of the account.
+    /// The former users of each account, keyed by case-folded account name.
     by_account: BTreeMap<String, Visits>,
     accounts: BTreeMap<UserId, String>,
 }
 
 impl FormerUsers {
-    /// A user of an account leaves. Drops those whose messages are older than `max_age_ms`.
+    /// Records that a user of `account` has quit. Drops former users who quit more than `max_age_ms` ago,
+    /// since their messages have expired.
     pub(super) fn insert(&mut self, account: &str, user: UserId, now_ms: u64, max_age_ms: u64) {
         let users = self.by_account.entry(account.to_owned()).or_default();
         users.push_back((user, now_ms));
         self.accounts.insert(user, account.to_owned());
-        let is_over = |(_, ended_ms): &(UserId, u64)| ended_ms.saturating_add(max_age_ms) < now_ms;
-        while (users.len() > MAX_PER_ACCOUNT || users.front().is_some_and(is_over))
+        let is_expired = |(_, ended_ms): &(UserId, u64)| ended_ms.saturating_add(max_age_ms) < now_ms;
+        while (users.len() > MAX_PER_ACCOUNT || users.front().is_some_and(is_expired))
             && let Some((dropped, _)) = users.pop_front()
         {
             self.accounts.remove(&dropped);
@@ -41,7 +43,7 @@ impl FormerUsers {
         self.accounts.get(&user)
     }
 
-    /// Returns what it has removed.
+    /// Removes and returns the former users of `account`.
     pub(super) fn forget_account(&mut self, account: &str) -> Visits {
         let users = self.by_account.remove(account).unwrap_or_default();
         for (user, _) in &users {
@@ -50,7 +52,7 @@ impl FormerUsers {
         users
     }
 
-    /// A user that has become part of another account meanwhile stays there.
+    /// Restores the former users of `account`. Skips users that have since been assigned to another account.
     pub(super) fn restore(&mut self, account: &str, mut users: Visits) {
         users.retain(|(user, _)| !self.accounts.contains_key(user));
         self.accounts.extend(users.iter().map(|(user, _)| (*user, account.to_owned())));

@@ -1,4 +1,4 @@
-//! Hosts that others see instead of an address.
+//! Hidden hosts (IRC cloaks), which other users see instead of a client's IP address.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
@@ -11,19 +11,21 @@ use crate::{
     ids::{FeatureLevel, UserId},
 };
 
-/// End of every shown host. No address ends like this, nor a name of the DNS.
+/// The last label of every hidden host. No IP address or DNS name ends with it.
 const SUFFIX: &str = "hidden";
-/// Characters for each network in a shown host: with 30 bits, two networks of one room hardly ever get
-/// the same ones.
+/// Length of each hashed label in a hidden host. Six characters encode 30 bits, so collisions between
+/// networks within a room are rare.
 const CHARACTERS: usize = 6;
 const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
-/// Part of the state from feature level [`HiddenHosts::SINCE`] on.
+/// The key for hidden hosts (IRC cloaks), and the real addresses behind them. Stored from feature level
+/// [`HiddenHosts::SINCE`] on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct HiddenHosts {
-    /// The first key that a node offered. It stays, so that bans of shown hosts keep their meaning.
+    /// The key for hashing addresses, taken from the first node that offered one. It never changes, so that
+    /// bans on hidden hosts remain valid.
     key: Option<HostKey>,
-    /// The addresses of the users whose hosts are hidden.
+    /// The real address of each user whose host is hidden.
     addresses: BTreeMap<UserId, Arc<str>>,
 }
 
@@ -31,13 +33,14 @@ impl HiddenHosts {
     /// The lowest feature level at which hosts can be hidden.
     pub const SINCE: FeatureLevel = FeatureLevel(3);
 
-    /// The host to show for an address, with the room's key or `offered`.
-    pub(super) fn shown(&self, address: &str, offered: &HostKey) -> String {
-        shown_host(self.key.as_ref().unwrap_or(offered), address)
+    /// Returns the hidden host (IRC cloak) for `address`. Uses the room's key, or `offered_key` if the room
+    /// has none yet.
+    pub(super) fn shown(&self, address: &str, offered_key: &HostKey) -> String {
+        shown_host(self.key.as_ref().unwrap_or(offered_key), address)
     }
 
-    pub(super) fn insert(&mut self, user: UserId, address: &str, offered: &HostKey) {
-        self.key.get_or_insert_with(|| offered.clone());
+    pub(super) fn insert(&mut self, user: UserId, address: &str, offered_key: &HostKey) {
+        self.key.get_or_insert_with(|| offered_key.clone());
         self.addresses.insert(user, address.into());
     }
 
@@ -45,31 +48,34 @@ impl HiddenHosts {
         self.addresses.remove(&user);
     }
 
-    /// Where a user connects from, even if others do not see it.
+    /// Returns the user's real address, even if its host is hidden.
     pub(super) fn address_of<'a>(&'a self, id: UserId, user: &'a User) -> &'a str {
         self.addresses.get(&id).map_or(&user.host, |address| &**address)
     }
 }
 
 impl Directory {
-    /// Where a user connects from, even if others do not see it.
+    /// Returns the user's real address, even if its host is hidden.
     pub fn address_of<'a>(&'a self, id: UserId, user: &'a User) -> &'a str {
         self.hidden_hosts.address_of(id, user)
     }
 
-    /// The address of a user, if others see another host.
+    /// Returns the user's real address if its host is hidden, and `None` otherwise.
     pub fn hidden_address(&self, user: UserId) -> Option<&Arc<str>> {
         self.hidden_hosts.addresses.get(&user)
     }
 
-    /// The key for hidden hosts, once there is one.
+    /// Returns the key from which hidden hosts (IRC cloaks) are derived, or `None` if no host has been hidden
+    /// yet.
     pub fn host_key(&self) -> Option<&HostKey> {
         self.hidden_hosts.key.as_ref()
     }
 }
 
-/// Three names from the smallest network to the largest, so that a ban can cover a network:
-/// `*.yyyyyy.zzzzzz.hidden`.
+/// Derives the hidden host (IRC cloak) for `address`.
+///
+/// An IP address yields three hashed labels, from the smallest enclosing network to the largest. A ban can
+/// therefore cover a whole network: `*.yyyyyy.zzzzzz.hidden`.
 fn shown_host(key: &HostKey, address: &str) -> String {
     let (bits, networks) = match address.parse::<IpAddr>().map(|address| address.to_canonical()) {
         Ok(IpAddr::V4(address)) => (u128::from(address.to_bits()) << 96, [32, 24, 16]),
@@ -78,7 +84,7 @@ fn shown_host(key: &HostKey, address: &str) -> String {
     };
     let names = networks.map(|length| {
         let network = bits & (u128::MAX << (128 - length));
-        // The first length says which kind of address this is.
+        // The first prefix length distinguishes IPv4 from IPv6.
         let mut input = vec![networks[0], length];
         input.extend(network.to_be_bytes());
         name_of(key, &input)

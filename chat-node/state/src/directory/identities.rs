@@ -1,4 +1,4 @@
-//! The accounts of people whom an identity provider knows.
+//! Links between the users of an identity provider and their accounts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::IdentityHash;
 
-/// By the folded names of the accounts. An identity keeps its account when the provider renames it.
+/// Maps each identity of the identity provider to its case-folded account name. An identity keeps its account
+/// even if its user name at the provider changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Identities(BTreeMap<IdentityHash, String>);
 
@@ -19,7 +20,7 @@ impl Identities {
         self.0.insert(identity, account);
     }
 
-    /// Returns what it has removed.
+    /// Removes and returns all identities that are linked to `account`.
     pub(super) fn forget_account(&mut self, account: &str) -> BTreeSet<IdentityHash> {
         self.0.extract_if(.., |_, of| of == account).map(|(identity, _)| identity).collect()
     }

@@ -1,8 +1,8 @@
-//! Mailboxes: users that keep direct messages for the owner of an account who is not here.
+//! Mailboxes: placeholder users that receive direct messages for an account whose owner is offline.
 //!
-//! A mailbox has the account's nick, no session and no channel, and only messages can be addressed to it. The next
-//! client that signs in with this nick continues it as an ordinary user. If the owner comes with another nick, it closes,
-//! and its conversations stay with the account.
+//! A mailbox has the account's nick, but no session and no channels. It can only be the target of messages.
+//! The next client that signs in with this nick takes it over as a regular user. If the owner signs in with
+//! another nick, the mailbox is closed, and its conversations stay with the account.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -14,10 +14,12 @@ use crate::{
     outcome::Refusal,
 };
 
-/// User name and host of a mailbox. The host of a client is an address.
+/// The user name and host of a mailbox, the placeholder user of an offline account. It cannot clash with a
+/// client's host, which is an address.
 pub(super) const NOBODY: &str = "*";
 
-/// Time after which a mailbox closes whose owner is here with another nick: enough for the message that it was opened for.
+/// Lifetime of a mailbox (an account's placeholder user) whose owner is connected under another nick. It is
+/// just long enough to deliver the message that opened the mailbox.
 const HANDED_OVER_AFTER_MS: u64 = 2_000;
 
 impl User {
@@ -26,7 +28,8 @@ impl User {
     }
 }
 
-/// Whether `nick!user@host` is that of a mailbox.
+/// Returns whether the `nick!user@host` prefix belongs to a mailbox, the placeholder user of an offline
+/// account.
 pub fn is_mailbox(prefix: &str) -> bool {
     prefix.rsplit_once('@').is_some_and(|(_, host)| host == NOBODY)
 }
@@ -60,8 +63,8 @@ impl Directory {
         self.state.users.insert(user, Arc::new(mailbox));
         self.nicks.insert(name.clone(), user);
         self.mailboxes.insert(user);
-        let ends_ms = self.is_connected(&name).then(|| self.age_ms() + HANDED_OVER_AFTER_MS);
-        self.accounts.add_mailbox(user, name, position, ends_ms);
+        let expires_at_ms = self.is_connected(&name).then(|| self.age_ms() + HANDED_OVER_AFTER_MS);
+        self.accounts.add_mailbox(user, name, position, expires_at_ms);
         Ok((Some(by), EventKind::MailboxOpened { user }))
     }
 
@@ -73,7 +76,8 @@ impl Directory {
             .any(|found| !found.is_detached())
     }
 
-    /// The owner of the account with this folded name has signed in as another user.
+    /// Schedules the account's mailbox (its offline placeholder user) to be closed, because the owner has
+    /// signed in as another user. `account` is the case-folded name.
     pub(super) fn end_mailbox_of(&mut self, account: &str) {
         if let Some(mailbox) = self.nick_owner(account).filter(|user| self.mailboxes.contains(user)) {
             self.accounts.end_soon(mailbox);

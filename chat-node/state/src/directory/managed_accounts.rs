@@ -1,5 +1,8 @@
-//! Accounts that administrators manage, and what a change of their list sets aside for a grace period: an account
-//! whose entry is gone, and an account of somebody else whose name a new entry takes.
+//! Accounts that administrators manage through the configuration.
+//!
+//! Two configuration changes make an account pending deletion for a grace period:
+//! - Removing a managed account locks it.
+//! - Adding a managed account displaces an existing unmanaged account of the same name.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,21 +24,26 @@ use crate::{
     outcome::Refusal,
 };
 
-/// By folded name. Part of the state from feature level [`deletions::SINCE`](crate::deletions::SINCE) on.
+/// The accounts that are pending deletion, keyed by case-folded name. Stored from feature level
+/// [`deletions::SINCE`](crate::deletions::SINCE) on.
 pub(super) type SetAsideAccounts = BTreeMap<String, Arc<SetAside>>;
 
-/// An account that is deleted at a deadline, unless it returns.
+/// An account that will be deleted at its deadline, unless the configuration change that removed it is
+/// reverted.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SetAside {
     pub deadline: Deadline,
-    /// As it was last in use.
+    /// The account as it was before it was locked or displaced.
     pub account: Arc<Account>,
     sign_ins: SignIns,
-    /// None if the account is only locked, and keeps its name.
+    /// The saved data of an account that lost its name to another account. `None` if the account is only
+    /// locked and keeps its name.
     belongings: Option<Belongings>,
 }
 
-/// Everything that signs in to an account. No way of signing in has to know about locks: it finds nothing.
+/// All sign-in methods of an account that is pending deletion.
+///
+/// They are moved here from the live state, so sign-in code needs no check for locked accounts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct SignIns {
     credentials: Credentials,
@@ -44,7 +52,8 @@ struct SignIns {
     attested: Option<Arc<AttestedAccount>>,
 }
 
-/// The data of an account that the next owner of its name must not inherit.
+/// The data of a displaced account. It is stored separately so that the next owner of the name does not
+/// inherit it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Belongings {
     number: Option<AccountNumber>,
@@ -53,14 +62,15 @@ struct Belongings {
 }
 
 impl SetAside {
-    /// The account's number, if it has given up its name.
+    /// Returns the account's number if it has lost its name to another account, and `None` if it is only
+    /// locked.
     pub(super) fn number(&self) -> Option<AccountNumber> {
         self.belongings.as_ref()?.number
     }
 }
 
 impl Directory {
-    /// The accounts that wait for their deletion, by folded name.
+    /// Returns the accounts that are pending deletion, with their case-folded names.
     pub fn set_aside_accounts(&self) -> impl ExactSizeIterator<Item = (&str, &SetAside)> {
         self.accounts.set_aside.iter().map(|(name, aside)| (name.as_str(), &**aside))
     }
@@ -69,35 +79,37 @@ impl Directory {
         self.accounts.set_aside.get(&folded(name)).map(|aside| &**aside)
     }
 
-    /// Whether the account exists, or may return.
+    /// Returns whether the account exists, or is pending deletion and can still be restored.
     pub fn keeps_account(&self, id: &AccountId) -> bool {
         let set_aside = self.set_aside_account(&id.name).map(|aside| &*aside.account);
         self.account(&id.name).into_iter().chain(set_aside).any(|account| account.id() == *id)
     }
 
-    /// Whether a user that has left belongs to such an account.
+    /// Returns whether `user`, who has quit, belonged to an account that still exists or can still be
+    /// restored.
     pub fn keeps_account_of_former(&self, user: UserId) -> bool {
         let mut belongings = self.accounts.set_aside.values().filter_map(|aside| aside.belongings.as_ref());
         self.account_of_former(user).is_some()
             || belongings.any(|found| found.former_users.iter().any(|(former, _)| *former == user))
     }
 
-    /// Whether administrators manage an account of this name, or did within the grace period.
+    /// Returns whether the account `name` is managed by administrators, or was managed and is pending
+    /// deletion.
     pub fn is_or_was_managed(&self, name: &str) -> bool {
         self.account(name).is_some_and(Account::is_managed) || self.is_withdrawn(name)
     }
 
-    /// Whether the managed account of this name waits for its deletion.
+    /// Returns whether the managed account `name` was removed from the configuration and is pending deletion.
     pub fn is_withdrawn(&self, name: &str) -> bool {
         self.set_aside_account(name).is_some_and(|aside| aside.account.is_managed())
     }
 
-    /// Whether administrators manage the account, and nothing signs in to it.
+    /// Returns whether `name` is a managed account that has no credentials, so that no one can sign in to it.
     pub fn is_locked(&self, name: &str) -> bool {
         self.is_managed_with(name, &Credentials::default())
     }
 
-    /// Whether administrators manage the account, with these credentials.
+    /// Returns whether `name` is a managed account with exactly these credentials.
     pub fn is_managed_with(&self, name: &str, credentials: &Credentials) -> bool {
         self.account(name).is_some_and(|account| {
             account.is_managed()
@@ -112,7 +124,8 @@ impl Directory {
         credentials: Option<&Credentials>,
     ) -> Result<Effect, Refusal> {
         let deadline = self.state.common.new_deadline();
-        // An account that a lower limit on nicks has overtaken can still be locked and unlocked.
+        // An existing account can still be locked and unlocked if its name exceeds a lowered nick length
+        // limit.
         let is_known = deadline.is_some() && self.is_or_was_managed(name);
         if !is_known && !is_nick(name, usize::from(self.settings().limits.nick_length)) {
             return Err(Refusal::InvalidNick);
@@ -124,7 +137,10 @@ impl Directory {
         Ok((None, kind))
     }
 
-    /// The list has an entry for this name.
+    /// Creates, updates or unlocks the managed account `name`. Displaces an unmanaged account of the same
+    /// name.
+    ///
+    /// `deadline` is when a displaced account is deleted. With `None`, it is deleted immediately.
     fn admit(
         &mut self,
         name: &str,
@@ -137,11 +153,11 @@ impl Directory {
         let key = folded(name);
         let mut kind = EventKind::PasswordChanged { account: name.to_owned() };
         let returning = self.is_withdrawn(name).then(|| self.accounts.set_aside.remove(&key)).flatten();
-        // The earlier owner of the account must not stay signed in to one with rights.
+        // The previous owner must not stay signed in to an account that may have privileges.
         if self.account(name).is_some_and(|account| !account.is_managed()) {
             kind = EventKind::AccountDeleted { account: name.to_owned(), users: self.users_of_account(name) };
             let Some(deadline) = deadline else {
-                // The node proposes the account again.
+                // The node will propose the managed account again.
                 self.accounts.delete(&key);
                 return Ok(kind);
             };
@@ -150,12 +166,14 @@ impl Directory {
         if let Some(returning) = returning {
             self.bring_back(&key, Arc::unwrap_or_clone(returning));
         }
-        // The same credentials as before the lock leave its devices signed in.
+        // If the credentials are the same as before the lock, the account's devices stay signed in.
         if !self.is_managed_with(name, credentials) {
             let password = self.account(name).and_then(|account| account.password.as_ref());
-            if password.is_some_and(|password| Some(password) != credentials.password.as_ref())
-                || self.certificates_of(name).any(|found| !credentials.certificates.contains(found))
-            {
+            let is_password_revoked =
+                password.is_some_and(|password| Some(password) != credentials.password.as_ref());
+            let is_credential_revoked = is_password_revoked
+                || self.certificates_of(name).any(|found| !credentials.certificates.contains(found));
+            if is_credential_revoked {
                 self.sign_out_others(&key, None)?;
             }
             self.save_account(name, credentials.password.as_ref(), AccountKind::Managed);
@@ -167,7 +185,8 @@ impl Directory {
         Ok(kind)
     }
 
-    /// The list has no entry for this name.
+    /// Locks the managed account `name` and schedules its deletion for `deadline`. With `None`, deletes the
+    /// account immediately.
     fn withdraw(&mut self, name: &str, deadline: Option<Deadline>) -> Result<EventKind, Refusal> {
         let key = folded(name);
         if self.is_withdrawn(name) || !self.account(name).is_some_and(Account::is_managed) {
@@ -185,7 +204,8 @@ impl Directory {
         }
         let sessions = self.end_sessions_of(&key, None)?;
         if let Some(replaced) = self.accounts.set_aside.remove(&key) {
-            // The entry may have been the mistake, so the account that it has replaced gets its name back.
+            // Adding the managed account may have been a mistake, so the account that it displaced gets its
+            // name back.
             self.set_whole_account_aside(&key, deadline);
             self.bring_back(&key, Arc::unwrap_or_clone(replaced));
         } else {
@@ -196,7 +216,8 @@ impl Directory {
         Ok(EventKind::AccountLocked { account: name.to_owned(), sessions })
     }
 
-    /// The caller must have checked that the account exists.
+    /// Removes all sign-in methods from the account `key`, and returns them in a pending deletion. Panics if
+    /// the account does not exist.
     fn take_sign_ins(&mut self, key: &str, deadline: Deadline) -> SetAside {
         let account = Arc::clone(&self.accounts.accounts[key]);
         let certificates = self.certificates_of(key).copied().collect();
@@ -210,7 +231,9 @@ impl Directory {
         SetAside { deadline, account, sign_ins, belongings: None }
     }
 
-    /// Frees the name of an account. Its users are signed out, and their conversations stay with the account.
+    /// Frees the name of the account `key`, and saves the account's data until `deadline`.
+    ///
+    /// The account's users are signed out. Their conversations stay with the account.
     fn set_whole_account_aside(&mut self, key: &str, deadline: Deadline) {
         let aside = self.take_sign_ins(key, deadline);
         let mut former_users = self.accounts.former_users.forget_account(key);
@@ -225,13 +248,13 @@ impl Directory {
     }
 
     fn bring_back(&mut self, key: &str, SetAside { account, sign_ins, belongings, .. }: SetAside) {
-        // Sign-ins that were verified before the lock stay void.
+        // Sign-ins that were verified before the lock remain invalid.
         let password_set_at = self.state.common.next_position();
         let accounts = &mut self.accounts;
         accounts.accounts.insert(key.to_owned(), Arc::new(Account { password_set_at, ..(*account).clone() }));
         accounts.devices.restore(key, sign_ins.devices);
         accounts.attestations.restore(key, sign_ins.attested);
-        // Another account may have got a certificate or an identity meanwhile.
+        // A certificate or an identity may have been assigned to another account in the meantime.
         for certificate in sign_ins.credentials.certificates {
             accounts.certificates.entry(certificate).or_insert_with(|| key.to_owned());
         }
@@ -262,7 +285,8 @@ impl Directory {
         Ok(EventKind::DeletionsChanged)
     }
 
-    /// Deletes the account if it is locked and waits for its deadline.
+    /// Deletes the account `name` if it is locked and pending deletion. Returns the resulting event, or
+    /// `None` if nothing was deleted.
     pub(super) fn delete_locked(&mut self, name: &str) -> Option<EventKind> {
         let aside = self.set_aside_account(name).filter(|aside| aside.belongings.is_none())?;
         let (account, key) = (aside.account.name.to_string(), folded(name));

@@ -1,11 +1,14 @@
-//! Shard 0, the directory: users, their sessions, and the nodes to which the sessions are attached.
+//! The directory shard (shard 0): users, their sessions, and the nodes that the sessions are attached to.
 //!
-//! - Presence: `users.rs`, `sessions.rs`, `away.rs`, how many may stay `detached.rs`, `nodes.rs`.
-//! - Accounts: `accounts.rs`, `account_numbers.rs`, `managed_accounts.rs`, `identities.rs` and `attestations.rs` of a
-//!   provider, `certificates.rs`, `devices.rs`, users without a client (`absent_users.rs`), `mailboxes.rs`,
-//!   `read_markers.rs`, `preferences.rs`.
+//! - Presence: `users.rs`, `sessions.rs`, `away.rs`, `nodes.rs`, and the limits on detached sessions in
+//!   `detached.rs`.
+//! - Accounts: `accounts.rs`, `account_numbers.rs`, `managed_accounts.rs`, `read_markers.rs`,
+//!   `preferences.rs`.
+//! - Sign-in methods: `certificates.rs`, `devices.rs`, and for identity providers `identities.rs` and
+//!   `attestations.rs`.
+//! - Offline accounts: `absent_users.rs`, `mailboxes.rs`.
 //! - Moderation: `server_operators.rs`, `server_bans.rs`, `hidden_hosts.rs`.
-//! - Which room's data this is: `data_id.rs`.
+//! - The ID of the room's data: `data_id.rs`.
 
 mod absent_users;
 mod account_numbers;
@@ -61,54 +64,56 @@ use crate::{
     replay_buffer::ReplayBuffer,
 };
 
-/// The state machine of shard 0.
+/// The state machine of the directory shard (shard 0), which tracks users, sessions, accounts and nodes.
 ///
-/// A nick belongs to one user at each position: from the user's `Opened` or `NickChanged` until its
-/// next `NickChanged` or its `NickReleased`. So a closing user still has its nick.
+/// Each nick belongs to at most one user at a time. A user owns its nick from `Opened` or `NickChanged` until
+/// its next `NickChanged` or its `NickReleased`. A user that is closing therefore still owns its nick.
 #[derive(Clone, Debug)]
 pub struct Directory {
     pub(crate) state: State,
-    /// Part of the state from feature level [`Tolerance::SINCE`] on; none before it is first set.
+    /// How many node failures the room tolerates, or `None` until it is first set. Stored from feature level
+    /// [`Tolerance::SINCE`] on.
     tolerance: Option<Tolerance>,
     data_id: Option<DataId>,
-    /// Part of the state from feature level [`Accounts::SINCE`] on.
+    /// The accounts and their sign-in state. Stored from feature level [`Accounts::SINCE`] on.
     accounts: Accounts,
     server_bans: ServerBans,
     hidden_hosts: HiddenHosts,
-    /// Part of the state from feature level [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
+    /// The away status of each session. Stored from feature level
+    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
     away: AwaySessions,
     preferences: Preferences,
     pub(crate) replay_buffer: ReplayBuffer,
-    /// Owner of each folded nick, including closing users. Derived from the state.
+    /// Index from case-folded nick to its owner, including users that are closing. Rebuilt on restore.
     nicks: BTreeMap<String, UserId>,
-    /// Valid tokens. Derived from the state.
+    /// Index from the hash of each valid resume token to its session. Rebuilt on restore.
     tokens: BTreeMap<TokenHash, SessionId>,
-    /// Derived from the state.
+    /// Index of the sessions that have no connection. Rebuilt on restore.
     detached: Detached,
-    /// Derived from the state.
+    /// The placeholder users that receive direct messages for offline accounts. Rebuilt on restore.
     mailboxes: BTreeSet<UserId>,
 }
 
-/// The state that a snapshot contains, in addition to the replay buffer.
+/// The core state of the directory shard, which is included in snapshots at every feature level.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct State {
     pub(crate) common: CommonState,
     nodes: BTreeMap<Incarnation, Node>,
-    /// The incarnations that ended last, so that a late copy of a registration does not start one
-    /// again.
+    /// Member ID and nonce of the most recently ended node registrations. They prevent a delayed duplicate
+    /// from registering the node again.
     ended_incarnations: Vec<(MemberId, u64)>,
     users: BTreeMap<UserId, Arc<User>>,
     sessions: BTreeMap<SessionId, Arc<Session>>,
     closing: BTreeMap<UserId, Arc<Closing>>,
-    /// The users whose nicks were released last, by the position of the release.
+    /// The users whose nicks were most recently released, keyed by the position of the `NickReleased` event.
     released_nicks: BTreeMap<Position, UserId>,
 }
 
-/// Number of released nicks that are remembered: as many as the forgotten users that a shard always
-/// remembers.
+/// Maximum number of nick releases that the directory remembers. It matches the number of departed users that
+/// a channel shard always remembers.
 const MAX_RELEASED_NICKS: usize = MAX_FORGOTTEN_USERS;
 
-/// A user that others can see.
+/// An IRC user, with its profile and sessions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct User {
     pub nick: String,
@@ -117,19 +122,22 @@ pub struct User {
     pub real_name: String,
     pub away: Option<String>,
     pub modes: UserModes,
-    /// `nick!user@host`.
+    /// The user's IRC prefix, `nick!user@host`.
     pub prefix: Arc<str>,
     pub sessions: BTreeSet<SessionId>,
-    /// Every shard that may know the user.
+    /// The channel shards that may hold state for this user.
     pub reach: BTreeSet<ShardId>,
     pub opened_at_ms: u64,
-    /// Position of the newest change of nick, away status or real name that was evicted from the
-    /// replay buffer; 0 if there is none.
+    /// Position of the user's latest profile change that was evicted from the replay buffer, or 0 if there is
+    /// none.
+    ///
+    /// Profile changes are changes of nick, away status, real name or account.
     pub last_evicted_change: Position,
 }
 
 impl User {
-    /// Why the user does not answer, if it is away or has no client.
+    /// Returns the away message to show for this user. A user who is not away but has no session gets a
+    /// default message.
     pub fn absence(&self) -> Option<&str> {
         let is_absent = self.sessions.is_empty();
         self.away.as_deref().or_else(|| is_absent.then_some("Not connected, and will see this later"))
@@ -140,20 +148,20 @@ impl User {
     }
 }
 
-/// A client's attachment to a user.
+/// One client's session with a user. It can outlive its connection and be resumed on another.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Session {
     pub user: UserId,
     pub generation: Generation,
-    /// The node that has the session's connection; none while the session is detached.
+    /// The node that holds the session's connection, or `None` while the session is detached.
     pub incarnation: Option<Incarnation>,
-    /// Reason why the last connection ended. Others see it if the client does not come back.
+    /// Why the last connection was closed. It becomes the QUIT reason if the client does not resume.
     pub disconnect_reason: String,
-    /// Whether its connection uses TLS, or used it if the session is detached.
+    /// Whether the session's current or most recent connection uses TLS.
     pub secure: bool,
-    /// The newest token; none if the client cannot resume.
+    /// The latest resume token, or `None` if the client cannot resume.
     pub token: Option<Token>,
-    /// The previous token, valid until the newest one is known to have reached the client.
+    /// The previous resume token. It stays valid until the client is known to have received the latest token.
     pub previous_token: Option<Token>,
     pub opened_at_ms: u64,
 }
@@ -161,12 +169,12 @@ pub struct Session {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
     pub hash: TokenHash,
-    /// Issued over TLS, and so valid over TLS only.
+    /// Whether the token was issued over TLS. If so, it is only accepted over TLS.
     pub secure: bool,
 }
 
 impl Session {
-    /// Whether the session can be resumed after it has lost its connection.
+    /// Returns whether the session can be resumed after losing its connection.
     pub fn resumable(&self) -> bool {
         self.token.is_some()
     }
@@ -180,16 +188,17 @@ impl Session {
     }
 }
 
-/// A closing user: it has no session left, but its nick is still taken.
+/// A user whose last session has closed, but whose nick stays reserved until all channel shards have removed
+/// the user.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Closing {
     pub user: User,
-    /// Position of the `Closing` event, which the `Forget` commands for the shards name.
+    /// Position of the user's `Closing` event. The `Forget` commands sent to the channel shards refer to it.
     pub at: Position,
     pub reason: String,
 }
 
-/// A registered node.
+/// A chat node that has registered with the directory shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     pub member: MemberId,
@@ -225,40 +234,43 @@ impl Directory {
         }
     }
 
-    /// The user, unless it is closing or gone.
+    /// Returns the user with this ID, or `None` if the user has quit or is closing.
     pub fn user(&self, user: UserId) -> Option<&User> {
         self.state.users.get(&user).map(|user| &**user)
     }
 
-    /// The user that receives messages to this nick. None if the owner is closing.
-    pub fn addressee(&self, folded: &str) -> Option<UserId> {
-        self.nick_owner(folded).filter(|user| self.state.users.contains_key(user))
+    /// Returns the user that receives messages sent to `folded_nick`. Returns `None` if the nick is unused or
+    /// its owner is closing.
+    pub fn addressee(&self, folded_nick: &str) -> Option<UserId> {
+        self.nick_owner(folded_nick).filter(|user| self.state.users.contains_key(user))
     }
 
-    /// The same, unless it is a mailbox.
-    pub fn user_by_nick(&self, folded: &str) -> Option<UserId> {
-        self.addressee(folded).filter(|user| !self.mailboxes.contains(user))
+    /// Returns the user with this case-folded nick. Ignores closing users and the placeholder users of
+    /// offline accounts (mailboxes).
+    pub fn user_by_nick(&self, folded_nick: &str) -> Option<UserId> {
+        self.addressee(folded_nick).filter(|user| !self.mailboxes.contains(user))
     }
 
-    /// The owner of this nick, including closing users.
-    pub fn nick_owner(&self, folded: &str) -> Option<UserId> {
-        self.nicks.get(folded).copied()
+    /// Returns the owner of this case-folded nick, even if that user is closing.
+    pub fn nick_owner(&self, folded_nick: &str) -> Option<UserId> {
+        self.nicks.get(folded_nick).copied()
     }
 
-    /// `nick!user@host` of a user, including closing users: lines from shards that have yet to
-    /// forget a user need it.
+    /// Returns the user's `nick!user@host`, even if the user is closing.
+    ///
+    /// Channel shards may still produce events for a closing user, and those events need the prefix.
     pub fn prefix(&self, user: UserId) -> Option<&Arc<str>> {
         self.user(user)
             .or_else(|| self.state.closing.get(&user).map(|closing| &closing.user))
             .map(|user| &user.prefix)
     }
 
-    /// The tolerance that the room has agreed on; none before it is first set.
+    /// Returns how many node failures the room tolerates, or `None` if that has not been set yet.
     pub fn tolerance(&self) -> Option<Tolerance> {
         self.tolerance
     }
 
-    /// Without mailboxes, as in [`Self::user_count`].
+    /// Returns all users, except the placeholder users of offline accounts (mailboxes).
     pub fn users(&self) -> impl Iterator<Item = (UserId, &User)> {
         self.state.users.iter().filter(|(_, user)| !user.is_mailbox()).map(|(id, user)| (*id, &**user))
     }
@@ -299,15 +311,17 @@ impl Directory {
         self.state.closing.get(&user).map(|closing| &**closing)
     }
 
-    /// Users whose nick was released after `seen` by an event that was evicted. Covers the last
-    /// [`MAX_RELEASED_NICKS`] releases.
+    /// Returns the users whose `NickReleased` event came after `seen` and has been evicted from the replay
+    /// buffer.
+    ///
+    /// Only the last [`MAX_RELEASED_NICKS`] releases are covered.
     pub(crate) fn evicted_releases(&self, seen: Position) -> impl Iterator<Item = UserId> + '_ {
         let oldest = self.replay_buffer.oldest();
         let after = self.state.released_nicks.range((Bound::Excluded(seen), Bound::Unbounded));
         after.take_while(move |(at, _)| **at < oldest).map(|(_, user)| *user)
     }
 
-    /// The nodes whose incarnation has not ended, in order of registration.
+    /// Returns the currently registered nodes, in order of registration.
     pub fn nodes(&self) -> impl Iterator<Item = (Incarnation, &Node)> {
         self.state.nodes.iter().map(|(incarnation, node)| (*incarnation, node))
     }
@@ -316,8 +330,8 @@ impl Directory {
         self.state.nodes.get(&incarnation)
     }
 
-    /// The current incarnation of the node that registered with these values. This is how a node
-    /// finds its own number.
+    /// Returns the incarnation number of the node that registered with `member` and `nonce`, if it is still
+    /// registered. A node uses this to learn its own incarnation.
     pub fn incarnation_of(&self, member: MemberId, nonce: u64) -> Option<Incarnation> {
         self.nodes()
             .find(|(_, node)| node.member == member && node.nonce == nonce)

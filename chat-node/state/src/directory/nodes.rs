@@ -1,5 +1,5 @@
-//! Incarnations of nodes: a registration starts one. The next registration of the same member ends
-//! it, as does dropping the node.
+//! Node registration. Each registration starts an incarnation, which is one run of a node's process. The
+//! incarnation ends when the same member registers again or the node is dropped.
 
 use std::sync::Arc;
 
@@ -10,13 +10,15 @@ use crate::{
     outcome::{Outcome, Refusal},
 };
 
-/// Number of ended incarnations that are remembered, so that their late copies are not taken for
-/// new ones.
+/// Maximum number of ended node registrations that are remembered, so that a delayed duplicate is not
+/// mistaken for a new registration.
 const MAX_ENDED_INCARNATIONS: usize = 256;
 
 impl Directory {
-    /// Registers a node. A copy of a registration is `Repeated`; [`Directory::incarnation_of`] then
-    /// has the result of the first one.
+    /// Registers a chat node, and ends any earlier registration of the same member.
+    ///
+    /// A duplicate registration returns `Repeated`. The node can then look up the original result with
+    /// [`Directory::incarnation_of`].
     pub(super) fn register_node(
         &mut self,
         member: MemberId,
@@ -29,7 +31,7 @@ impl Directory {
             return Err(Outcome::Repeated);
         }
         if level < self.level() {
-            // The node could not read the entries that the room may write.
+            // The node would be unable to read entries of the room's feature level.
             return Err(Outcome::Refused(Refusal::Malformed));
         }
         let earlier: Vec<Incarnation> = self
@@ -48,8 +50,10 @@ impl Directory {
         Ok((None, EventKind::NodeRegistered { incarnation, detached }))
     }
 
-    /// Makes this the state of a new room, whose log continues behind `index`. The nodes of the old room are gone:
-    /// their sessions can be resumed, and their tolerance no longer counts.
+    /// Prepares a restored state to continue in the log of a new room, after `index`.
+    ///
+    /// Unregisters all nodes of the old room and clears their failure tolerance setting. Their sessions are
+    /// detached and can be resumed.
     pub fn move_to_new_log(&mut self, index: Index, lineage: Lineage) {
         for incarnation in self.state.nodes.keys().copied().collect::<Vec<_>>() {
             self.end_incarnation(incarnation);
@@ -65,10 +69,11 @@ impl Directory {
         Ok(self.end_incarnation(incarnation))
     }
 
-    /// Ends an incarnation: no more proposals of it are accepted, and all its sessions are
-    /// detached. This includes sessions that cannot resume, so that their users do not vanish
-    /// because a node died. It ignores the limits on detached sessions, since the clients did not
-    /// cause this.
+    /// Unregisters a node incarnation and detaches all of its sessions. Returns the detached sessions.
+    ///
+    /// The directory rejects further proposals from the incarnation. Even sessions that cannot resume are
+    /// detached, so that their users do not vanish when a node dies. The limits on detached sessions are
+    /// ignored, because the clients are not at fault.
     fn end_incarnation(&mut self, incarnation: Incarnation) -> Vec<SessionId> {
         let Some(node) = self.state.nodes.remove(&incarnation) else { return Vec::new() };
         self.state.common.producers.drop_node(incarnation);

@@ -1,4 +1,5 @@
-//! The preferences of each person. Those of an account stay between its visits, and end with it.
+//! The preferences of guests and accounts. An account's preferences persist between its sessions and are
+//! deleted with the account.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +15,7 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Part of the state from feature level [`Preference::SINCE`] on.
+/// The preferences of each guest and account. Stored from feature level [`Preference::SINCE`] on.
 pub(super) type Preferences = BTreeMap<PersonId, Arc<BTreeSet<Preference>>>;
 
 impl Directory {
@@ -22,7 +23,8 @@ impl Directory {
         PersonId::of(user, self.named_account_of(user).map(|account| account.number))
     }
 
-    /// A guest who signs in keeps its own, unless the account has some.
+    /// Returns the user's preferences, if any. A guest who signs in keeps the guest preferences, unless the
+    /// account already has its own.
     pub fn preferences(&self, user: UserId) -> Option<&BTreeSet<Preference>> {
         if self.preferences.is_empty() {
             return None;
@@ -35,7 +37,7 @@ impl Directory {
         self.preferences(user).is_some_and(|all| all.contains(preference))
     }
 
-    /// Whether the user had it before it signed in.
+    /// Returns whether the user set `preference` as a guest, before signing in.
     pub fn preferred_as_guest(&self, user: UserId, preference: &Preference) -> bool {
         self.preferences.get(&PersonId::Guest(user)).is_some_and(|all| all.contains(preference))
     }
@@ -70,7 +72,8 @@ impl Directory {
         Ok((Some(user), EventKind::PreferencesChanged))
     }
 
-    /// The user is about to close.
+    /// Removes the guest preferences of a user that is about to close. If the user is signed in to an account
+    /// without preferences, the account inherits them.
     pub(super) fn hand_over_preferences(&mut self, user: UserId) {
         if let Some(own) = self.preferences.remove(&PersonId::Guest(user))
             && let account @ PersonId::Account(_) = self.person_of(user)

@@ -1,4 +1,4 @@
-//! Read markers (IRCv3 draft/read-marker): how far people have read their conversations.
+//! Read markers (IRCv3 `draft/read-marker`), which record how far a user has read each conversation.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +13,19 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Maximum number of markers of a reader. Over it, the oldest are dropped.
+/// Maximum number of read markers per account or guest. The oldest are dropped first.
 const MAX_MARKERS: usize = 500;
 
-/// Whose markers these are.
+/// The owner of a set of read markers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Reader {
-    /// By folded name. The markers stay when the user leaves.
+    /// An account, identified by its case-folded name. Its markers persist after its users quit.
     Account(String),
-    /// Somebody without an account.
+    /// A user who is not signed in.
     User(UserId),
 }
 
-/// The time up to which each conversation was read, by its folded name.
+/// The time up to which each conversation has been read, keyed by case-folded channel name or nick.
 pub(super) type Markers = BTreeMap<String, u64>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ impl ReadMarkers {
         self.0.remove(&Reader::User(user));
     }
 
-    /// Returns what it has removed.
+    /// Removes and returns the read markers of `account`.
     pub(super) fn forget_account(&mut self, account: &str) -> Markers {
         self.0.remove(&Reader::Account(account.to_owned())).unwrap_or_default()
     }
@@ -52,7 +52,8 @@ impl Directory {
         account.map_or(Reader::User(user), Reader::Account)
     }
 
-    /// The time up to which the user has read a conversation, if that is known.
+    /// Returns the time up to which `user` has read the conversation with `target`, or `None` if there is no
+    /// read marker.
     pub fn read_marker(&self, user: UserId, target: &str) -> Option<u64> {
         self.accounts.read_markers.0.get(&self.reader(user))?.get(&folded(target)).copied()
     }

@@ -1,4 +1,4 @@
-//! Server bans: who may not connect to the room.
+//! Server bans, which prevent matching clients from connecting to the room.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,15 +17,15 @@ use crate::{
 /// Maximum number of server bans.
 const MAX_BANS: usize = 10_000;
 
-/// Part of the state from the same feature level on as accounts. By folded mask.
+/// The server bans, keyed by case-folded mask. Stored from the feature level that introduced accounts.
 pub type ServerBans = BTreeMap<String, Arc<ServerBan>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerBan {
-    /// `nick!user@host` with wildcards; the host may be a network, such as `192.0.2.0/24`.
+    /// A `nick!user@host` mask with wildcards. The host may be a network, such as `192.0.2.0/24`.
     pub mask: String,
     pub reason: String,
-    /// Nick of the server operator.
+    /// Nick of the server operator who set the ban.
     pub by: String,
     pub at_ms: u64,
     pub until_ms: Option<u64>,
@@ -38,13 +38,13 @@ impl ServerBan {
 }
 
 impl Directory {
-    /// The server bans that are in force, by mask.
+    /// Returns the server bans that have not expired, ordered by mask.
     pub fn server_bans(&self) -> impl Iterator<Item = &ServerBan> {
         let now_ms = self.time_ms();
         self.server_bans.values().map(|ban| &**ban).filter(move |ban| !ban.is_over(now_ms))
     }
 
-    /// Refuses a new user that a ban matches.
+    /// Rejects a new session if a server ban matches its real address, its displayed host or its account.
     pub(super) fn check_server_bans(
         &self,
         open: &OpenSession,
@@ -58,7 +58,8 @@ impl Directory {
         }
     }
 
-    /// The ban of a client that has no user yet, whatever its user name will be.
+    /// Returns a server ban that matches a client with this nick and address, regardless of its user name.
+    /// Used before the client has a user.
     pub fn ban_of_client(&self, nick: &str, address: &str) -> Option<&ServerBan> {
         let shown = self.host_key().map(|key| self.hidden_hosts.shown(address, key));
         let prefixes = [address, shown.as_deref().unwrap_or(address)].map(|host| format!("{nick}!*@{host}"));

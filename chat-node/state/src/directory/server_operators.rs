@@ -1,4 +1,4 @@
-//! Server operators: who is one, and their announcements and disconnections.
+//! Server operators: their status, and their commands to send announcements and disconnect users.
 
 use crate::{
     directory::{Directory, apply::Effect},

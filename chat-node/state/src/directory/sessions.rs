@@ -1,4 +1,4 @@
-//! Sessions: opening, attaching, detaching and closing them, and the tokens with which they resume.
+//! Opening, attaching, detaching and closing sessions, and managing their resume tokens.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,8 +18,10 @@ use crate::{
 };
 
 impl Directory {
-    /// Opens a user. `account` is the one in which it is signed in. With a `host_key`, others do not see
-    /// its address.
+    /// Creates a user with its first session.
+    ///
+    /// `account` is the account that the user is signed in to, if any. If `host_key` is set, the user's
+    /// address is hidden from other users.
     pub(super) fn open(
         &mut self,
         node: Incarnation,
@@ -63,7 +65,7 @@ impl Directory {
         Ok((Some(user), kind))
     }
 
-    /// Opens a further session of a user.
+    /// Opens an additional session for an existing user.
     pub(super) fn open_session(
         &mut self,
         node: Incarnation,
@@ -92,7 +94,8 @@ impl Directory {
         Ok((Some(user), EventKind::SessionOpened { user, session, request: open.request, absent_since_ms }))
     }
 
-    /// Makes a mailbox the user of the client that has come for it.
+    /// Converts a mailbox (the placeholder user of an offline account) into a regular user for the connecting
+    /// client.
     fn continue_mailbox(
         &mut self,
         user: UserId,
@@ -104,7 +107,8 @@ impl Directory {
         found.nick.clone_from(&open.nick);
         found.username.clone_from(&open.username);
         found.real_name.clone_from(&open.real_name);
-        (found.host, found.opened_at_ms) = (host, now_ms);
+        found.host = host;
+        found.opened_at_ms = now_ms;
         found.render_prefix();
         if let Some(key) = host_key {
             self.hidden_hosts.insert(user, &open.host, key);
@@ -132,8 +136,8 @@ impl Directory {
         self.insert_session(id, session);
     }
 
-    /// Moves the session to the connection that presented a valid token, wherever the session was,
-    /// and rotates its token.
+    /// Resumes a session on the connection that presented a valid resume token, and rotates the token. The
+    /// session may still be attached to another connection.
     pub(super) fn attach(&mut self, node: Incarnation, attach: &AttachSession) -> Result<Effect, Refusal> {
         if self.tokens.contains_key(&attach.token) {
             return Err(Refusal::Malformed);
@@ -150,15 +154,17 @@ impl Directory {
         Ok((Some(user), EventKind::Attached { user, session: id, generation, request: attach.request }))
     }
 
-    /// The session for which a token is valid on such a connection.
-    fn shown_token(&self, shown: &TokenHash, secure: bool) -> Result<(SessionId, Token), Refusal> {
-        let id = self.session_by_token(shown).ok_or(Refusal::InvalidToken)?;
+    /// Looks up a presented resume token and its session. Rejects a token that was issued over TLS unless the
+    /// connection is `secure`.
+    fn shown_token(&self, presented: &TokenHash, secure: bool) -> Result<(SessionId, Token), Refusal> {
+        let id = self.session_by_token(presented).ok_or(Refusal::InvalidToken)?;
         let session = self.session(id).ok_or(Refusal::InvalidToken)?;
-        let token = session.tokens().find(|token| token.hash == *shown).ok_or(Refusal::InvalidToken)?;
+        let token = session.tokens().find(|token| token.hash == *presented).ok_or(Refusal::InvalidToken)?;
         if token.secure && !secure { Err(Refusal::InvalidToken) } else { Ok((id, token)) }
     }
 
-    /// Invalidates the previous token, because the new one is known to have reached the client.
+    /// Invalidates the session's previous resume token, once the client is known to have received the new
+    /// token.
     pub(super) fn confirm_token(
         &mut self,
         session: SessionId,
@@ -166,19 +172,21 @@ impl Directory {
     ) -> Result<Effect, Refusal> {
         let user = self.current(session, generation)?.user;
         let found = Arc::make_mut(self.state.sessions.get_mut(&session).ok_or(Refusal::StaleSession)?);
-        let void = found.previous_token.take().ok_or(Refusal::NoChange)?;
-        self.tokens.remove(&void.hash);
+        let previous = found.previous_token.take().ok_or(Refusal::NoChange)?;
+        self.tokens.remove(&previous.hash);
         Ok((Some(user), EventKind::TokenConfirmed { session }))
     }
 
-    /// The connection of a session is gone. `is_limited` says whether the limits on detached sessions
-    /// apply.
+    /// Detaches a session that has lost its connection, so that it can be resumed later.
+    ///
+    /// Closes the session instead if it has no resume token, or if `enforce_limits` is set and there are too
+    /// many detached sessions.
     pub(super) fn detach(
         &mut self,
         session: SessionId,
         generation: Generation,
         reason: &str,
-        is_limited: bool,
+        enforce_limits: bool,
     ) -> Result<Effect, Refusal> {
         let found = self.current(session, generation)?;
         if found.is_detached() {
@@ -187,9 +195,9 @@ impl Directory {
         let user = found.user;
         let address =
             self.user(user).map_or("", |found| self.hidden_hosts.address_of(user, found)).to_owned();
-        let has_capacity = !is_limited || self.detached.has_capacity(&address, &self.settings().bounds);
-        let kept = found.resumable() && has_capacity;
-        if !kept {
+        let has_capacity = !enforce_limits || self.detached.has_capacity(&address, &self.settings().bounds);
+        let can_detach = found.resumable() && has_capacity;
+        if !can_detach {
             return self.end_session(session, reason);
         }
         let found = Arc::make_mut(self.state.sessions.get_mut(&session).ok_or(Refusal::StaleSession)?);
@@ -218,17 +226,18 @@ impl Directory {
         self.end_session(session, &reason)
     }
 
-    /// The session, if this is still its generation.
+    /// Returns the session if it still has this `generation`, which increases on every resume. Otherwise
+    /// fails with `StaleSession`.
     fn current(&self, session: SessionId, generation: Generation) -> Result<&Session, Refusal> {
         self.session(session).filter(|found| found.generation == generation).ok_or(Refusal::StaleSession)
     }
 
-    /// Ends a session. The last one closes the user, unless its account is always on.
+    /// Closes a session. Closing a user's last session also closes the user, unless its account is always-on.
     fn end_session(&mut self, session: SessionId, reason: &str) -> Result<Effect, Refusal> {
         let user = self.session(session).ok_or(Refusal::StaleSession)?.user;
-        let others = self.user(user).is_some_and(|user| user.sessions.len() > 1);
-        let is_absent = !others && self.may_be_absent(user);
-        if !others && !is_absent {
+        let has_other_sessions = self.user(user).is_some_and(|user| user.sessions.len() > 1);
+        let is_absent = !has_other_sessions && self.may_be_absent(user);
+        if !has_other_sessions && !is_absent {
             return Ok((Some(user), self.close_user(user, reason)?));
         }
         self.drop_session(user, session)?;
@@ -238,7 +247,7 @@ impl Directory {
         Ok((Some(user), EventKind::SessionClosed { user, session }))
     }
 
-    /// Ends a session of a user that stays.
+    /// Removes a session from its user, without closing the user.
     pub(super) fn drop_session(&mut self, user: UserId, session: SessionId) -> Result<(), Refusal> {
         self.remove_session(session);
         self.user_mut(user)?.sessions.remove(&session);
@@ -268,15 +277,18 @@ fn is_well_formed(open: &OpenSession) -> bool {
     has_prefix && is_real_name(&open.real_name) && open.shards > 0
 }
 
-/// Replaces the session's tokens. The presented one stays valid until the new one is known to have
-/// arrived; any other becomes invalid. A client that presents the newest token confirms it. If it
-/// presents the previous one, the newest never arrived and is replaced.
-fn rotate_token(session: &mut Session, shown: Token, new: Token) {
-    session.previous_token = Some(shown);
+/// Issues the resume token `new`, and keeps `presented` valid until the client is known to have received
+/// `new`.
+///
+/// Any other token of the session becomes invalid. If the client presented the previous token, the latest
+/// token never reached it and is replaced.
+fn rotate_token(session: &mut Session, presented: Token, new: Token) {
+    session.previous_token = Some(presented);
     session.token = Some(new);
 }
 
-/// Whether an expiry refers to an earlier attachment, or to one that has not ended.
+/// Returns whether an `Expire` command is outdated, because the session has been resumed since or is still
+/// connected.
 fn expiry_is_stale(session: &Session, generation: Generation) -> bool {
     #[cfg(feature = "mutations")]
     if crate::known_bugs::is_active(crate::known_bugs::Mutation::StaleExpiry) {

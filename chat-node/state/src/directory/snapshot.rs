@@ -17,8 +17,9 @@ use crate::{
     snapshot::{Content, RestoreError, decode_state, encode, encode_added, take_added},
 };
 
-/// The state at one position. Cheap to take, because it shares all data that does not change
-/// meanwhile. Encode it on another thread.
+/// A point-in-time copy of the directory's state, to be encoded on another thread.
+///
+/// It is cheap to create, because it shares unchanged data with the live state.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     state: State,
@@ -98,7 +99,8 @@ impl Directory {
         }
     }
 
-    /// Encodes the current state. Outside the thread that applies entries, use [`Self::snapshot`].
+    /// Encodes the current state as a snapshot. To encode on another thread than the one that applies
+    /// entries, use [`Self::snapshot`].
     pub fn encode_state(&self) -> Vec<u8> {
         self.snapshot().encode_state()
     }

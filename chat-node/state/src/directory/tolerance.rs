@@ -1,5 +1,5 @@
-//! How many nodes of the room may fail at the same time, if its nodes replicate the log. The state
-//! machine only keeps the number: the log derives the voters of each shard from it.
+//! The number of simultaneous node failures that a room with a replicated log tolerates. The state machine
+//! only stores the number. The log derives the voters of each shard from it.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,28 +10,28 @@ use crate::{
     outcome::Refusal,
 };
 
-/// The number of node failures that the room tolerates, and where it comes from.
+/// The number of simultaneous node failures that the room tolerates, and which node proposed it.
 ///
-/// Each node proposes the number in its own configuration file. The highest revision decides; among
-/// files of the same revision, or without one, it is the node that started last.
+/// Each node proposes the value from its own configuration file. The highest configuration revision wins. If
+/// the revisions are equal or missing, the node that started last wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tolerance {
     pub revision: u64,
-    /// The node that proposed it.
+    /// The node that proposed this value.
     pub proposed_by: Incarnation,
     pub node_failures: u16,
 }
 
 impl Tolerance {
-    /// The lowest feature level at which the log and the state may contain it.
+    /// The lowest feature level that supports setting the failure tolerance.
     pub const SINCE: FeatureLevel = FeatureLevel(3);
 
-    /// Whether this one replaces `present`.
-    pub fn replaces(&self, present: &Self) -> bool {
-        self.revision > present.revision
-            || (self.revision == present.revision
-                && self.proposed_by > present.proposed_by
-                && self.node_failures != present.node_failures)
+    /// Returns whether this value takes precedence over `current`.
+    pub fn replaces(&self, current: &Self) -> bool {
+        self.revision > current.revision
+            || (self.revision == current.revision
+                && self.proposed_by > current.proposed_by
+                && self.node_failures != current.node_failures)
     }
 }
 
@@ -43,7 +43,7 @@ impl Directory {
         node_failures: u16,
     ) -> Result<Effect, Refusal> {
         let tolerance = Tolerance { revision, proposed_by, node_failures };
-        if self.tolerance.is_some_and(|present| !tolerance.replaces(&present)) {
+        if self.tolerance.is_some_and(|current| !tolerance.replaces(&current)) {
             return Err(Refusal::NoChange);
         }
         self.tolerance = Some(tolerance);

@@ -1,4 +1,4 @@
-//! Users: their names and modes, and how they close.
+//! Users: changing their nicks, real names and modes, and closing them.
 
 use std::sync::Arc;
 
@@ -11,10 +11,11 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Whether a nick is available.
+/// The result of a successful request for a nick.
 pub(super) enum NickAvailability {
     Available,
-    /// The owner closes to make the nick available. The requester proposes again after the release.
+    /// The nick's current owner is being closed to free the nick. The requester must retry after the nick is
+    /// released.
     OwnerCloses(Effect),
 }
 
@@ -37,9 +38,10 @@ impl Directory {
         Ok((Some(user), EventKind::NickChanged { user, prefix, nick: nick.to_owned() }))
     }
 
-    /// Checks whether a user may have a nick; closes an owner that can be displaced, or that is signed
-    /// in to the same account, to which the nick belongs. A user can always have its own nick in
-    /// another case.
+    /// Checks whether `requester`, signed in to `account`, may take `nick`.
+    ///
+    /// Closes the nick's current owner if that user cannot reconnect, or if the nick belongs to the
+    /// requester's account. A user may always change the case of its own nick.
     pub(super) fn request_nick(
         &mut self,
         nick: &str,
@@ -51,7 +53,8 @@ impl Directory {
         }
         let folded = folded(nick);
         let owner = self.nick_owner(&folded);
-        if !self.accounts.allows(nick, account) && (owner.is_none() || owner != requester) {
+        let is_own_nick = owner.is_some() && owner == requester;
+        if !self.accounts.allows(nick, account) && !is_own_nick {
             return Err(Refusal::NickOwned);
         }
         match owner {
@@ -69,7 +72,8 @@ impl Directory {
         }
     }
 
-    /// Whether no client can come back to this user: its node died, and it cannot resume.
+    /// Returns whether the user may be closed to free its nick. That is the case if none of its sessions is
+    /// connected or resumable, for example after its node died.
     fn can_be_displaced(&self, user: UserId) -> bool {
         self.user(user).is_some_and(|user| {
             user.sessions
@@ -123,7 +127,8 @@ impl Directory {
         Ok((Some(user), EventKind::Reached { user, shards: shards.to_vec() }))
     }
 
-    /// Marks a user as closing, and ends the sessions that it still has.
+    /// Closes the user's remaining sessions and marks the user as closing. The nick stays reserved until
+    /// [`Self::release_nick`].
     pub(super) fn close_user(&mut self, user: UserId, reason: &str) -> Result<EventKind, Refusal> {
         let found = self.state.users.remove(&user).ok_or(Refusal::StaleSession)?;
         let sessions: Vec<SessionId> = found.sessions.iter().copied().collect();
@@ -150,8 +155,10 @@ impl Directory {
         Ok(kind)
     }
 
-    /// Releases the nick of a closing user. `forgotten` must name every shard that may know the
-    /// user.
+    /// Releases the nick of a closing user, which completes its QUIT.
+    ///
+    /// `forgotten` lists the position at which each channel shard removed the user. It must include every
+    /// shard that may hold state for the user.
     pub(super) fn release_nick(
         &mut self,
         user: UserId,

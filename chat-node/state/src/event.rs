@@ -24,8 +24,8 @@ pub struct Event {
     /// Time of the event, in Unix milliseconds. It does not decrease within a shard, except when a clock jump
     /// is corrected.
     ///
-    /// A message may be up to [`MAX_LEAD_MS`](crate::channels::MAX_LEAD_MS) ahead of the log time, so that
-    /// timestamps are unique within its conversation.
+    /// A message may be up to [`MAX_TIMESTAMP_LEAD_MS`](crate::channels::MAX_TIMESTAMP_LEAD_MS) ahead of the
+    /// log time, so that timestamps are unique within its conversation.
     pub time_ms: u64,
     /// Position in the directory shard up to which events must be delivered before this event.
     pub directory_position: Position,

@@ -216,7 +216,11 @@ impl Accounts {
     ///
     /// `current_account` is the account that the user is already signed in to, if any. For a new user of the
     /// identity provider, the returned account may not exist yet.
-    fn verified(&self, signed_in: &SignedIn, current_account: Option<&str>) -> Result<String, Refusal> {
+    fn validate_sign_in(
+        &self,
+        signed_in: &SignedIn,
+        current_account: Option<&str>,
+    ) -> Result<String, Refusal> {
         let name = folded(&signed_in.account);
         let account = self.accounts.get(&name);
         match &signed_in.proof {
@@ -429,7 +433,7 @@ impl Directory {
     /// `None` if the client has no user yet.
     pub(super) fn verified(&self, signed_in: &SignedIn, user: Option<UserId>) -> Result<String, Refusal> {
         let present = user.and_then(|user| self.accounts.of(user));
-        let name = self.accounts.verified(signed_in, present)?;
+        let name = self.accounts.validate_sign_in(signed_in, present)?;
         let limit = usize::from(self.settings().limits.nick_length);
         if self.accounts.accounts.contains_key(&name) || is_nick(&signed_in.account, limit) {
             Ok(name)

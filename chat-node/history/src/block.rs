@@ -1,4 +1,5 @@
-//! A block: a few hundred messages, compressed. Values of one kind stand together, which compresses better.
+//! Encodes and decodes blocks. A block contains a few hundred messages, stored by column for better
+//! compression.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -11,43 +12,46 @@ use chat_state::{
 use serde::{Deserialize, Serialize};
 use zstd::bulk::Compressor;
 
-/// A wrong length must not take all memory.
+/// Maximum size of a decompressed block. Prevents a corrupt length from exhausting memory.
 const MAX_BYTES: usize = 4 << 20;
-/// Higher levels save little in blocks of this size, and every message is compressed several times.
+/// The zstd compression level. Higher levels save little at this block size, and compaction compresses every
+/// message several times.
 const LEVEL: i32 = 1;
 
-/// A message with its conversation.
+/// A stored message and the key of its conversation.
 pub(crate) type Row = (ConversationKey, Record);
 
-/// Numbers are differences from those of the message before.
+/// The metadata of a block's messages, stored by column. `at`, `number` and `time_ms` are delta-encoded.
 #[derive(Default, Serialize, Deserialize)]
 struct Columns {
-    /// With the number of their messages.
+    /// The block's conversations in order, each with its message count.
     conversations: Vec<(ConversationKey, u32)>,
+    /// The distinct envelopes of the block's messages.
     envelopes: Vec<Envelope>,
+    /// The index into `envelopes` of each message.
     envelope: Vec<u32>,
     at: Vec<i64>,
-    /// The difference from `at`, which only a copy has.
+    /// The offset of each message's event position from its `at` position. Zero unless the message is a copy.
     position: Vec<i64>,
     number: Vec<i64>,
     time_ms: Vec<i64>,
-    /// Of tags and text.
+    /// The lengths in bytes of each message's tags and text.
     lengths: Vec<(u32, u32)>,
 }
 
-/// The part of a message that the next one of the same sender repeats.
+/// The message fields that usually repeat between messages of one sender. Stored once per block.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Envelope {
     kind: MessageKind,
     sender: Option<UserId>,
     prefix: Arc<str>,
-    /// Whether the sender is a bot; `None` without an attribution.
+    /// Whether the sender is a bot, or `None` if the message has no `Attribution`.
     is_bot: Option<bool>,
     account: Option<(AccountNumber, Arc<str>)>,
     recipient: Option<(UserId, Option<AccountNumber>, String)>,
 }
 
-/// The bytes that a message adds to a block before compression, roughly.
+/// Estimates how many bytes a message adds to a block before compression.
 pub(crate) fn size(record: &Record) -> usize {
     let EventKind::Message { message, .. } = &record.event.kind else { return 0 };
     message.text.len() + message.tags.len() + 16
@@ -57,9 +61,10 @@ pub(crate) fn compressor() -> Compressor<'static> {
     Compressor::new(LEVEL).expect("the level exists")
 }
 
+/// Encodes and compresses `rows` as one block.
 pub(crate) fn encode(rows: &[Row], compressor: &mut Compressor<'_>) -> Vec<u8> {
     let (mut columns, mut texts, mut envelopes) = (Columns::default(), String::new(), HashMap::new());
-    let small = |count: usize| u32::try_from(count).expect("a block is small");
+    let to_u32 = |count: usize| u32::try_from(count).expect("a block is small");
     let mut last = [0; 3];
     for (key, Record { at, number, event, .. }) in rows {
         let EventKind::Message { target, message, .. } = &event.kind else { continue };
@@ -68,13 +73,13 @@ pub(crate) fn encode(rows: &[Row], compressor: &mut Compressor<'_>) -> Vec<u8> {
             _ => columns.conversations.push((*key, 1)),
         }
         let envelope = Envelope::of(event.actor, target, message);
-        // Comparing is much cheaper than hashing.
+        // Try the previous message's envelope first, since comparing is much cheaper than hashing.
         let repeated =
             columns.envelope.last().copied().filter(|last| columns.envelopes[*last as usize] == envelope);
         let index = repeated.unwrap_or_else(|| {
             *envelopes.entry(envelope).or_insert_with_key(|new| {
                 columns.envelopes.push(new.clone());
-                small(columns.envelopes.len() - 1)
+                to_u32(columns.envelopes.len() - 1)
             })
         });
         let values = [at.0, *number, event.time_ms];
@@ -86,16 +91,18 @@ pub(crate) fn encode(rows: &[Row], compressor: &mut Compressor<'_>) -> Vec<u8> {
         columns.position.push(event.position.0.wrapping_sub(at.0).cast_signed());
         columns.number.push(number_step);
         columns.time_ms.push(time_step);
-        columns.lengths.push((small(message.tags.len()), small(message.text.len())));
+        columns.lengths.push((to_u32(message.tags.len()), to_u32(message.text.len())));
         texts.extend([&*message.tags, &message.text]);
     }
     let columns = postcard::to_allocvec(&columns).expect("writing to memory does not fail");
-    // In a frame of its own, the text has codes of its own.
+    // The text goes into a separate zstd frame, so that it gets its own entropy coding tables.
     let frames = [&columns, texts.as_bytes()].map(|bytes| compressor.compress(bytes));
     frames.map(|frame| frame.expect("writing to memory does not fail")).concat()
 }
 
-/// The events have what a reader is shown, and no more.
+/// Decompresses and decodes a block. Returns `None` if the block is malformed.
+///
+/// Event fields that clients never see are not stored, and are filled with placeholder values.
 pub(crate) fn decode(shard: ShardId, compressed: &[u8]) -> Option<Vec<Row>> {
     let bytes = zstd::bulk::decompress(compressed, MAX_BYTES).ok()?;
     let (columns, texts): (Columns, _) = postcard::take_from_bytes(&bytes).ok()?;

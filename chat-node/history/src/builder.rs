@@ -1,4 +1,4 @@
-//! Writes a segment from messages in their order. It holds one chunk in memory.
+//! Builds a segment from sorted messages, with at most one chunk in memory.
 
 use chat_catalog::segment::{Block, Chunk, Extent, Segment, Slice};
 use chat_log::snapshot::{ChunkRef, NewChunk};
@@ -15,6 +15,8 @@ use crate::{
     segment::extent_of,
 };
 
+/// Maximum number of sampled messages per segment. The samples are used to estimate how much of the segment
+/// has been deleted.
 const MAX_SAMPLES: usize = 32;
 
 pub(crate) struct SegmentBuilder {
@@ -23,13 +25,15 @@ pub(crate) struct SegmentBuilder {
     compressor: Compressor<'static>,
     rows: Vec<Row>,
     row_bytes: usize,
-    /// The chunk so far, with the positions of its messages.
+    /// The encoded bytes of the current chunk.
     bytes: Vec<u8>,
     blocks: Vec<Block>,
+    /// The lowest and highest message position in the current chunk.
     positions: Option<(Position, Position)>,
     words: IndexBuilder,
-    /// Bytes of messages between two samples, and since the last.
+    /// The sampling interval, in bytes of messages.
     sample_every: usize,
+    /// Bytes of messages added since the last sample.
     unsampled: usize,
 }
 
@@ -58,12 +62,12 @@ impl SegmentBuilder {
         }
     }
 
-    /// The chunks that were stored so far.
+    /// Returns the chunks that have been stored so far.
     pub(crate) fn files(&self) -> impl Iterator<Item = ChunkRef> {
         self.segment.chunks.iter().map(|chunk| chunk.file)
     }
 
-    /// `store` is given each chunk that is complete.
+    /// Appends a message to the segment. Calls `store` to write the current chunk if the chunk is full.
     pub(crate) fn push<E>(
         &mut self,
         row: Row,
@@ -134,7 +138,8 @@ impl SegmentBuilder {
     }
 }
 
-/// Writes the messages after a position, which the snapshot has in memory, as a segment.
+/// Writes the snapshot's in-memory messages after position `after` as a new segment. Skips deleted and
+/// expired messages.
 pub(crate) fn write_tail<E>(
     snapshot: &channels::Snapshot,
     retention: &Retention,

@@ -1,4 +1,4 @@
-//! Decoded blocks and indexes. A crowd that returns asks for the same few.
+//! A cache for decoded blocks and indexes. After a mass reconnect, many clients request the same few blocks.
 
 use std::{
     collections::{BTreeMap, HashMap, hash_map::Entry},
@@ -6,18 +6,25 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-/// Drops what was not used for the longest time.
+/// A thread-safe LRU cache with a size limit in bytes.
 pub(crate) struct Cache<K, V> {
     max_bytes: usize,
     entries: Mutex<Entries<K, V>>,
 }
 
 struct Entries<K, V> {
-    /// With their sizes and their last uses.
-    values: HashMap<K, (Arc<V>, usize, u64)>,
+    values: HashMap<K, CachedValue<V>>,
+    /// The keys, ordered from least to most recently used.
     by_use: BTreeMap<u64, K>,
     uses: u64,
     bytes: usize,
+}
+
+struct CachedValue<V> {
+    value: Arc<V>,
+    bytes: usize,
+    /// The value of the access counter `Entries::uses` when this value was last used.
+    last_use: u64,
 }
 
 impl<K: Copy + Eq + Hash, V> Cache<K, V> {
@@ -30,7 +37,9 @@ impl<K: Copy + Eq + Hash, V> Cache<K, V> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// `load` returns the value with its size, and runs without the lock.
+    /// Returns the cached value for `key`, calling `load` on a cache miss.
+    ///
+    /// `load` returns the value and its size in bytes. The cache is not locked while `load` runs.
     pub(crate) fn get<E>(&self, key: K, load: impl FnOnce() -> Result<(V, usize), E>) -> Result<Arc<V>, E> {
         let found = self.entries().touch(key);
         if let Some(value) = found {
@@ -39,14 +48,14 @@ impl<K: Copy + Eq + Hash, V> Cache<K, V> {
         let (value, bytes) = load()?;
         let (value, mut entries) = (Arc::new(value), self.entries());
         if let Entry::Vacant(vacant) = entries.values.entry(key) {
-            vacant.insert((Arc::clone(&value), bytes, 0));
+            vacant.insert(CachedValue { value: Arc::clone(&value), bytes, last_use: 0 });
             entries.bytes += bytes;
             entries.touch(key);
         }
         while entries.bytes > self.max_bytes
             && let Some((_, oldest)) = entries.by_use.pop_first()
         {
-            entries.bytes -= entries.values.remove(&oldest).map_or(0, |(_, bytes, _)| bytes);
+            entries.bytes -= entries.values.remove(&oldest).map_or(0, |evicted| evicted.bytes);
         }
         Ok(value)
     }
@@ -54,12 +63,12 @@ impl<K: Copy + Eq + Hash, V> Cache<K, V> {
 
 impl<K: Copy + Eq + Hash, V> Entries<K, V> {
     fn touch(&mut self, key: K) -> Option<Arc<V>> {
-        let (value, _, used) = self.values.get_mut(&key)?;
-        self.by_use.remove(used);
+        let cached = self.values.get_mut(&key)?;
+        self.by_use.remove(&cached.last_use);
         self.uses += 1;
-        *used = self.uses;
+        cached.last_use = self.uses;
         self.by_use.insert(self.uses, key);
-        Some(Arc::clone(value))
+        Some(Arc::clone(&cached.value))
     }
 }
 
@@ -68,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_recently_used_value_makes_space() {
+    fn the_least_recently_used_value_is_evicted() {
         let cache = Cache::new(20);
         let is_loaded = |key: u8| {
             let mut is_loaded = false;

@@ -1,5 +1,7 @@
-//! Rewrites neighbouring segments as one, without the messages that are gone. It runs in steps, between which snapshots
-//! are written, and its memory does not depend on the size of the segments.
+//! Merges adjacent segments into one, dropping deleted and expired messages.
+//!
+//! A compaction is a streaming k-way merge, so its memory use does not depend on the size of the segments. It
+//! runs in steps, and snapshots can be written between the steps.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -18,36 +20,43 @@ use crate::{
     store::HistoryError,
 };
 
-/// Bytes that are read at once: each read is a request to a store.
+/// Number of bytes to read ahead in an input chunk. Reads are batched because each is a request to the store.
 const READ_BYTES: u64 = 512 << 10;
 const BLOCKS_PER_STEP: usize = 64;
 
 pub(crate) struct Compaction {
     pub(crate) shard: ShardId,
-    /// It replaces the segments after this position, up to `through`.
+    /// The exclusive start of the range of positions being compacted.
     pub(crate) after: Position,
+    /// The inclusive end of the range of positions being compacted.
     pub(crate) through: Position,
-    /// Where the inputs are: on another node, for a repair.
+    /// The storage that contains the input segments. For a repair, this is another node's storage.
     source: Arc<dyn Chunks>,
     inputs: Vec<Input>,
     retention: Arc<Retention>,
     builder: SegmentBuilder,
 }
 
+/// A read cursor over one input segment of a compaction.
 struct Input {
     segment: Arc<Segment>,
     next_chunk: usize,
-    /// The rest of the chunk before that.
+    /// The blocks of the current chunk that have not been decoded yet.
     blocks: VecDeque<Block>,
-    /// Bytes of it, with their offset.
-    read: (u64, Vec<u8>),
+    /// Bytes read ahead from the current chunk.
+    buffer: Vec<u8>,
+    /// The offset in the current chunk at which `buffer` starts.
+    buffer_offset: u64,
     rows: VecDeque<Row>,
 }
 
 impl Compaction {
     pub(crate) fn new(
-        (shard, after, through): (ShardId, Position, Position),
-        (source, segments): (Arc<dyn Chunks>, Vec<Arc<Segment>>),
+        shard: ShardId,
+        after: Position,
+        through: Position,
+        source: Arc<dyn Chunks>,
+        segments: Vec<Arc<Segment>>,
         retention: Arc<Retention>,
         options: Options,
     ) -> Self {
@@ -55,7 +64,8 @@ impl Compaction {
             segment,
             next_chunk: 0,
             blocks: VecDeque::new(),
-            read: (0, Vec::new()),
+            buffer: Vec::new(),
+            buffer_offset: 0,
             rows: VecDeque::new(),
         };
         let builder = SegmentBuilder::new(after, through, &retention, options);
@@ -70,20 +80,24 @@ impl Compaction {
         }
     }
 
-    /// The chunks that it has written so far.
+    /// Returns the output chunks that have been written so far.
     pub(crate) fn files(&self) -> impl Iterator<Item = ChunkRef> {
         self.builder.files()
     }
 
-    /// Returns the segment after the last step. After that, or after an error, it cannot continue.
+    /// Merges the next batch of blocks into `target`. Returns the finished segment, or `None` if more steps
+    /// are needed.
+    ///
+    /// Must not be called again after it has returned a segment or an error.
     pub(crate) fn step(&mut self, target: &dyn Chunks) -> Result<Option<Segment>, HistoryError> {
         for _ in 0..BLOCKS_PER_STEP {
             for input in &mut self.inputs {
                 input.fill(&*self.source, self.shard, &self.retention)?;
             }
-            // Of equal keys this takes the first, which has the older messages.
-            let waiting = self.inputs.iter_mut().filter(|input| input.key().is_some());
-            let Some(input) = waiting.min_by_key(|input| input.key()) else {
+            // If several inputs have the same key, `min_by_key` picks the first, which has the older
+            // messages.
+            let unfinished = self.inputs.iter_mut().filter(|input| input.key().is_some());
+            let Some(input) = unfinished.min_by_key(|input| input.key()) else {
                 return Ok(Some(self.builder.finish(|chunk| target.write(self.shard, chunk))?));
             };
             let key = input.key();
@@ -96,7 +110,8 @@ impl Compaction {
                 {
                     continue;
                 }
-                if input.segment.has(row.1.at) && self.retention.keeps(row.0, &row.1.stamp()) {
+                let (conversation, record) = &row;
+                if input.segment.has(record.at) && self.retention.keeps(*conversation, &record.stamp()) {
                     self.builder.push(row, |chunk| target.write(self.shard, chunk))?;
                 }
             }
@@ -110,7 +125,7 @@ impl Input {
         self.rows.front().map(|(key, _)| *key)
     }
 
-    /// Afterwards it has rows, unless it has ended.
+    /// Decodes the next block if `rows` is empty. `rows` stays empty only at the end of the segment.
     fn fill(
         &mut self,
         source: &dyn Chunks,
@@ -124,17 +139,22 @@ impl Input {
                 let index = index.and_then(|bytes| chunk.index.decode_index(&bytes));
                 self.blocks = index.map_err(HistoryError::of(shard, chunk.file))?;
                 self.blocks.retain(|block| !is_block_removed(&self.segment, block, retention));
-                (self.next_chunk, self.read) = (self.next_chunk + 1, (0, Vec::new()));
+                self.next_chunk += 1;
+                self.buffer = Vec::new();
+                self.buffer_offset = 0;
                 continue;
             };
-            let (file, range) = (self.segment.chunks[self.next_chunk - 1].file, slice.range());
-            let failed = HistoryError::of(shard, file);
-            if range.end > self.read.0 + self.read.1.len() as u64 {
+            let file = self.segment.chunks[self.next_chunk - 1].file;
+            let range = slice.range();
+            let to_error = HistoryError::of(shard, file);
+            let buffer_end = self.buffer_offset + self.buffer.len() as u64;
+            if range.end > buffer_end {
                 let end = (range.start + READ_BYTES).min(file.bytes).max(range.end);
-                self.read = (range.start, source.read(shard, &file, range.start..end).map_err(&failed)?);
+                self.buffer = source.read(shard, &file, range.start..end).map_err(&to_error)?;
+                self.buffer_offset = range.start;
             }
-            self.rows =
-                decode_block(slice, shard, part_of(&self.read.1, self.read.0, range)).map_err(failed)?.into();
+            let compressed = part_of(&self.buffer, self.buffer_offset, range);
+            self.rows = decode_block(slice, shard, compressed).map_err(to_error)?.into();
         }
         Ok(())
     }

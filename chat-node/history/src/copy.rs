@@ -1,5 +1,7 @@
-//! Copies the segments before a node's cutoff from another node, one chunk at a time. The newest comes first, so that the
-//! cutoff falls with each segment, and an interrupted copy can continue from any other node.
+//! Copies the older history that this node is missing from another node, one chunk at a time.
+//!
+//! The missing history ends at the catalog's cutoff. Segments are copied from newest to oldest, so each
+//! completed segment lowers the cutoff. An interrupted copy can therefore continue from any other node.
 
 use std::sync::Arc;
 
@@ -15,14 +17,19 @@ use crate::{
 pub(crate) struct SegmentCopy {
     shard: ShardId,
     source: Source,
+    /// The segments that remain to be copied, oldest first. The last segment is the one being copied.
     left: Vec<Arc<Segment>>,
-    /// The chunks of the last of them that are stored.
+    /// The chunks of the current segment that have already been copied.
     pub(crate) written: Vec<ChunkRef>,
 }
 
 impl SegmentCopy {
-    pub(crate) fn begin(store: &SegmentStore, shard: ShardId, own: &Catalog) -> Result<Self, HistoryError> {
-        let cutoff = own.cutoff.position;
+    pub(crate) fn begin(
+        store: &SegmentStore,
+        shard: ShardId,
+        local_catalog: &Catalog,
+    ) -> Result<Self, HistoryError> {
+        let cutoff = local_catalog.cutoff.position;
         let source = store.source(shard, (cutoff, cutoff))?;
         let left = source.catalog.between(source.catalog.cutoff.position, cutoff).collect();
         Ok(Self { shard, source, left, written: Vec::new() })
@@ -32,13 +39,17 @@ impl SegmentCopy {
         self.left.is_empty()
     }
 
-    /// Copies a chunk and returns its size. A complete segment is added to `own`.
-    pub(crate) fn step(&mut self, store: &SegmentStore, own: &mut Catalog) -> Result<u64, HistoryError> {
+    /// Copies the next chunk and returns its size in bytes. Adds each completed segment to `local_catalog`.
+    pub(crate) fn step(
+        &mut self,
+        store: &SegmentStore,
+        local_catalog: &mut Catalog,
+    ) -> Result<u64, HistoryError> {
         let mut chunks = self.left.iter().rev().flat_map(|segment| &segment.chunks).skip(self.written.len());
-        let rest = chunks.clone().map(|chunk| chunk.file.bytes).sum();
-        if !store.chunks.has_space_for(rest) {
+        let remaining_bytes = chunks.clone().map(|chunk| chunk.file.bytes).sum();
+        if !store.chunks.has_space_for(remaining_bytes) {
             return Err(HistoryError::Unavailable(format!(
-                "the disk has no space for {rest} more bytes: give the node a larger volume, or add nodes"
+                "the disk has no space for {remaining_bytes} more bytes: give the node a larger volume, or add nodes"
             )));
         }
         let file = chunks.next().map(|chunk| chunk.file);
@@ -47,12 +58,12 @@ impl SegmentCopy {
             self.written.push(store.chunks.write(self.shard, NewChunk { first, last, bytes })?);
         }
         if let Some(segment) = self.left.pop_if(|segment| segment.chunks.len() == self.written.len()) {
-            own.lower_cutoff(segment.after);
-            own.segments.insert(0, segment);
+            local_catalog.lower_cutoff(segment.after);
+            local_catalog.segments.insert(0, segment);
             self.written.clear();
         }
         if self.is_complete() {
-            own.lower_cutoff(self.source.catalog.cutoff.position);
+            local_catalog.lower_cutoff(self.source.catalog.cutoff.position);
         }
         Ok(file.map_or(0, |file| file.bytes))
     }

@@ -1,31 +1,39 @@
-//! Snapshots below feature level 5, whose chunks a node reads whole when it starts.
+//! Writes snapshots in the legacy format, used below feature level 5. A node loads all chunks of such a
+//! snapshot at startup.
 
 use chat_log::snapshot::{ChunkRef, NewChunk, NewSnapshot, SnapshotMeta};
 use chat_state::{channels, ids::Position};
 
-/// Maximum number of small chunks per shard. After that, the whole history is written again.
+/// Number of small chunks at which a shard's whole history is rewritten into full-size chunks.
 const MAX_SMALL_CHUNKS: usize = 32;
 
-/// Size of a large chunk. A store behind a slow link must be able to take one within seconds, and some hosted ones
-/// limit the size of a value.
+/// Target size of a chunk.
+///
+/// A store behind a slow link must be able to receive a chunk within seconds. Some hosted stores also limit
+/// the size of a value.
 const CHUNK_BYTES: usize = 4 << 20;
 
-/// Size of history that is not worth writing again.
+/// The amount of obsolete data that is always tolerated, so that a small history is not rewritten.
 const SMALL_HISTORY_BYTES: u64 = 4 << 20;
 
-/// Leaves out the `stored` chunks whose messages have all expired, and adds chunks for everything after the others.
+/// Builds a snapshot of a channel shard in the legacy format.
+///
+/// Reuses the `stored` chunks that still contain unexpired messages, and adds new chunks for later messages.
+/// Rewrites the whole history if the stored chunks are mostly obsolete or too fragmented.
 pub(crate) fn snapshot(
     meta: SnapshotMeta,
     channels: &channels::Snapshot,
     stored: &[ChunkRef],
 ) -> NewSnapshot {
-    let (oldest, bytes) = channels.early_history().unwrap_or((Position(u64::MAX), 0));
+    let (oldest, live_bytes) = channels.early_history().unwrap_or((Position(u64::MAX), 0));
     let mut kept_chunks: Vec<ChunkRef> =
         stored.iter().copied().filter(|chunk| chunk.last >= oldest).collect();
-    // A chunk stays as long as any of its messages is kept, so most of what is stored may be gone.
+    // A chunk is retained as long as any of its messages is, so most of the stored data may be obsolete.
     let kept_bytes: u64 = kept_chunks.iter().map(|chunk| chunk.bytes).sum();
     let small_chunks = kept_chunks.iter().filter(|chunk| chunk.bytes < CHUNK_BYTES as u64 / 2).count();
-    if kept_bytes > 2 * bytes + SMALL_HISTORY_BYTES || small_chunks >= MAX_SMALL_CHUNKS {
+    let is_mostly_obsolete = kept_bytes > 2 * live_bytes + SMALL_HISTORY_BYTES;
+    let is_fragmented = small_chunks >= MAX_SMALL_CHUNKS;
+    if is_mostly_obsolete || is_fragmented {
         kept_chunks.clear();
     }
     let mut after = kept_chunks.iter().map(|chunk| chunk.last).max().unwrap_or(Position(0));

@@ -1,4 +1,4 @@
-//! Copies the history of a shard out of a running room, one chunk at a time.
+//! Exports a shard's history from a running room for a backup, one chunk at a time.
 
 use std::{io, sync::Arc};
 
@@ -16,43 +16,55 @@ use crate::{
     store::{SegmentStore, TRIES},
 };
 
-/// Gives `out` the chunks with the messages of a snapshot, and returns their catalog. It may not list all of them: if a
-/// compaction replaces a segment meanwhile, its successor is copied. Segments before the node's cutoff come from
-/// another node.
+/// Passes the chunks that contain a snapshot's messages to `out`, and returns their catalog.
+///
+/// If a compaction replaces a segment during the export, the replacement is exported instead. `out` may
+/// therefore receive chunks that the catalog does not list. Older segments that this node does not store are
+/// read from another node.
 pub fn export(
     (store, options): (&SegmentStore, Options),
     shard: ShardId,
     (snapshot, retention): (&channels::Snapshot, &Retention),
     mut out: impl FnMut(&NewChunk) -> io::Result<()>,
 ) -> io::Result<Catalog> {
-    let (mut exported, stored) = (Catalog::default(), snapshot.stored_through());
-    let (mut done, mut tries) = (Position(0), 0);
-    'segments: while done < stored {
-        let catalog = store.catalog(shard);
-        check_catalog_reaches(&catalog, shard, stored).map_err(io::Error::other)?;
-        let cutoff = catalog.cutoff.position.min(stored);
-        let source = (done < cutoff).then(|| store.source(shard, (Position(done.0 + 1), cutoff)));
-        let source = source.transpose().map_err(io::Error::other)?;
-        let (catalog, end) = source.as_ref().map_or((&catalog, stored), |source| (&source.catalog, cutoff));
-        let Some(segment) = catalog.between(done, end).next() else {
-            done = end;
+    let mut exported = Catalog::default();
+    let stored = snapshot.stored_through();
+    let mut exported_through = Position(0);
+    let mut retries = 0;
+    'segments: while exported_through < stored {
+        let local_catalog = store.catalog(shard);
+        check_catalog_reaches(&local_catalog, shard, stored).map_err(io::Error::other)?;
+        let cutoff = local_catalog.cutoff.position.min(stored);
+        let remote = if exported_through < cutoff {
+            let missing = (Position(exported_through.0 + 1), cutoff);
+            Some(store.source(shard, missing).map_err(io::Error::other)?)
+        } else {
+            None
+        };
+        let (catalog, end) = match &remote {
+            Some(source) => (&source.catalog, cutoff),
+            None => (&local_catalog, stored),
+        };
+        let Some(segment) = catalog.between(exported_through, end).next() else {
+            exported_through = end;
             continue;
         };
         for file in segment.chunks.iter().map(|chunk| chunk.file) {
-            let read = match &source {
+            let read = match &remote {
                 Some(source) => store.read_chunk_of(source, shard, file),
                 None => store.read_chunk(shard, file),
             };
             match read {
                 Ok(bytes) => out(&NewChunk { first: file.first, last: file.last, bytes })?,
-                Err(error) if tries < TRIES && store.was_replaced(&error).map_err(io::Error::other)? => {
-                    tries += 1;
+                Err(error) if retries < TRIES && store.was_replaced(&error).map_err(io::Error::other)? => {
+                    retries += 1;
                     continue 'segments;
                 }
                 Err(error) => return Err(io::Error::other(error)),
             }
         }
-        (done, tries) = (segment.through, 0);
+        exported_through = segment.through;
+        retries = 0;
         exported.replace(Arc::unwrap_or_clone(segment));
     }
     exported.replace(write_tail(snapshot, retention, stored, options, |chunk| {

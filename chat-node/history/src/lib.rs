@@ -1,19 +1,24 @@
-//! History outside memory, on any disk or store that has [`Chunks`](chat_log::chunks::Chunks).
+//! Stores message history on any disk or shared store that implements [`Chunks`](chat_log::chunks::Chunks).
 //!
-//! A *segment* has a shard's messages of one range of positions, sorted by conversation. It consists of *chunks*, and
-//! these of compressed *blocks*. Each snapshot adds a segment with the messages since the last one, and lists all in a
-//! *catalog*. *Compaction* merges segments, and leaves out what the state no longer has.
+//! A *segment* contains a shard's messages in one range of positions, sorted by conversation. A segment
+//! consists of *chunks*, and a chunk consists of compressed *blocks*. Each snapshot adds a segment with the
+//! messages since the previous snapshot, and lists all segments in a *catalog*. *Compaction* merges segments
+//! and drops the messages that were deleted or have expired.
 //!
-//! - Formats: `block.rs`; catalogs and segments are defined in `chat-catalog`, and `segment.rs` relates them to messages.
+//! - Formats: `block.rs` encodes blocks. Catalogs and segments are defined in `chat-catalog`, and
+//!   `segment.rs` relates them to messages.
 //! - Startup: `recovery_point.rs` restores a node's state from its snapshots.
-//! - Reading: `store.rs` with its `cache.rs` and `reader.rs`; `verifier.rs` looks for damage. Searching: `search/mod.rs`.
-//! - Writing: `snapshots.rs` makes snapshots of `pending.rs` states, and runs each `compaction.rs` that `plan.rs` finds
-//!   due; `builder.rs` writes a segment, small ones into `staged.rs`, and `early.rs` the chunks below feature level 5.
-//!   `export.rs` copies segments for a backup.
-//! - Split history: `remote.rs` reads the segments of other nodes, `copy.rs` copies
-//!   them, and `snapshots/split.rs` decides when a node copies or drops some.
+//! - Reading: `store.rs` serves queries, using `cache.rs` and `reader.rs`. `verifier.rs` scans for damaged
+//!   chunks. `search/mod.rs` implements full-text search.
+//! - Writing: `snapshots.rs` turns the state captured in `pending.rs` into snapshots. It also runs the
+//!   compactions (`compaction.rs`) that `compaction_policy.rs` selects. `builder.rs` writes a segment, and
+//!   `staged.rs` buffers small chunks until their snapshot is saved. `legacy.rs` writes the format used below
+//!   feature level 5. `export.rs` copies segments for a backup.
+//! - Split history, where each node stores the older history of only some shards: `remote.rs` reads the
+//!   segments of other nodes, and `copy.rs` copies them. `snapshots/split.rs` decides when a node copies or
+//!   drops segments.
 //!
-//! Nothing here has a thread or a clock: the node and the simulation decide when each step runs.
+//! This crate has no threads and no clock. The chat node or the simulation decides when each step runs.
 
 mod block;
 mod builder;

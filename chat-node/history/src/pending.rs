@@ -1,4 +1,4 @@
-//! What a worker hands to the writer of snapshots.
+//! The shard state that a worker captures and passes to the snapshot writer.
 
 use chat_catalog::Catalog;
 use chat_log::snapshot::{NewSnapshot, SnapshotMeta};
@@ -10,7 +10,7 @@ use chat_state::{
 
 use crate::early;
 
-/// The state of a shard at one position, waiting to be written. Taking it is cheap.
+/// The captured state of a shard, waiting to be written as a snapshot. Capturing the state is cheap.
 pub struct PendingSnapshot {
     pub meta: SnapshotMeta,
     pub(crate) state: PendingState,
@@ -22,7 +22,9 @@ pub(crate) enum PendingState {
 }
 
 impl PendingSnapshot {
-    /// `channels` are the shards 1..=S. Returns `None` if there is nothing to save yet.
+    /// Captures the state of `shard`. Returns `None` if the shard does not exist or has no entries yet.
+    ///
+    /// `channels` must contain all channel shards in order, starting with shard 1.
     pub fn of(directory: &Directory, channels: &[ChannelShard], shard: ShardId) -> Option<Self> {
         let pending = match usize::from(shard.0).checked_sub(1) {
             None => Self::of_directory(directory),
@@ -43,13 +45,17 @@ impl PendingSnapshot {
         Self { meta, state: PendingState::Channels(Box::new(channels.snapshot())) }
     }
 
-    /// Position up to which its replica knew of segments.
+    /// Returns the position up to which the shard's messages were already stored in segments when the state
+    /// was captured. Returns 0 for the directory shard.
     pub fn stored_through(&self) -> Position {
         let PendingState::Channels(channels) = &self.state else { return Position(0) };
         channels.stored_through()
     }
 
-    /// The first snapshot of a new log, from a backup with this catalog.
+    /// Builds the initial snapshot of a log that is restored from a backup.
+    ///
+    /// `catalog` lists the backup's segments. If it is `None`, a channel shard is written in the legacy
+    /// format.
     pub fn restored(&self, catalog: Option<Catalog>) -> NewSnapshot {
         match (&self.state, catalog) {
             (PendingState::Directory(directory), _) => NewSnapshot::new(self.meta, directory.encode_state()),

@@ -1,4 +1,7 @@
-//! Decides which segments are compacted next.
+//! The compaction policy: decides which segments are compacted next.
+//!
+//! Adjacent segments are merged by size-tiered compaction. A single segment is rewritten to purge deleted or
+//! expired messages.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -7,22 +10,41 @@ use chat_state::channels::history::Retention;
 
 use crate::segment::has_lost_one_in;
 
-/// Segments that are merged at once.
+/// Maximum number of segments that one compaction merges.
 const FAN_IN: usize = 8;
-/// A segment has up to this part of the shard's limit: a compaction needs that much free space.
+/// Divides a shard's history size limit to give the maximum segment size. Compaction needs enough free space
+/// for one such segment.
 const SHARE_OF_LIMIT: u64 = 32;
 const MAX_SEGMENT_BYTES: u64 = 256 << 20;
 
-/// Sizes of blocks are before compression, all others after it.
+/// Minimum output size of a merge of `MAX_FAN_IN` segments, as a percentage of the largest input.
+/// Limits write amplification, because each rewrite moves a message into a much larger segment.
+const MIN_TIER_GROWTH_PERCENT: u64 = 300;
+/// The size from which a segment is in the top size tier, as a percentage of the maximum segment size.
+const TOP_TIER_PERCENT: u64 = 50;
+/// Minimum output size of a merge into the top size tier, as a percentage of the largest input.
+const MIN_TOP_TIER_GROWTH_PERCENT: u64 = 150;
+
+/// A segment is rewritten once one in this many of its messages has been removed.
+const REWRITE_AT_ONE_IN: usize = 2;
+/// After messages were deleted to free space, a segment is rewritten urgently once one in this many of its
+/// messages has been removed.
+const URGENT_REWRITE_AT_ONE_IN: usize = 8;
+
+/// Tuning options for writing and compacting segments.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
+    /// Target size of a block, before compression.
     pub block_bytes: usize,
+    /// Target size of a chunk, after compression.
     pub chunk_bytes: usize,
-    /// Segments up to this size are rewritten whenever that has any use.
+    /// Maximum compressed size of a small segment. Small segments are cheap to rewrite, so they are merged
+    /// and purged without delay.
     pub small_bytes: u64,
-    /// Compactions up to this size are part of a snapshot; larger ones run in the background.
+    /// Maximum compressed input size of a compaction that runs inline with a snapshot. Larger compactions run
+    /// in the background.
     pub quick_bytes: u64,
-    /// Time within which removed text leaves disks and stores.
+    /// Maximum time until the text of a deleted or expired message is physically removed from storage.
     pub purge_within: Duration,
 }
 
@@ -30,7 +52,8 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             block_bytes: 32 << 10,
-            // With its last block and its index it stays below 4 MiB, which Valkey's allocator would round up to 5.
+            // Leaves room for the last block and the index. A chunk must stay below 4 MiB, or Valkey's
+            // allocator rounds it up to 5 MiB.
             chunk_bytes: (4 << 20) - (256 << 10),
             small_bytes: 128 << 10,
             quick_bytes: 1 << 20,
@@ -39,45 +62,59 @@ impl Default for Options {
     }
 }
 
-/// A compaction that is due.
+/// A compaction that the policy has selected to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Due {
+    /// The indexes of the input segments in the catalog.
     pub(crate) segments: Range<usize>,
-    /// Whether a full disk or store may wait for it.
+    /// Whether the compaction frees space that a full disk or store may be waiting for.
     pub(crate) is_urgent: bool,
 }
 
-/// All compactions that are due, the most important first. They may overlap. The node keeps the newest segments in
-/// memory, up to `recent_bytes`.
+/// Returns all compactions that are due, highest priority first. Their inputs may overlap.
+///
+/// `recent_bytes` is the memory budget for caching the shard's latest segments.
 pub(crate) fn due(
     segments: &[Arc<Segment>],
     retention: &Retention,
     options: Options,
     recent_bytes: u64,
 ) -> Vec<Due> {
-    let alone = |is_urgent, is_due: &dyn Fn(&Segment) -> bool| {
+    let rewrites = |is_urgent, is_due: &dyn Fn(&Segment) -> bool| {
         let found = (0..segments.len()).filter(|at| is_due(&segments[*at]));
         found.map(|at| Due { segments: at..at + 1, is_urgent }).collect::<Vec<_>>()
     };
-    let mut due = alone(true, &|segment| {
-        segment.filtered_at < retention.freed_at && has_lost_one_in(segment, 8, retention)
+
+    // First, reclaim the space of messages that were deleted to free it.
+    let mut compactions = rewrites(true, &|segment| {
+        let predates_deletion = segment.filtered_at < retention.freed_at;
+        predates_deletion && has_lost_one_in(segment, URGENT_REWRITE_AT_ONE_IN, retention)
     });
-    due.extend(alone(false, &|segment| needs_purge(segment, retention, options)));
+
+    // Second, purge deleted and expired text.
+    compactions.extend(rewrites(false, &|segment| needs_purge(segment, retention, options)));
+
+    // Third, merge adjacent segments.
     let sizes: Vec<u64> = segments.iter().map(|segment| segment.bytes()).collect();
-    let largest = largest_segment(retention, options);
-    due.extend(
-        merges(&sizes, largest, options.small_bytes, recent_bytes / 2)
+    let max_bytes = largest_segment(retention, options);
+    compactions.extend(
+        merges(&sizes, max_bytes, options.small_bytes, recent_bytes / 2)
             .map(|segments| Due { segments, is_urgent: false }),
     );
-    due.extend(alone(false, &|segment| has_lost_one_in(segment, 2, retention)));
-    due
+
+    // Last, shrink segments that consist largely of removed messages.
+    compactions.extend(rewrites(false, &|segment| has_lost_one_in(segment, REWRITE_AT_ONE_IN, retention)));
+    compactions
 }
 
+/// Returns the maximum size of a segment that a merge may produce.
 pub(crate) fn largest_segment(retention: &Retention, options: Options) -> u64 {
     (retention.max_bytes / SHARE_OF_LIMIT).clamp(options.quick_bytes, MAX_SEGMENT_BYTES)
 }
 
-/// Whether it may have text that was deleted or has expired. A large one waits, so that many erasures share a rewrite.
+/// Returns whether a segment should be rewritten to purge deleted or expired text.
+///
+/// A large segment waits for half of `purge_within`, so that one rewrite covers many deletions.
 fn needs_purge(segment: &Segment, retention: &Retention, options: Options) -> bool {
     #[cfg(feature = "mutations")]
     if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ErasedTextStays) {
@@ -85,27 +122,55 @@ fn needs_purge(segment: &Segment, retention: &Retention, options: Options) -> bo
     }
     let has_expired = segment.extent().is_some_and(|extent| extent.oldest_ms < retention.expired_before_ms());
     let age = Duration::from_millis(retention.time_ms.abs_diff(segment.filtered_ms));
-    (has_expired || segment.filtered_at < retention.deleted_at(segment.after, segment.through))
-        && segment.filtered_at <= retention.position
-        && (segment.bytes() <= options.small_bytes || age >= options.purge_within / 2)
+    let may_have_removed_text =
+        has_expired || segment.filtered_at < retention.deleted_at(segment.after, segment.through);
+    let is_retention_current = segment.filtered_at <= retention.position;
+    let is_small = segment.bytes() <= options.small_bytes;
+    let has_waited = age >= options.purge_within / 2;
+    may_have_removed_text && is_retention_current && (is_small || has_waited)
 }
 
-/// Neighbours whose merge is worth its cost: it makes the segment of each message much larger, or as large as it gets.
+/// Returns the ranges of adjacent segments that size-tiered compaction should merge.
 ///
-/// A segment is ordered by conversations, so memory needs all of it for its newest messages. Hence the last `newest`
-/// bytes join no segment that is larger than that.
-fn merges(sizes: &[u64], largest: u64, small: u64, newest: u64) -> impl Iterator<Item = Range<usize>> {
+/// `sizes` lists the segment sizes in bytes, oldest first. The output of a merge must not exceed `max_bytes`.
+/// A merge is worth its cost in three cases:
+///
+/// - The output is no larger than `small_bytes`.
+/// - The merge has `MAX_FAN_IN` inputs, and the output is much larger than each input.
+/// - The output reaches the top size tier, and is considerably larger than each input.
+///
+/// The latest `recent_bytes` of history are not merged into a segment larger than that, unless the segment is
+/// small. A segment is sorted by conversation, so caching its latest messages requires caching all of it.
+fn merges(
+    sizes: &[u64],
+    max_bytes: u64,
+    small_bytes: u64,
+    recent_bytes: u64,
+) -> impl Iterator<Item = Range<usize>> {
     (0..sizes.len()).filter_map(move |start| {
-        let is_worth = |end: &usize| {
-            let (sizes, later) = (&sizes[start..*end], &sizes[*end..]);
-            let (total, most) = (sizes.iter().sum::<u64>(), sizes.iter().copied().max().unwrap_or(0));
-            total <= largest
-                && (total <= small
-                    || (sizes.len() == FAN_IN && 3 * most <= total)
-                    || (2 * total >= largest && 3 * most <= 2 * total))
-                && (total <= newest.max(small) || later.iter().sum::<u64>() >= newest)
+        let should_merge = |end: &usize| {
+            let (inputs, newer) = sizes[start..].split_at(*end - start);
+            let output_bytes: u64 = inputs.iter().sum();
+            if output_bytes > max_bytes {
+                return false;
+            }
+            let largest_input = inputs.iter().copied().max().unwrap_or(0);
+            let is_at_least = |percent: u64, bytes: u64| 100 * output_bytes >= percent * bytes;
+
+            let is_small = output_bytes <= small_bytes;
+            let reaches_next_tier =
+                inputs.len() == FAN_IN && is_at_least(MIN_TIER_GROWTH_PERCENT, largest_input);
+            let reaches_top_tier = is_at_least(TOP_TIER_PERCENT, max_bytes)
+                && is_at_least(MIN_TOP_TIER_GROWTH_PERCENT, largest_input);
+            let is_worth_cost = is_small || reaches_next_tier || reaches_top_tier;
+
+            let fits_in_cache = output_bytes <= recent_bytes.max(small_bytes);
+            let excludes_recent_history = || newer.iter().sum::<u64>() >= recent_bytes;
+            is_worth_cost && (fits_in_cache || excludes_recent_history())
         };
-        (start + 2..=sizes.len().min(start + FAN_IN)).rev().find(is_worth).map(|end| start..end)
+        // Prefer the merge with the most inputs.
+        let max_end = sizes.len().min(start + FAN_IN);
+        (start + 2..=max_end).rev().find(should_merge).map(|end| start..end)
     })
 }
 

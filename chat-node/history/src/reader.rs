@@ -1,4 +1,4 @@
-//! Reads parts of one chunk, wherever it is.
+//! Reads byte ranges and blocks of one chunk, from memory, local storage or another node.
 
 use std::{ops::Range, sync::Arc};
 
@@ -19,7 +19,7 @@ pub(crate) struct ChunkReader {
     pub(crate) from: Arc<dyn Chunks>,
     pub(crate) shard: ShardId,
     pub(crate) file: ChunkRef,
-    /// All its bytes, if they are in memory.
+    /// The contents of the whole chunk, if it is cached in memory.
     pub(crate) recent: Option<Arc<Vec<u8>>>,
 }
 

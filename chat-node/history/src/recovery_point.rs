@@ -14,8 +14,8 @@ use chat_state::{
     snapshot::RestoreError,
 };
 
-/// The newest snapshots, from which recovery starts. Later entries come through the log's
-/// subscriber.
+/// The latest snapshot of each shard, from which a node restores its state at startup. Later entries arrive
+/// through the log subscription.
 pub struct RecoveryPoint {
     history: History,
     snapshots: BTreeMap<ShardId, Option<Snapshot>>,
@@ -23,17 +23,17 @@ pub struct RecoveryPoint {
     lineage: Lineage,
 }
 
-/// The chunks that a start needs.
+/// The source of the history chunks that are needed to restore the snapshots.
 enum History {
     OnDisk(SnapshotStore),
-    /// Chunks of each shard, as loaded from a store.
+    /// The contents of each shard's chunks, already loaded from a shared store.
     Loaded(BTreeMap<ShardId, Vec<Vec<u8>>>),
 }
 
-/// The state of all shards as their snapshots have it. Each worker gets its own copy.
+/// The state of all shards, restored from their snapshots. Each worker gets its own copy.
 pub struct RestoredState {
     pub directory: Directory,
-    /// Shards 1..=S.
+    /// The channel shards in order, starting with shard 1.
     pub channels: Vec<ChannelShard>,
 }
 
@@ -46,7 +46,8 @@ pub enum RecoverError {
 }
 
 impl RecoveryPoint {
-    /// Takes the snapshots out of `recovered`, and leaves its entries.
+    /// Creates a recovery point from a local log. Moves the snapshots out of `recovered` and leaves the log
+    /// entries in place.
     pub fn new(recovered: &mut Recovered, store: SnapshotStore) -> Self {
         let Recovered { identity, snapshots, entries: _, report, skipped_snapshots } = recovered;
         for damaged in skipped_snapshots {
@@ -79,22 +80,22 @@ impl RecoveryPoint {
         Self { history: History::Loaded(history), snapshots, shards, lineage }
     }
 
-    /// Number of channel shards.
+    /// Returns the number of channel shards.
     pub fn shards(&self) -> u16 {
         self.shards
     }
 
-    /// The first entry of each shard that no snapshot contains.
+    /// Returns, for each shard, the index of the first log entry after its snapshot.
     pub fn follow_from(&self) -> BTreeMap<ShardId, Index> {
         self.snapshots.keys().map(|shard| (*shard, Index(self.index(*shard).0 + 1))).collect()
     }
 
-    /// The last entry that the shard's snapshot contains.
+    /// Returns the index of the last log entry in the shard's snapshot, or 0 if the shard has no snapshot.
     pub fn index(&self, shard: ShardId) -> Index {
         self.snapshot(shard).map_or(Index(0), |snapshot| snapshot.meta.index)
     }
 
-    /// The existing snapshots, for the snapshot writer.
+    /// Returns the snapshots of all shards that have one.
     pub fn snapshots(&self) -> impl Iterator<Item = &Snapshot> {
         self.snapshots.values().flatten()
     }
@@ -105,7 +106,8 @@ impl RecoveryPoint {
         Ok(RestoredState { directory: self.directory()?, channels: channels.collect::<Result<_, _>>()? })
     }
 
-    /// The same, but each snapshot leaves memory as soon as its shard is restored.
+    /// Restores the state of all shards like [`Self::restore`], but frees each snapshot as soon as its shard
+    /// is restored.
     pub fn into_state(mut self) -> Result<RestoredState, RecoverError> {
         let directory = self.directory()?;
         let channels = (1..=self.shards).map(|n| {
@@ -130,7 +132,7 @@ impl RecoveryPoint {
             .map_err(|source| RecoverError::Restore { shard, source })
     }
 
-    /// The contents of a snapshot's [`chunks_for_start`].
+    /// Returns the contents of the chunks that are needed to restore `snapshot`. See [`chunks_for_start`].
     pub fn chunks(&self, snapshot: &Snapshot) -> Result<Cow<'_, [Vec<u8>]>, SnapshotError> {
         let shard = snapshot.meta.shard;
         match &self.history {
@@ -138,7 +140,7 @@ impl RecoveryPoint {
                 .iter()
                 .map(|chunk| store.read_chunk(shard, chunk))
                 .collect(),
-            History::Loaded(of) => Ok(of.get(&shard).map(Cow::from).unwrap_or_default()),
+            History::Loaded(by_shard) => Ok(by_shard.get(&shard).map(Cow::from).unwrap_or_default()),
         }
     }
 

@@ -1,7 +1,7 @@
-//! Chooses the node from which this one reads the history before its cutoff.
+//! Selects the node from which this node reads the older history that it does not store.
 //!
-//! It reads that node's catalog and blocks as a stateless node reads a store. So pages share the cache of blocks, and
-//! the other node decodes nothing.
+//! The other node's catalog and blocks are read in the same way as those in a shared store. Remote queries
+//! therefore use the local block cache, and the other node decodes nothing.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -11,21 +11,24 @@ use chat_state::ids::{Position, ShardId};
 
 use crate::store::HistoryError;
 
-/// A node's segments of one shard.
+/// One node's catalog of a shard, and the storage from which the catalog's segments can be read.
 #[derive(Clone)]
 pub(crate) struct Source {
     pub(crate) chunks: Arc<dyn Chunks>,
     pub(crate) catalog: Arc<Catalog>,
 }
 
-/// The choice for one shard. It stays until a read fails, since the chunks of two nodes differ.
+/// Selects the node from which a shard's older history is read.
+///
+/// The selection is sticky until a read fails, because each node stores the same history in different chunks.
 #[derive(Default)]
 pub(crate) struct Remote(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     source: Option<Source>,
-    /// Position of that node among the candidates. The search after a failure begins behind it.
+    /// The index of the selected node in the list of candidates. After a failed read, selection resumes at
+    /// the next candidate.
     rank: usize,
 }
 
@@ -34,24 +37,25 @@ impl Remote {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A node that has the messages from one position up to another.
+    /// Returns the segments of another node that stores the positions `first..=last`. Reuses the previously
+    /// selected node if possible.
     pub(crate) fn source(
         &self,
         replicas: &dyn Replicas,
         shard: ShardId,
         (first, last): (Position, Position),
     ) -> Result<Source, HistoryError> {
-        let suffices = |catalog: &Catalog| catalog.cutoff.position < first && catalog.through >= last;
-        if let Some(source) = self.state().source.clone().filter(|source| suffices(&source.catalog)) {
+        let covers_range = |catalog: &Catalog| catalog.cutoff.position < first && catalog.through >= last;
+        if let Some(source) = self.state().source.clone().filter(|source| covers_range(&source.catalog)) {
             return Ok(source);
         }
         let (candidates, start) = (replicas.having(shard, first), self.state().rank);
-        let mut reason = "no node that answers has it".to_owned();
-        for rank in (start..start + candidates.len()).map(|rank| rank % candidates.len()) {
-            match Catalog::newest(&*candidates[rank], shard) {
-                Ok(catalog) if suffices(&catalog) => {
-                    let source = Source { chunks: Arc::clone(&candidates[rank]), catalog: catalog.into() };
-                    *self.state() = State { source: Some(source.clone()), rank };
+        let mut reason = "no reachable node stores it".to_owned();
+        for index in (start..start + candidates.len()).map(|index| index % candidates.len()) {
+            match Catalog::newest(&*candidates[index], shard) {
+                Ok(catalog) if covers_range(&catalog) => {
+                    let source = Source { chunks: Arc::clone(&candidates[index]), catalog: catalog.into() };
+                    *self.state() = State { source: Some(source.clone()), rank: index };
                     return Ok(source);
                 }
                 Ok(_) => {}
@@ -61,10 +65,12 @@ impl Remote {
         Err(HistoryError::NoReplica { shard, reason })
     }
 
-    /// A read has failed: the node is gone, or it has compacted, dropped or damaged the chunk.
+    /// Deselects `source` after a failed read, and returns the error to report.
+    ///
+    /// A read fails if the other node is unreachable, or if the chunk has been compacted, dropped or damaged.
     pub(crate) fn failed(&self, source: &Source, shard: ShardId, cause: &dyn ToString) -> HistoryError {
         let mut state = self.state();
-        // Otherwise another thread has chosen again already.
+        // If the selection differs from `source`, another thread has already selected a new node.
         if state.source.take_if(|chosen| Arc::ptr_eq(&chosen.catalog, &source.catalog)).is_some() {
             state.rank += 1;
         }

@@ -1,4 +1,4 @@
-//! Relates the descriptions of segments in `chat-catalog` to messages, queries and retention.
+//! Helpers that check the segment metadata of `chat-catalog` against messages, queries and retention rules.
 
 use std::ops::Range;
 
@@ -17,7 +17,10 @@ use crate::{
     store::HistoryError,
 };
 
-/// Fails if a replica has dropped messages up to `seen` from memory, but the catalog ends before that position.
+/// Checks that the catalog covers the shard's history up to position `seen`.
+///
+/// Replicas drop messages from memory once they are stored, so a catalog that ends earlier means that history
+/// was lost.
 pub fn check_catalog_reaches(catalog: &Catalog, shard: ShardId, seen: Position) -> Result<(), HistoryError> {
     if catalog.through < seen {
         Err(HistoryError::Lost { shard, found: catalog.through, seen })
@@ -26,18 +29,22 @@ pub fn check_catalog_reaches(catalog: &Catalog, shard: ShardId, seen: Position) 
     }
 }
 
-/// Whether it is certain, without reading the block, that all its messages were removed from history.
+/// Returns whether all messages of a block have been deleted or have expired.
+///
+/// Uses only the block's metadata, and returns `false` if that is inconclusive.
 pub(crate) fn is_block_removed(segment: &Segment, block: &Block, retention: &Retention) -> bool {
     let Extent { first, last: SortKey { key, at, number, .. }, newest_ms, .. } = block.extent;
-    let newest = Stamp { at, number, time_ms: newest_ms, author: None };
-    first.key == key && segment.has(at) && retention.has_lost_through(key, &newest)
+    let last_message = Stamp { at, number, time_ms: newest_ms, author: None };
+    let is_single_conversation = first.key == key;
+    is_single_conversation && segment.has(at) && retention.has_lost_through(key, &last_message)
 }
 
-/// Estimates from the segment's samples whether at least one in `share` of its messages was removed from history.
-pub(crate) fn has_lost_one_in(segment: &Segment, share: usize, retention: &Retention) -> bool {
+/// Returns whether at least one in `n` of the segment's messages has been removed, estimated from sampled
+/// messages.
+pub(crate) fn has_lost_one_in(segment: &Segment, n: usize, retention: &Retention) -> bool {
     let is_removed =
         |(key, stamp): &&(ConversationKey, Stamp)| !segment.has(stamp.at) || !retention.keeps(*key, stamp);
-    segment.samples.iter().filter(is_removed).count() * share >= segment.samples.len().max(1)
+    segment.samples.iter().filter(is_removed).count() * n >= segment.samples.len().max(1)
 }
 
 /// Verifies and decodes the bytes of a block.
@@ -45,19 +52,21 @@ pub(crate) fn decode_block(slice: Slice, shard: ShardId, bytes: &[u8]) -> Result
     block::decode(shard, slice.verify(bytes)?).ok_or_else(|| slice.unreadable())
 }
 
-/// Returns the part of a chunk's `range` that `bytes` covers. `bytes` starts at `offset` of the chunk.
+/// Returns the bytes in `range` of a chunk, given a buffer `bytes` that starts at `offset` in the chunk. The
+/// range is clamped to the buffer.
 pub(crate) fn part_of(bytes: &[u8], offset: u64, range: Range<u64>) -> &[u8] {
     let at = |n: u64| usize::try_from(n.saturating_sub(offset)).unwrap_or(usize::MAX).min(bytes.len());
     &bytes[at(range.start)..at(range.end)]
 }
 
-/// Returns the extent of a single message.
+/// Returns the extent (the range of sort keys and timestamps) that covers a single message.
 pub(crate) fn extent_of((key, record): &Row) -> Extent {
     let only = SortKey { key: *key, at: record.at, position: record.event.position, number: record.number };
     Extent { first: only, last: only, oldest_ms: record.event.time_ms, newest_ms: record.event.time_ms }
 }
 
-/// Whether a block or chunk with this extent may contain a message that the scan asks for.
+/// Returns whether a block or chunk may contain messages for `scan`, based on its range of sort keys and
+/// timestamps.
 pub(crate) fn may_match(extent: &Extent, scan: &Scan) -> bool {
     let Extent { first, last, oldest_ms, newest_ms } = extent;
     let Scan { key, window, spans, .. } = scan;

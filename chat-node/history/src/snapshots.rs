@@ -1,7 +1,8 @@
-//! Makes the snapshots of all shards, and compacts their segments between them.
+//! Writes the snapshots of all shards, and compacts their segments between snapshots.
 //!
-//! A snapshot builds on the newest catalog that is stored, whichever node has saved it. Disks and stores refuse one that
-//! lists a chunk which they no longer have, so a node with an old catalog can do no harm.
+//! A snapshot builds on the latest stored catalog, regardless of which node saved it. Disks and stores reject
+//! a snapshot that lists a chunk which they no longer have. A node with a stale catalog therefore cannot
+//! corrupt the history.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,63 +32,87 @@ use crate::{
 
 mod split;
 
+/// Prepares the snapshots of all shards, and runs compactions, repairs and copies of their history.
 pub struct SnapshotWriter {
     store: Arc<SegmentStore>,
     options: Options,
-    /// For each shard: the last entry in its newest snapshot, and the chunks of that.
-    newest: BTreeMap<ShardId, (Index, Vec<ChunkRef>)>,
+    /// The latest saved snapshot of each shard.
+    latest: BTreeMap<ShardId, SavedSnapshot>,
     drafts: BTreeMap<ShardId, Draft>,
+    /// The compaction or repair that is running in the background, if any.
     running: Option<Compaction>,
 }
 
-/// The next catalog of a shard.
+/// The log index and the chunks of a saved snapshot.
+struct SavedSnapshot {
+    /// The index of the last log entry that the snapshot includes.
+    index: Index,
+    chunks: Vec<ChunkRef>,
+}
+
+impl From<&Snapshot> for SavedSnapshot {
+    fn from(snapshot: &Snapshot) -> Self {
+        Self { index: snapshot.meta.index, chunks: snapshot.chunks.clone() }
+    }
+}
+
+/// A shard's unsaved catalog, which the shard's next snapshot will store.
 struct Draft {
+    /// The saved catalog that this draft builds on.
     base: Arc<Catalog>,
-    /// The base, with the segments that were written since.
+    /// The `base` catalog, updated with the segments that have been written since it was saved.
     catalog: Catalog,
-    /// Has every chunk of the catalog.
+    /// Provides access to all chunks of the catalog, including small chunks that are still only in memory.
     chunks: Arc<Staged>,
     retention: Arc<Retention>,
-    /// Chunks that the catalog lists, although they no longer exist.
+    /// Chunks that the catalog lists but that are missing from storage.
     missing: BTreeSet<ChunkRef>,
-    /// The catalog of the snapshot that is being saved.
+    /// The catalog chunk of the snapshot that is being saved, or `None` if no save is in progress.
     saving: Option<ChunkRef>,
-    /// A compaction has ended in the background. No other begins before a snapshot has freed its inputs.
+    /// Whether the result of a background compaction or copy is waiting for a snapshot.
+    ///
+    /// No other background compaction of the shard starts until that snapshot has released the input
+    /// segments.
     has_result: bool,
-    /// One has failed, and is tried again after the next snapshot.
+    /// Whether a compaction or a snapshot has failed. Background compaction is paused until the next
+    /// successful snapshot.
     has_failed: bool,
     moving: split::Moving,
 }
 
 impl SnapshotWriter {
-    /// `existing` are the snapshots that the node starts from.
+    /// Creates a snapshot writer. `existing` yields the snapshots that the node was restored from.
     pub fn new<'a>(
         store: Arc<SegmentStore>,
         existing: impl Iterator<Item = &'a Snapshot>,
         options: Options,
     ) -> Self {
-        let newest =
-            existing.map(|found| (found.meta.shard, (found.meta.index, found.chunks.clone()))).collect();
-        Self { store, options, newest, drafts: BTreeMap::new(), running: None }
+        let latest = existing.map(|snapshot| (snapshot.meta.shard, SavedSnapshot::from(snapshot))).collect();
+        Self { store, options, latest, drafts: BTreeMap::new(), running: None }
     }
 
-    /// Stores the new messages, and returns the snapshot to save; `None` if there is a newer one. [`Self::saved`] must
-    /// follow before the next of this shard.
+    /// Writes the shard's new messages as a segment, and returns the snapshot to save.
+    ///
+    /// Returns `None` if a snapshot at the same or a later index exists. Otherwise, the caller must call
+    /// [`Self::finish_save`] before preparing the shard's next snapshot.
     pub fn prepare(&mut self, pending: &PendingSnapshot) -> Result<Option<NewSnapshot>, HistoryError> {
-        let (meta, shard) = (pending.meta, pending.meta.shard);
-        let (covered, chunks) =
-            self.newest.get(&shard).map_or((Index(0), &[][..]), |(index, chunks)| (*index, chunks));
+        let meta = pending.meta;
+        let shard = meta.shard;
+        let latest = self.latest.get(&shard);
+        if latest.map_or(Index(0), |saved| saved.index) >= meta.index {
+            return Ok(None);
+        }
         let channels = match &pending.state {
-            _ if covered >= meta.index => return Ok(None),
             PendingState::Directory(directory) => {
                 return Ok(Some(NewSnapshot::new(meta, directory.encode_state())));
             }
             PendingState::Channels(channels) => channels,
         };
         let Some(retention) = channels.retention().map(Arc::new) else {
-            return Ok(Some(early::snapshot(meta, channels, chunks)));
+            let stored_chunks = latest.map_or(&[][..], |saved| saved.chunks.as_slice());
+            return Ok(Some(early::snapshot(meta, channels, stored_chunks)));
         };
-        // If the stored catalog is damaged, the one in memory replaces it.
+        // If the stored catalog cannot be read, the catalog in memory replaces it.
         let base = self.store.reload(shard).unwrap_or_else(|_| self.store.catalog(shard));
         if base.index >= meta.index {
             return Ok(None);
@@ -125,7 +150,9 @@ impl SnapshotWriter {
         prepared.map(Some)
     }
 
-    /// The draft on this base. One on another base is given up.
+    /// Removes and returns the shard's draft if it builds on `base`.
+    ///
+    /// Otherwise, discards the stale draft, cancels the shard's running compaction, and returns a new draft.
     fn take_draft(&mut self, shard: ShardId, base: Arc<Catalog>, retention: Arc<Retention>) -> Draft {
         #[cfg(feature = "mutations")]
         if let Some(draft) = self.drafts.get_mut(&shard).filter(|_| {
@@ -133,10 +160,11 @@ impl SnapshotWriter {
         }) {
             draft.base = Arc::clone(&base);
         }
-        let draft = self
-            .drafts
-            .remove(&shard)
-            .filter(|draft| *draft.base == *base && draft.catalog.through <= retention.position);
+        let draft = self.drafts.remove(&shard).filter(|draft| {
+            let has_same_base = *draft.base == *base;
+            let is_ahead_of_state = draft.catalog.through > retention.position;
+            has_same_base && !is_ahead_of_state
+        });
         if let Some(draft) = draft {
             return Draft { retention, ..draft };
         }
@@ -155,123 +183,162 @@ impl SnapshotWriter {
         }
     }
 
-    /// Adds the new messages, and runs the compactions that are quick or urgent.
+    /// Adds a segment with the new messages to the draft, drops expired segments, and runs small or urgent
+    /// compactions.
     fn extend(
         &self,
         shard: ShardId,
         draft: &mut Draft,
         channels: &channels::Snapshot,
     ) -> Result<(), HistoryError> {
-        let (chunks, after) = (Arc::clone(&draft.chunks), draft.catalog.through);
+        let chunks = Arc::clone(&draft.chunks);
+        let after = draft.catalog.through;
         draft.catalog.replace(write_tail(channels, &draft.retention, after, self.options, |new| {
             chunks.write(shard, new)
         })?);
         draft.catalog.through = channels.position();
         let expired_before_ms = draft.retention.expired_before_ms();
-        let is_needed =
-            |segment: &Arc<Segment>| segment.extent().is_some_and(|all| all.newest_ms >= expired_before_ms);
-        draft.catalog.segments.retain(|segment| is_needed(segment) || self.is_running_on(shard, segment));
-        // The rest follows in the background: the space of the inputs is free only after this snapshot and the next.
-        let quick = self.options.quick_bytes;
-        let (mut spent, urgent) = (0, 2 * plan::largest_segment(&draft.retention, self.options));
-        let may_run = |spent, bytes, is_urgent| {
-            if is_urgent { spent < urgent } else { bytes <= quick && spent <= quick }
+        let has_unexpired_messages = |segment: &Arc<Segment>| {
+            segment.extent().is_some_and(|extent| extent.newest_ms >= expired_before_ms)
         };
+        draft
+            .catalog
+            .segments
+            .retain(|segment| has_unexpired_messages(segment) || self.is_running_on(shard, segment));
+        self.run_inline_compactions(shard, draft);
+        Ok(())
+    }
+
+    /// Runs small or urgent compactions to completion, up to a byte budget.
+    ///
+    /// The remaining compactions run in the background. The budget exists because the space of the inputs is
+    /// only freed after this snapshot and the next.
+    fn run_inline_compactions(&self, shard: ShardId, draft: &mut Draft) {
+        let chunks = Arc::clone(&draft.chunks);
+        let budget = self.options.quick_bytes;
+        let urgent_budget = 2 * plan::largest_segment(&draft.retention, self.options);
+        let is_within_budget = |spent: u64, bytes: u64, is_urgent: bool| {
+            if is_urgent { spent < urgent_budget } else { bytes <= budget && spent <= budget }
+        };
+        let mut spent = 0;
         while let Some((mut compaction, bytes)) =
-            self.next_compaction(shard, draft, |bytes, is_urgent| may_run(spent, bytes, is_urgent))
+            self.next_compaction(shard, draft, |bytes, is_urgent| is_within_budget(spent, bytes, is_urgent))
         {
             spent += bytes;
-            let ended = loop {
-                if let Some(ended) = compaction.step(&*chunks).transpose() {
-                    break ended;
+            let result = loop {
+                if let Some(result) = compaction.step(&*chunks).transpose() {
+                    break result;
                 }
             };
-            if !draft.take_result(&self.store, &compaction, ended) {
+            if !draft.take_result(&self.store, &compaction, result) {
                 break;
             }
             chunks.keep(&draft.catalog.files());
         }
-        Ok(())
     }
 
     fn is_running_on(&self, shard: ShardId, segment: &Segment) -> bool {
-        let is_on = |running: &Compaction| segment.through > running.after && segment.after < running.through;
-        self.running.as_ref().is_some_and(|running| running.shard == shard && is_on(running))
+        let overlaps =
+            |running: &Compaction| segment.through > running.after && segment.after < running.through;
+        self.running.as_ref().is_some_and(|running| running.shard == shard && overlaps(running))
     }
 
-    /// The most important compaction that may run, by its size and urgency. Returns its size too.
+    /// Returns the highest-priority compaction that can run, and its input size in bytes.
+    ///
+    /// `may_run` filters the candidates. It receives a compaction's input size and whether the compaction is
+    /// urgent.
     fn next_compaction(
         &self,
         shard: ShardId,
         draft: &Draft,
         may_run: impl Fn(u64, bool) -> bool,
     ) -> Option<(Compaction, u64)> {
-        let (segments, damaged) = (&draft.catalog.segments, self.store.damaged(shard));
-        let is_free =
+        let segments = &draft.catalog.segments;
+        let damaged = self.store.damaged(shard);
+        let is_available =
             |segment: &Arc<Segment>| !is_among(segment, &damaged) && !self.is_running_on(shard, segment);
-        plan::due(segments, &draft.retention, self.options, self.store.recent_bytes_per_shard)
-            .into_iter()
-            .find_map(|Due { segments: range, is_urgent }| {
-                let inputs = &segments[range];
-                let bytes = inputs.iter().map(|segment| segment.bytes()).sum();
-                let place = (shard, inputs.first()?.after, inputs.last()?.through);
-                (may_run(bytes, is_urgent)
-                    && (is_urgent || self.store.chunks.has_space_for(bytes))
-                    && inputs.iter().all(is_free))
-                .then(|| {
-                    let source = (Arc::clone(&draft.chunks) as Arc<dyn Chunks>, inputs.to_vec());
-                    (Compaction::new(place, source, Arc::clone(&draft.retention), self.options), bytes)
-                })
-            })
+        let candidates =
+            plan::due(segments, &draft.retention, self.options, self.store.recent_bytes_per_shard);
+        for Due { segments: range, is_urgent } in candidates {
+            let inputs = &segments[range];
+            let (Some(first), Some(last)) = (inputs.first(), inputs.last()) else { continue };
+            let bytes: u64 = inputs.iter().map(|segment| segment.bytes()).sum();
+            if !may_run(bytes, is_urgent) {
+                continue;
+            }
+            let may_use_space = is_urgent || self.store.chunks.has_space_for(bytes);
+            if may_use_space && inputs.iter().all(is_available) {
+                let compaction = Compaction::new(
+                    shard,
+                    first.after,
+                    last.through,
+                    Arc::clone(&draft.chunks) as Arc<dyn Chunks>,
+                    inputs.to_vec(),
+                    Arc::clone(&draft.retention),
+                    self.options,
+                );
+                return Some((compaction, bytes));
+            }
+        }
+        None
     }
 
-    /// A damaged segment is written again from the segments of another node.
+    /// Returns a compaction that rebuilds a damaged segment from another node's segments.
+    ///
+    /// Returns `None` if no segment is damaged, or if no other node has the messages.
     fn next_repair(&self, shard: ShardId, draft: &Draft) -> Option<Compaction> {
         let damaged = self.store.damaged(shard);
         let segment = draft.catalog.segments.iter().find(|segment| is_among(segment, &damaged))?;
         let mut replicas = self.store.replicas.having(shard, Position(segment.after.0 + 1));
-        // One whose own copy is damaged must not be asked every time.
+        // Rotate the candidates, so that a node whose own copy is damaged is not chosen every time.
         let first = usize::try_from(draft.base.index.0.checked_rem(replicas.len() as u64)?).unwrap_or(0);
         replicas.rotate_left(first);
-        replicas.into_iter().find_map(|replica| {
-            let other = Catalog::newest(&*replica, shard).ok()?;
-            let has_all = other.cutoff.position <= segment.after && other.through >= segment.through;
-            (other.lineage == draft.base.lineage && has_all).then(|| {
+        for replica in replicas {
+            let Ok(remote) = Catalog::newest(&*replica, shard) else { continue };
+            let covers_segment = remote.cutoff.position <= segment.after && remote.through >= segment.through;
+            if remote.lineage == draft.base.lineage && covers_segment {
                 tracing::info!(shard = shard.0, "repairing history from another node");
-                let source = (replica, other.between(segment.after, segment.through).collect());
-                Compaction::new(
-                    (shard, segment.after, segment.through),
-                    source,
+                return Some(Compaction::new(
+                    shard,
+                    segment.after,
+                    segment.through,
+                    replica,
+                    remote.between(segment.after, segment.through).collect(),
                     Arc::clone(&draft.retention),
                     self.options,
-                )
-            })
-        })
+                ));
+            }
+        }
+        None
     }
 
-    /// Takes the answer of the log to the snapshot that was prepared.
-    pub fn saved(&mut self, shard: ShardId, answer: &Result<Snapshot, SnapshotError>) {
-        match answer {
-            Ok(saved) => drop(self.newest.insert(shard, (saved.meta.index, saved.chunks.clone()))),
-            // Another node has removed a chunk that this one refers to. Below level 5, the next snapshot has all history.
-            Err(SnapshotError::UnknownChunk { .. }) => drop(self.newest.remove(&shard)),
+    /// Handles the result of saving the snapshot that [`Self::prepare`] returned. On success, publishes the
+    /// new catalog to readers.
+    pub fn saved(&mut self, shard: ShardId, result: &Result<Snapshot, SnapshotError>) {
+        match result {
+            Ok(saved) => drop(self.latest.insert(shard, SavedSnapshot::from(saved))),
+            // Another node has deleted a chunk that the snapshot refers to. Below feature level 5, forgetting
+            // the stored chunks makes the next snapshot write the whole history.
+            Err(SnapshotError::UnknownChunk { .. }) => drop(self.latest.remove(&shard)),
             Err(_) => {}
         }
         let Some(draft) = self.drafts.get_mut(&shard) else { return };
         let Some(file) = draft.saving.take() else { return };
-        match answer {
+        match result {
             Ok(_) => {
                 draft.moving.saved();
                 self.store.publish(shard, file, draft.catalog.clone());
-                (draft.base, draft.has_result, draft.has_failed) =
-                    (draft.catalog.clone().into(), false, false);
+                draft.base = draft.catalog.clone().into();
+                draft.has_result = false;
+                draft.has_failed = false;
             }
-            // The next attempt need not write the same segments again.
+            // Keep the draft, so that the next attempt does not have to write the same segments again.
             Err(SnapshotError::Full { .. } | SnapshotError::Busy) => return,
             Err(_) => {
                 self.running.take_if(|running| running.shard == shard);
-                (draft.catalog, draft.has_result, draft.has_failed) =
-                    (Catalog::clone(&draft.base), false, true);
+                draft.catalog = Catalog::clone(&draft.base);
+                draft.has_result = false;
+                draft.has_failed = true;
                 draft.moving = split::Moving::default();
                 draft.missing = find_missing(&self.store, shard, &draft.base).unwrap_or_default();
             }
@@ -279,67 +346,88 @@ impl SnapshotWriter {
         draft.chunks.keep(&[]);
     }
 
-    /// Runs a step of compaction or repair. Returns false if there is nothing to do.
+    /// Runs one step of a background compaction or repair. Returns `false` if there is nothing to do at the
+    /// moment.
     pub fn compact(&mut self) -> bool {
-        let is_ready = |draft: &Draft| draft.saving.is_none() && !draft.has_result && !draft.has_failed;
-        let next = || {
-            self.drafts.iter().filter(|(_, draft)| is_ready(draft)).find_map(|(shard, draft)| {
-                self.next_repair(*shard, draft)
-                    .or_else(|| Some(self.next_compaction(*shard, draft, |_, _| true)?.0))
-            })
-        };
-        let next = self.running.is_none().then(next).flatten();
-        let Some(mut compaction) = self.running.take().or(next) else { return false };
+        let next = self.running.take().or_else(|| self.next_background_compaction());
+        let Some(mut compaction) = next else { return false };
         let shard = compaction.shard;
         let Some(draft) = self.drafts.get_mut(&shard) else { return true };
-        // The snapshot would remove a chunk that it does not list.
-        let may_write = draft.saving.is_none();
-        match may_write.then(|| compaction.step(&*self.store.chunks).transpose()).flatten() {
+        // The snapshot that is being saved would delete a new chunk, because it does not list the chunk.
+        if draft.saving.is_some() {
+            self.running = Some(compaction);
+            return false;
+        }
+        match compaction.step(&*self.store.chunks).transpose() {
             None => self.running = Some(compaction),
-            Some(ended) => {
-                draft.has_result = draft.take_result(&self.store, &compaction, ended);
-                draft.has_failed = !draft.has_result;
+            Some(result) => {
+                let has_succeeded = draft.take_result(&self.store, &compaction, result);
+                draft.has_result = has_succeeded;
+                draft.has_failed = !has_succeeded;
             }
         }
-        may_write
+        true
     }
 
-    /// The shards that need a snapshot although they may have no new entries: it puts the result of a compaction into
-    /// use, or a repair begins with it.
+    /// Returns the next repair or compaction to run in the background. Within a shard, repairs come first.
+    fn next_background_compaction(&self) -> Option<Compaction> {
+        for (&shard, draft) in &self.drafts {
+            let waits_for_snapshot = draft.saving.is_some() || draft.has_result || draft.has_failed;
+            if waits_for_snapshot {
+                continue;
+            }
+            if let Some(repair) = self.next_repair(shard, draft) {
+                return Some(repair);
+            }
+            if let Some((compaction, _)) = self.next_compaction(shard, draft, |_, _| true) {
+                return Some(compaction);
+            }
+        }
+        None
+    }
+
+    /// Returns the shards that need a snapshot even if they have no new entries.
+    ///
+    /// A snapshot is needed to commit the result of a compaction, to move history between nodes, or to start
+    /// a repair.
     pub fn waiting_shards(&mut self) -> Vec<ShardId> {
-        // A result is useless once another node has saved a snapshot.
+        // A compaction result is obsolete once another node has saved a snapshot.
         let is_outdated =
             |shard, draft: &Draft| self.store.reload(shard).is_ok_and(|newest| *newest != *draft.base);
         self.drafts.retain(|shard, draft| {
-            !(draft.has_result && draft.saving.is_none() && is_outdated(*shard, draft))
+            let has_idle_result = draft.has_result && draft.saving.is_none();
+            !(has_idle_result && is_outdated(*shard, draft))
         });
         let needs_repair = |shard| {
             !self.store.damaged(shard).is_empty()
                 && !self.store.replicas.having(shard, Position(u64::MAX)).is_empty()
         };
-        let is_waiting = |shard: &ShardId| {
+        let needs_snapshot = |shard: &ShardId| {
             let is_idle = self.running.as_ref().is_none_or(|running| running.shard != *shard);
             self.has_result(*shard) || (is_idle && needs_repair(*shard))
         };
-        self.store.shards().filter(is_waiting).collect()
+        self.store.shards().filter(needs_snapshot).collect()
     }
 
-    /// Whether a compaction of the shard has ended, or its history moves, and that waits for a snapshot.
+    /// Returns whether a finished compaction, or a transfer of history between nodes, is waiting for a
+    /// snapshot of `shard`.
     pub fn has_result(&self, shard: ShardId) -> bool {
         self.drafts.get(&shard).is_some_and(|draft| draft.has_result) || self.move_waits(shard)
     }
 }
 
 impl Draft {
-    /// Returns whether the compaction has succeeded.
+    /// Applies the result of a compaction to the draft, and returns whether the compaction succeeded.
+    ///
+    /// After a failure, deletes the chunks that the compaction has written.
     fn take_result(
         &mut self,
         store: &SegmentStore,
         compaction: &Compaction,
-        ended: Result<Segment, HistoryError>,
+        result: Result<Segment, HistoryError>,
     ) -> bool {
         let shard = compaction.shard;
-        let error = match ended {
+        let error = match result {
             Ok(segment) => {
                 store.note_written(shard, &segment);
                 self.catalog.replace(segment);
@@ -347,14 +435,18 @@ impl Draft {
             }
             Err(error) => error,
         };
-        // They may have filled the disk, and only a snapshot would remove them.
+        // Delete the partial output. It may have filled the disk, and otherwise only a snapshot would delete
+        // it.
         if let Ok(newest) = store.reload(shard) {
             let listed = [newest.files(), self.catalog.files()].concat();
-            let unlisted = compaction.files().filter(|file| !listed.contains(file));
-            unlisted.for_each(|file| store.chunks.discard(shard, &file));
+            for file in compaction.files() {
+                if !listed.contains(&file) {
+                    store.chunks.discard(shard, &file);
+                }
+            }
         }
         if store.was_replaced(&error) != Ok(true) {
-            tracing::warn!(shard = shard.0, %error, "cannot compact history; it is tried again after the next snapshot");
+            tracing::warn!(shard = shard.0, %error, "cannot compact history; retrying after the next snapshot. If this persists, check that the disk or store is reachable and has free space");
         }
         false
     }
@@ -364,19 +456,22 @@ fn is_among(segment: &Segment, files: &BTreeSet<ChunkRef>) -> bool {
     segment.chunks.iter().any(|chunk| files.contains(&chunk.file))
 }
 
+/// Returns whether a chunk is missing from storage or truncated, by reading its last byte.
 fn is_missing(store: &SegmentStore, shard: ShardId, file: &ChunkRef) -> bool {
     let end = store.chunks.read(shard, file, file.bytes.saturating_sub(1)..file.bytes);
     end.map_or_else(|error| error == ChunkError::Missing, |byte| byte.is_empty())
 }
 
-/// The chunks that a stored catalog lacks, without which every further snapshot would be refused. `None` unless it was
-/// the newest all the time: the chunks of an older one are missing because they have successors.
+/// Returns the chunks that `catalog` lists but that are missing from storage, and marks them as damaged.
+///
+/// Snapshots must omit these chunks, or they would all be rejected. Returns `None` unless `catalog` was the
+/// latest catalog throughout the check. The chunks of an older catalog may have been replaced by compaction.
 fn find_missing(store: &SegmentStore, shard: ShardId, catalog: &Catalog) -> Option<BTreeSet<ChunkRef>> {
-    let is_newest = || store.reload(shard).ok().filter(|newest| **newest == *catalog);
-    is_newest()?;
+    let ensure_latest = || store.reload(shard).ok().filter(|newest| **newest == *catalog);
+    ensure_latest()?;
     let missing: BTreeSet<_> =
         catalog.files().into_iter().filter(|file| is_missing(store, shard, file)).collect();
-    is_newest()?;
+    ensure_latest()?;
     for file in missing.iter().copied() {
         store.was_replaced(&HistoryError::Chunk { shard, file, error: ChunkError::Missing }).ok()?;
     }

@@ -1,5 +1,7 @@
-//! Small chunks that are stored together with their snapshot. Many are merged before that, and a store would keep such a
-//! chunk for up to an hour, since no snapshot has ever listed it.
+//! Buffers small chunks in memory, so that they are stored together with their snapshot.
+//!
+//! Many small chunks are merged away before a snapshot lists them. A shared store would retain such an
+//! unlisted chunk for up to an hour.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +15,8 @@ use chat_log::{
 };
 use chat_state::ids::ShardId;
 
-/// The chunks of one shard. Those that do not fit into memory are stored at once.
+/// A write buffer in front of a shard's chunk storage. Chunks that do not fit into the buffer are written
+/// through immediately.
 pub(crate) struct Staged {
     stored: Arc<dyn Chunks>,
     max_bytes: u64,
@@ -29,16 +32,17 @@ impl Staged {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Forgets all others.
+    /// Drops the buffered chunks that are not in `files`.
     pub(crate) fn keep(&self, files: &[ChunkRef]) {
         self.waiting().retain(|file, _| files.contains(file));
     }
 
-    /// They also stay here, since the snapshot may be refused.
-    pub(crate) fn add_to(&self, new: &mut NewSnapshot) {
+    /// Adds the buffered chunks to `snapshot`. The chunks also stay in the buffer, because the snapshot may
+    /// be rejected.
+    pub(crate) fn add_to(&self, snapshot: &mut NewSnapshot) {
         let waiting = self.waiting();
-        new.kept_chunks.retain(|file| !waiting.contains_key(file));
-        new.new_chunks.extend(waiting.values().cloned());
+        snapshot.kept_chunks.retain(|file| !waiting.contains_key(file));
+        snapshot.new_chunks.extend(waiting.values().cloned());
     }
 }
 
@@ -56,7 +60,8 @@ impl Chunks for Staged {
 
     fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
         let bytes = chunk.bytes.len() as u64 + self.waiting().keys().map(|file| file.bytes).sum::<u64>();
-        // A compaction that does not fit must fail by itself, and not with the snapshot that would free space.
+        // If space is short, write through. A compaction that does not fit then fails on its own, instead of
+        // failing the snapshot that would free space.
         if bytes > self.max_bytes || !self.stored.has_space_for(bytes) {
             return self.stored.write(shard, chunk);
         }

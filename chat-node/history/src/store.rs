@@ -1,4 +1,5 @@
-//! The segments of all shards as the threads of a node share them: the newest catalogs, queries, and known damage.
+//! Read access to the segments of all shards, shared by a node's threads. Tracks the latest catalogs and
+//! damaged chunks, and executes queries.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,30 +30,33 @@ use crate::{
     segment::{check_catalog_reaches, may_match},
 };
 
-/// Attempts to read while compactions replace the chunks.
+/// Maximum number of retries of a read that fails because a concurrent compaction has replaced a chunk.
 pub(crate) const TRIES: usize = 8;
-/// Memory of a decoded message, without its text.
+/// Estimated memory use of a decoded message, excluding its text.
 const ROW_BYTES: usize = 480;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HistoryError {
     #[error("{0}")]
     Unavailable(String),
-    #[error("{}, a part of the history of shard {shard}, cannot be read: {error}", file.name())]
+    #[error("cannot read chunk {} of the history of shard {shard}: {error}", file.name())]
     Chunk { shard: ShardId, file: ChunkRef, error: ChunkError },
     #[error(
-        "the newest snapshot of shard {shard} has its history up to position {found}, but this node has seen one up to \
-         {seen}: the store has lost it. The node restarts with the store's current data"
+        "the store has lost history of shard {shard}: its latest snapshot ends at position {found}, but this \
+         node has seen a snapshot up to position {seen}. The node restarts with the store's current data"
     )]
     Lost { shard: ShardId, found: Position, seen: Position },
-    /// The next attempt asks another node.
+    /// Reading history from another node failed. A retry will use a different node.
     #[error("cannot read the older history of shard {shard} from another node: {reason}")]
     Replica { shard: ShardId, reason: String },
-    #[error("this node does not store the older history of shard {shard}, and cannot get it: {reason}")]
+    #[error(
+        "this node does not store the older history of shard {shard}, and cannot read it from another node: {reason}"
+    )]
     NoReplica { shard: ShardId, reason: String },
 }
 
 impl HistoryError {
+    /// Returns a function that converts a [`ChunkError`] for the given chunk into a `HistoryError`.
     pub(crate) fn of(shard: ShardId, file: ChunkRef) -> impl Fn(ChunkError) -> Self {
         move |error| match error {
             ChunkError::Unavailable(reason) => Self::Unavailable(reason),
@@ -69,11 +73,14 @@ impl From<ChunkError> for HistoryError {
 
 #[derive(Clone, Copy, Debug)]
 pub struct MemoryLimits {
+    /// Memory budget for cached blocks and indexes.
     pub cache_bytes: usize,
-    /// Of all shards together: the newest segments, which stay readable while a store is away.
+    /// Memory budget for caching the latest segments, shared by all shards. Cached segments stay readable
+    /// during an outage of the store.
     pub recent_bytes: u64,
 }
 
+/// Provides read access to the stored history of all channel shards.
 pub struct SegmentStore {
     pub(crate) chunks: Arc<dyn Chunks>,
     pub(crate) replicas: Arc<dyn Replicas>,
@@ -88,7 +95,9 @@ pub struct SegmentStore {
 #[derive(Default)]
 struct Shard {
     catalog: Arc<Catalog>,
+    /// The chunk that contains `catalog`, or `None` if no catalog has been saved.
     file: Option<ChunkRef>,
+    /// The contents of the latest chunks, cached in memory.
     recent: BTreeMap<ChunkRef, Arc<Vec<u8>>>,
     damaged: BTreeSet<ChunkRef>,
 }
@@ -97,12 +106,13 @@ impl Shard {
     fn adopt(&mut self, file: Option<ChunkRef>, catalog: Catalog) {
         let files = catalog.files();
         self.damaged.retain(|damaged| files.binary_search(damaged).is_ok());
-        (self.file, self.catalog) = (file, catalog.into());
+        self.file = file;
+        self.catalog = catalog.into();
     }
 }
 
 impl SegmentStore {
-    /// For a room without segments.
+    /// Creates a store in which every shard has an empty catalog.
     pub fn new(chunks: Arc<dyn Chunks>, shards: u16, limits: MemoryLimits) -> Self {
         Self {
             chunks,
@@ -116,25 +126,27 @@ impl SegmentStore {
         }
     }
 
-    /// With the catalogs of the snapshots that a node starts from.
+    /// Creates a store and loads the catalogs from the snapshots that the node is restored from.
     pub fn open(
         chunks: Arc<dyn Chunks>,
-        start: &RecoveryPoint,
+        recovery_point: &RecoveryPoint,
         limits: MemoryLimits,
     ) -> Result<Self, HistoryError> {
-        let store = Self::new(chunks, start.shards(), limits);
-        for snapshot in start.snapshots() {
+        let store = Self::new(chunks, recovery_point.shards(), limits);
+        for snapshot in recovery_point.snapshots() {
             let Some(file) = snapshot.chunks.first().filter(|first| first.is_catalog()) else { continue };
             let shard = snapshot.meta.shard;
-            let bytes =
-                start.chunks(snapshot).map_err(|error| HistoryError::Unavailable(error.to_string()))?;
+            let bytes = recovery_point
+                .chunks(snapshot)
+                .map_err(|error| HistoryError::Unavailable(error.to_string()))?;
             let catalog = bytes.first().ok_or(ChunkError::Missing).and_then(|bytes| Catalog::decode(bytes));
             store.publish(shard, *file, catalog.map_err(HistoryError::of(shard, *file))?);
         }
         Ok(store)
     }
 
-    /// For a node of a room in which each has its own segments.
+    /// Sets the other nodes from which history can be read. Used in rooms where each node stores its own
+    /// segments.
     #[must_use]
     pub fn with_replicas(self, replicas: Arc<dyn Replicas>) -> Self {
         Self { replicas, ..self }
@@ -148,12 +160,13 @@ impl SegmentStore {
         self.shards.keys().copied()
     }
 
-    /// The newest that this node knows. A durable snapshot lists it.
+    /// Returns the shard's latest catalog known to this node. The catalog is always part of a durable
+    /// snapshot.
     pub fn catalog(&self, shard: ShardId) -> Arc<Catalog> {
         Arc::clone(&self.shard(shard).catalog)
     }
 
-    /// This node has saved a snapshot.
+    /// Makes the catalog of a saved snapshot visible to readers, unless a later catalog is already known.
     pub(crate) fn publish(&self, shard: ShardId, file: ChunkRef, catalog: Catalog) {
         let mut known = self.shard(shard);
         if catalog.index > known.catalog.index {
@@ -161,7 +174,8 @@ impl SegmentStore {
         }
     }
 
-    /// Looks for a snapshot that another node has saved.
+    /// Reloads the shard's latest catalog from storage and returns it. This picks up snapshots that other
+    /// nodes have saved.
     pub fn reload(&self, shard: ShardId) -> Result<Arc<Catalog>, HistoryError> {
         let known = self.shard(shard).file;
         let mut tries = 0;
@@ -176,31 +190,34 @@ impl SegmentStore {
             }
         };
         let mut current = self.shard(shard);
-        // Otherwise another thread was faster, and may have a newer one.
+        // If the current catalog has changed meanwhile, another thread has loaded one that may be newer.
         if current.file == known && file != known {
             current.adopt(file, catalog.unwrap_or_default());
         }
         Ok(Arc::clone(&current.catalog))
     }
 
-    /// A page is complete, or an error.
+    /// Executes a history query. Returns either the complete page of messages or an error, never a partial
+    /// page.
     pub fn answer(&self, query: &Query) -> Result<Vec<Record>, HistoryError> {
         self.retrying(|| query.answer(self))
     }
 
-    /// Reads again while compactions replace the chunks.
+    /// Calls `read`, and retries if a compaction replaced a chunk or a read from another node failed.
     pub(crate) fn retrying<T>(&self, read: impl Fn() -> Result<T, HistoryError>) -> Result<T, HistoryError> {
         let mut tries = 0;
         loop {
             match read() {
                 Err(error) if tries < TRIES && self.was_replaced(&error)? => tries += 1,
-                answer => return answer,
+                result => return result,
             }
         }
     }
 
-    /// Whether a read has failed only because a compaction has replaced its chunk, or on another node. Otherwise notes
-    /// the damage.
+    /// Returns whether a failed read can be retried.
+    ///
+    /// A retry can succeed if compaction has replaced the chunk, or if the read failed on another node. If
+    /// the unreadable chunk is still in the catalog, it is marked as damaged.
     pub(crate) fn was_replaced(&self, error: &HistoryError) -> Result<bool, HistoryError> {
         let HistoryError::Chunk { shard, file, error: cause } = error else {
             return Ok(matches!(error, HistoryError::Replica { .. }));
@@ -213,33 +230,34 @@ impl SegmentStore {
                 %error,
                 oldest_ms = extent.oldest_ms,
                 newest_ms = extent.newest_ms,
-                "history is damaged. A replicated room repairs it from another node; restore any other from a backup"
+                "history is damaged. A replicated room repairs it from another node. Otherwise, restore the room from a backup"
             );
         }
         Ok(false)
     }
 
-    /// The chunks of a shard that could not be read.
+    /// Returns the shard's chunks that are marked as damaged.
     pub fn damaged(&self, shard: ShardId) -> BTreeSet<ChunkRef> {
         self.shard(shard).damaged.clone()
     }
 
-    /// A repair may write a chunk of the same name.
+    /// Clears the damage marks of the chunks in a newly written segment. A repaired chunk can have the same
+    /// name as the damaged chunk.
     pub(crate) fn note_written(&self, shard: ShardId, segment: &Segment) {
         self.shard(shard).damaged.retain(|file| segment.chunks.iter().all(|chunk| chunk.file != *file));
     }
 
-    /// Reads and verifies a whole chunk.
+    /// Reads a whole chunk from this node's storage and verifies its checksum.
     pub(crate) fn read_chunk(&self, shard: ShardId, file: ChunkRef) -> Result<Vec<u8>, HistoryError> {
         let bytes =
             self.chunks.read(shard, &file, 0..file.bytes).and_then(|bytes| verify_chunk(&file, bytes));
         let bytes = bytes.map_err(HistoryError::of(shard, file))?;
-        // An administrator may have put it back.
+        // The chunk is intact. If it was marked as damaged, an administrator may have restored it.
         self.shard(shard).damaged.remove(&file);
         Ok(bytes)
     }
 
-    /// Another node that has the messages from one position up to another.
+    /// Returns the segments of another node that stores the given inclusive range of positions.
     pub(crate) fn source(
         &self,
         shard: ShardId,
@@ -248,7 +266,7 @@ impl SegmentStore {
         self.remotes[&shard].source(&*self.replicas, shard, positions)
     }
 
-    /// Reads and verifies a whole chunk of another node.
+    /// Reads a whole chunk from another node and verifies its checksum.
     pub(crate) fn read_chunk_of(
         &self,
         source: &Source,
@@ -260,15 +278,19 @@ impl SegmentStore {
         bytes.map_err(|error| self.remotes[&shard].failed(source, shard, &error))
     }
 
-    /// Loads the newest chunks that are not in memory yet, as far as they can be read now.
+    /// Caches each shard's latest chunks in memory, up to the memory budget, and evicts older chunks. Stops
+    /// at the first read error.
     pub fn keep_recent(&self) {
         for shard in self.shards() {
-            let (catalog, mut left) = (self.catalog(shard), self.recent_bytes_per_shard);
-            // Of a segment that is too large, the end has the newer messages.
-            let newest =
-                catalog.segments.iter().flat_map(|segment| &segment.chunks).rev().map(|chunk| chunk.file);
-            let fits = |file: &ChunkRef| left.checked_sub(file.bytes).inspect(|rest| left = *rest).is_some();
-            let mut wanted: Vec<ChunkRef> = newest.take_while(fits).collect();
+            let catalog = self.catalog(shard);
+            let mut budget = self.recent_bytes_per_shard;
+            let mut wanted: Vec<ChunkRef> = Vec::new();
+            // If a segment does not fit completely, prefer its last chunks, which have the newer messages.
+            for chunk in catalog.segments.iter().flat_map(|segment| &segment.chunks).rev() {
+                let Some(remaining) = budget.checked_sub(chunk.file.bytes) else { break };
+                budget = remaining;
+                wanted.push(chunk.file);
+            }
             {
                 let mut known = self.shard(shard);
                 known.recent.retain(|file, _| wanted.contains(file));
@@ -283,10 +305,11 @@ impl SegmentStore {
         }
     }
 
-    /// A chunk of this node, or of another.
-    pub(crate) fn reader(&self, from: &Arc<dyn Chunks>, shard: ShardId, file: ChunkRef) -> ChunkReader {
+    /// Returns a reader for a chunk in `storage`, which may be local or on another node. The reader uses the
+    /// in-memory copy of the chunk if there is one.
+    pub(crate) fn reader(&self, storage: &Arc<dyn Chunks>, shard: ShardId, file: ChunkRef) -> ChunkReader {
         ChunkReader {
-            from: Arc::clone(from),
+            from: Arc::clone(storage),
             shard,
             file,
             recent: self.shard(shard).recent.get(&file).cloned(),
@@ -320,15 +343,16 @@ impl SegmentStore {
         let index = self.index(&reader, chunk.index)?;
         for block in in_order(&index, scan.direction).filter(|block| may_match(&block.extent, scan)) {
             let rows = self.block(&reader, block.slice)?;
-            let own = in_order(&rows, scan.direction).filter(|(key, _)| *key == scan.key);
-            if own.map(|(_, record)| record).try_for_each(&mut visit).is_break() {
+            let in_conversation = in_order(&rows, scan.direction).filter(|(key, _)| *key == scan.key);
+            if in_conversation.map(|(_, record)| record).try_for_each(&mut visit).is_break() {
                 return Ok(ControlFlow::Break(()));
             }
         }
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Visits the messages of a node's segments up to the position `last`.
+    /// Calls `visit` for each message of the scanned conversation in the source's segments, up to position
+    /// `last`.
     fn scan_segments(
         &self,
         Source { chunks, catalog }: &Source,
@@ -336,21 +360,22 @@ impl SegmentStore {
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, HistoryError> {
         for segment in in_order(&catalog.segments, scan.direction).filter(|segment| segment.after < last) {
-            if !scan.spans.iter().any(|span| *span.end() > segment.after && *span.start() <= segment.through)
-            {
+            let overlaps_scan =
+                scan.spans.iter().any(|span| *span.end() > segment.after && *span.start() <= segment.through);
+            if !overlaps_scan {
                 continue;
             }
             for chunk in
                 in_order(&segment.chunks, scan.direction).filter(|chunk| may_match(&chunk.extent, scan))
             {
-                let own = |record: &Record| {
+                let visit_in_range = |record: &Record| {
                     if segment.has(record.at) && record.at <= last {
                         visit(record)
                     } else {
                         ControlFlow::Continue(())
                     }
                 };
-                let scanned = self.scan_chunk(chunks, scan, chunk, own);
+                let scanned = self.scan_chunk(chunks, scan, chunk, visit_in_range);
                 #[cfg(feature = "mutations")]
                 if scanned.is_err()
                     && chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ReadErrorEndsPage)
@@ -365,7 +390,8 @@ impl SegmentStore {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Visits the messages up to this node's cutoff, on another node.
+    /// Scans the older messages that this node does not store, up to position `cutoff`, by reading them from
+    /// another node.
     fn scan_remote(
         &self,
         (scan, cutoff): (&Scan, Position),
@@ -396,18 +422,18 @@ impl Segments for SegmentStore {
         scan: &Scan,
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<(), HistoryError> {
-        let own = Source { chunks: Arc::clone(&self.chunks), catalog: self.catalog(scan.shard) };
+        let local = Source { chunks: Arc::clone(&self.chunks), catalog: self.catalog(scan.shard) };
         check_catalog_reaches(
-            &own.catalog,
+            &local.catalog,
             scan.shard,
             scan.spans.last().map_or(Position(0), |span| *span.end()),
         )?;
-        let (older, newer) = ((scan, own.catalog.cutoff.position), (scan, Position(u64::MAX)));
+        let (older, newer) = ((scan, local.catalog.cutoff.position), (scan, Position(u64::MAX)));
         match scan.direction {
             Direction::Forward if self.scan_remote(older, visit)?.is_continue() => {
-                self.scan_segments(&own, newer, visit).map(drop)
+                self.scan_segments(&local, newer, visit).map(drop)
             }
-            Direction::Backward if self.scan_segments(&own, newer, visit)?.is_continue() => {
+            Direction::Backward if self.scan_segments(&local, newer, visit)?.is_continue() => {
                 self.scan_remote(older, visit).map(drop)
             }
             Direction::Forward | Direction::Backward => Ok(()),

@@ -1,26 +1,33 @@
-//! Reads all chunks one after another, so that damage is found while another copy or a backup still exists.
+//! Scrubs all chunks in the background, so that damage is detected while another copy or a backup still
+//! exists.
 
 use chat_log::{chunks::ChunkError, snapshot::ChunkRef};
 use chat_state::ids::ShardId;
 
 use crate::store::{HistoryError, SegmentStore};
 
-/// An attempt without an answer counts as so much, so that a caller who paces itself by size does not hurry.
+/// Minimum size reported for a failed read. Callers throttle by the reported size, so this acts as a retry
+/// backoff.
 const RETRY_BYTES: u64 = 16 << 20;
 
-/// A chunk that cannot be read so often, although its catalog can, counts as damaged.
+/// Number of consecutive failed reads after which a chunk is marked as damaged. Failures only count while the
+/// shard's catalog is readable.
 const TRIES: u32 = 10;
 
+/// Verifies the checksums of all chunks, one chunk per step.
 #[derive(Debug, Default)]
 pub struct Verifier {
+    /// The chunk that was checked last, or `None` at the start of a pass.
     last: Option<(ShardId, ChunkRef)>,
-    /// Those of the next chunk.
+    /// Number of consecutive failed attempts to read the next chunk.
     failures: u32,
 }
 
 impl Verifier {
-    /// Verifies the next chunk, and returns its size. After the last one it returns `None`, and begins again.
-    /// While the store is away it stays at the same chunk.
+    /// Verifies the next chunk and returns its size in bytes, which the caller uses for throttling.
+    ///
+    /// Returns `None` at the end of a pass, and starts over on the next call. Does not advance while the
+    /// store is unavailable.
     pub fn step(&mut self, store: &SegmentStore) -> Option<u64> {
         let shards = store.shards().filter(|shard| self.last.is_none_or(|(last, _)| *shard >= last));
         let mut all =
@@ -43,13 +50,16 @@ impl Verifier {
         Some(file.bytes.max(RETRY_BYTES))
     }
 
-    /// Verifies the chunks that could not be sent to another node.
+    /// Verifies the chunks that are suspected of damage because sending them to another node failed.
     pub fn verify_suspects(store: &SegmentStore) {
-        store.chunks.take_suspects().into_iter().for_each(|(shard, file)| _ = verify(store, shard, file));
+        for (shard, file) in store.chunks.take_suspects() {
+            _ = verify(store, shard, file);
+        }
     }
 }
 
-/// Fails if it is still unknown whether the chunk is damaged.
+/// Reads a chunk, and marks it as damaged if it is corrupt or missing. Returns an error only if the check was
+/// inconclusive.
 fn verify(store: &SegmentStore, shard: ShardId, file: ChunkRef) -> Result<(), HistoryError> {
     match store.read_chunk(shard, file) {
         Ok(_) => Ok(()),

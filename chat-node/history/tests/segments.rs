@@ -1,4 +1,5 @@
-//! Real states, snapshots and segments on a disk in memory. Pages are compared with a plain list of the messages.
+//! Tests segments with real state machines and snapshots on an in-memory disk. Query results are compared
+//! with a plain list of the messages sent.
 
 #[path = "../../state/tests/state/room/mod.rs"]
 mod room;
@@ -41,7 +42,7 @@ const OPTIONS: Options = Options {
     purge_within: Duration::from_hours(24),
 };
 
-/// The part of a node that stores history.
+/// The history storage of one chat node, on an in-memory disk.
 struct Node {
     disk: MemoryDisk,
     snapshots: SnapshotStore,
@@ -65,7 +66,7 @@ impl Node {
         Self::on(&MemoryDisk::new(), None)
     }
 
-    /// Returns whether the disk took the snapshot.
+    /// Saves a snapshot of the room, and returns whether the disk accepted it.
     fn save(&mut self, room: &Room) -> bool {
         let new = self.writer.prepare(&PendingSnapshot::of_channels(room.one())).expect("the disk works");
         let saved = self.snapshots.save(&new.expect("there are new entries"));
@@ -82,7 +83,7 @@ impl Node {
         let mut all = Vec::new();
         for file in self.disk.list().expect("listed") {
             let bytes = self.disk.read(&file.name).expect("read");
-            // The index at the end of a chunk is no frame, and ends the decoding with an error.
+            // The index at the end of a chunk is not a zstd frame, so decoding always ends with an error.
             drop(zstd::stream::copy_decode(&bytes[..], &mut all));
             all.extend(bytes);
         }
@@ -90,13 +91,13 @@ impl Node {
     }
 }
 
-/// Two people in three channels.
+/// A test room with two users in three channels, which records every message sent.
 struct Team {
     room: Room,
     node: Incarnation,
     people: [ClientSession; 2],
     channels: [ChannelId; 3],
-    /// Channel, position, time and text of each message.
+    /// The channel, position, timestamp and text of each message sent.
     said: Vec<(ChannelId, Position, u64, String)>,
 }
 
@@ -114,7 +115,7 @@ impl Team {
         team
     }
 
-    /// The last channel is quiet.
+    /// Sends `count` messages across the channels. The last channel receives only a few.
     fn talk(&mut self, count: usize) {
         for n in self.said.len()..self.said.len() + count {
             let channel = self.channels[if n % 41 == 0 { 2 } else { n * n % 7 % 2 }];
@@ -125,7 +126,8 @@ impl Team {
         }
     }
 
-    /// A sweep with its snapshot, then `steps` of compaction.
+    /// Proposes a `Sweep` command, saves a snapshot, and runs `steps` compaction steps. Returns whether the
+    /// snapshot was saved.
     fn sweep(&mut self, node: &mut Node, steps: usize) -> bool {
         self.room.propose_as_node(self.node, SHARD, Command::Common(CommonCommand::Sweep));
         let is_saved = node.save(&self.room);
@@ -165,7 +167,7 @@ impl Team {
 }
 
 #[test]
-fn every_page_is_that_of_the_plain_list() {
+fn every_page_matches_the_list_of_sent_messages() {
     let (mut team, mut node) = (Team::early(), Node::new());
     team.talk(100);
     assert!(node.save(&team.room));
@@ -250,7 +252,7 @@ fn compaction_keeps_exactly_the_newest_messages_of_a_channel_at_its_limit() {
     let settings = Settings { revision: 1, history_max_messages: KEPT as u32, ..Settings::default() };
     team.room.settings(team.node, &settings);
     for round in 0..20 {
-        // The oldest message that stays is at another place of its block each time.
+        // Vary the offset of the oldest retained message within its block.
         team.talk(61 + round);
         assert!(team.sweep(&mut node, 1_000));
         for channel in team.channels {
@@ -288,7 +290,7 @@ fn damage_is_an_error_until_another_node_has_repaired_it() {
         }
 
         if is_suspected {
-            // As when it is to be sent to another node.
+            // Simulates a failure to send the chunk to another node.
             node.snapshots.suspect(SHARD, listed);
             Verifier::verify_suspects(&node.store);
         } else {
@@ -308,7 +310,7 @@ fn damage_is_an_error_until_another_node_has_repaired_it() {
     }
 }
 
-/// The reads of some chunks get no answer.
+/// A chunk store whose reads fail as unavailable whenever the predicate returns `true`.
 struct Flaky(SnapshotStore, Box<dyn Fn(&ChunkRef) -> bool + Send + Sync>);
 
 impl Chunks for Flaky {
@@ -329,7 +331,7 @@ impl Chunks for Flaky {
 }
 
 #[test]
-fn the_newest_messages_of_every_channel_outlast_the_store_whatever_was_merged() {
+fn the_latest_messages_of_every_channel_stay_readable_during_a_store_outage() {
     let (mut team, mut node, is_away) = (Team::new(), Node::new(), Arc::new(AtomicBool::new(false)));
     let away = Arc::clone(&is_away);
     let flaky = Flaky(node.snapshots.clone(), Box::new(move |_| away.load(Ordering::Relaxed)));
@@ -355,7 +357,7 @@ fn the_newest_messages_of_every_channel_outlast_the_store_whatever_was_merged() 
 }
 
 #[test]
-fn of_a_segment_that_memory_cannot_hold_newer_messages_stay() {
+fn the_newer_messages_of_an_oversized_segment_are_cached() {
     let (mut team, mut node, is_away) = (Team::new(), Node::new(), Arc::new(AtomicBool::new(false)));
     team.talk(3_000);
     assert!(team.sweep(&mut node, 0));
@@ -372,7 +374,7 @@ fn of_a_segment_that_memory_cannot_hold_newer_messages_stay() {
 }
 
 #[test]
-fn no_chunk_stays_unverified_because_the_store_was_away() {
+fn the_verifier_skips_no_chunk_during_a_store_outage() {
     let (mut team, mut node) = (Team::new(), Node::new());
     team.fill(&mut node, 10);
     node.chunk_files().iter().for_each(|file| node.disk.flip_bit(file, 100));
@@ -388,7 +390,7 @@ fn no_chunk_stays_unverified_because_the_store_was_away() {
 }
 
 #[test]
-fn a_chunk_that_can_never_be_read_is_damaged_and_hides_no_other() {
+fn the_verifier_marks_an_unreadable_chunk_as_damaged_and_continues() {
     let (mut team, mut node) = (Team::new(), Node::new());
     team.fill(&mut node, 10);
     node.chunk_files().iter().for_each(|file| node.disk.flip_bit(file, 100));
@@ -403,7 +405,7 @@ fn a_chunk_that_can_never_be_read_is_damaged_and_hides_no_other() {
 }
 
 #[test]
-fn small_segments_outlast_snapshots_that_are_refused() {
+fn staged_segments_survive_rejected_snapshots() {
     let (mut team, mut node) = (Team::new(), Node::new());
     for _ in 0..5 {
         team.talk(7);
@@ -448,7 +450,7 @@ fn a_snapshot_with_a_hole_is_never_written() {
 }
 
 #[test]
-fn a_backup_has_its_moment_although_segments_are_compacted_meanwhile() {
+fn an_export_is_consistent_despite_concurrent_compaction() {
     let (mut team, mut node, copy) = (Team::new(), Node::new(), Node::new());
     team.fill(&mut node, 20);
     team.talk(7);

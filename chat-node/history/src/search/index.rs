@@ -1,7 +1,9 @@
-//! The word index of a chunk: for each term, the *groups* of messages that have it.
+//! The word index of a chunk: an inverted index from each term to the *groups* of consecutive messages that
+//! contain it.
 //!
-//! It is a part of its chunk. So it is copied, backed up and repaired with it, and a compaction that leaves a message out
-//! leaves its words out too. The terms are in tantivy's SSTable, which finds a prefix with one read.
+//! The index is stored inside its chunk, so it is copied, backed up and repaired with the chunk. A compaction
+//! that drops a message also drops the message's words. The terms are stored in a tantivy SSTable, which
+//! finds a prefix with one read.
 
 use std::{collections::HashMap, fmt, io, ops::Range, sync::Arc};
 
@@ -21,28 +23,31 @@ use tantivy_sstable::{
 use super::words::{fold, sender_term, senders, terms};
 use crate::{block::Row, reader::ChunkReader};
 
-/// Messages of a block that share a number. Single ones would take more space; with whole blocks, nearly each would have
-/// all words of a search somewhere.
+/// Number of consecutive messages that are indexed together as one group.
+///
+/// Indexing single messages would take more space. Indexing whole blocks would give too many false positives.
 const GROUP_ROWS: usize = 8;
-/// Terms are cut to this size.
+/// Maximum length of an indexed term. Longer terms are truncated.
 const TERM_BYTES: usize = size_of::<u128>();
-/// With the terms of one more block, the builder's table still takes 6 MiB.
+/// Number of distinct terms at which a chunk's index is full. Keeps the builder's hash table at 6 MiB, even
+/// after one more block is added.
 const MAX_TERMS: usize = 90_000;
-/// Size of a block of the table, which is read at once.
+/// Target size of an SSTable block, which is the unit of reading.
 const PAGE_BYTES: usize = 8 << 10;
-/// The table has a checksum for each part of this size.
+/// Number of SSTable bytes that each checksum covers.
 const CHECKED_BYTES: usize = 4 << 10;
 
-/// The part of an index that is read first, and cached.
+/// The header of a word index. It is read before any lookup, and cached.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Head {
-    /// The number of groups in each block of the chunk.
+    /// The number of message groups in each block of the chunk.
     groups: Vec<u16>,
-    /// Place and size of the table's blocks in the chunk.
+    /// The byte offset of the SSTable's data blocks in the chunk.
     offset: u64,
+    /// The total size of the SSTable's data blocks, in bytes.
     length: usize,
     checksums: Vec<u32>,
-    /// The rest of the table: the index of its blocks.
+    /// The SSTable's footer, which contains the index of its data blocks.
     footer: Vec<u8>,
 }
 
@@ -52,27 +57,29 @@ impl Head {
     }
 }
 
+/// The posting list of a term: the message groups that contain the term.
 #[derive(Default)]
 struct Postings {
-    /// The number behind that of the last group.
+    /// The number of the last group in the list, plus one.
     next: u32,
-    /// For each group, how many were skipped before it, as a varint.
+    /// The group numbers, delta-encoded. Each varint is the number of groups skipped since the previous
+    /// entry.
     gaps: SmallVec<[u8; 16]>,
 }
 
 #[derive(Default)]
 pub(crate) struct IndexBuilder {
-    /// By term, padded with zeros.
+    /// The posting list of each term. The key is the term's bytes, padded with zeros.
     terms: HashMap<u128, Postings, foldhash::fast::RandomState>,
     groups: Vec<u16>,
     group: u32,
     bytes: usize,
-    /// The size with which its messages count against the limits of history.
+    /// The total size of the indexed messages, as counted against the history size limit.
     counted_bytes: u64,
 }
 
 impl IndexBuilder {
-    /// At least the size of the index.
+    /// Returns a conservative estimate of the encoded index size, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -114,10 +121,16 @@ impl IndexBuilder {
         }
     }
 
-    /// Returns the place of the head. A chunk gets no index if reading it is as quick, or if it would take more space
-    /// than the limits of history allow for its messages.
+    /// Appends the index to `chunk`, and returns the location of the index header.
+    ///
+    /// Returns `None` and writes no index in two cases:
+    ///
+    /// - The chunk has only one block, so scanning it is as fast as a lookup.
+    /// - The chunk with its index would be larger than its messages count against the history size limit.
     pub(crate) fn append_to(self, chunk: &mut Vec<u8>) -> Option<Slice> {
-        if self.groups.len() < 2 || (chunk.len() + self.bytes) as u64 > self.counted_bytes {
+        let has_multiple_blocks = self.groups.len() >= 2;
+        let exceeds_message_size = (chunk.len() + self.bytes) as u64 > self.counted_bytes;
+        if !has_multiple_blocks || exceeds_message_size {
             return None;
         }
         let mut terms: Vec<_> = self.terms.iter().collect();
@@ -149,7 +162,7 @@ fn write_table(terms: &[(&u128, &Postings)]) -> io::Result<Vec<u8>> {
     let (mut writer, mut page_bytes) = (Dictionary::<Table>::builder(Vec::new())?, 0);
     for (term, Postings { gaps, .. }) in terms {
         let (padded, length) = (term.to_be_bytes(), TERM_BYTES - term.trailing_zeros() as usize / 8);
-        // The writer itself counts only the terms.
+        // The SSTable writer counts only keys towards the block size, so blocks are split here instead.
         page_bytes += length + gaps.len();
         page_bytes = if page_bytes < PAGE_BYTES { page_bytes } else { 0 };
         writer.set_block_len(if page_bytes == 0 { 0 } else { usize::MAX });
@@ -158,7 +171,7 @@ fn write_table(terms: &[(&u128, &Postings)]) -> io::Result<Vec<u8>> {
     writer.finish()
 }
 
-/// For each block of the chunk, whether one of its groups has terms with all these prefixes.
+/// Returns, for each block of the chunk, whether the block may contain a message that matches all `prefixes`.
 pub(super) fn find(
     reader: &ChunkReader,
     head: &Arc<Head>,
@@ -180,14 +193,15 @@ fn find_groups(reader: &ChunkReader, head: &Arc<Head>, prefixes: &[String]) -> i
     let mut groups = vec![true; head.groups.iter().copied().map(usize::from).sum()];
     for prefix in prefixes.iter().map(|prefix| cut(prefix)) {
         let mut remaining = vec![false; groups.len()];
-        // No text has the byte 0xFF.
+        // The byte 0xFF never occurs in UTF-8, so this range covers all terms with the prefix.
         let mut terms = table.range().ge(prefix).lt([prefix, &[0xFF]].concat()).into_stream()?;
         while terms.advance() {
             let (mut gaps, mut next) = (&terms.value()[..], 0);
             while let Some(group) =
                 read_varint(&mut gaps).map(|gap| next + gap).filter(|at| *at < groups.len())
             {
-                (remaining[group], next) = (groups[group], group + 1);
+                remaining[group] = groups[group];
+                next = group + 1;
             }
         }
         groups = remaining;
@@ -198,7 +212,7 @@ fn find_groups(reader: &ChunkReader, head: &Arc<Head>, prefixes: &[String]) -> i
     Ok(groups)
 }
 
-/// The table as the library reads it. It is given only bytes whose checksum matches.
+/// Exposes the SSTable inside a chunk to tantivy as a file. Verifies the checksums of all data that it reads.
 struct TableFile {
     reader: ChunkReader,
     head: Arc<Head>,
@@ -237,7 +251,7 @@ impl fmt::Debug for TableFile {
     }
 }
 
-/// From terms to the gaps of their [`Postings`].
+/// The SSTable type of the word index, which maps each term to its encoded [`Postings`].
 struct Table;
 
 impl SSTable for Table {
@@ -246,7 +260,8 @@ impl SSTable for Table {
     type ValueWriter = Values;
 }
 
-/// Those of one block of the table: their number, then each with its length.
+/// The posting lists of one SSTable block. They are encoded as a count, followed by each list with a length
+/// prefix.
 #[derive(Default)]
 struct Values(Vec<SmallVec<[u8; 16]>>);
 
@@ -258,10 +273,10 @@ impl ValueWriter for Values {
     }
 
     fn serialize_block(&self, out: &mut Vec<u8>) {
-        let small = |count: usize| u32::try_from(count).expect("a chunk is small");
-        write_varint(small(self.0.len()), |byte| out.push(byte));
+        let to_u32 = |count: usize| u32::try_from(count).expect("a chunk is small");
+        write_varint(to_u32(self.0.len()), |byte| out.push(byte));
         for value in &self.0 {
-            write_varint(small(value.len()), |byte| out.push(byte));
+            write_varint(to_u32(value.len()), |byte| out.push(byte));
             out.extend_from_slice(value);
         }
     }
@@ -289,12 +304,13 @@ impl ValueReader for Values {
     }
 }
 
-/// Returns the number of bytes.
+/// Encodes `number` as a varint, passes each byte to `write`, and returns the number of bytes.
 fn write_varint(mut number: u32, mut write: impl FnMut(u8)) -> usize {
     let mut count = 1;
     while number >= 0x80 {
         write(number.to_le_bytes()[0] | 0x80);
-        (number, count) = (number >> 7, count + 1);
+        number >>= 7;
+        count += 1;
     }
     write(number.to_le_bytes()[0]);
     count

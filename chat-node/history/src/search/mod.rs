@@ -1,7 +1,8 @@
-//! Search in the history of many conversations.
+//! Full-text search across the history of many conversations.
 //!
-//! Chunks and blocks are read in the order of their times, so the first results need only a few. The `index.rs` of a chunk
-//! says which blocks may have a match, `words.rs` whether a message is one, and the state whether it still exists.
+//! Chunks and blocks are read in time order, so the first results need only a few reads. A chunk's word index
+//! (`index.rs`) selects the blocks that may contain a match. `words.rs` decides whether a message matches,
+//! and the shard's state decides whether the message still exists.
 
 pub(crate) mod index;
 mod words;
@@ -27,51 +28,59 @@ use crate::{
     store::{HistoryError, SegmentStore},
 };
 
-/// Each costs a read in each chunk, and further ones rule out little.
+/// Maximum number of search terms that are looked up in a word index. Each lookup costs one read per chunk,
+/// and further terms rule out few blocks.
 const MAX_PREFIXES: usize = 8;
 
-/// Steps whose reads may run side by side. A store or another node takes most of the time for each.
+/// Maximum number of reads that a search runs concurrently. A read spends most of its time waiting for the
+/// store or another node.
 const STEPS_AT_ONCE: usize = 8;
 
-/// Calls each function once, and returns when all have ended.
+/// A function that runs the given closures, possibly concurrently, and returns when all have finished. It
+/// must call each closure exactly once.
 pub type SideBySide = fn(&[&(dyn Fn() + Sync)]);
 
+/// Identifies the part of a conversation that one shard stores.
 type PartId = (ShardId, ConversationKey);
 
-/// A time, as a number that rises in the direction of the search.
+/// A timestamp as a sort key that increases in the search direction. For a backward search, the bits of the
+/// timestamp are inverted.
 type Rank = u64;
 
 impl SegmentStore {
-    /// Ends early when `is_late` says so, which is told whether there is a result. [`Matches::next_ms`] says how far it
-    /// has come.
+    /// Searches the history for matching messages.
+    ///
+    /// The search stops early when `should_stop` returns `true`. Its argument is whether a result has been
+    /// found. [`Matches::next_ms`] is the time at which to continue the search.
     pub fn search(
         &self,
         search: &Search,
-        is_late: impl Fn(bool) -> bool,
-        side_by_side: SideBySide,
+        should_stop: impl Fn(bool) -> bool,
+        run_concurrently: SideBySide,
     ) -> Result<Matches, HistoryError> {
         self.retrying(|| {
             let scopes = search.scopes(self)?;
             let mut run = Run::new(self, search, &scopes);
-            scopes.iter().for_each(|scope| run.search_tail(scope, || is_late(false)));
+            scopes.iter().for_each(|scope| run.search_tail(scope, || should_stop(false)));
             self.shards().try_for_each(|shard| run.add_chunks(shard))?;
             while run.certain().count() < search.request.limit
-                && !is_late(run.certain().next().is_some())
+                && !should_stop(run.certain().next().is_some())
                 && !run.steps.is_empty()
             {
-                run.take_steps(side_by_side)?;
+                run.take_steps(run_concurrently)?;
             }
             Ok(run.matches())
         })
     }
 }
 
-/// A chunk that may have messages of the search.
+/// A chunk that may contain messages that match the search.
 struct Candidate {
     reader: ChunkReader,
     segment: Arc<Segment>,
+    /// The index of the chunk in `segment`.
     nth: usize,
-    /// The other node that has it, and the last position that counts there.
+    /// The other node that stores the chunk, and the last position to search there. `None` for a local chunk.
     remote: Option<(Source, Position)>,
 }
 
@@ -93,13 +102,13 @@ impl Candidate {
     }
 }
 
-/// Reads a block, or finds the blocks of a chunk.
+/// A pending read of a search. Reads `block`, or looks up the chunk's candidate blocks if `block` is `None`.
 struct Step {
     chunk: Arc<Candidate>,
     block: Option<Slice>,
 }
 
-/// The result of a [`Step`].
+/// The result of a [`SearchStep`]: the messages of a block, or the candidate blocks of a chunk.
 enum Read {
     Rows(Vec<Row>),
     Blocks(Vec<Block>),
@@ -109,7 +118,7 @@ impl Step {
     fn read(&self, store: &SegmentStore, prefixes: &[String]) -> Result<Read, ChunkError> {
         let (reader, chunk) = (&self.chunk.reader, self.chunk.chunk());
         if let Some(block) = self.block {
-            // Not through the cache, which has the pages that people read.
+            // Bypass the block cache, so that a search does not evict the history that users are reading.
             return reader.block(block).map(Read::Rows);
         }
         let Some(words) = chunk.words.filter(|_| !prefixes.is_empty()) else {
@@ -129,18 +138,20 @@ impl Step {
     }
 }
 
+/// The state of a search in progress.
 struct Run<'a> {
     store: &'a SegmentStore,
     search: &'a Search,
     scopes: BTreeMap<PartId, &'a Scope<'a>>,
     pattern: Pattern<'a>,
     prefixes: Vec<String>,
-    /// By the first message that they may find, then by their number.
+    /// The pending reads, ordered by the first timestamp that each may match and then by insertion order.
     steps: BTreeMap<(Rank, usize), Step>,
     added: usize,
-    /// The first message in memory for which there was no time.
+    /// The first in-memory message, in search order, that was skipped because the search ran out of time.
+    /// `None` if none was skipped.
     unseen_in_tails: Option<Rank>,
-    /// The first matches so far: one more than the limit.
+    /// The matches found so far, in search order. Holds at most one match more than the request's limit.
     found: BTreeMap<(Rank, ShardId, u64), (PartId, Record)>,
 }
 
@@ -162,17 +173,18 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Also turns a rank back into its time.
-    fn rank(&self, number: u64) -> Rank {
-        if self.search.direction() == Direction::Forward { number } else { !number }
+    /// Converts a timestamp or position to a sort key that increases in the search direction. The conversion
+    /// is its own inverse.
+    fn rank(&self, value: u64) -> Rank {
+        if self.search.direction() == Direction::Forward { value } else { !value }
     }
 
-    /// Returns whether the record is a match.
+    /// Adds `record` to the results if it matches the search, and returns whether it matches.
     fn compare(&mut self, part: PartId, record: &Record) -> bool {
         let is_match = record.message().is_some_and(|(_, message)| self.pattern.matches(message));
         if is_match {
-            let place = (self.rank(record.event.time_ms), part.0, self.rank(record.at.0));
-            self.found.insert(place, (part, record.clone()));
+            let sort_key = (self.rank(record.event.time_ms), part.0, self.rank(record.at.0));
+            self.found.insert(sort_key, (part, record.clone()));
             if self.found.len() > self.search.request.limit + 1 {
                 self.found.pop_last();
             }
@@ -180,13 +192,13 @@ impl<'a> Run<'a> {
         is_match
     }
 
-    fn search_tail(&mut self, scope: &Scope<'_>, is_late: impl Fn() -> bool) {
+    fn search_tail(&mut self, scope: &Scope<'_>, should_stop: impl Fn() -> bool) {
         let (mut tail, mut wanted) = (scope.tail(), self.search.request.limit + 1);
         let is_forward = self.search.direction() == Direction::Forward;
         while wanted > 0
             && let Some(record) = if is_forward { tail.next() } else { tail.next_back() }
         {
-            if is_late() {
+            if should_stop() {
                 let rank = self.rank(record.event.time_ms);
                 self.unseen_in_tails = Some(self.unseen_in_tails.map_or(rank, |other| other.min(rank)));
                 return;
@@ -195,18 +207,18 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Adds a step for each chunk of the shard that concerns the search, here and on another node.
+    /// Queues a read for each local or remote chunk of `shard` that may contain a match.
     fn add_chunks(&mut self, shard: ShardId) -> Result<(), HistoryError> {
         let scans =
             self.scopes.values().filter_map(|scope| scope.scan.as_ref()).filter(|scan| scan.shard == shard);
         let first = scans.clone().filter_map(Scan::first_position).min();
         let last = scans.filter_map(|scan| Some(*scan.spans.last()?.end())).max();
         let Some((first, last)) = first.zip(last) else { return Ok(()) };
-        let own = Source { chunks: Arc::clone(&self.store.chunks), catalog: self.store.catalog(shard) };
-        check_catalog_reaches(&own.catalog, shard, last)?;
-        let cutoff = own.catalog.cutoff.position;
+        let local = Source { chunks: Arc::clone(&self.store.chunks), catalog: self.store.catalog(shard) };
+        check_catalog_reaches(&local.catalog, shard, last)?;
+        let cutoff = local.catalog.cutoff.position;
         let remote = (first <= cutoff).then(|| self.store.source(shard, (first, cutoff))).transpose()?;
-        for (source, last) in [(own, None)].into_iter().chain(remote.map(|source| (source, Some(cutoff)))) {
+        for (source, last) in [(local, None)].into_iter().chain(remote.map(|source| (source, Some(cutoff)))) {
             for segment in
                 source.catalog.segments.iter().filter(|segment| last.is_none_or(|last| segment.after < last))
             {
@@ -232,13 +244,13 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn take_steps(&mut self, side_by_side: SideBySide) -> Result<(), HistoryError> {
+    fn take_steps(&mut self, run_concurrently: SideBySide) -> Result<(), HistoryError> {
         let steps = std::iter::from_fn(|| self.steps.pop_first()).take(STEPS_AT_ONCE);
         let steps: Vec<_> = steps.map(|(_, step)| (step, OnceLock::new())).collect();
         let (store, prefixes) = (self.store, &self.prefixes);
         let reads: Vec<_> =
             steps.iter().map(|(step, read)| move || _ = read.set(step.read(store, prefixes))).collect();
-        side_by_side(&reads.iter().map(|read| read as _).collect::<Vec<_>>());
+        run_concurrently(&reads.iter().map(|read| read as _).collect::<Vec<_>>());
         for (Step { chunk, .. }, read) in steps {
             match read
                 .into_inner()
@@ -265,12 +277,14 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The rank from which on there may be matches that were not found yet.
+    /// Returns the rank of the first timestamp that has not been searched yet, or `None` if the search is
+    /// complete.
     fn unseen(&self) -> Option<Rank> {
         self.steps.first_key_value().map(|((rank, _), _)| *rank).into_iter().chain(self.unseen_in_tails).min()
     }
 
-    /// The matches before which no other can come.
+    /// Returns the matches whose place in the results is final, because everything before them has been
+    /// searched.
     fn certain(&self) -> impl Iterator<Item = &(PartId, Record)> {
         let unseen = self.unseen();
         let certain =
@@ -280,19 +294,14 @@ impl<'a> Run<'a> {
 
     fn matches(&self) -> Matches {
         let mut records: Vec<_> = self.certain().take(self.search.request.limit).cloned().collect();
-        let next = self
-            .found
-            .keys()
-            .nth(records.len())
-            .map(|(rank, ..)| *rank)
-            .into_iter()
-            .chain(self.unseen())
-            .min();
+        let first_omitted = self.found.keys().nth(records.len()).map(|(rank, ..)| *rank);
+        let next = first_omitted.into_iter().chain(self.unseen()).min();
         let times_ms = self.search.times_ms();
         let first = self.rank(times_ms.start).min(self.rank(times_ms.end.saturating_sub(1)));
-        // Otherwise a client would get the same results for ever, if there are too many of one millisecond.
-        let next_ms =
-            next.map(|next| self.rank(next.max(first.saturating_add(u64::from(!records.is_empty())))));
+        // After a page with results, advance by at least 1 ms. Otherwise a client would get the same page
+        // forever if one millisecond has more matches than the limit.
+        let min_next = first.saturating_add(u64::from(!records.is_empty()));
+        let next_ms = next.map(|next| self.rank(next.max(min_next)));
         if self.search.direction() == Direction::Backward {
             records.reverse();
         }

@@ -1,19 +1,22 @@
-//! The form in which texts are compared, and their words.
+//! Text normalization, tokenization and phrase matching for search.
 //!
-//! Stored indexes have the terms of this file: a change of them needs a new format of segments.
+//! Stored indexes contain the terms that this module produces. Changing those terms requires a new segment
+//! format.
 
 use chat_protocol::{casemap, name::nick_of, search::SearchRequest};
 use chat_state::command::Message;
 use unicode_normalization::{UnicodeNormalization, char::is_combining_mark};
 
-/// Begins the term of a sender. No folded text has it.
+/// The prefix that distinguishes a sender's name from a word in the index. It never occurs in normalized
+/// text.
 const SENDER: char = '\x01';
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Class {
-    /// A part of a word.
+    /// A letter, digit or combining mark that forms part of a word.
     Letter,
-    /// Of a script without spaces, or a symbol: a word may begin at each.
+    /// A symbol, or a character of a script that is written without spaces, such as Chinese. A word may start
+    /// at any such character.
     Dense,
     Separator,
 }
@@ -36,11 +39,12 @@ fn class(char: char) -> Class {
     }
 }
 
-/// Marks that people may as well leave out, and characters that nobody sees.
+/// Returns whether search ignores `char`. This applies to optional diacritics and to invisible characters.
 fn is_optional(char: char) -> bool {
     matches!(
         char,
-        // Accents; vowels of Hebrew; of Arabic, and its tatweel; soft hyphen, joiners, directions; variants.
+        // Accents; Hebrew vowel points; Arabic vowel marks and tatweel; soft hyphen, joiners and directional
+        // marks; variation selectors.
         '\u{300}'..='\u{36f}'
             | '\u{591}'..='\u{5bd}' | '\u{5bf}' | '\u{5c1}' | '\u{5c2}' | '\u{5c7}'
             | '\u{64b}'..='\u{65f}' | '\u{670}' | '\u{640}'
@@ -49,10 +53,11 @@ fn is_optional(char: char) -> bool {
     )
 }
 
-/// Replaces `out` by the text without case, accents and formatting.
+/// Normalizes `text` for comparison by folding case and removing accents and IRC formatting. Overwrites `out`
+/// with the result.
 pub(super) fn fold(text: &str, out: &mut String) {
     out.clear();
-    // Without an early exit, this is vectorised.
+    // Fast path for printable ASCII. Unlike `all`, `fold` has no early exit, so the compiler vectorizes it.
     if text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {
         out.push_str(text);
         return out.make_ascii_lowercase();
@@ -69,7 +74,7 @@ pub(super) fn fold(text: &str, out: &mut String) {
     }
 }
 
-/// The characters without IRC's formatting. Each line break is a space.
+/// Returns the characters of `text` without IRC formatting codes. Line breaks and tabs become spaces.
 fn visible(text: &str) -> impl Iterator<Item = char> {
     let mut rest = text.strip_prefix("\x01ACTION ").unwrap_or(text).chars();
     std::iter::from_fn(move || {
@@ -85,9 +90,9 @@ fn visible(text: &str) -> impl Iterator<Item = char> {
     })
 }
 
-/// The text behind `FOREGROUND[,BACKGROUND]`.
-fn after_colours(text: &str, most_digits: usize, is_digit: fn(&u8) -> bool) -> &str {
-    let digits = |text: &str| text.bytes().take(most_digits).take_while(is_digit).count();
+/// Skips the `FOREGROUND[,BACKGROUND]` arguments of an IRC colour code, and returns the remaining text.
+fn after_colours(text: &str, max_digits: usize, is_digit: fn(&u8) -> bool) -> &str {
+    let digits = |text: &str| text.bytes().take(max_digits).take_while(is_digit).count();
     let rest = &text[digits(text)..];
     match rest.strip_prefix(',') {
         Some(second) if rest.len() < text.len() && digits(second) > 0 => &second[digits(second)..],
@@ -95,25 +100,28 @@ fn after_colours(text: &str, most_digits: usize, is_digit: fn(&u8) -> bool) -> &
     }
 }
 
-/// Calls a function with each word of a folded text, and with each dense character together with the next one.
-pub(super) fn terms(folded: &str, mut call: impl FnMut(&str)) {
+/// Splits normalized text into index terms, and calls `emit` for each term.
+///
+/// A term is usually a word. Scripts without spaces are split into overlapping pairs of characters (bigrams).
+pub(super) fn terms(normalized: &str, mut emit: impl FnMut(&str)) {
     let (mut start, mut previous) = (0, Class::Separator);
-    for (at, char) in folded.char_indices() {
+    for (at, char) in normalized.char_indices() {
         let class = class(char);
         match (previous, class) {
             (Class::Letter, Class::Letter) => continue,
-            (Class::Dense, Class::Dense) => call(&folded[start..at + char.len_utf8()]),
+            (Class::Dense, Class::Dense) => emit(&normalized[start..at + char.len_utf8()]),
             (Class::Separator, _) => {}
-            _ => call(&folded[start..at]),
+            _ => emit(&normalized[start..at]),
         }
-        (start, previous) = (at, class);
+        start = at;
+        previous = class;
     }
     if previous != Class::Separator {
-        call(&folded[start..]);
+        emit(&normalized[start..]);
     }
 }
 
-/// The nick and the account by which a message is found.
+/// Returns the sender names under which a message is indexed: the nick, and the account name if there is one.
 pub(super) fn senders(message: &Message) -> impl Iterator<Item = &str> {
     [nick_of(&message.prefix)].into_iter().chain(message.author().map(|author| &*author.name))
 }
@@ -122,11 +130,11 @@ pub(super) fn sender_term(name: &str) -> String {
     format!("{SENDER}{}", casemap::fold(name))
 }
 
-/// The conditions of a search on a message.
+/// The phrases and the optional sender that a message must match.
 pub(super) struct Pattern<'a> {
     phrases: Vec<String>,
     from: Option<&'a str>,
-    /// The text that was last compared.
+    /// A reusable buffer for the normalized text of the message being matched.
     folded: String,
 }
 
@@ -141,7 +149,10 @@ impl<'a> Pattern<'a> {
         Self { phrases, from: request.from.as_deref(), folded: String::new() }
     }
 
-    /// Each match has terms that begin with these. The longest are first: they are likely the rarest.
+    /// Returns the term prefixes to look up in the word index. Every matching message has a term for each
+    /// prefix.
+    ///
+    /// The longest prefixes come first, because they are likely to be the most selective.
     pub(super) fn prefixes(&self) -> Vec<String> {
         let mut prefixes: Vec<String> = self.from.map(sender_term).into_iter().collect();
         self.phrases.iter().for_each(|phrase| terms(phrase, |term| prefixes.push(term.to_owned())));
@@ -159,7 +170,7 @@ impl<'a> Pattern<'a> {
     }
 }
 
-/// Whether the phrase occurs, and not in the middle of a word.
+/// Returns whether `text` contains `phrase`, ignoring occurrences that start in the middle of a word.
 fn has_phrase(text: &str, phrase: &str) -> bool {
     let Some(first) = phrase.chars().next() else { return false };
     let is_letter = |char| class(char) == Class::Letter;
@@ -168,7 +179,7 @@ fn has_phrase(text: &str, phrase: &str) -> bool {
         if !is_letter(first) || !text[..at].chars().next_back().is_some_and(is_letter) {
             return true;
         }
-        // No match begins in the rest of this word.
+        // Skip the rest of this word, since no match can start there.
         from = text[at..].find(|char| !is_letter(char)).map_or(text.len(), |end| at + end);
     }
     false
@@ -178,7 +189,8 @@ fn has_phrase(text: &str, phrase: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// Also checks that an index would find each match.
+    /// Returns whether `phrase` matches `text`. For a match, also asserts that an index lookup would find the
+    /// text.
     fn is_found(text: &str, phrase: &str) -> bool {
         let (mut folded, mut wanted) = (String::new(), String::new());
         fold(text, &mut folded);

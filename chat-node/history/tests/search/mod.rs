@@ -1,4 +1,4 @@
-//! Searches and redactions, compared with the plain list of the messages.
+//! Tests search and redaction against a plain list of the messages sent.
 
 use std::sync::{
     Arc,
@@ -16,7 +16,7 @@ use chat_state::{
 
 use super::{Flaky, HOUR_MS, Node, OPTIONS, SHARD, Team, expect_event, text_of};
 
-/// Chunks with many blocks, as real ones have.
+/// Options that give chunks many blocks, as in production, so that the chunks get a word index.
 const INDEXED: Options = Options { block_bytes: 1_500, chunk_bytes: 20_000, quick_bytes: 60_000, ..OPTIONS };
 
 fn indexing_node() -> Node {
@@ -31,7 +31,8 @@ impl Team {
         Search::new(search::parse(attributes).expect("valid"), channels, u32::MAX)
     }
 
-    /// All results, oldest first. Each search ends as soon as it has one.
+    /// Pages through a search and returns all results, oldest first. Each request stops as soon as it has a
+    /// result.
     pub(super) fn search(&self, node: &Node, attributes: &str) -> Result<Vec<String>, HistoryError> {
         let (mut found, mut next) = (Vec::new(), String::new());
         loop {
@@ -56,7 +57,7 @@ impl Team {
         self.said.iter().map(|said| &said.3).filter(has_all).cloned().collect()
     }
 
-    /// The first person moderates.
+    /// Redacts the `nth` message as the first user, who is a moderator. Returns the message's text.
     fn redact(&mut self, node: &Node, nth: usize) -> String {
         let (channel, position, _, text) = self.said.remove(nth);
         let query = Query::new([self.room.one().history(channel)], Page::Only(position), 1, u32::MAX);
@@ -87,7 +88,7 @@ impl Team {
 }
 
 #[test]
-fn every_search_finds_what_the_plain_list_has() {
+fn every_search_matches_the_list_of_sent_messages() {
     let (mut team, mut node) = (Team::new(), indexing_node());
     team.fill(&mut node, 80);
     team.talk(20);
@@ -109,7 +110,7 @@ fn every_search_finds_what_the_plain_list_has() {
 }
 
 #[test]
-fn a_search_without_time_ends_in_memory_too_and_says_where() {
+fn a_search_that_times_out_in_memory_reports_where_to_continue() {
     let (mut team, node) = (Team::new(), Node::new());
     team.talk(50);
     let found = node.store.search(&team.query("text=says"), |_| true, |_| {}).expect("nothing is read");
@@ -158,9 +159,9 @@ fn redacted_text_is_hidden_at_once_and_leaves_blocks_and_indexes_within_a_day() 
     let secret = expect_event(team.room.send_to_channel(team.people[1], team.channels[0], "zzHUNTER", None));
     team.said.push((team.channels[0], secret.position, secret.time_ms, "zzHUNTER".to_owned()));
     team.fill(&mut node, 30);
-    // Only the index has it in lower case.
+    // The lowercase form occurs only in the word index.
     assert!(node.has_text("zzHUNTER") && node.has_text("zzhunter"));
-    // Also the last messages of blocks, whose others stay.
+    // Redacting every third message also hits the last message of blocks whose other messages remain.
     let deleted: Vec<String> =
         (0..team.said.len()).step_by(3).rev().map(|nth| team.redact(&node, nth)).collect();
     for _ in 0..2 {
@@ -191,7 +192,8 @@ fn a_redaction_rewrites_no_distant_segment() {
     let (mut team, mut node) = (Team::new(), indexing_node());
     team.room
         .settings(team.node, &Settings { revision: 1, history_max_messages: 50_000, ..Settings::default() });
-    // The last message is more than a span of redactions behind the first segment, which is too large for a merge.
+    // Redactions are tracked per range of positions. The last message is more than one range after the first
+    // segment, which is too large to be merged.
     for count in [16_000, 2_000] {
         team.talk(count);
         assert!(team.sweep(&mut node, 0));

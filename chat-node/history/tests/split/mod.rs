@@ -1,4 +1,4 @@
-//! A learner that drops its older segments, reads those of two voters, and copies them back.
+//! Tests split history: a learner drops its older segments, reads them from two voters, and copies them back.
 
 use std::sync::{Arc, Mutex};
 
@@ -44,7 +44,9 @@ impl Replicas for Others {
     }
 }
 
-/// The nodes save at different moments, so that their segments overlap.
+/// Returns a room, two voters, and a learner that has dropped its older history.
+///
+/// The nodes save snapshots at different times, so their segment boundaries differ.
 fn split_room() -> (Team, [Node; 2], Node) {
     let (mut team, mut nodes) = (Team::new(), [(); 3].map(|()| Node::new()));
     for n in 0..90 {
@@ -103,7 +105,7 @@ fn a_learner_whose_segment_is_ahead_of_the_voters_asks_for_snapshots_but_not_for
     }
     learner.replicas.set([&voter], release_up_to(&voter));
     assert_eq!(learner.writer.waiting_shards(), [SHARD]);
-    // The voter has the same snapshot, but for a while the learner does not learn of it.
+    // The voter saves a snapshot at the same position, but the learner does not find out yet.
     assert!(voter.save(&team.room));
     settle(&mut team, &mut learner);
 
@@ -130,7 +132,7 @@ fn a_copy_continues_from_another_voter() {
 }
 
 #[test]
-fn segments_from_before_a_rescue_do_not_stand_for_later_messages() {
+fn segments_from_before_an_unsafe_recovery_do_not_cover_a_later_cutoff() {
     let (_, [voter, _], learner) = split_room();
     let (old, cutoff) = (voter.store.catalog(SHARD), learner.store.catalog(SHARD).cutoff);
     assert!(old.precedes(cutoff));
